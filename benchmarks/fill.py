@@ -11,7 +11,7 @@ slowest batch (with ``async``: call), the other program's 50th and 99th percenti
 term, elections that began, the longest turn of a node's event loop by its CPU time, and the
 process memory of the leader per key.
 
-``--busy`` starts so many processes that use a CPU all the time. ``--file`` uses a cluster
+``--busy`` starts this many processes that use a CPU all the time. ``--file`` uses a cluster
 that is up, and leaves the keys there.
 """
 
@@ -89,7 +89,8 @@ class EventCounter:
     def take(self) -> tuple[int, float]:
         """Return the elections since the last call, and the longest CPU time of a turn."""
         taken = self._elections, self._longest_ms
-        self._elections, self._longest_ms = 0, 0.0
+        self._elections = 0
+        self._longest_ms = 0.0
         return taken
 
     def _run(self) -> None:
@@ -158,9 +159,11 @@ class Nodes:
 
 def measure(cluster: Cluster, given: argparse.Namespace, single: Connection) -> None:
     """Fill it step by step, with a line for each."""
-    endpoints, count = cluster.client_endpoints, given.keys
+    endpoints = cluster.client_endpoints
+    count = given.keys
     fill = fill_by_batches if given.client == "batch" else fill_by_calls
-    nodes, counter = Nodes(cluster), EventCounter(cluster)
+    nodes = Nodes(cluster)
+    counter = EventCounter(cluster)
     empty = nodes.resident()
     print(
         f"{'keys':>9} {'sets/s':>7} {'us nodes':>8} {'client':>6} {'slowest':>8} "
@@ -169,7 +172,9 @@ def measure(cluster: Cluster, given: argparse.Namespace, single: Connection) -> 
     start = 0
     for end in [*dict.fromkeys([min(FIRST, count), *range(STEP, count, STEP), count])]:
         portions = batches(start, end, count, scatter=given.scatter)
-        cpu, own, began = nodes.cpu_seconds(), time.process_time(), time.perf_counter()
+        cpu = nodes.cpu_seconds()
+        own = time.process_time()
+        began = time.perf_counter()
         slowest = fill(endpoints, portions)
         seconds = time.perf_counter() - began
         own_us = (time.process_time() - own) * 1e6 / (end - start)

@@ -166,7 +166,7 @@ def compare(
 
 def compare_keys(given: argparse.Namespace) -> None:
     """Compare few keys with many; then measure memory, snapshots and a restart."""
-    seconds, rounds = given.seconds, given.rounds
+    seconds = given.seconds
     with site() as few, site(keys=given.keys) as many:
         empty = many.resident()
         many.fill(FEW, given.keys)
@@ -174,13 +174,13 @@ def compare_keys(given: argparse.Namespace) -> None:
         many.refresh()
         print(f"memory per key: {(many.resident() - empty) / (given.keys - FEW):.0f} bytes")
         title = f"{given.keys:,} keys instead of {FEW:,}"
-        compare(title, lambda: few.measure(seconds), lambda: many.measure(seconds), rounds)
+        compare(title, lambda: few.measure(seconds), lambda: many.measure(seconds), given.rounds)
 
         def during_snapshots() -> Speed:
             with repeated(lambda: take_snapshots(many.cluster, [many.leader.name])):
                 return many.measure(seconds)
 
-        compare("during snapshots", lambda: many.measure(seconds), during_snapshots, rounds)
+        compare("during snapshots", lambda: many.measure(seconds), during_snapshots, given.rounds)
         many.cluster.kill("all", wait=False)
         began = time.monotonic()
         many.cluster.start("all", seconds=WAIT_SECONDS_MAX)

@@ -74,9 +74,11 @@ def read_trace(path: Path, requests: int) -> list[bytes]:
 
 
 def compare(redis: RedisCache, trace: list[bytes], keys: int, value: bytes, same_keys: bool) -> str:  # noqa: FBT001 - a flag of the command
-    """Return the row of the table for a cache with room for so many keys."""
+    """Return the row of the table for a cache with room for this many keys."""
     limit = keys * Set(key_of(0), value).growth(LocalCache("none", 0).store)
-    misses = [LocalCache(one, limit).replay((key, value) for key in trace) for one in POLICIES]
+    misses = [
+        LocalCache(eviction, limit).replay((key, value) for key in trace) for eviction in POLICIES
+    ]
     filled = redis.memory_with([key_of(number) for number in range(keys)], value)
     redis_limit = filled if same_keys else redis.memory_with([], value) + limit
     for policy in POLICIES:
@@ -96,7 +98,7 @@ def main() -> None:
     parser.add_argument("trace", type=Path)
     parser.add_argument("--keys", type=_numbers, default=[1500, 5000], help="sizes of the cache")
     parser.add_argument("--value", type=int, default=1000, help="bytes of each value")
-    parser.add_argument("--requests", type=int, default=200_000, help="replay so many at most")
+    parser.add_argument("--requests", type=int, default=200_000, help="replay this many at most")
     parser.add_argument("--same-keys", action="store_true", help="let Redis hold as many keys")
     options = parser.parse_args()
     try:

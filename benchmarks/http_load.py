@@ -45,7 +45,8 @@ def drive(
     selector = selectors.DefaultSelector()
     sent: dict[socket.socket, float] = {}
     latencies: list[float] = []
-    failed = number = 0
+    failed = 0
+    number = 0
     for _ in range(connections):
         connection = socket.create_connection(address)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

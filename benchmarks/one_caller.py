@@ -42,8 +42,12 @@ class Row(NamedTuple):
     """The seconds before each measurement."""
 
 
-CLIENT, ASYNC, GATEWAY, ETCD = "`Client`", "`AsyncClient`", "redis-py through the gateway", "etcd"
-RELAY, REPLICATE = "floor: redis-py through a bare relay", "floor: replicate and sync"
+CLIENT = "`Client`"
+ASYNC = "`AsyncClient`"
+GATEWAY = "redis-py through the gateway"
+ETCD = "etcd"
+RELAY = "floor: redis-py through a bare relay"
+REPLICATE = "floor: replicate and sync"
 _CLUSTER: Final = RaftCache("raft cache", "fsync").as_cache()
 _GATEWAY: Final = Gateway("gateway", "fsync").as_cache()
 ROWS: Final = {

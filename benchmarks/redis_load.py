@@ -26,11 +26,13 @@ from raftcache.client import AsyncClient
 KEYS: Final = 10_000
 VALUE: Final = bytes(100)
 COMMANDS: Final = ("SET", "GET")
-OURS, NATIVE, REDIS = "redis-benchmark, gateway", "AsyncClient", "redis-benchmark, Redis"
+OURS = "redis-benchmark, gateway"
+NATIVE = "AsyncClient"
+REDIS = "redis-benchmark, Redis"
 
 
 def with_redis_benchmark(port: int, command: str, connections: int, count: int) -> float:
-    """Send so many commands; return how many were answered per second."""
+    """Send this many commands; return how many were answered per second."""
     load = ["-t", command, "-c", connections, "-n", count, "-r", KEYS, "-d", len(VALUE)]
     arguments = ["redis-benchmark", "-p", port, "--csv", *load]
     done = subprocess.run([*map(str, arguments)], capture_output=True, text=True, check=True)
@@ -38,7 +40,7 @@ def with_redis_benchmark(port: int, command: str, connections: int, count: int) 
 
 
 async def with_client(endpoints: list[str], command: str, callers: int, count: int) -> float:
-    """Make so many calls; return how many were answered per second."""
+    """Make this many calls; return how many were answered per second."""
     names = [b"redis/0/key:%012d" % number for number in range(KEYS)]
     keys = iter(random.choices(names, k=count))  # noqa: S311 - no secret
 
@@ -109,8 +111,10 @@ def main() -> None:
         medians = [statistics.median(rates[system, command]) for command in COMMANDS]
         print(f"{system:<28}" + "".join(f"{median:>10,.0f}" for median in medians))
     shares = [
-        statistics.median(a / b for a, b in zip(rates[OURS, one], rates[NATIVE, one], strict=True))
-        for one in COMMANDS
+        statistics.median(
+            a / b for a, b in zip(rates[OURS, command], rates[NATIVE, command], strict=True)
+        )
+        for command in COMMANDS
     ]
     print(f"{'gateway / AsyncClient':<28}" + "".join(f"{share:>10.0%}" for share in shares))
 

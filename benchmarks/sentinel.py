@@ -104,7 +104,8 @@ def measure(servers: Servers, callers: int, cut_seconds: float) -> tuple[float, 
         stop.set()
         for thread in threads:
             thread.join()
-    client, keys = connect(servers.port()), [*done]
+    client = connect(servers.port())
+    keys = [*done]
     pages = [keys[first : first + 500] for first in range(0, len(keys), 500)]
     values = [value for page in pages for value in client.mget(page)]
     kept = [done[key] for key, value in zip(keys, values, strict=True) if value]

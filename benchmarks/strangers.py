@@ -45,7 +45,9 @@ class Strangers:
     """Many connections in one process."""
 
     def __init__(self, address: tuple[str, int], data: bytes, count: int, pause: float) -> None:
-        self._address, self._data, self._pause = address, data, pause
+        self._address = address
+        self._data = data
+        self._pause = pause
         self._sockets: dict[int, socket.socket] = {}
         self._poll = select.epoll()
         now = time.monotonic()

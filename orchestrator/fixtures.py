@@ -29,6 +29,7 @@ if _reason := _obstacle():
 
     _fixture = pytest.fixture(scope="session")(_explain)
     raft_cluster = raft_cluster_session = raft_cluster_factory = _fixture
-    pytest_addoption, pytest_configure = add_options, add_marker
+    pytest_addoption = add_options
+    pytest_configure = add_marker
 else:
     pytest_plugins = [f"{__package__}.testing"]

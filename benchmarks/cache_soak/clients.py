@@ -40,7 +40,8 @@ LOCK_SECONDS = 60.0
 BATCH_MAX = 100
 PERMANENT_KEYS = 100
 TTL_MS = (100, 3_600_000)
-HOLDERS, WATCHERS = 3, 2
+HOLDERS = 3
+WATCHERS = 2
 
 
 def log_uniform(random: Random, low: int, high: int) -> int:
@@ -99,7 +100,8 @@ class Writer(Worker):
         size = log_uniform(random, VALUE_BYTES_MIN, VALUE_BYTES_MAX * 5 // 4)
         size = min(size, VALUE_BYTES_MAX)
         self._version += 1
-        value, ttl = value_of(self._version, size), log_uniform(random, *TTL_MS) / 1_000
+        value = value_of(self._version, size)
+        ttl = log_uniform(random, *TTL_MS) / 1_000
         keys = {self._draw_key(EXPIRING) for _ in range(min(BATCH_MAX, VALUE_BYTES_MAX // size))}
         sets = {key: Set(key, value, ttl=ttl) for key in keys}
         key = self._draw_key(PERMANENT)
@@ -173,7 +175,8 @@ class Holder(Worker):
 
     def step(self) -> None:
         """Hold the lock once."""
-        lock, holders = Lock(self.client, "soak"), self._holders
+        lock = Lock(self.client, "soak")
+        holders = self._holders
         held = lock.acquire(timeout=LOCK_SECONDS)
         if held is None:
             return
@@ -236,7 +239,9 @@ class Watcher(Worker):
             self.findings.count("errors: Compacted")
 
     def _check(self, event: Event[bytes]) -> str | None:
-        key, before, self._rev = event.key.decode(), self._rev, event.rev
+        key = event.key.decode()
+        before = self._rev
+        self._rev = event.rev
         if event.rev < before:
             return f"a watch returned revision {event.rev} after {before}"
         if event.value is None:

@@ -8,7 +8,11 @@ from peers.report import svg
 
 from .usage import Usage
 
-_LEFT, _WIDTH, _HEIGHT, _TOP, _GAP = 60, 780, 190, 64, 62
+_LEFT = 60
+_WIDTH = 780
+_HEIGHT = 190
+_TOP = 64
+_GAP = 62
 _NODE_COLOURS = ("#0b6e4f", "#1f5fbf", "#a0522d")
 _FAULT_COLOURS = {"killed": "#f6d5d5", "paused": "#fbeebc"}
 _LIMIT = 'stroke="#c00000" stroke-dasharray="6 4"'
@@ -92,7 +96,8 @@ def chart(result: Result) -> str:
 
 def _legend(result: Result) -> list[str]:
     nodes = dict(zip(result.memory.peaks_mib, _NODE_COLOURS, strict=False))
-    parts, x = [], _LEFT
+    parts = []
+    x = _LEFT
     for name, colour in (nodes | _FAULT_COLOURS).items():
         y, height = (17, 2) if name in nodes else (12, 12)
         parts.append(f'<rect x="{x}" y="{y}" width="18" height="{height}" fill="{colour}"/>')
@@ -102,7 +107,8 @@ def _legend(result: Result) -> list[str]:
 
 
 def _panel(result: Result, title: str, usage: Usage, top: int) -> list[str]:
-    highest, bottom = 1.1 * max(usage.formula_mib, usage.peak_mib), top + _HEIGHT
+    highest = 1.1 * max(usage.formula_mib, usage.peak_mib)
+    bottom = top + _HEIGHT
 
     def x_of(seconds: float) -> float:
         return _LEFT + _WIDTH * min(1.0, seconds / result.seconds)

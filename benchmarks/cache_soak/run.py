@@ -96,13 +96,14 @@ class Soak:
         self._meter = Meter(
             cluster, findings, seconds, memory=memory_bytes(spec), disk=disk_bytes(spec)
         )
-        endpoints, holders = cluster.client_endpoints, Holders()
+        endpoints = cluster.client_endpoints
+        holders = Holders()
         keys = spec.cache_bytes // CACHE_BYTES_PER_KEY // writers + 1
         self._writers = [Writer(endpoints, findings, f"w{n}/", keys) for n in range(writers)]
         self._workers: list[Worker] = [
             *self._writers,
             *(Holder(endpoints, findings, holders) for _ in range(HOLDERS)),
-            *(Watcher(endpoints, findings, one.prefix) for one in self._writers[:WATCHERS]),
+            *(Watcher(endpoints, findings, writer.prefix) for writer in self._writers[:WATCHERS]),
         ]
         self._faults: list[Fault] = []
         self._backups: list[float] = []
@@ -171,7 +172,8 @@ class Soak:
     def _inject_faults(self) -> None:
         """Keep to the timetable where possible. On a slow host, the run takes longer."""
         rounds = max(1, round(self._seconds / ROUND_SECONDS))
-        round_seconds, due = self._seconds / rounds, 0.0
+        round_seconds = self._seconds / rounds
+        due = 0.0
         for step in ROUND * rounds:
             due += CALM_SHARE * round_seconds
             self._sleep_until(due)
@@ -183,7 +185,8 @@ class Soak:
 
     def _inject(self, step: Step, seconds: float) -> None:
         """Take one node away, take a backup without it, and let it catch up."""
-        cluster, meter = self._cluster, self._meter
+        cluster = self._cluster
+        meter = self._meter
         view = cluster.wait("ready", seconds=PATIENCE_SECONDS)
         name = next(
             n.name for n in view.nodes if (n.name == view.leader) == (step.role == "leader")
@@ -254,10 +257,12 @@ class Soak:
             raise Failed
 
     def _show_progress(self) -> None:
-        meter, before = self._meter, 0
+        meter = self._meter
+        before = 0
         while not meter.stopping.wait(PROGRESS_SECONDS):
             counts = self.findings.counts()
-            rate, before = (counts["bytes written"] - before) / MIB, counts["bytes written"]
+            rate = (counts["bytes written"] - before) / MIB
+            before = counts["bytes written"]
             self._say(
                 f"{counts['writes']:,} writes, {rate / PROGRESS_SECONDS:.1f} MiB/s; peaks: "
                 f"memory {meter.memory.peak_mib:,} of {meter.memory.formula_mib:,.0f} MiB, "

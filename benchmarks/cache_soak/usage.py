@@ -20,7 +20,7 @@ from .volumes import used_bytes
 
 SAMPLE_SECONDS = 0.02
 SAMPLES_PER_SEARCH = 25
-"""After so many samples, the processes of the nodes are looked up again."""
+"""After this many samples, the processes of the nodes are looked up again."""
 POINTS = 240
 """How many intervals a run of the planned length has."""
 

@@ -28,7 +28,7 @@ def restart_with_own_mounts(arguments: Sequence[str]) -> None:
 
 @contextmanager
 def mounted(count: int, size_gib: int) -> Iterator[list[Path]]:
-    """Yield so many empty volumes."""
+    """Yield this many empty volumes."""
     with ExitStack() as stack:
         volumes = []
         for _ in range(count):

@@ -18,7 +18,7 @@ KEYS: Final = 1_000
 VALUE: Final = bytes(256)
 TTL_SECONDS: Final = 3_600
 HISTORY_CHANGES: Final = 12_000
-"""After so many changes the history of a node is full, as it is in a cluster that is in use."""
+"""After this many changes the history of a node is full, as it is in a cluster that is in use."""
 _BATCH: Final = 500
 
 
@@ -56,7 +56,8 @@ class Caller:
         self._connections: dict[str, Client[bytes] | RedisConnection] = {"native": self._client}
         if redis_url:
             self._connections["redis"] = RedisConnection(redis_url)
-        self._old, self._new = cycle(range(KEYS)), count(KEYS)
+        self._old = cycle(range(KEYS))
+        self._new = count(KEYS)
 
     def prepare(self) -> None:
         """Write the keys that ``get`` and ``set`` use."""

@@ -45,7 +45,8 @@ class CountedCluster(RaftCache):
     def start(self) -> None:
         """Start the processes, write the first keys, and stop the clock."""
         self._control = Control.at(self.folder / "control")
-        self._control.pid, self._control.stop_ns = os.getpid(), NEVER_NS
+        self._control.pid = os.getpid()
+        self._control.stop_ns = NEVER_NS
         line = first_line(
             self.run(str(_PROGRAMS / "cluster_process.py"), str(self.folder), SETTINGS)
         )
@@ -99,7 +100,9 @@ class CountedCluster(RaftCache):
         system_calls = kernel.system_calls(self.pids, lambda: self.ask(request)) if strace else []
 
         def cost_of(role: str) -> Cost:
-            places = [place for place, one in enumerate(self._roles.values()) if one == role]
+            places = [
+                place for place, own_role in enumerate(self._roles.values()) if own_role == role
+            ]
             return Cost(
                 sum(counted[place][0] for place in places) / calls,
                 sum(system_calls[place] for place in places) / calls if strace else None,

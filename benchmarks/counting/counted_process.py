@@ -91,7 +91,7 @@ class Probe:
         return int(min(_real_ns(), self._control.stop_ns))
 
     def poll(self, poll: Callable[[float], Any], seconds: float | None) -> Any:
-        """Wait for the input of an event loop. ``poll`` waits for at most so many real seconds."""
+        """Wait for the input of an event loop. ``poll`` waits at most this many real seconds."""
         found = self._wait(poll, seconds)
         if not self._control.is_counting:
             return found
@@ -107,7 +107,7 @@ class Probe:
         return found
 
     def _wait(self, poll: Callable[[float], Any], seconds: float | None) -> Any:
-        """Wait for a result, or until so many seconds have passed on the clock that may stop."""
+        """Wait for a result, or until this many seconds have passed on the clock that may stop."""
         until_ns = NEVER_NS if seconds is None or seconds < 0 else self.now_ns() + seconds * 1e9
         while True:
             left = max(0, until_ns - self.now_ns()) / 1e9
@@ -127,7 +127,8 @@ class Probe:
         if frame.f_code.co_filename.startswith(_OWN_FILES):
             return None
         frame.f_trace = self._on_event
-        frame.f_trace_lines, frame.f_trace_opcodes = False, True
+        frame.f_trace_lines = False
+        frame.f_trace_opcodes = True
         return self._on_event
 
     def _on_event(self, frame: FrameType, event: str, _argument: object) -> Any:
@@ -171,7 +172,8 @@ class _Poll:
     """Takes the place of ``select.poll``."""
 
     def __init__(self, probe: Probe, new: Callable[[], Any]) -> None:
-        self._probe, self._real = probe, new()
+        self._probe = probe
+        self._real = new()
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._real, name)
@@ -203,7 +205,8 @@ class _Queue(queue.SimpleQueue[Any]):
 def install(probe: Probe) -> None:
     """Replace the clock, and the functions in which event loops and threads wait."""
     zmq_polling: Any = import_module("zmq.sugar.poll")
-    zmq_poll, _Queue.probe = zmq_polling.zmq_poll, probe
+    zmq_poll = zmq_polling.zmq_poll
+    _Queue.probe = probe
 
     def poll_sockets(sockets: object, timeout: float = -1) -> Any:
         return _poll_ms(probe, partial(zmq_poll, sockets), timeout)

@@ -199,13 +199,16 @@ def etcd(target: str, work: Work) -> Sample:
             for number in range(start, start + 100)
         ]:
             pending.result(TIMEOUT_SECONDS)
-    meter, numbers = Meter(work), count()
-    done, failed = threading.Event(), []
+    meter = Meter(work)
+    numbers = count()
+    done = threading.Event()
+    failed = []
     lock = threading.Lock()  # gRPC answers in several threads
 
     def send(lane: int) -> None:
         number = next(numbers)
-        sent, body = time.perf_counter(), wanted[number % KEYS]
+        sent = time.perf_counter()
+        body = wanted[number % KEYS]
         if is_set(work, number):
             call = puts[lane].future(body + value)
         else:
@@ -252,9 +255,11 @@ def redis(target: str, work: Work) -> Sample:
     probe = _redis_row([*command, str(2_000 * min(8, work.callers))])
     requests = max(1_000, int(float(probe["rps"]) * work.seconds))
     say("begin")
-    before, began = _children_seconds(), time.perf_counter()
+    before = _children_seconds()
+    began = time.perf_counter()
     row = _redis_row([*command, str(requests)])
-    spent, span = _children_seconds() - before, time.perf_counter() - began
+    spent = _children_seconds() - before
+    span = time.perf_counter() - began
     say("end")
     return Sample(
         requests / span,
@@ -300,13 +305,15 @@ def _near_connection(target: str) -> object:
 
 def ours_awaiting(target: str, work: Work) -> Sample:
     """Run the cache workload of one process through AsyncClient, one call at a time."""
-    module, (read_share, _) = _cache_workload(), CACHE_MIXES[work.mix]
+    module = _cache_workload()
+    (read_share, _) = CACHE_MIXES[work.mix]
     module.fill(partial(module.RaftCacheConnection, target), len(VALUE))
     choose = module.chooser(len(VALUE), read_share)
 
     async def call() -> Sample:
         async with import_module("raftcache.client").AsyncClient(target, key="") as cache:
-            meter, is_running = Meter(work), True
+            meter = Meter(work)
+            is_running = True
             while is_running:
                 name, ttl = choose()
                 sent = time.perf_counter()
@@ -379,7 +386,8 @@ def _cache_workload() -> Any:
 
 
 def _run_cache_workload(connect: Callable[[], object], work: Work) -> Sample:
-    module, (read_share, pause) = _cache_workload(), CACHE_MIXES[work.mix]
+    module = _cache_workload()
+    (read_share, pause) = CACHE_MIXES[work.mix]
     workload = module.Workload(
         work.callers, work.seconds, work.warm_up, len(VALUE), read_share, pause
     )

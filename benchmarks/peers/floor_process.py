@@ -83,12 +83,14 @@ def echo() -> None:
 
 def relay(leader: str) -> None:
     """Serve each connection of a Redis client in a thread."""
-    context, server = zmq.Context(), create_server(("127.0.0.1", 0))
+    context = zmq.Context()
+    server = create_server(("127.0.0.1", 0))
     server.settimeout(_POLL_MS / 1_000)
     say(str(server.getsockname()[1]))
     while os.getppid() == _PARENT:
         with contextlib.suppress(TimeoutError):
-            client, node = server.accept()[0], context.socket(zmq.REQ)
+            client = server.accept()[0]
+            node = context.socket(zmq.REQ)
             node.connect(leader)
             threading.Thread(target=_relay_gets, args=(client, node), daemon=True).start()
 
@@ -123,7 +125,8 @@ def follow(path: str) -> None:
 
 def lead(path: str, *followers: str) -> None:
     """Send the requests that have arrived as one batch; reply when one follower has it."""
-    log, context = Log(path), zmq.Context()
+    log = Log(path)
+    context = zmq.Context()
     dealers = [context.socket(zmq.DEALER) for _ in followers]
     for dealer, endpoint in zip(dealers, followers, strict=True):
         dealer.setsockopt(zmq.SNDHWM, 0)
@@ -133,7 +136,8 @@ def lead(path: str, *followers: str) -> None:
     for socket in (router, *dealers):
         poller.register(socket, zmq.POLLIN)
     waiting: deque[tuple[int, list[list[bytes]]]] = deque()
-    number = acknowledged = 0
+    number = 0
+    acknowledged = 0
     while os.getppid() == _PARENT:
         ready = dict(poller.poll(_POLL_MS))
         if router in ready:

@@ -47,7 +47,8 @@ class LocalCache:
         return misses
 
     def _set(self, command: Set) -> None:
-        store, evictor = self.store, self._evictor
+        store = self.store
+        evictor = self._evictor
         while (excess := store.data_bytes + command.growth(store) - self._limits.cache_bytes) > 0:
             evictor.begin_turn()
             evictions, _ = evictor.choose(excess, set())

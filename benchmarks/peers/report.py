@@ -14,7 +14,11 @@ from orchestrator.verification.bench.measure import describe_python
 from .work import Sample, Work
 
 RESULTS = Path(__file__).resolve().parents[1] / "results"
-_WIDTH, _LABEL, _BAR, _ROW, _TITLE = 860, 250, 16, 22, 42
+_WIDTH = 860
+_LABEL = 250
+_BAR = 16
+_ROW = 22
+_TITLE = 42
 _HEADS = (
     "",
     "ops/s",

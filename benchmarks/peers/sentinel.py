@@ -56,7 +56,7 @@ class _Relay(socketserver.ThreadingTCPServer):
 
 
 class RedisWithSentinel(System):
-    """The six processes. With ``replicas``, a primary refuses writes if so many are not current."""
+    """The six processes. With ``replicas``, a primary writes only if this many are current."""
 
     def __init__(self, down_after: float, replicas: int) -> None:
         super().__init__("redis with Sentinel", "fsync")

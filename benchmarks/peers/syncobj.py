@@ -23,7 +23,9 @@ class SyncObj(System):
         ports = [str(port) for port in free_ports(3)]
         for own in ports:
             self.run("syncobj_process.py", own, *(port for port in ports if port != own))
-        self._leader = next(each for each in self.processes if first_line(each) == "leader")
+        self._leader = next(
+            process for process in self.processes if first_line(process) == "leader"
+        )
 
     def measure(self, work: Work, driver: str = "") -> Sample:  # noqa: ARG002 - it has none
         """Let the leader send the load."""

@@ -15,7 +15,9 @@ from peers.work import VALUE, Meter, Work, key, say
 
 def drive(table: Any, work: Work) -> None:
     """Keep the calls of all callers under way. Callbacks run in a thread of PySyncObj."""
-    meter, done, numbers = Meter(work), threading.Event(), count()
+    meter = Meter(work)
+    done = threading.Event()
+    numbers = count()
 
     def send() -> None:
         sent = time.perf_counter()

@@ -46,7 +46,8 @@ class System:
 
     def as_cache(self, driver: str = "") -> Self:
         """Make it a system for the cache workload: with a memory limit and a blocking client."""
-        self.is_cache, self.mixes = True, tuple(CACHE_MIXES)
+        self.is_cache = True
+        self.mixes = tuple(CACHE_MIXES)
         self.driver = driver or f"{self.driver.partition('_')[0]}_blocking"
         return self
 
@@ -108,9 +109,11 @@ class System:
         pids = self.pids or [process.pid for process in self.processes]
         servers = [psutil.Process(pid) for pid in pids]
         self._expect(output, "begin")
-        before, began = cpu_seconds(servers), time.perf_counter()
+        before = cpu_seconds(servers)
+        began = time.perf_counter()
         self._expect(output, "end")
-        spent, seconds = cpu_seconds(servers) - before, time.perf_counter() - began
+        spent = cpu_seconds(servers) - before
+        seconds = time.perf_counter() - began
         sample = msgspec.json.decode(output.readline(), type=Sample)
         return msgspec.structs.replace(
             sample,
@@ -171,7 +174,8 @@ class Gateway(RaftCache):
         [process] = self.processes
         assert process.stdin is not None, "the input is a pipe"
         os.write(process.stdin.fileno(), b"\n")
-        self.leader, self.target = self.target, first_line(process).rpartition(":")[2]
+        self.leader = self.target
+        self.target = first_line(process).rpartition(":")[2]
 
 
 def first_line(process: "subprocess.Popen[bytes]") -> str:
@@ -183,9 +187,9 @@ def first_line(process: "subprocess.Popen[bytes]") -> str:
 def free_ports(count: int) -> list[int]:
     """Return ports that are free now."""
     sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
+    ports = [bound.getsockname()[1] for bound in sockets]
+    for bound in sockets:
+        bound.close()
     return ports
 
 

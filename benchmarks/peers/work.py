@@ -106,7 +106,8 @@ class Meter:
         if now < self._begin or self.over:
             return not self.over
         if not self._started:
-            self._started, self._cpu = now, time.process_time()
+            self._started = now
+            self._cpu = time.process_time()
             say("begin")
             return True
         self._latencies.append(now - sent)

@@ -36,7 +36,7 @@ LARGEST: Final = "1" * _LIMITS.value_bytes
 """It consists of digits, so that only its end shows whether it is a number."""
 LARGE_KEYS: Final = 16
 _CONTAINED: Final = _LIMITS.request_bytes // _LIMITS.value_bytes - 1
-"""So many of the largest values fit in a request."""
+"""This many of the largest values fit in a request."""
 _GROUP_KEY_BYTES: Final = _LIMITS.request_bytes // GROUP_OPS_MAX - 64
 """The length of keys with which the largest group nearly fills a request."""
 _REWRITTEN: Final = REWRITTEN_BYTES_MAX // _LIMITS.value_bytes
@@ -110,7 +110,7 @@ def _session(send: Send) -> Fields:
 
 
 def _repeated(step: _Step, container: str, count: int, keys: int, send: Send) -> Fields:
-    """Return a request with a step so many times, on so many keys in turn."""
+    """Return a request with a step this many times, on this many keys in turn."""
     if step.stored is not None:
         keys = min(keys, LARGE_KEYS) if step.stored is LARGEST else keys
         _store(send, step.stored, keys)
@@ -135,7 +135,7 @@ def _cases_of(step: _Step, size: int) -> Iterator[Case]:
 
 
 def _nested(count: int) -> Fields:
-    """Return groups of groups, each of which is short, with at most so many parts in all."""
+    """Return groups of groups, each of which is short, with at most this many parts in all."""
     if count < 1 + 21:
         return {"op": "incr", "key": "0"}
     return {"op": "group", "do": [_nested((count - 1) // 21)] * 21}
@@ -179,7 +179,8 @@ def _on_all_keys(size: int) -> Iterator[Case]:
 
 def _on_jobs(size: int) -> Iterator[Case]:
     """Yield the cases on a queue whose jobs are all exhausted, and at the end of a delay."""
-    prefix, state = "queue/" + "q" * (KEY_BYTES_MAX - 50) + "/", encode_state(1, 2).decode()
+    prefix = "queue/" + "q" * (KEY_BYTES_MAX - 50) + "/"
+    state = encode_state(1, 2).decode()
     keys = [job_key(prefix.encode(), JOBS, job_id).decode() for job_id in range(size)]
 
     def stored(request: Fields, send: Send) -> Fields:

@@ -64,7 +64,8 @@ def _public() -> dict[str, Any]:
 
 def _rank(name: str) -> tuple[bool, bool, str, bool]:
     """Sort the clients first, errors last, and each asyncio class after its blocking one."""
-    value, stem = _public()[name], name.lower().removeprefix("async").lstrip("_")
+    value = _public()[name]
+    stem = name.lower().removeprefix("async").lstrip("_")
     is_error = inspect.isclass(value) and issubclass(value, Exception)
     return is_error, stem != "client", stem, stem != name.lower()
 
@@ -84,20 +85,24 @@ def _describe(name: str, value: Any) -> list[str]:
         f"A subclass of {', '.join(bases)}." if bases else "",
     ]
     if name.startswith("Async") and (twin := _public().get(name.removeprefix("Async"))):
-        shared = [one for one in members if one in _members(twin)]
+        shared = [member_name for member_name in members if member_name in _members(twin)]
         if shared:
-            listed = ", ".join(f"`{one}`" for one in shared)
+            listed = ", ".join(f"`{member_name}`" for member_name in shared)
             parts.append(_markdown(f"Described under :class:`{twin.__name__}`: {listed}."))
-        members = {one: member for one, member in members.items() if one not in shared}
+        members = {
+            member_name: member
+            for member_name, member in members.items()
+            if member_name not in shared
+        }
     return parts + _member_parts(name, members)
 
 
 def _member_parts(owner: str, members: dict[str, Member]) -> list[str]:
-    attributes = [one for one in members.values() if not one.is_method]
-    parts = ["\n".join(_item(f"`{one.declaration}`", one.doc) for one in attributes)]
-    for name, one in sorted(members.items(), key=lambda item: (item[0][0] == "_", item[0])):
-        if one.is_method:
-            parts += [f"#### `{owner}.{name}`", _code(one.declaration), _markdown(one.doc)]
+    attributes = [member for member in members.values() if not member.is_method]
+    parts = ["\n".join(_item(f"`{member.declaration}`", member.doc) for member in attributes)]
+    for name, member in sorted(members.items(), key=lambda item: (item[0][0] == "_", item[0])):
+        if member.is_method:
+            parts += [f"#### `{owner}.{name}`", _code(member.declaration), _markdown(member.doc)]
     return parts
 
 
@@ -113,18 +118,21 @@ def _constant(name: str) -> list[str]:
 def _members(kind: type) -> dict[str, Member]:
     """Return the public members of a class, with those that it inherits from private classes."""
     documented = {
-        one for base in kind.__mro__[1:] if base in _public().values() for one in base.__mro__
+        ancestor
+        for base in kind.__mro__[1:]
+        if base in _public().values()
+        for ancestor in base.__mro__
     }
     found: dict[str, Member] = {}
     for base in reversed(kind.__mro__):
         if base not in documented and base.__module__.startswith("raftcache."):
             for variable, written in _type_arguments(base):
-                for name, one in found.items():
-                    declaration = re.sub(rf"\b{variable}\b", written, one.declaration)
-                    found[name] = one._replace(declaration=declaration)
+                for name, member in found.items():
+                    declaration = re.sub(rf"\b{variable}\b", written, member.declaration)
+                    found[name] = member._replace(declaration=declaration)
             found |= _own_members(base)
     if issubclass(kind, Exception):  # their docstrings describe the attributes
-        found = {name: one for name, one in found.items() if one.doc or name == "code"}
+        found = {name: member for name, member in found.items() if member.doc or name == "code"}
     if issubclass(kind, Exception) or kind.__name__ in _RETURNED:
         found.pop("__init__", None)
     special = {"__init__", *_OPERATORS}
@@ -182,8 +190,9 @@ def _attributes(body: list[ast.stmt]) -> Iterator[tuple[str, Member]]:
 
 def _method(function: Any) -> Member:
     """Describe a property, or a function by its overloads if they have more exact types."""
-    node, doc = _parsed(function).body[0], inspect.cleandoc(function.__doc__ or "")
-    if any("property" in ast.unparse(one) for one in node.decorator_list):
+    node = _parsed(function).body[0]
+    doc = inspect.cleandoc(function.__doc__ or "")
+    if any("property" in ast.unparse(decorator) for decorator in node.decorator_list):
         return Member(f"{node.name}: {_unquoted(node.returns)}", doc, is_method=False)
     overloads = [] if node.name in {"__init__", "local"} else get_overloads(function)
     return Member("\n".join(map(_signature, overloads or [function])), doc, is_method=True)
@@ -192,20 +201,26 @@ def _method(function: Any) -> Member:
 def _signature(function: Any) -> str:
     """Return a signature with its annotations as they are written, and its default values."""
     node = _parsed(function).body[0]
-    written = {one.arg: one.annotation for one in ast.walk(node.args) if isinstance(one, ast.arg)}
+    written = {
+        argument.arg: argument.annotation
+        for argument in ast.walk(node.args)
+        if isinstance(argument, ast.arg)
+    }
     parameters: list[str] = []
-    for name, one in inspect.signature(function).parameters.items():
-        if one.kind is one.KEYWORD_ONLY and not any(text[0] == "*" for text in parameters):
+    for name, parameter in inspect.signature(function).parameters.items():
+        if parameter.kind is parameter.KEYWORD_ONLY and not any(
+            text[0] == "*" for text in parameters
+        ):
             parameters.append("*")
         if name not in {"self", "cls"}:
-            default = "" if one.default is one.empty else f" = {one.default!r}"
-            stars = {"VAR_POSITIONAL": "*", "VAR_KEYWORD": "**"}.get(one.kind.name, "")
+            default = "" if parameter.default is parameter.empty else f" = {parameter.default!r}"
+            stars = {"VAR_POSITIONAL": "*", "VAR_KEYWORD": "**"}.get(parameter.kind.name, "")
             parameters.append(f"{stars}{name}: {_unquoted(written[name])}{default}")
     begin = f"{'async ' * isinstance(node, ast.AsyncFunctionDef)}{node.name}("
     end = ")" if node.name == "__init__" else f") -> {_unquoted(node.returns)}"
     if len(line := f"{begin}{', '.join(parameters)}{end}") <= COLUMNS:
         return line
-    return "\n".join([begin, *(f"    {one}," for one in parameters), end])
+    return "\n".join([begin, *(f"    {parameter}," for parameter in parameters), end])
 
 
 def _unquoted(annotation: ast.expr | None) -> str:
@@ -221,7 +236,9 @@ def _markdown(doc: str) -> str:
     for block in doc.split("\n\n"):
         head, _, rest = block.partition("\n")
         if head in _SECTIONS:
-            entries = [one.partition(": ") for one in re.split(r"\n(?! )", textwrap.dedent(rest))]
+            entries = [
+                entry.partition(": ") for entry in re.split(r"\n(?! )", textwrap.dedent(rest))
+            ]
             parts += [head, "\n".join(_item(_link(name), text) for name, _, text in entries)]
         elif block.startswith("    "):
             parts.append(_code(textwrap.dedent(block)))

@@ -39,13 +39,13 @@ def configuration() -> str:
 
 def _rows_of_settings(rule: dict[str, Any], path: str) -> list[str]:
     rows = []
-    for name, each in rule["properties"].items():
-        if "properties" in each:
-            rows += _rows_of_settings(each, f"{path}{name}.")
+    for name, child_rule in rule["properties"].items():
+        if "properties" in child_rule:
+            rows += _rows_of_settings(child_rule, f"{path}{name}.")
             continue
-        meaning, _, allowed = each["description"].partition(" Allowed: ")
-        default = f"`{_yaml(each['default'])}`" if "default" in each else "none"
-        cells = (f"`{path}{name}`", default, _allowed(each, allowed), meaning)
+        meaning, _, allowed = child_rule["description"].partition(" Allowed: ")
+        default = f"`{_yaml(child_rule['default'])}`" if "default" in child_rule else "none"
+        cells = (f"`{path}{name}`", default, _allowed(child_rule, allowed), meaning)
         rows.append(_row(*cells))
     return rows
 
@@ -89,7 +89,8 @@ def _index_link(name: str) -> str:
 
 def _command(name: str, usage: str) -> str:
     found = find_command(name)
-    parser, (description, examples) = build_parser(name, found), describe(found)
+    parser = build_parser(name, found)
+    (description, examples) = describe(found)
     rows = [row for action in _own_actions(parser) if (row := _option(action))]
     table = ["| argument | meaning |\n| --- | --- |\n" + "".join(rows)] if rows else []
     return "\n".join(

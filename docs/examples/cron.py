@@ -47,7 +47,8 @@ def main(arguments: list[str]) -> int:
     if len(arguments) != 2:
         print("usage: cron.py NAME SECONDS", file=sys.stderr)
         return 64
-    name, period = arguments[0], float(arguments[1])
+    name = arguments[0]
+    period = float(arguments[1])
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with Client.local(session_ttl=SESSION_SECONDS) as cache:
         try:

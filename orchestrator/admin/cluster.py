@@ -67,7 +67,9 @@ class Members(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def quiet(self) -> bool:
         """Whether no change is under way."""
-        return not self.changing and not any(one.joins or one.leaves for one in self.members)
+        return not self.changing and not any(
+            member.joins or member.leaves for member in self.members
+        )
 
 
 class MembershipChange(msgspec.Struct, kw_only=True):

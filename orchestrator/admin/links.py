@@ -50,8 +50,12 @@ class LinkState(msgspec.Struct, frozen=True):
     def with_faults(self, added: Iterable[LinkFault]) -> "LinkState":
         """Add faults; they replace others with the same pair and message types."""
         new = list(added)
-        replaced = {(one.pair, frozenset(one.rule.types)) for one in new}
-        kept = [one for one in self.faults if (one.pair, frozenset(one.rule.types)) not in replaced]
+        replaced = {(fault.pair, frozenset(fault.rule.types)) for fault in new}
+        kept = [
+            fault
+            for fault in self.faults
+            if (fault.pair, frozenset(fault.rule.types)) not in replaced
+        ]
         return LinkState(self.cuts, (*kept, *new))
 
     def among(self, names: Iterable[str]) -> "LinkState":
@@ -59,7 +63,7 @@ class LinkState(msgspec.Struct, frozen=True):
         known = set(names)
         return LinkState(
             frozenset(pair for pair in self.cuts if known >= {*pair}),
-            tuple(one for one in self.faults if known >= {*one.pair}),
+            tuple(fault for fault in self.faults if known >= {*fault.pair}),
         )
 
     def without(self, names: Iterable[str]) -> "LinkState":
@@ -67,7 +71,7 @@ class LinkState(msgspec.Struct, frozen=True):
         healed = set(names)
         return LinkState(
             frozenset(pair for pair in self.cuts if not healed & {*pair}),
-            tuple(one for one in self.faults if not healed & {*one.pair}),
+            tuple(fault for fault in self.faults if not healed & {*fault.pair}),
         )
 
 
@@ -90,9 +94,9 @@ def links_from_rules(rules: Mapping[str, Sequence[FaultRule]]) -> LinkState:
 def parse_rules(fields: object) -> list[FaultRule]:
     """Decode the rules in a node's reply; skip those of an unknown, newer kind."""
     found = []
-    for one in fields if isinstance(fields, list) else []:
+    for entry in fields if isinstance(fields, list) else []:
         with suppress(msgspec.ValidationError):
-            found.append(msgspec.convert(one, FaultRule, strict=False))
+            found.append(msgspec.convert(entry, FaultRule, strict=False))
     return found
 
 
@@ -108,13 +112,13 @@ def rules_for(links: LinkState, name: str, reached: Iterable[str]) -> list[Fault
             rules.append(FaultRule(peer=target, direction="out", drop=1.0))
         elif target == name:
             rules.append(FaultRule(peer=source, direction="in", drop=1.0))
-    by_types = sorted(links.faults, key=lambda one: not one.rule.types)
-    for one in by_types:
-        source, target = one.pair
+    by_types = sorted(links.faults, key=lambda fault: not fault.rule.types)
+    for fault in by_types:
+        source, target = fault.pair
         if source == name:
-            rules.append(one.rule)
+            rules.append(fault.rule)
         elif target == name and source not in reached_nodes:
-            rules.append(msgspec.structs.replace(one.rule, peer=source, direction="in"))
+            rules.append(msgspec.structs.replace(fault.rule, peer=source, direction="in"))
     return rules
 
 
@@ -186,15 +190,15 @@ def as_json(links: LinkState) -> dict[str, Any]:
         "cuts": [{"from": source, "to": target} for source, target in sorted(links.cuts)],
         "links": [
             {
-                "from": one.source,
-                "to": one.rule.peer,
+                "from": fault.source,
+                "to": fault.rule.peer,
                 **{
                     name: value
-                    for name, value in msgspec.structs.asdict(one.rule).items()
+                    for name, value in msgspec.structs.asdict(fault.rule).items()
                     if name not in {"peer", "direction"} and value not in {None, ()}
                 },
             }
-            for one in links.faults
+            for fault in links.faults
         ],
     }
 
@@ -219,7 +223,7 @@ def describe_order(name: str, rules: Sequence[FaultRule]) -> str:
 def describe_faults(links: LinkState) -> list[str]:
     """Describe other faults, a line for each link, or for each direction if they differ."""
     faults = dict.fromkeys(
-        (one.pair, msgspec.structs.replace(one.rule, peer="")) for one in links.faults
+        (fault.pair, msgspec.structs.replace(fault.rule, peer="")) for fault in links.faults
     )
     lines: dict[tuple[Pair, FaultRule], str] = {}
     for (source, target), rule in faults:

@@ -70,7 +70,8 @@ def split_selectors(text: str) -> list[str]:
 def _resolve_one(text: str, candidates: Candidates, rng: random.Random) -> list[str]:
     if text in candidates.names:
         return [text]
-    up, names = candidates.up, candidates.names
+    up = candidates.up
+    names = candidates.names
     followers = [name for name in up if name != candidates.leader]
     groups = {
         "followers": followers,

@@ -93,8 +93,8 @@ def exclusive(*arguments: Argument) -> Argument:
 
     def add(parser: argparse.ArgumentParser) -> None:
         group = parser.add_mutually_exclusive_group()
-        for each in arguments:
-            each(group)
+        for add_argument in arguments:
+            add_argument(group)
 
     return add
 

@@ -16,7 +16,11 @@ def describe_comparison(comparison: Comparison) -> list[str]:
     if comparison.file_problem:
         first, *more = comparison.file_problem.splitlines()
         lines += [f"{FILE_NAME} can't be applied: {first}", *(f"  {line}" for line in more)]
-    described = [(one.name, text) for one in comparison.differences for text in _describe(one)]
+    described = [
+        (difference.name, text)
+        for difference in comparison.differences
+        for text in _describe(difference)
+    ]
     for text, names in _grouped(described).items():
         who = ", ".join(f"the {name}" if name == GATEWAY else name for name in names)
         lines.append(f"{who} still {'runs' if len(names) == 1 else 'run'} {text}")
@@ -27,7 +31,9 @@ def _describe(difference: Difference) -> Iterable[str]:
     if (build := difference.build) is not None:
         yield f"an old build ({build.running}, not {build.wanted}):  {difference.command}"
     if changes := difference.settings.items():
-        values = "; ".join(f"{name}: {one.running}, not {one.wanted}" for name, one in changes)
+        values = "; ".join(
+            f"{name}: {change.running}, not {change.wanted}" for name, change in changes
+        )
         yield f"with the old settings ({values}):  {difference.command}"
 
 

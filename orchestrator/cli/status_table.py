@@ -80,9 +80,9 @@ def cache_in_short(view: ClusterView) -> str:
     if keys is None:
         return ""
     counts = [status["counts"] for status in told if "counts" in status]
-    hits, misses = (sum(one[name] for one in counts) for name in ("hits", "misses"))
+    hits, misses = (sum(count[name] for count in counts) for name in ("hits", "misses"))
     expiries, evictions = (
-        max((one[name] for one in counts), default=0) for name in ("expiries", "evictions")
+        max((count[name] for count in counts), default=0) for name in ("expiries", "evictions")
     )
     used, most = (
         max(status["sizes"].get(name, 0) for status in told) for name in ("bytes", "bytes_max")

@@ -110,7 +110,8 @@ class CredentialFolder:
     def revoke(self, name: str) -> Path:
         """Remove a node or a client and its file; return the path of the file."""
         self._check_known(name)
-        nodes, clients = dict(self.trusted.nodes), dict(self.trusted.clients)
+        nodes = dict(self.trusted.nodes)
+        clients = dict(self.trusted.clients)
         path = self.path / (node_file(name) if name in nodes else client_file(name))
         nodes.pop(name, None)
         clients.pop(name, None)
@@ -158,7 +159,8 @@ class CredentialFolder:
 
     def _replace_cluster(self) -> RotationStage:
         """Take the next step: clients know a key before nodes use it, and longer than they do."""
-        pairs, known = self._cluster_pairs(), self.trusted.cluster
+        pairs = self._cluster_pairs()
+        known = self.trusted.cluster
         if len(known) == 1:
             pairs = [pairs[0], new_pair()]
             self._give_cluster_pairs(pairs)

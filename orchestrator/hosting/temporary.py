@@ -108,7 +108,8 @@ class TemporaryCluster(CleanupStack):
         Raises:
             OrchestratorError: it could not be started.
         """
-        paths, file = self.cluster.paths, self.folder / FILE_NAME
+        paths = self.cluster.paths
+        file = self.folder / FILE_NAME
         with locked(paths, "up"):
             state = self.cluster.state
             if not state.redis:
@@ -160,7 +161,8 @@ class TemporaryCluster(CleanupStack):
 def _write_file(folder: Path, nodes: int, clients: int, shape: str) -> PortReservation:
     """Write cluster.yaml with free ports; return their reservation."""
     text = f"cluster: throwaway\nnodes: {nodes}\nlimits: {{clients: {clients}}}\n{_CHAOS}{shape}"
-    host, start = parse_spec(text.encode()).spec.host, zlib.crc32(bytes(folder))
+    host = parse_spec(text.encode()).spec.host
+    start = zlib.crc32(bytes(folder))
     claim = reserve_ports(host, [*port_offsets(nodes), REDIS_OFFSET], start=start)
     if claim is None:
         raise BadConfiguration("found no free range of ports on this host")

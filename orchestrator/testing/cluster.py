@@ -216,7 +216,8 @@ class RaftCluster:
             OrchestratorError, RequestError: that failed.
         """
         self.close_clients()
-        self._recording, self._recorders = Recording(), 0
+        self._recording = Recording()
+        self._recorders = 0
         view = self.cluster.status()
         if self._suspect or not view.ready or view.faults:
             self.cluster.heal()

@@ -45,7 +45,9 @@ class RequestGenerator:
         self, random: Random, *, mixed: Sequence[str], tally: str, lock: str, ttls_ms: Sequence[int]
     ) -> None:
         self.random = random
-        self.mixed, self.tally, self.lock = mixed, tally, lock
+        self.mixed = mixed
+        self.tally = tally
+        self.lock = lock
         self._ttls_ms = ttls_ms
         self.revisions: dict[str, int] = {}
         """The revision at which this client last saw each key."""
@@ -95,8 +97,9 @@ class RequestGenerator:
 
     def _txn(self, key: str, value: str) -> Fields:
         """Return a transaction on two keys and a counter, with a condition."""
-        random, known = self.random, self.revisions.get(key, 0)
-        other = random.choice([one for one in self.mixed if one != key] or [key])
+        random = self.random
+        known = self.revisions.get(key, 0)
+        other = random.choice([candidate for candidate in self.mixed if candidate != key] or [key])
         compares = (
             {"key": key, "field": "mod_rev", "cmp": "=", "to": known},
             {"key": other, "field": "exists", "cmp": "=", "to": random.random() < 0.5},
@@ -132,11 +135,12 @@ def arguments_of(
 
     def parts(branch: str) -> tuple[Part, ...]:
         return tuple(
-            Part(op=one["op"], key=one["key"], args=arguments_of(one, clock_rate=clock_rate))
-            for one in request.get(branch, ())
+            Part(op=part["op"], key=part["key"], args=arguments_of(part, clock_rate=clock_rate))
+            for part in request.get(branch, ())
         )
 
-    ttl_ms, fence = request.get("ttl_ms"), request.get("fence")
+    ttl_ms = request.get("ttl_ms")
+    fence = request.get("fence")
     if ttl_ms is not None:
         ttl_ms = 0 if clock_rate is None else ttl_ms * 1_000 // clock_rate
     same = {name: request[name] for name in _SAME_NAMES if name in request}
@@ -148,7 +152,7 @@ def arguments_of(
         ttl_ms=ttl_ms,
         session=session if request.get("bind") else None,
         fence=None if fence is None else Fence(**fence),
-        compare=tuple(Compare(**one) for one in request.get("compare", ())),
+        compare=tuple(Compare(**condition) for condition in request.get("compare", ())),
         then=parts("then") or parts("do"),
         otherwise=parts("else"),
         **same,

@@ -33,7 +33,8 @@ class QueueAdmin:
         Yields:
             how many jobs a step has changed.
         """
-        store, seconds = self._store, self._client.seconds
+        store = self._store
+        seconds = self._client.seconds
         with self._client.session() as session:
             if action == "clear":
                 yield self._run(session, store.clear(seconds))

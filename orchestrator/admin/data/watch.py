@@ -98,7 +98,8 @@ class WatchStream:
             self.note(f"{self._node} does not answer any more: continues at {node}")
         if self._report_silence_at == math.inf:
             self.note(f"{node} answers again: the watch continues")
-        self._node, self._report_silence_at = node, None
+        self._node = node
+        self._report_silence_at = None
 
     def _on_failure(self, poll: RequestSpec[Any], error: RequestError | None) -> None:
         if error is not None and "next_rev" in error.extra:  # from a node that stops

@@ -73,7 +73,8 @@ class Operation(ABC):
             UsageError: no node would be left.
             OrchestratorError: the nodes can't be removed, or were not in time.
         """
-        names, is_remote = names_in(texts), self.cluster.is_remote
+        names = names_in(texts)
+        is_remote = self.cluster.is_remote
         strangers = [name for name in names if name not in self.before]
         if strangers and (by_name or is_remote):
             hint = f"the nodes are {', '.join(self.before)}" if is_remote else ""

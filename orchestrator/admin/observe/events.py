@@ -43,7 +43,8 @@ class EventQueue:
 
     def take(self, until_ms: float = float("inf")) -> Iterator[dict[str, Any]]:
         """Remove and yield the events up to this time."""
-        due, held = [], []
+        due = []
+        held = []
         for arrived_ms, number, event in self._held:
             has_time = isinstance(event.get("t_ms"), int | float)
             shown = event if self._times is None or not has_time else self._times.convert(event)
@@ -53,7 +54,7 @@ class EventQueue:
             else:
                 held.append((arrived_ms, number, event))
         self._held = held
-        yield from (shown for *_, shown in sorted(due, key=lambda one: one[:2]))
+        yield from (shown for *_, shown in sorted(due, key=lambda entry: entry[:2]))
 
 
 def listen_in_order(
@@ -114,7 +115,9 @@ def subscribe(
                     note("connected again")
                 reason = None
             elif reason is None or now_s > explained_s + EXPLAIN_SECONDS:
-                before, reason, explained_s = reason, explain(), now_s
+                before = reason
+                reason = explain()
+                explained_s = now_s
                 if reason != before:
                     note(f"{reason}\n{CONTINUES}")
     finally:

@@ -56,7 +56,7 @@ class Prober:
     ) -> dict[str, Reply | None]:
         """Send the same request to several nodes; wait for all replies, at most for ``seconds``.
 
-        The reply of a node that has not answered is None. With ``others_seconds``, wait only so
+        The reply of a node that has not answered is None. With ``others_seconds``, wait only this
         long for the others once a node has answered.
 
         Replies are matched by ``id``. Some operations use that field themselves, so an existing
@@ -74,7 +74,9 @@ class Prober:
             left_ms = int((deadline - time.monotonic()) * 1000)
             if left_ms <= 0:
                 break
-            pauses = [int(one.advance() or left_ms) for one in self._connectors.values()]
+            pauses = [
+                int(connector.advance() or left_ms) for connector in self._connectors.values()
+            ]
             for ready_socket, events in poller.poll(min(left_ms, *pauses)):
                 name = by_socket[ready_socket]
                 if ready_socket.closed:

@@ -86,7 +86,7 @@ def _transfer(node: NodeView, view: ClusterView) -> _Phase | None:
     if own and own["step"] in _DONE:
         share = f"{100 * own['bytes'] // own['size_bytes']} %"
         return _Phase(own["step"], own["bytes"], f"has {_DONE[own['step']]} {share} of a snapshot")
-    leader = next((one.status or {} for one in view.nodes if one.name == view.leader), {})
+    leader = next((shown.status or {} for shown in view.nodes if shown.name == view.leader), {})
     written = leader.get("snapshot_progress")
     states = {peer["state"] for peer in leader.get("peers", []) if peer["id"] == node.name}
     if written and "snapshot" in states:

@@ -100,7 +100,7 @@ def _require_one_cluster(statuses: Mapping[str, Reply]) -> None:
 def _records(members: Sequence[Mapping[str, Any]], working: Mapping[str, str]) -> list[NodeRecord]:
     """Return a record for each name. A node that is being replaced has two members."""
     records: dict[str, NodeRecord] = {}
-    for member in sorted(members, key=lambda one: int(one["incarnation"])):
+    for member in sorted(members, key=lambda listed: int(listed["incarnation"])):
         name = str(member["id"])
         client = working.get(name, str(member["client"]))
         votes = member["role"] == "voter" or (name in records and records[name].voter)

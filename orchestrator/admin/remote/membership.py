@@ -34,7 +34,9 @@ class RemoteOperation(Operation):
         return ChangeExecutor(self.state, MembershipRequests(self.cluster, self.state))
 
     def _address_conflict(self, node: NewNode) -> str:
-        others = [one.client for one in self._members.of(node.name) if one.client != node.client]
+        others = [
+            member.client for member in self._members.of(node.name) if member.client != node.client
+        ]
         return f"{node.name} is a member already, at {shown(others[0])}" if others else ""
 
     def _plan_addition(self, node: NewNode) -> tuple[MembershipChange, list[NodeRecord]]:

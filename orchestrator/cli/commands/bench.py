@@ -99,7 +99,8 @@ def run_bench(call: Call) -> None:
         bin/cluster bench --batch 100 --seconds 10 --json
         bin/cluster bench --profile   # where the leader's time goes
     """
-    options, console = call.options, call.console
+    options = call.options
+    console = call.console
     loads = _loads(options)
     times = SUITE_TIMES
     if options.profile is not None:
@@ -171,7 +172,8 @@ def _loads(options: argparse.Namespace) -> list[Load]:
             return list(SUITE)
         return [msgspec.structs.replace(load, value_bytes=options.value) for load in SUITE]
     is_cache = options.mix in CACHES
-    clients, in_flight = options.clients or (8 if is_cache else 64), options.in_flight or 1
+    clients = options.clients or (8 if is_cache else 64)
+    in_flight = options.in_flight or 1
     if is_cache and (clients > PROCESSES_MAX or in_flight > 1 or (options.batch or 1) > 1):
         raise UsageError(
             f"--mix cache starts up to {PROCESSES_MAX} processes that make one call at a time",
@@ -206,7 +208,8 @@ class _Progress:
 
     def begin(self, load: Load) -> None:
         self._number += 1
-        self._title, self._batch = f"{self._number}/{self._count}  {load.name}", load.batch
+        self._title = f"{self._number}/{self._count}  {load.name}"
+        self._batch = load.batch
         self.show(self._title)
 
     def tick(self, answered: int, seconds: float) -> None:
@@ -225,7 +228,8 @@ class _Progress:
 def _format_row(row: Row) -> str:
     speed = row.cluster
     times = "".join(
-        f"{_short(each):>7}" for each in (speed.p50_ms, speed.p90_ms, speed.p99_ms, speed.max_ms)
+        f"{_short(latency_ms):>7}"
+        for latency_ms in (speed.p50_ms, speed.p90_ms, speed.p99_ms, speed.max_ms)
     )
     return (
         f"{row.load.name:<23}{_many(speed.per_second):>9}{times}{_short(speed.cpu_us):>6}"

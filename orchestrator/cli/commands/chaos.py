@@ -127,13 +127,15 @@ def _dry_run(call: Call, scenario: Scenario, seed: int) -> int:
         seconds=scenario.duration_ms / 1_000,
         timeline=[
             {
-                "at_s": one.at_ms / 1_000,
-                "action": one.step.action,
-                "selector": one.step.selector,
-                "for_s": None if one.step.for_ms is None else one.step.for_ms / 1_000,
-                "line": one.step.line,
+                "at_s": planned_step.at_ms / 1_000,
+                "action": planned_step.step.action,
+                "selector": planned_step.step.selector,
+                "for_s": None
+                if planned_step.step.for_ms is None
+                else planned_step.step.for_ms / 1_000,
+                "line": planned_step.step.line,
             }
-            for one in planned
+            for planned_step in planned
         ],
     )
     return EXIT_OK

@@ -19,7 +19,8 @@ from ...hosting.folder.paths import describe_non_file
 from ..command import Call, argument, command, switch
 
 HEAD_BYTES = 4_096
-_LOG, _SNAPSHOT = b"RAFTCWAL", b"RAFTCSNP"
+_LOG = b"RAFTCWAL"
+_SNAPSHOT = b"RAFTCSNP"
 _IDENTITY = (b'"node_id"', b'"cluster_id"')
 
 

@@ -58,7 +58,8 @@ def run_credentials_add(call: Call) -> None:
         bin/cluster credentials add keys dashboard --role read
         bin/cluster credentials add keys n4 --node
     """
-    folder, options = CredentialFolder(call.options.folder), call.options
+    folder = CredentialFolder(call.options.folder)
+    options = call.options
     if options.node and options.role:
         raise UsageError("--role is for clients, not for nodes")
     if options.node:
@@ -103,7 +104,8 @@ def run_credentials_replace(call: Call) -> None:
         bin/cluster credentials replace keys web --next   # the client has its file
         bin/cluster credentials replace keys cluster      # identifies the nodes
     """
-    folder, options = CredentialFolder(call.options.folder), call.options
+    folder = CredentialFolder(call.options.folder)
+    options = call.options
     step = folder.replace(options.name, proceed=options.proceed)
     kind = "node" if options.name in folder.trusted.nodes else "client"
     kind = CLUSTER if options.name == CLUSTER else kind

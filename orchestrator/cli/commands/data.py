@@ -165,7 +165,8 @@ def run_set(call: Call) -> None:
     """
     options = call.options
     value = _value(call)
-    key, ttl = _non_empty(options.key), _ttl_seconds(call)
+    key = _non_empty(options.key)
+    ttl = _ttl_seconds(call)
     with _client(call) as client:
         written = client.write(
             key, value, if_mod_rev=options.if_rev, ttl=ttl, keep_ttl=options.keep_ttl
@@ -382,7 +383,8 @@ def run_keys(call: Call) -> None:
         bin/cluster keys --count          # only the number of keys
         bin/cluster keys -- -old          # a prefix that begins with a dash
     """
-    options, console = call.options, call.console
+    options = call.options
+    console = call.console
     prefix = os.fsencode(options.prefix)
     found: list[Any] = []
     with _client(call) as client:
@@ -440,7 +442,8 @@ def run_watch(call: Call) -> None:
     """
     from ...admin.data.watch import WatchStream
 
-    options, console = call.options, call.console
+    options = call.options
+    console = call.console
     if options.key is not None and options.prefix is not None:
         raise UsageError("a KEY, or a --prefix: one of the two")
     key = None if options.key is None else _non_empty(options.key)

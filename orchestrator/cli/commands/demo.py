@@ -79,7 +79,7 @@ def _failover(call: Call) -> int:
 def _list(console: Console) -> int:
     from ...verification.demo.lessons.catalogue import LESSONS
 
-    rules = [(one.rule, one.name) for one in LESSONS if one.rule]
+    rules = [(listed.rule, listed.name) for listed in LESSONS if listed.rule]
     console.say(f"Lessons, for `{PROGRAM} demo LESSON`:")
     for lesson in LESSONS:
         console.say(f"  {console.paint(lesson.name, 'bold')}\n    {lesson.about}")
@@ -87,7 +87,7 @@ def _list(console: Console) -> int:
     for rule, name in rules:
         console.say(f"  {console.paint(rule.name, 'bold')}, in {name}\n    {rule.about}")
     console.document(
-        lessons=[{"name": one.name, "about": one.about} for one in LESSONS],
+        lessons=[{"name": listed.name, "about": listed.about} for listed in LESSONS],
         rules=[{"name": rule.name, "about": rule.about, "lesson": name} for rule, name in rules],
     )
     return EXIT_OK

@@ -45,7 +45,9 @@ def _cluster_without_file(call: Call) -> Paths | None:
 
     It takes precedence over a cluster.yaml further up, which belongs to another cluster.
     """
-    file, state, here = call.options.file, call.options.state, working_folder()
+    file = call.options.file
+    state = call.options.state
+    here = working_folder()
     if state is not None:
         return None
     if file is not None:

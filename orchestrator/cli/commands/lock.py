@@ -65,7 +65,7 @@ def _ttl_ms(text: str) -> int:
         type=to_seconds,
         default=0.0,
         metavar="5s",
-        help="wait so much longer if the previous holder did not release the lock; the same for "
+        help="wait this much longer if the previous holder did not release the lock; the same for "
         "all users of the name (default: 0s)",
     ),
     argument("command", nargs="*", metavar="CMD", help="command and its arguments, after --"),
@@ -87,7 +87,8 @@ def run_lock(call: Call) -> int:
         bin/cluster lock nightly --wait 10s -- ./backup.sh   # 75: it is held
         bin/cluster lock deploy --ttl 60s --delay 10s -- make deploy
     """
-    options, console = call.options, call.console
+    options = call.options
+    console = call.console
     if not options.command:
         raise UsageError("which command?", hint=f"{PROGRAM} lock NAME -- CMD ARGUMENTS")
     if not options.name:

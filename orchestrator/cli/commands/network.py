@@ -172,7 +172,8 @@ def run_link(call: Call) -> None:
 
 def _inject(call: Call, verb: str, change: LinkPlan) -> None:
     """Inject a fault and report its effect; with ``--for``, remove it afterwards."""
-    console, duration = call.console, call.options.duration
+    console = call.console
+    duration = call.options.duration
 
     def undo() -> None:
         _report_healed(console, control.undo(call.paths, change, verb))

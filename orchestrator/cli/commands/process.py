@@ -77,7 +77,8 @@ def run_pause(call: Call) -> None:
 
 def _inject(call: Call, fault: str, done: str, inject: Callable[..., Failover]) -> None:
     """Inject a fault and report its effect; with ``--for``, undo it afterwards."""
-    options, console = call.options, call.console
+    options = call.options
+    console = call.console
     nodes: list[str] = options.nodes
     if options.duration is not None:
         # The nodes must be known before the fault, because a Ctrl-C may come at any time.
@@ -208,9 +209,9 @@ def run_restart(call: Call) -> None:
         bin/cluster restart --rolling   # the cluster stays available
     """
     began = time.monotonic()
-    options, console = call.options, call.console
+    console = call.console
     names, view = process_control.restart(
-        call.paths, options.nodes, rolling=options.rolling, notify=console.note
+        call.paths, call.options.nodes, rolling=call.options.rolling, notify=console.note
     )
     fields = _report_started(console, "restarted", names, view, began)
     state = load_existing(call.paths)

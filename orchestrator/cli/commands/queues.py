@@ -42,14 +42,17 @@ def run_queue(call: Call) -> int:
         bin/cluster queue mail discard 17 18
         bin/cluster queue mail clear --namespace shop:
     """
-    options, console = call.options, call.console
+    options = call.options
+    console = call.console
     if options.action == "clear" and options.ids:
         raise UsageError("`clear` deletes all jobs, and takes no ID: `discard` deletes failed ones")
     try:
         prefix = Queue("queue", options.name, namespace=os.fsencode(options.namespace)).prefix
     except ValueError as error:
         raise UsageError(f"this is not the name of a queue: {error}") from error
-    done, verb, notes = 0, _DONE[options.action], ProgressNotes(console.note)
+    done = 0
+    verb = _DONE[options.action]
+    notes = ProgressNotes(console.note)
     ids = sorted({*options.ids})
     with closing(call.cluster.client(TIMEOUT_SECONDS)) as client:
         if not client.count(prefix):

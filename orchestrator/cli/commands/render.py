@@ -65,7 +65,8 @@ def run_render(call: Call) -> None:
         bin/cluster render kubernetes > raftcache.yaml
         bin/cluster render compose > compose.yaml
     """
-    options, console = call.options, call.console
+    options = call.options
+    console = call.console
     spec = _read(call)
     if options.hosts:
         spec = msgspec.structs.replace(spec, hosts=options.hosts)

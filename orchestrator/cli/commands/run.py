@@ -35,7 +35,8 @@ if TYPE_CHECKING:
     from ...verification.chaos.scenario import Scenario
 
 ENDPOINTS = "RAFTCACHE_ENDPOINTS"
-FENCE_KEY, FENCE_CREATE_REV = "RAFTCACHE_FENCE_KEY", "RAFTCACHE_FENCE_CREATE_REV"
+FENCE_KEY = "RAFTCACHE_FENCE_KEY"
+FENCE_CREATE_REV = "RAFTCACHE_FENCE_CREATE_REV"
 
 
 class NoSuchCommand(OrchestratorError):  # noqa: N818 - named for the fact
@@ -70,13 +71,13 @@ def run_run(call: Call) -> int:
     """
     from ...hosting.temporary import NODES, TemporaryCluster
 
-    options, console = call.options, call.console
-    command: list[str] = options.command
+    console = call.console
+    command: list[str] = call.options.command
     if not command:
         raise UsageError("which command?", hint=f"{PROGRAM} run -- CMD ARGUMENTS")
     require_program(command[0])
     scenario = _scenario(call)
-    size = scenario.nodes if scenario else options.nodes or NODES
+    size = scenario.nodes if scenario else call.options.nodes or NODES
     shape = scenario.shape if scenario else ""
     began = time.monotonic()
     chaos: dict[str, Any] = {"report": None}
@@ -95,7 +96,11 @@ def run_run(call: Call) -> int:
         else:
             code, chaos = _perform_with_faults(call, command, environment, faults)
     console.note(f"it ended with {code}; the cluster is gone, nothing is left")
-    if code == EXIT_OK and faults is not None and not all(one.met for one in faults.expectations):
+    if (
+        code == EXIT_OK
+        and faults is not None
+        and not all(expectation.met for expectation in faults.expectations)
+    ):
         code = EXIT_CHECK_FAILED
     console.document(
         ok=code == EXIT_OK,

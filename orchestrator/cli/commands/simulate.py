@@ -37,7 +37,7 @@ PROGRESS_SECONDS = (1.0, 10.0)
 SHRINK_SECONDS = 120.0
 TAIL_LINES = 20
 ENOUGH_SEEDS = 500
-"""After so many seeds, crash points that were never reached are listed."""
+"""After this many seeds, crash points that were never reached are listed."""
 
 
 @command(
@@ -179,7 +179,8 @@ def _one(call: Call, seed: int, options: Options) -> int:
 
 
 def _many(call: Call, options: Options) -> int:
-    given, console = call.options, call.console
+    given = call.options
+    console = call.console
     first = 1 if given.seed is None else given.seed
     end = first + (given.seeds if given.seeds is not None else SEEDS_MAX)
     minutes = given.minutes or (None if given.seeds is not None else MINUTES)
@@ -189,7 +190,8 @@ def _many(call: Call, options: Options) -> int:
         f"seeds from {first}, profile {options.profile}, {until}, {min(cores(), end - first)} "
         f"workers{_changes_in_words(options)}"
     )
-    tally, interrupted = Tally(), False
+    tally = Tally()
+    interrupted = False
     progress = _Progress(console)
     series = run_seeds(first, end, options)
     shrunk = None
@@ -213,7 +215,7 @@ def _many(call: Call, options: Options) -> int:
     progress.end()
     _say_tally(console, tally, options)
     if tally.failed and not interrupted:
-        shrunk = _report_failure(call, min(tally.failed, key=lambda one: one.seed), options)
+        shrunk = _report_failure(call, min(tally.failed, key=lambda outcome: outcome.seed), options)
     _say_verdict(console, tally, interrupted=interrupted)
     console.document(
         ok=tally.ok,
@@ -315,8 +317,8 @@ def _report_failure(call: Call, failed: Outcome, options: Options) -> Shrunk | N
     call.console.say()
     call.console.say(f"the smallest run that fails like this, found in {found.runs} runs:")
     call.console.say(f"  {world_in_words(found.options, failed.seed)}")
-    strikes = ", ".join(f"{number} {kind}" for number, kind in found.outcome.strikes)
-    call.console.say(f"  faults: {strikes or 'none'}")
+    faults = ", ".join(f"{number} {kind}" for number, kind in found.outcome.strikes)
+    call.console.say(f"  faults: {faults or 'none'}")
     _say_failure(call.console, found.outcome, found.options)
     return found
 
@@ -353,7 +355,7 @@ def _say_verdict(console: Console, tally: Tally, *, interrupted: bool) -> None:
         f"({rate * 3_600:,.0f} an hour), {tally.events:,} events, {tally.operations:,} operations "
         f"of clients, {tally.fault_count:,} faults injected"
     )
-    failed = sorted([one.seed for one in tally.failed] + [lost.seed for lost in tally.lost])
+    failed = sorted([outcome.seed for outcome in tally.failed] + [lost.seed for lost in tally.lost])
     verdict = f"FAILED: {len(failed)}, seeds {', '.join(map(str, failed[:10]))}"
     console.say(console.paint("all guarantees were kept" if tally.ok else verdict, "bold"))
 

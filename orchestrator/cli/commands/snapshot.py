@@ -77,7 +77,8 @@ def _save(call: Call) -> None:
     from ...hosting.folder.backups import BackupFolder
     from ..streams import is_standard_output
 
-    options, target = call.options, Path(call.options.path)
+    options = call.options
+    target = Path(call.options.path)
     if is_standard_output(options.path):
         _save_to_standard_output(call)
         return
@@ -170,9 +171,11 @@ def _save_file(call: Call, target: Path) -> "Saved":
 def _inspect(call: Call) -> None:
     from ...hosting.lifecycle.snapshots import inspect_snapshot
 
-    source, console = Path(call.options.path), call.console
+    source = Path(call.options.path)
+    console = call.console
     found = inspect_snapshot(source, ProgressNotes(console.note))
-    held, taken = found.contents, found.taken
+    held = found.contents
+    taken = found.taken
     console.say(f"{source} is intact: {format_size(held.size_bytes)}")
     console.say(f"  taken       {f'{taken:%Y-%m-%d %H:%M:%S} UTC' if taken else 'unknown'}")
     console.say(f"  cluster id  {held.cluster_id}")
@@ -217,8 +220,10 @@ def _restore(call: Call) -> None:
     )
     for warning in restored.warnings:
         call.console.note(f"warning: {warning}")
-    state, held = restored.state, restored.contents
-    size, keys = len(state.nodes), held.keys - restored.bound_keys - restored.expired_keys
+    state = restored.state
+    held = restored.contents
+    size = len(state.nodes)
+    keys = held.keys - restored.bound_keys - restored.expired_keys
     call.console.say(
         f"restored {counted(keys, 'key')} as of revision {held.revision:,} into a new "
         f"cluster, '{state.cluster}'"

@@ -130,7 +130,8 @@ def _check_gateway(spec: Spec, walk: SpecReader) -> None:
 
 def _check_address(spec: Spec, walk: SpecReader, name: str, field: str, offset: int) -> None:
     """Check the address of one protocol, whose fields begin with ``field``."""
-    host, port = getattr(spec, f"{field}_host"), getattr(spec, f"{field}_port")
+    host = getattr(spec, f"{field}_host")
+    port = getattr(spec, f"{field}_port")
     if port is None:
         return
     mark = walk.marks[f"{field}_port"]

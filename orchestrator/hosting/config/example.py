@@ -29,7 +29,8 @@ def example() -> str:
         large_transactions="split",
         chaos_enabled=True,
     )
-    text, section = _HEAD, ""
+    text = _HEAD
+    section = ""
     for name, row in SETTINGS.items():
         if row.value(spec) is None or name in _SELDOM_NEEDED:
             continue

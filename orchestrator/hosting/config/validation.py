@@ -79,7 +79,7 @@ class SpecReader:
         check, fields = entry
         if isinstance(value, Sequence) and isinstance(check, Rule) and check.takes_list:
             # No rule accepts "{...}", so an item that is no single value is refused.
-            texts = [one.text if isinstance(one, Scalar) else "{...}" for one in value.items]
+            texts = [item.text if isinstance(item, Scalar) else "{...}" for item in value.items]
             value = Scalar(value.mark, ",".join(texts), quoted=True)
         if not isinstance(value, Scalar):
             self.problem(value.mark, f"{path}: expected a single value")
@@ -115,9 +115,11 @@ def _unknown_setting(name: str, path: str, table: "dict[str, Entry]") -> str:
 
 def _section_with(name: str, table: "dict[str, Entry]") -> str:
     """Return the section of a setting that was written outside of it, or as `section.name`."""
-    sections = {one: entry for one, entry in table.items() if isinstance(entry, dict)}
+    sections = {section: entry for section, entry in table.items() if isinstance(entry, dict)}
     named, _, last = name.rpartition(".")
-    found = (one for one, entry in sections.items() if last in entry and named in {"", one})
+    found = (
+        section for section, entry in sections.items() if last in entry and named in {"", section}
+    )
     return next(found, "")
 
 

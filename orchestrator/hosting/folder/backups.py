@@ -44,7 +44,7 @@ def describe_folder(folder: Path) -> str:
     backups = backups_in(folder)
     if not backups:
         return "this is a folder; name a file"
-    clusters = len({one.cluster_id for one in backups})
+    clusters = len({backup.cluster_id for backup in backups})
     owners = f" of {clusters} different clusters" if clusters > 1 else ""
     return f"this is a folder of backups{owners}; the newest is {shell_word(max(backups).path)}"
 
@@ -70,9 +70,11 @@ class BackupFolder:
         """Keep ``saved`` and the newest others with this id, ``keep`` in all; return the rest."""
         name = re.compile(re.escape(self._cluster) + r"-\d{8}T\d{6}\.\d{3}Z\.snapshot")
         others = [
-            one.path
-            for one in backups_in(self._folder)
-            if one.cluster_id == cluster_id and name.fullmatch(one.path.name) and one.path != saved
+            backup.path
+            for backup in backups_in(self._folder)
+            if backup.cluster_id == cluster_id
+            and name.fullmatch(backup.path.name)
+            and backup.path != saved
         ]
         oldest = sorted(others, reverse=True)[keep - 1 :]
         try:

@@ -56,7 +56,8 @@ def data_on_disk(paths: Paths, state: ClusterState, notes: ProgressNotes) -> Clu
         CheckFailed: fewer than a majority of the directories are readable.
     """
     best: tuple[str, Recovered] | None = None
-    readable, problems = 0, []
+    readable = 0
+    problems = []
     for node in state.nodes:
         if not node.voter:
             continue

@@ -48,11 +48,11 @@ def _from_settings(paths: Paths) -> Fields | None:
             found.append(settings)
     if not found:
         return None
-    one = found[0]
+    first_found = found[0]
     return {
-        "cluster": one["cluster"],
-        "cluster_id": one["cluster_id"],
-        "durability": one.get("storage", {}).get("durability", "fsync"),
+        "cluster": first_found["cluster"],
+        "cluster_id": first_found["cluster_id"],
+        "durability": first_found.get("storage", {}).get("durability", "fsync"),
         "nodes": [
             NodeRecord(
                 settings["node_id"],
@@ -86,8 +86,14 @@ def _from_nodes(run: Run) -> Fields | None:
         "cluster_id": status["cluster_id"],
         "durability": status["durability"],
         "nodes": [
-            _record(one["id"], one["incarnation"], one["client"], one["peer"], one["role"])
-            for one in members["members"]
+            _record(
+                member["id"],
+                member["incarnation"],
+                member["client"],
+                member["peer"],
+                member["role"],
+            )
+            for member in members["members"]
         ],
     }
 
@@ -98,7 +104,8 @@ def _from_identities(paths: Paths) -> Fields | None:
     from raftcache.storage.files import OS_FILES  # noqa: PLC0415 - likewise
     from raftcache.storage.identity import read_identity  # noqa: PLC0415 - likewise
 
-    nodes, first = [], None
+    nodes = []
+    first = None
     for folder in sorted(paths.nodes.glob("*")):
         try:
             identity = read_identity(OS_FILES, str(folder))
@@ -107,7 +114,8 @@ def _from_identities(paths: Paths) -> Fields | None:
         if identity is None or identity.node_id != folder.name:
             continue  # the archived directory of a node that has left the cluster
         place = next(
-            (one for one in identity.configuration.members if one.node_id == folder.name), None
+            (member for member in identity.configuration.members if member.node_id == folder.name),
+            None,
         )
         if place is None:
             return None

@@ -60,7 +60,9 @@ def compare(
     paths: Paths, state: ClusterState, view: ClusterView, served: GatewayView | None
 ) -> Comparison:
     """Compare the nodes that answer, and the gateway. Without a valid file, only their builds."""
-    build, spec, problem = build_in(), None, ""
+    build = build_in()
+    spec = None
+    problem = ""
     try:
         if paths.file is not None and find_spec("yaml"):  # `status` works without the extra.
             spec = slowed(read_spec(paths.file).spec, state.slow)
@@ -72,7 +74,10 @@ def compare(
         _difference(name, told["build"], build, settings_as_text(told.get("settings", {})), wanted)
         for name, told in view.statuses.items()
     ]
-    needs_restart = any(one.build or one.settings.keys() - LIVE_SETTINGS.keys() for one in found)
+    needs_restart = any(
+        difference.build or difference.settings.keys() - LIVE_SETTINGS.keys()
+        for difference in found
+    )
     wanted = {} if spec is None else gateway.wanted_settings(paths, state, spec)
     if served is None:
         found.append(_difference(GATEWAY, build, build, gateway.NOT_SERVING, wanted))
@@ -80,16 +85,22 @@ def compare(
         found.append(_difference(GATEWAY, served.build, build, served.settings, wanted))
     command = f"{PROGRAM} up" + (f" --slow {state.slow}" if state.slow > 1 else "")
     package = None if state.supervisor is None else Supervisor(paths).package(state.supervisor)
-    if package is not None and any(one.build for one in found) and build_in(package) != build:
+    if (
+        package is not None
+        and any(difference.build for difference in found)
+        and build_in(package) != build
+    ):
         # supervisord takes the code from another installation than this command.
         command = _full_restart(state)
     elif needs_restart:
         command = f"{PROGRAM} restart --rolling"
     if problem:
         command = f"correct {FILE_NAME}, then {command}"
-    outdated = [one for one in found if one.build or one.settings]
+    outdated = [difference for difference in found if difference.build or difference.settings]
     return Comparison(
-        build, [msgspec.structs.replace(one, command=command) for one in outdated], problem
+        build,
+        [msgspec.structs.replace(difference, command=command) for difference in outdated],
+        problem,
     )
 
 

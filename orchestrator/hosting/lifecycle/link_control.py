@@ -63,7 +63,7 @@ class LinkPlan(msgspec.Struct, frozen=True, kw_only=True):
 
     def undone(self, links: LinkState) -> LinkState:
         """Return the links without the change; cuts that it has replaced don't come back."""
-        rest = tuple(one for one in links.faults if one not in self.faults)
+        rest = tuple(fault for fault in links.faults if fault not in self.faults)
         return LinkState(links.cuts - self.cuts, rest)
 
 
@@ -330,7 +330,9 @@ def _remove_faults(
 ) -> HealResult:
     began = time.monotonic()
     with _open_network(paths, verb) as network:
-        before, after, view = network.links, change(network), network.view
+        before = network.links
+        after = change(network)
+        view = network.view
         network.impose(after)
         if before and wait:  # until all have caught up, or that takes unusually long
             for _ in polling(WAIT_SECONDS * network.state.slowness, _POLL_SECONDS):
@@ -340,7 +342,7 @@ def _remove_faults(
     return HealResult(
         removed=LinkState(
             before.cuts - after.cuts,
-            tuple(one for one in before.faults if one not in after.faults),
+            tuple(fault for fault in before.faults if fault not in after.faults),
         ),
         left=after,
         view=view,

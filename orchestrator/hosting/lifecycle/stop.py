@@ -220,4 +220,4 @@ def _remove_sockets(paths: Paths) -> None:
 
 def processes_running(run_id: str, module: str) -> list[Process]:
     """Return the processes of a run that run this module."""
-    return [one for one in processes_of_run(run_id) if module in arguments_of(one.pid)]
+    return [process for process in processes_of_run(run_id) if module in arguments_of(process.pid)]

@@ -30,7 +30,7 @@ class LocalOperation(Operation):
     state: ClusterState
 
     def __init__(self, paths: Paths, state: ClusterState, notify: Notify) -> None:
-        super().__init__(LocalAccess(paths), state, [one.name for one in state.nodes], notify)
+        super().__init__(LocalAccess(paths), state, [node.name for node in state.nodes], notify)
         self.paths = paths
         self.gone: set[str] = set()
         """Nodes that were removed when an interrupted operation was finished."""
@@ -74,7 +74,8 @@ class LocalOperation(Operation):
         Raises:
             OrchestratorError: as for :meth:`add` and :meth:`remove`.
         """
-        words, missing = f"scale {size}", size - len(self.before)
+        words = f"scale {size}"
+        missing = size - len(self.before)
         if missing > 0:
             require_quorum(self.view)
             self.carry_out(*plan_addition(self.state, missing, words), seconds=seconds)
@@ -111,7 +112,8 @@ def begin(
         operation = LocalOperation(paths, state, notify)
         if state.change is not None:
             resolve_interrupted(state, operation.executor(), notify, given_up=names_in(given_up))
-            before, operation = operation.before, LocalOperation(paths, state, notify)
+            before = operation.before
+            operation = LocalOperation(paths, state, notify)
             operation.gone = {*before} - {*operation.before}
         yield operation
         save(paths, state)

@@ -66,7 +66,8 @@ class MembershipEffects(MembershipRequests):
         This deletes an older archive of a removed node with the same name, because the other nodes
         had all its data.
         """
-        directory, kept = self._paths.data(name), self._paths.nodes / where
+        directory = self._paths.data(name)
+        kept = self._paths.nodes / where
         if directory.is_dir() and not kept.exists():
             directory.rename(kept)
         if ".removed-" in where:
@@ -123,7 +124,7 @@ def await_quiet(paths: Paths, state: ClusterState, seconds: float) -> None:
     for _ in polling(seconds, QUIET_POLL_SECONDS):
         if (members := effects.members()).quiet:
             return
-    joining = ", ".join(one.id for one in members.members if one.joins)
+    joining = ", ".join(member.id for member in members.members if member.joins)
     raise TryAgain(
         f"{joining or 'the restarted node'} has not become a voter within {seconds:g} s",
         hint=f"{PROGRAM} status   shows the state of all nodes",

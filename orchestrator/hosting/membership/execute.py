@@ -144,7 +144,7 @@ class LocalExecutor(ChangeExecutor):
         return kept
 
     def _remove_records(self, names: list[str]) -> None:
-        self._state.nodes = [one for one in self._state.nodes if one.name not in names]
+        self._state.nodes = [node for node in self._state.nodes if node.name not in names]
 
     def _await_votes(self, change: MembershipChange, deadline: Deadline) -> None:
         """Wait until all new nodes are voters and have caught up; report their progress."""
@@ -199,7 +199,7 @@ class LocalExecutor(ChangeExecutor):
         """
         waiting = []
         for name in names:
-            latest = max(members.of(name), key=lambda one: one.incarnation, default=None)
+            latest = max(members.of(name), key=lambda member: member.incarnation, default=None)
             votes = latest is not None and latest.stays_voter and len(members.of(name)) == 1
             if not votes:
                 waiting.append(name)

@@ -9,7 +9,9 @@ from ..config.spec import PORT_BAND, PORTS_REFUSED_BY_BROWSERS
 from .process import command_line
 from .runs import belongs_to, cluster_folder_of
 
-AUTO_FIRST, AUTO_LAST, AUTO_STEP = 10_000, 32_000, 400
+AUTO_FIRST = 10_000
+AUTO_LAST = 32_000
+AUTO_STEP = 400
 
 
 def is_free(host: str, port: int) -> bool:

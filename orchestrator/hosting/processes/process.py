@@ -21,7 +21,10 @@ JOB_VARIABLE = "RAFTCACHE_JOB"
 _PROC = Path("/proc")
 _DELETED = " (deleted)"
 # Of /proc/PID/stat, after the name:
-_STATE_FIELD, _THREADS_FIELD, _STARTED_FIELD, _RESIDENT_FIELD = 0, 17, 19, 21
+_STATE_FIELD = 0
+_THREADS_FIELD = 17
+_STARTED_FIELD = 19
+_RESIDENT_FIELD = 21
 
 
 class Process(msgspec.Struct, frozen=True):
@@ -178,7 +181,13 @@ def listening_ports(pid: int) -> list[int]:
     try:
         process = psutil.Process(pid)
         every = getattr(process, "net_connections", None) or process.connections
-        return sorted({one.laddr.port for one in every("tcp") if one.status == psutil.CONN_LISTEN})
+        return sorted(
+            {
+                connection.laddr.port
+                for connection in every("tcp")
+                if connection.status == psutil.CONN_LISTEN
+            }
+        )
     except (psutil.Error, OSError):
         return []
 
@@ -209,10 +218,10 @@ def folder_of(pid: int) -> Folder | None:
     return Folder(Path(name.removesuffix(_DELETED) if deleted else name), deleted, link, foreign)
 
 
-def is_same(one: Path, other: Path | str) -> bool:
+def is_same(path: Path, other: Path | str) -> bool:
     """Return whether both paths lead to the same folder; False if one does not exist."""
     try:
-        return one.samefile(other)
+        return path.samefile(other)
     except OSError:
         return False
 

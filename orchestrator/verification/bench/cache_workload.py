@@ -141,7 +141,8 @@ def fill(connect: Callable[[], Connection], value_bytes: int) -> None:
 
 def chooser(value_bytes: int, read_share: float) -> Callable[[], tuple[bytes, int | None]]:
     """Return a function that draws the key of a call, and its time to live if it is a write."""
-    random, keys = Random(), 4 * _keys_that_overfill(value_bytes)
+    random = Random()
+    keys = 4 * _keys_that_overfill(value_bytes)
     # Zipf's law: the frequency of a key is inversely proportional to its rank.
     return lambda: (
         _key(int(keys ** random.random())),
@@ -151,11 +152,14 @@ def chooser(value_bytes: int, read_share: float) -> Callable[[], tuple[bytes, in
 
 def _call(connect: Callable[[], Connection], workload: Workload, begin: float, _: int) -> Calls:
     """Call until the time is over, and at least once after ``begin``."""
-    connection, value = connect(), b"v" * workload.value_bytes
+    connection = connect()
+    value = b"v" * workload.value_bytes
     choose = chooser(workload.value_bytes, workload.read_share)
 
     def call_until(end: float) -> Calls:
-        calls, cpu, now = Calls(), time.process_time(), time.monotonic()
+        calls = Calls()
+        cpu = time.process_time()
+        now = time.monotonic()
         while now < end or not calls.latencies:
             if workload.pause:
                 time.sleep(workload.pause)
@@ -168,7 +172,8 @@ def _call(connect: Callable[[], Connection], workload: Workload, begin: float, _
                 connection.set(key, value, ttl=ttl)
             now = time.monotonic()
             calls.latencies.append(now - sent)
-        calls.seconds, calls.cpu_seconds = now - begin, time.process_time() - cpu
+        calls.seconds = now - begin
+        calls.cpu_seconds = time.process_time() - cpu
         return calls
 
     call_until(begin)

@@ -92,8 +92,8 @@ def drive(endpoint: str, load: Load, requests: Sequence[Request], clock: Meter) 
             made.connect(endpoint)
         _keep_busy(endpoint, sockets, load, requests, clock)
     finally:
-        for each in sockets:
-            each.close(0)
+        for client_socket in sockets:
+            client_socket.close(0)
         context.term()
 
 
@@ -103,7 +103,8 @@ class _Connection:
     def __init__(self, socket: Socket, window: int) -> None:
         self.sent = [0.0] * window
         self._window = window
-        self._recv, self._send = socket.recv, sender_of(socket)
+        self._recv = socket.recv
+        self._send = sender_of(socket)
 
     def send(self, slot: int, request: bytes, now: float) -> None:
         """Send a request in a slot."""
@@ -139,16 +140,18 @@ def _keep_busy(
     supply = cycle(requests)
     connections: dict[int, _Connection] = {}
     with select.epoll() as epoll:
-        for each in sockets:
-            descriptor = int(each.getsockopt(FD))
-            connections[descriptor] = connection = _Connection(each, window)
+        for client_socket in sockets:
+            descriptor = int(client_socket.getsockopt(FD))
+            connections[descriptor] = connection = _Connection(client_socket, window)
             for slot in range(window):
                 connection.send(slot, whole(next(supply), slot), time.perf_counter())
             epoll.register(descriptor, select.EPOLLIN)
-        heard, left = time.perf_counter(), {*connections}
+        heard = time.perf_counter()
+        left = {*connections}
         while time.perf_counter() - heard < SILENCE_SECONDS:
             told = [descriptor for descriptor, _ in epoll.poll(0 if left else SILENCE_SECONDS)]
-            ready, left = left.union(told), set()
+            ready = left.union(told)
+            left = set()
             for descriptor in ready:
                 connection = connections[descriptor]
                 answered = 0
@@ -184,6 +187,10 @@ def _reason(frame: bytes) -> str:
         return "the answer can't be read"
     failed = [reply, *reply.get("results", [])]
     return next(
-        (f"{one['error']}: {one['message']}" for one in failed if one.get("ok") is False),
+        (
+            f"{result['error']}: {result['message']}"
+            for result in failed
+            if result.get("ok") is False
+        ),
         "no reason was given",
     )

@@ -42,8 +42,8 @@ class Load(msgspec.Struct, frozen=True):
     def name(self) -> str:
         """The description for people."""
         many = f"{self.clients} x {self.in_flight}" if self.in_flight > 1 else f"{self.clients}"
-        each = f", {self.batch} a batch" if self.batch > 1 else ""
-        return f"{self.mix}, {many}{each}"
+        per_batch = f", {self.batch} a batch" if self.batch > 1 else ""
+        return f"{self.mix}, {many}{per_batch}"
 
     @property
     def keys(self) -> int:

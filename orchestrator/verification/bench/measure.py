@@ -100,7 +100,8 @@ def _measure_cache(
     endpoint: str, load: Load, pids: Sequence[int], times: Times, tick: Tick
 ) -> tuple[Speed, float | None]:
     """Run the cache workload; return its speed and its hit ratio."""
-    servers, cpu = [psutil.Process(pid) for pid in pids], []
+    servers = [psutil.Process(pid) for pid in pids]
+    cpu = []
 
     def read_cpu() -> None:
         cpu.append(_cpu(servers))
@@ -113,7 +114,8 @@ def _measure_cache(
     except RequestError as error:
         raise CheckFailed(f"a request failed: {error}") from error
     clock = Clock(0.0, calls.seconds)
-    clock.latencies, clock.answered = calls.latencies, len(calls.latencies)
+    clock.latencies = calls.latencies
+    clock.answered = len(calls.latencies)
     busy = calls.cpu_seconds / calls.seconds / load.clients
     return speed_of(clock, load, cpu[1] - cpu[0], busy), calls.hit_ratio
 
@@ -173,9 +175,12 @@ def measure(
     gc.collect()
     gc.disable()  # a garbage collection here would count as latency of the server
     try:
-        before, own, began = _cpu(servers), time.process_time(), time.perf_counter()
+        before = _cpu(servers)
+        own = time.process_time()
+        began = time.perf_counter()
         drive(endpoint, load, requests, clock)
-        spent, own = _cpu(servers) - before, time.process_time() - own
+        spent = _cpu(servers) - before
+        own = time.process_time() - own
         seconds = time.perf_counter() - began
     finally:
         gc.enable()
@@ -209,12 +214,12 @@ def speed_of(clock: Clock, load: Load, cpu_seconds: float, generator_cpu: float)
 
 def _cpu(processes: Sequence[psutil.Process]) -> float:
     times = [process.cpu_times() for process in processes]
-    return sum(each.user + each.system for each in times)
+    return sum(used.user + used.system for used in times)
 
 
 def describe_python() -> str:
     """Return the version and compiler of this Python, and the options that affect its speed."""
     configured = str(sysconfig.get_config_var("CONFIG_ARGS") or "").replace("'", "").split()
-    options = dict.fromkeys(one for one in configured if one.partition("=")[0] in _OPTIONS)
+    options = dict.fromkeys(option for option in configured if option.partition("=")[0] in _OPTIONS)
     build = ", ".join([platform.python_compiler().strip(), *options])
     return f"{platform.python_implementation()} {platform.python_version()} ({build})"

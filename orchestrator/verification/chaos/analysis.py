@@ -63,9 +63,9 @@ def gaps_ms(
 ) -> list[tuple[float, float]]:
     """Return the times between acknowledged writes."""
     times = sorted(
-        (one.return_ns or 0) / 1e6
-        for one in operations
-        if one.outcome == "ok" and one.op not in UNCHANGING
+        (operation.return_ns or 0) / 1e6
+        for operation in operations
+        if operation.outcome == "ok" and operation.op not in UNCHANGING
     )
     within = [at_ms for at_ms in times if began_ms < at_ms < ended_ms]
     return list(pairwise([began_ms, *within, ended_ms]))
@@ -96,7 +96,11 @@ def find_windows(
         if not explained and after - before < UNEXPLAINED_MS_MIN:
             continue
         since_ms = max(before, moment_ms)
-        won = [one.won_ms for one in elections if since_ms <= one.won_ms <= after + WINDOW_MS_MIN]
+        won = [
+            election.won_ms
+            for election in elections
+            if since_ms <= election.won_ms <= after + WINDOW_MS_MIN
+        ]
         windows.append(
             Window(
                 begin_s=round((before - began_ms) / 1_000, 3),
@@ -167,10 +171,10 @@ def describe_end(fault: Fault) -> str:
         return f"healed: the links of {', '.join(fault.targets)}"
     if fault.action in LINK_FAULTS:
         return f"healed: {fault.words.partition(':')[0]}"
-    is_one = len(fault.targets) == 1
+    has_single_target = len(fault.targets) == 1
     if fault.action == "pause":
-        return f"{join_names(fault.targets)} {'continues' if is_one else 'continue'}"
-    return f"{join_names(fault.targets)} {'is' if is_one else 'are'} started again"
+        return f"{join_names(fault.targets)} {'continues' if has_single_target else 'continue'}"
+    return f"{join_names(fault.targets)} {'is' if has_single_target else 'are'} started again"
 
 
 STATES_SECONDS_MAX = 5.0
@@ -235,7 +239,9 @@ def judge(
     jobs: QueueVerdict | None = None,
 ) -> Judgement:
     """Judge a run by its checked history, the states of its nodes, and its recovery."""
-    checked, writes, near = verified.check, verified.summary.writes, near or NearVerdict()
+    checked = verified.check
+    writes = verified.summary.writes
+    near = near or NearVerdict()
     jobs = jobs or QueueVerdict()
     invalid = sum(fault.verdict is Verdict.INVALID for fault in checked.faults)
     violations = [
@@ -276,7 +282,8 @@ def judge(
 
 def _wrong_counts(summary: Summary) -> list[str]:
     found = []
-    writes, keys = summary.writes, [str(key) for key in summary.lost_keys]
+    writes = summary.writes
+    keys = [str(key) for key in summary.lost_keys]
     if writes.lost:
         shown = f"{', '.join(keys[:3])}{' and more' if len(keys) > 3 else ''}"
         plural = "writes were" if writes.lost > 1 else "write was"
@@ -333,12 +340,15 @@ def compare(
 def count_failed(operations: Iterable[Operation]) -> int:
     """Count the requests that were refused or got no answer. Closing a session awaits none."""
     return sum(
-        one.outcome != "ok" and one.error not in _ANSWERS and one.op != "session_close"
-        for one in operations
+        operation.outcome != "ok"
+        and operation.error not in _ANSWERS
+        and operation.op != "session_close"
+        for operation in operations
     )
 
 
-def describe_expectation(one: Expectation) -> str:
+def describe_expectation(expectation: Expectation) -> str:
     """Return an expectation as a sentence."""
-    word = "Met" if one.met else "MISSED"
-    return f"{word}: {one.name} was {one.measured}, and the limit is {one.limit}."
+    word = "Met" if expectation.met else "MISSED"
+    measured = f"{expectation.name} was {expectation.measured}"
+    return f"{word}: {measured}, and the limit is {expectation.limit}."

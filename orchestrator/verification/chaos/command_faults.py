@@ -52,7 +52,7 @@ class CommandFaults:
     @property
     def injected(self) -> int:
         """How many faults were injected."""
-        return sum(not one.skipped and one.action not in _NO_FAULTS for one in self._faults)
+        return sum(not fault.skipped and fault.action not in _NO_FAULTS for fault in self._faults)
 
     def inject(self, goes_on: Callable[[], bool], is_cancelled: Callable[[], bool]) -> None:
         """Carry out the steps of the scenario while the command runs, and undo them."""
@@ -83,10 +83,10 @@ class CommandFaults:
         """End the recording, and say whether the run has tested what the scenario asks for."""
         self._log.stop()
         limits = self._scenario.expect
-        elections = sum(one.won_ms >= self._began_ms for one in self._log.elections)
+        elections = sum(election.won_ms >= self._began_ms for election in self._log.elections)
         self.expectations = [*compare(limits, elections=elections), *self._commands.expectations]
-        for one in self.expectations:
-            self._say(describe_expectation(one))
+        for expectation in self.expectations:
+            self._say(describe_expectation(expectation))
         if limits.max_unavailable_ms is not None or limits.max_failed_requests is not None:
             self._say(
                 "warning: max_unavailable and max_failed_requests were not checked, because the "
@@ -97,7 +97,14 @@ class CommandFaults:
 
     def _without_faults(self) -> str:
         planned = plan(self._scenario, self._seed)
-        first = next((one for one in planned if one.step.action not in _NO_FAULTS), None)
+        first = next(
+            (
+                planned_step
+                for planned_step in planned
+                if planned_step.step.action not in _NO_FAULTS
+            ),
+            None,
+        )
         if first is None:
             why = "the scenario has none"
         elif any(fault.action not in _NO_FAULTS for fault in self._faults):

@@ -88,7 +88,8 @@ class EventLog:
             self._ready.set()
 
     def _receive(self, event: dict[str, Any]) -> None:
-        kind, node = event["kind"], event["node"]
+        kind = event["kind"]
+        node = event["node"]
         if kind == "messages":
             return
         if kind in DECISIVE:

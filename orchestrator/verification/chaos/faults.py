@@ -204,7 +204,8 @@ class FaultInjector:
         if is_on_worker(step.action, step.selector):
             running = self._workers.running() if self._workers else []
             turn = sum(
-                (one.action, one.selector) == (step.action, step.selector) for one in self.faults
+                (earlier.action, earlier.selector) == (step.action, step.selector)
+                for earlier in self.faults
             )
             fault.targets = [running[turn % len(running)]] if running else []
             fault.skipped = "" if running else "no worker runs"

@@ -27,8 +27,9 @@ def write_chaos_report(
     ``blamed`` are the operations that contradict each other.
     """
     operations = read_history(results.folder / HISTORY).operations
-    judgement, began_ms = results.judgement, results.began_ms
-    last_ns = max((one.return_ns or 0 for one in operations), default=0)
+    judgement = results.judgement
+    began_ms = results.began_ms
+    last_ns = max((operation.return_ns or 0 for operation in operations), default=0)
     ended_ms = max(began_ms + results.seconds * 1_000, last_ns / 1e6)
     gaps = [(began_ms + window.begin_s * 1_000, window.ms) for window in results.windows]
     run = Run(

@@ -33,16 +33,16 @@ class Links:
     def links(self) -> LinkState:
         """The sum of all faults."""
         whole = LinkState()
-        for _, one in sorted(self._faults.items()):
-            cuts = whole.cuts | one.cuts
-            whole = LinkState(cuts, whole.faults).with_faults(one.faults)
+        for _, held in sorted(self._faults.items()):
+            cuts = whole.cuts | held.cuts
+            whole = LinkState(cuts, whole.faults).with_faults(held.faults)
         return whole
 
     def apply(self, number: int, change: LinkPlan) -> float:
         """Inject the fault with this number; return its time."""
         if change.replaces_cuts:
-            for other, one in self._faults.items():
-                self._faults[other] = LinkState(frozenset(), one.faults)
+            for other, held in self._faults.items():
+                self._faults[other] = LinkState(frozenset(), held.faults)
         self._faults[number] = change.applied(LinkState())
         return self._send()
 
@@ -54,12 +54,12 @@ class Links:
     def heal(self, names: Iterable[str]) -> float:
         """Remove the faults of the links of these nodes; return the time."""
         healed = set(names)
-        self._faults = {number: one.without(healed) for number, one in self._faults.items()}
+        self._faults = {number: held.without(healed) for number, held in self._faults.items()}
         return self._send()
 
     def take_ended(self) -> list[int]:
         """Return the faults that were removed completely, each once."""
-        ended = [number for number, one in self._faults.items() if not one]
+        ended = [number for number, held in self._faults.items() if not held]
         for number in ended:
             del self._faults[number]
         return ended
@@ -90,7 +90,8 @@ def plan(step: Step, nodes: Candidates, rng: random.Random) -> tuple[LinkPlan, l
         change = control.plan_isolation(
             nodes, [step.selector], inward=inward, outward=outward, rng=rng
         )
-        about, words = set(change.isolated), ", ".join(change.isolated)
+        about = set(change.isolated)
+        words = ", ".join(change.isolated)
         if not inward:
             words += ", whose messages are lost"
         elif not outward:
@@ -99,7 +100,7 @@ def plan(step: Step, nodes: Candidates, rng: random.Random) -> tuple[LinkPlan, l
         assert step.rule is not None, "the grammar gives every link its rule"
         ends = ends_of(step.selector)
         change = control.plan_link(nodes, ends, step.rule, one_way=step.one_way, rng=rng)
-        ways = sorted({*change.cuts, *(one.pair for one in change.faults)})
+        ways = sorted({*change.cuts, *(fault.pair for fault in change.faults)})
         about = {name for way in ways for name in way}
         words = f"{_name_links(ways)}: {describe_rule(step.rule)}"
     return change, [name for name in nodes.names if name in about], words

@@ -107,7 +107,9 @@ class NearLoad:
         doubts = (
             () if hits or not self._clients else ("no near cache has answered a read from memory",)
         )
-        return NearVerdict(reads, hits, tuple(f"near cache: {one}" for one in found), doubts)
+        return NearVerdict(
+            reads, hits, tuple(f"near cache: {violation}" for violation in found), doubts
+        )
 
     def _watch(self) -> None:
         for event in self._observer.watch(prefix=PREFIX, from_rev=1):
@@ -117,7 +119,8 @@ class NearLoad:
 
     def _run(self, name: str, entries: int, call: _Action) -> int:
         """Call one near cache until the end; return how many reads it answered from memory."""
-        chance, calls = random.Random(f"{self._seed}: {name}"), self._calls.setdefault(name, [])
+        chance = random.Random(f"{self._seed}: {name}")
+        calls = self._calls.setdefault(name, [])
         timeout = self._load.timeout_ms / 1_000
         with Client(self._endpoints, timeout=timeout, codec="str", key="") as client:
             near = NearCache(client, PREFIX, max_age=self._max_age_s, max_entries=entries)
@@ -128,12 +131,15 @@ class NearLoad:
             return near.stats().hits
 
     def _read_lasting(self, near: NearCache[str], chance: random.Random, _value: str) -> Call:
-        key, began_s = f"{PREFIX}{chance.randrange(LASTING_KEYS)}", self._now_s()
+        key = f"{PREFIX}{chance.randrange(LASTING_KEYS)}"
+        began_s = self._now_s()
         return Call("get", key, near.get(key), began_s, self._now_s())
 
     def _call(self, near: NearCache[str], chance: random.Random, value: str) -> Call:
         number = chance.randrange(KEYS)
-        key, is_lasting, began_s = f"{PREFIX}{number}", number < LASTING_KEYS, self._now_s()
+        key = f"{PREFIX}{number}"
+        is_lasting = number < LASTING_KEYS
+        began_s = self._now_s()
         if chance.random() >= WRITE_SHARE:
             return Call("get", key, near.get(key), began_s, self._now_s())
         if not is_lasting and chance.random() < 0.25:

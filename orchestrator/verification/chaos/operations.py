@@ -84,7 +84,8 @@ class RandomOperations:
         op, request = self._generator.draw(kind, key, self._new_value)
         if request.get("bind") and not self._has_session():
             return
-        key, args = request.get("key", ""), arguments_of(request, session=self._session)
+        key = request.get("key", "")
+        args = arguments_of(request, session=self._session)
         reply: Fields
         try:
             result = self._record(op, key, args, lambda: _call(self._client, op, key, args))
@@ -113,14 +114,17 @@ class RandomOperations:
     def _edit(self, op: str, key: str) -> None:
         other = draw_key(self._chance, self._load, op)
         request = draw_edit(self._chance, op, key, other, self._marks)
-        key, args = request.get("key", ""), arguments_of(request)
+        key = request.get("key", "")
+        args = arguments_of(request)
         with suppress(RequestError):
             result = self._record(op, key, args, lambda: send_edit(self._client, op, request))
             if result.mark is not None:
                 self._marks = {key: result.mark}
 
     def _draw_kind_and_key(self) -> tuple[str, str]:
-        chance, load, generator = self._chance, self._load, self._generator
+        chance = self._chance
+        load = self._load
+        generator = self._generator
         kind, write = draw_kind(chance, load)
         if kind == "get":
             key = draw_key(chance, load, write)
@@ -220,12 +224,17 @@ def _set(client: Client[bytes], key: str, args: Arguments, ttl: float | None) ->
 def _txn(client: Client[bytes], args: Arguments) -> Result:
     result = client.txn(
         # Only groups compare marks and deadlines.
-        [Compare(bytes_of(one.key), one.field, one.cmp, one.to) for one in args.compare],  # type: ignore[arg-type]
+        [
+            Compare(bytes_of(condition.key), condition.field, condition.cmp, condition.to)  # type: ignore[arg-type]
+            for condition in args.compare
+        ],
         [_client_operation(part) for part in args.then],
         [_client_operation(part) for part in args.otherwise],
     )
     done = args.then if result.succeeded else args.otherwise
-    results = [_result(part, one) for part, one in zip(done, result.results, strict=True)]
+    results = [
+        _result(part, part_result) for part, part_result in zip(done, result.results, strict=True)
+    ]
     return Result(succeeded=result.succeeded, results=tuple(results))
 
 

@@ -132,7 +132,8 @@ class _Reading(SpecReader):
         return spec, "".join(f"{name}: {_flow(value)}\n" for name, value in rest.items())
 
     def _check_load(self) -> None:
-        values, marks = self.values, self.marks
+        values = self.values
+        marks = self.marks
         given = {word: values[f"mix_{word}"] for word in OPERATIONS if f"mix_{word}" in values}
         if given and not any(count for word, count in given.items() if word != "get"):
             mark = marks[f"mix_{next(iter(given))}"]
@@ -254,7 +255,8 @@ def _last_node(nodes: int, steps: list[Step], duration_ms: int) -> int:
 
 def _selector_problem(step: Step, names: list[str]) -> str:
     """Return what is wrong with the selector of a step, if all nodes run; empty: nothing."""
-    action, selector = step.action, step.selector
+    action = step.action
+    selector = step.selector
     all_nodes = Candidates(names, names, [] if action in LINK_FAULTS else names, names[0], names[0])
     try:
         if action == "partition":
@@ -273,7 +275,8 @@ def _selector_problem(step: Step, names: list[str]) -> str:
 
 def _step_problems(walk: SpecReader, item: Mapping, duration_ms: int) -> Iterator[Problem]:
     """Yield the problems in the combination of a step's values."""
-    values, marks = walk.values, walk.marks
+    values = walk.values
+    marks = walk.marks
     actions = [word for word in ACTIONS if word in item.items]
     if not actions and not walk.problems:
         yield Problem(item.mark, f"this step has no action; add one of {', '.join(ACTIONS)}")

@@ -94,7 +94,7 @@ class Printer:
         if election.won_ms < self._zero_ms:
             return
         after = after_fault(election, faults_of_report(self._faults, election.won_ms))
-        self._faults = [one for one in self._faults if one.at_ms > election.won_ms]
+        self._faults = [fault for fault in self._faults if fault.at_ms > election.won_ms]
         votes = f", by the votes of {join_names(election.votes)}" if election.votes else ""
         self._line(
             election.won_ms, f"{election.leader} leads in term {election.term}{votes}{after}"
@@ -126,9 +126,11 @@ class Printer:
             rows += summary_row("picture", "", from_here(results.folder / REPORT))
         self._print(["", *rows, ""])
         self._print(self._verdict(results.judgement))
-        for one in results.expectations:
-            lines = textwrap.wrap(describe_expectation(one), WIDTH - 2)
-            self._print([f"  {self._paint(line, 'green' if one.met else 'red')}" for line in lines])
+        for expectation in results.expectations:
+            lines = textwrap.wrap(describe_expectation(expectation), WIDTH - 2)
+            self._print(
+                [f"  {self._paint(line, 'green' if expectation.met else 'red')}" for line in lines]
+            )
 
     def _verdict(self, judgement: Judgement) -> list[str]:
         colour = {"ok": "green", "violated": "red"}.get(judgement.verdict, "yellow")
@@ -173,16 +175,16 @@ class Printer:
 def timeline(scenario: Scenario, planned: list[ScheduledStep]) -> list[str]:
     """Return the steps with their times, for ``--dry-run``."""
     lines = []
-    for one in planned:
-        step = one.step
+    for planned_step in planned:
+        step = planned_step.step
         until = ""
         if step.for_ms is not None:
-            end_s = (one.at_ms + step.for_ms) / 1_000
-            late = one.at_ms + step.for_ms >= scenario.duration_ms
+            end_s = (planned_step.at_ms + step.for_ms) / 1_000
+            late = planned_step.at_ms + step.for_ms >= scenario.duration_ms
             until = "   undone at the end" if late else f"   undone at {end_s:.2f} s"
         elif step.action in REVERSIBLE_FAULTS:
             until = "   undone at the end"
-        lines.append(f"{one.at_ms / 1_000:7.2f} s  {step.action} {step.selector}{until}")
+        lines.append(f"{planned_step.at_ms / 1_000:7.2f} s  {step.action} {step.selector}{until}")
     lines.append(
         f"{scenario.duration_ms / 1_000:7.2f} s  the end: undo all faults, and wait for all nodes"
     )

@@ -57,7 +57,8 @@ class QueueLoad:
         self._load = load
         self._endpoints = list(endpoints)
         self._seed = seed
-        self._stop, self._full = Event(), Event()
+        self._stop = Event()
+        self._full = Event()
         self._pool = ThreadPoolExecutor(2, "work queue")
         self._observer: Client[bytes] | None = None
         self._watched_rev = 0
@@ -107,17 +108,21 @@ class QueueLoad:
         return QueueVerdict(
             len(history.results),
             len(history.set_aside),
-            tuple(f"work queue: {one}" for one in violations or check_work_queue(history)),
+            tuple(
+                f"work queue: {violation}" for violation in violations or check_work_queue(history)
+            ),
             () if self._full.is_set() else ("the jobs did not fill the cache",),
         )
 
     def _drain(self, cache: Client[bytes]) -> int:
         """Wait while the queue becomes shorter; return the number of jobs that are left."""
-        left, deadline = None, 0.0
+        left = None
+        deadline = 0.0
         while True:
             stats = cache.queue(QUEUE).stats()
             if stats.waiting + stats.claimed != left:
-                left, deadline = stats.waiting + stats.claimed, time.monotonic() + END_S
+                left = stats.waiting + stats.claimed
+                deadline = time.monotonic() + END_S
             if not left or time.monotonic() > deadline or self.workers.has_failed():
                 return left or 0
             time.sleep(_POLL_S)
@@ -166,7 +171,8 @@ class QueueLoad:
 
     async def _add_steadily(self, producer: str, put: _Putting) -> None:
         """Add small jobs also to a full cache, with so little time that a lost request is final."""
-        chance, names = random.Random(f"{self._seed}: producer {producer}"), _names(producer)
+        chance = random.Random(f"{self._seed}: producer {producer}")
+        names = _names(producer)
         while not self._stop.is_set():
             await self._add_job(names, chance, partial(put, timeout=SHORT_TIMEOUT_S), JOB_BYTES_MIN)
             await asyncio.sleep(STEADY_PAUSE_S)
@@ -175,7 +181,8 @@ class QueueLoad:
         self, names: Iterator[str], chance: random.Random, put: _Putting, size: int
     ) -> bool:
         """Try to add a job, and record the outcome. False: the cache has no room for it."""
-        name, failures = next(names), chance.choice(FAILURES)
+        name = next(names)
+        failures = chance.choice(FAILURES)
         failures -= failures == MAX_ATTEMPTS and size > SET_ASIDE_BYTES_MAX
         record = self.history.puts[name] = Put(self._watched_rev)
         try:

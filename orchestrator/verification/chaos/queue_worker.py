@@ -48,7 +48,8 @@ def name_of(value: bytes) -> str:
 
 def _begin(job: Job[bytes] | AsyncJob[bytes]) -> tuple[float, list[Incr]]:
     """Record an attempt, and return how long it takes and what it writes."""
-    name, (size, failures) = name_of(job.value), map(int, job.value.split(b" ", 3)[1:3])
+    name = name_of(job.value)
+    (size, failures) = map(int, job.value.split(b" ", 3)[1:3])
     os.write(
         1, msgspec.json.encode(Attempt(name, job.id, job.attempt, job.fence.create_rev)) + b"\n"
     )

@@ -66,8 +66,10 @@ class HistoryRecorder:
     def keys(self) -> list[Text]:
         """The keys of all operations, in the order of their first use."""
         with self._lock:
-            singles = [one for whole in self.operations for one in history.executed(whole)]
-        found = dict.fromkeys(key for one in singles for key in (one.key, one.args.target) if key)
+            singles = [single for whole in self.operations for single in history.executed(whole)]
+        found = dict.fromkeys(
+            key for single in singles for key in (single.key, single.args.target) if key
+        )
         return [key if isinstance(key, str) else key.b64 for key in found]
 
     def record(
@@ -97,7 +99,9 @@ class HistoryRecorder:
             self.in_progress[number] = f"{client}: {op} {key!r}"
         call_ns = time.monotonic_ns() if call_ns is None else call_ns
         outcome: Literal["ok", "failed", "unknown"] = "unknown"
-        error, node, found = None, None, Result()
+        error = None
+        node = None
+        found = Result()
         try:
             answer = call()
             outcome, found = "ok", result(answer)

@@ -38,7 +38,8 @@ class RedisConnection:
 
     def __init__(self, address: str, timeout: float) -> None:
         host, _, port = address.rpartition(":")
-        self._address, self._timeout = (host, int(port)), timeout
+        self._address = (host, int(port))
+        self._timeout = timeout
         self._file: BufferedRWPair | None = None
 
     def send(self, *commands: tuple[str | int, ...]) -> Any:
@@ -76,7 +77,8 @@ class RedisConnection:
 
 def _read(file: BufferedRWPair) -> Any:
     line = file.readline()
-    kind, rest = line[:1], line[1:-2]
+    kind = line[:1]
+    rest = line[1:-2]
     if not line.endswith(b"\r\n"):
         raise OutcomeUnknown("the gateway has closed the connection")
     if kind == b"-":
@@ -136,7 +138,8 @@ class RedisOperations:
 
     def _cas(self, key: str) -> None:
         self._send(("UNWATCH",), ("WATCH", key))
-        before, value = self._get(key).value, self._new_value()
+        before = self._get(key).value
+        value = self._new_value()
 
         def call() -> Result:
             if before is None:
@@ -159,12 +162,14 @@ class RedisOperations:
 
     def _expire(self, key: str) -> None:
         ttl_ms = self._chance.choice(TTLS_MS)
-        command, args = ("PEXPIRE", key, ttl_ms), Arguments(ttl_ms=ttl_ms)
+        command = ("PEXPIRE", key, ttl_ms)
+        args = Arguments(ttl_ms=ttl_ms)
         self._record("expire", key, args, lambda: Result(found=bool(self._send(command))))
 
     def _txn(self, key: str) -> None:
         """Read one key and write another."""
-        other, value = draw_key(self._chance, self._load, "txn"), self._new_value()
+        other = draw_key(self._chance, self._load, "txn")
+        value = self._new_value()
         parts = (
             Part(op="get", key=PREFIX + key),
             Part(op="set", key=PREFIX + other, args=Arguments(value=value)),

@@ -28,14 +28,12 @@ from .faults import Fault
 SCHEMA = 1
 WIDTH = 79
 RUNS = "runs"
-SCENARIO, HISTORY, EVENTS, RESULTS, SUMMARY, LOGS = (
-    "scenario.yaml",
-    "history.jsonl",
-    "events.jsonl",
-    "results.json",
-    "summary.md",
-    "logs",
-)
+SCENARIO = "scenario.yaml"
+HISTORY = "history.jsonl"
+EVENTS = "events.jsonl"
+RESULTS = "results.json"
+SUMMARY = "summary.md"
+LOGS = "logs"
 _EXIT_CODES = {"ok": EXIT_OK, "violated": EXIT_CHECK_FAILED, "unknown": EXIT_UNKNOWN}
 
 
@@ -65,7 +63,11 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def missed(self) -> list[str]:
         """The expectations that were missed, in words."""
-        return [describe_expectation(one) for one in self.expectations if not one.met]
+        return [
+            describe_expectation(expectation)
+            for expectation in self.expectations
+            if not expectation.met
+        ]
 
     @property
     def exit_code(self) -> int:
@@ -85,7 +87,7 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
             **msgspec.to_builtins(self.writes),
             "longest_gap_ms": self.longest_gap_ms,
             "unavailable": msgspec.to_builtins(self.windows),
-            "elections": [self._election(one) for one in self.elections],
+            "elections": [self._election(election) for election in self.elections],
             "faults": [self._fault(fault) for fault in self.faults],
             "healed_s": self.healed_s,
             "shortfall": self.shortfall or None,
@@ -98,15 +100,15 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
         """Return a time as seconds since the start of the load."""
         return round((at_ms - self.began_ms) / 1_000, 3)
 
-    def _election(self, one: Election) -> dict[str, Any]:
+    def _election(self, election: Election) -> dict[str, Any]:
         return {
-            "at_s": self.since_s(one.won_ms),
-            "leader": one.leader,
-            "term": one.term,
-            "before": one.before,
-            "reason": one.reason,
-            "votes": one.votes,
-            "took_ms": round(one.won_ms - one.began_ms, 1),
+            "at_s": self.since_s(election.won_ms),
+            "leader": election.leader,
+            "term": election.term,
+            "before": election.before,
+            "reason": election.reason,
+            "votes": election.votes,
+            "took_ms": round(election.won_ms - election.began_ms, 1),
         }
 
     def _fault(self, fault: Fault) -> dict[str, Any]:
@@ -233,7 +235,7 @@ def _summary(results: Results) -> list[str]:
         "",
         f"**{results.judgement.sentence}**",
         "",
-        *(f"{describe_expectation(one)}\n" for one in results.expectations),
+        *(f"{describe_expectation(expectation)}\n" for expectation in results.expectations),
         "```text",
         *summary_rows(results),
         "```",
@@ -252,13 +254,13 @@ def _summary(results: Results) -> list[str]:
     lines += ["", "## Elections", ""]
     election_rows = [
         [
-            f"{results.since_s(one.won_ms):.3f} s",
-            one.leader,
-            str(one.term),
-            ", ".join(one.votes),
-            one.reason,
+            f"{results.since_s(election.won_ms):.3f} s",
+            election.leader,
+            str(election.term),
+            ", ".join(election.votes),
+            election.reason,
         ]
-        for one in results.elections
+        for election in results.elections
     ]
     lines += _table(["at", "leader", "term", "votes", "reason"], election_rows)
     file = shell_word(results.folder / SCENARIO)

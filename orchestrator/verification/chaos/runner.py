@@ -118,7 +118,8 @@ class _Run:
 
     def _run_load(self) -> Results:
         """Run the load while the steps are executed, heal the cluster, and judge the history."""
-        site, log, commands = self.site, self._log, self._commands
+        site = self.site
+        commands = self._commands
         began_ns = time.monotonic_ns()
         began_ms = began_ns / 1_000_000
         header = Header(name=self.scenario.name, started_ns=began_ns, early_ms=EARLY_MS)
@@ -131,9 +132,10 @@ class _Run:
         jobs = QueueLoad(
             self.scenario.load, endpoints, seed=self.seed, logs=self.folder / files.LOGS
         )
-        chance, tell = random_for_targets(self.seed), self.observer.fault
+        chance = random_for_targets(self.seed)
+        tell = self.observer.fault
         faults = FaultInjector(
-            site.cluster, chance, tell, log.add_fault, commands.start, workers=jobs.workers
+            site.cluster, chance, tell, self._log.add_fault, commands.start, workers=jobs.workers
         )
         with CleanupStack() as undoing:
             undoing.callback(load.stop)
@@ -141,7 +143,7 @@ class _Run:
             undoing.callback(jobs.stop)
             undoing.callback(faults.undo_all)
             undoing.callback(commands.close)
-            log.zero_ms = began_ms
+            self._log.zero_ms = began_ms
             self.observer.load_started(began_ms)
             load.start()
             near.start()
@@ -189,7 +191,9 @@ class _Run:
         healed_s: float | None,
         heal_failure: str,
     ) -> Results:
-        log, recorder, began_ms = self._log, load.recorder, self._log.zero_ms
+        log = self._log
+        recorder = load.recorder
+        began_ms = self._log.zero_ms
         failed = count_failed(recorder.operations)
         self.observer.say("the load has ended; every key is read once more")
         members = endpoints_of(self.site.cluster.state)
@@ -202,7 +206,7 @@ class _Run:
         for violation in verified.violations:
             self._blamed += violation.contradiction.operations
         seconds = (ended_ms - began_ms) / 1_000
-        elections = [one for one in log.elections if one.won_ms >= began_ms]
+        elections = [election for election in log.elections if election.won_ms >= began_ms]
         gap_ms = longest_gap_ms(recorder.operations, began_ms, ended_ms)
         compared = compare(self.scenario.expect, len(elections), gap_ms, failed)
         return Results(

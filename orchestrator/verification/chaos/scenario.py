@@ -173,7 +173,7 @@ def plan(scenario: Scenario, seed: int) -> list[ScheduledStep]:
         for step in scenario.steps
         for at_ms in _times(step, scenario.duration_ms, rng)
     ]
-    return sorted(planned, key=lambda one: one.at_ms)
+    return sorted(planned, key=lambda planned_step: planned_step.at_ms)
 
 
 def random_for_targets(seed: int) -> random.Random:

@@ -64,7 +64,7 @@ class WorkerPool:
 
     def has_failed(self) -> bool:
         """Return whether a worker has ended by itself."""
-        return bool(self._failures) or any(one.poll() for one in self._processes.values())
+        return bool(self._failures) or any(process.poll() for process in self._processes.values())
 
     def stop(self) -> list[str]:
         """Kill all workers, and return why some have ended before. Repeated calls are harmless."""

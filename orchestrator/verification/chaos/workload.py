@@ -69,7 +69,8 @@ class Workload:
 
     def shortfall(self, seconds: float) -> str:
         """Describe the rate of a run of this length, if it was much lower than planned."""
-        rate, planned = sum(self._performed) / seconds, self._load.rate
+        rate = sum(self._performed) / seconds
+        planned = self._load.rate
         if planned is None or rate >= planned * _RATE_SHARE_MIN:
             return ""
         return f"{rate:,.0f} of {planned:,g} operations/s"

@@ -39,7 +39,7 @@ class _Session:
     def earliest_ns(self, early_ns: int) -> int | None:
         """Return when it may have ended at the earliest, by expiry or by a request."""
         end_ns = self.end_ns(early_ns)
-        return None if end_ns is None else min([end_ns, *(one.call_ns for one in self.closes)])
+        return None if end_ns is None else min([end_ns, *(close.call_ns for close in self.closes)])
 
 
 class Lifetimes:
@@ -71,7 +71,8 @@ class Lifetimes:
 
     def note_session(self, operation: Operation) -> None:
         """Record an operation on a session."""
-        op, ok = operation.op, operation.outcome == "ok"
+        op = operation.op
+        ok = operation.outcome == "ok"
         if op == "session_open" and ok and operation.result.session is not None:
             session = self.sessions.setdefault(operation.result.session, _Session())
             session.opened.append(operation)
@@ -100,7 +101,8 @@ class Lifetimes:
         for key in self._limited:
             if key not in keys:
                 continue
-            sets, derived = self._changes[key, "set"], self._changes[key, "derive"]
+            sets = self._changes[key, "set"]
+            derived = self._changes[key, "derive"]
             for operation, args in (*sets, *derived):
                 moment_ns = self._earliest_ns(key, operation, args)
                 if moment_ns is not None:
@@ -117,7 +119,7 @@ class Lifetimes:
             moments.append(operation.call_ns + _time_ns(args.ttl_ms, sliding=args.sliding))
         if args.target in self._limited:  # A copy has the deadline of its source.
             moments.append(operation.call_ns)
-        slides = any(one.sliding for _, one in self._changes[key, "set"])
+        slides = any(change.sliding for _, change in self._changes[key, "set"])
         for other, asked in self._changes[key, "expire"]:
             after = other.return_ns is None or other.outcome == "unknown"
             if asked.ttl_ms is not None and (after or (other.return_ns or 0) >= operation.call_ns):
@@ -136,13 +138,13 @@ class Lifetimes:
             session = None if args.session is None else self.sessions.get(args.session)
             if session is None or args.value is None or values.count(args.value) > 1:
                 continue
-            began = [one.call_ns for one in session.opened]
-            for one in session.closes:
-                if one.outcome == "ok":
-                    yield _ended(key, args.value, one, one.call_ns)
-            for one in session.gone[:1]:
+            began = [opening.call_ns for opening in session.opened]
+            for close in session.closes:
+                if close.outcome == "ok":
+                    yield _ended(key, args.value, close, close.call_ns)
+            for close in session.gone[:1]:
                 if began:
-                    yield _ended(key, args.value, one, min(began))
+                    yield _ended(key, args.value, close, min(began))
 
 
 def _time_ns(ttl_ms: int, *, sliding: bool) -> int:

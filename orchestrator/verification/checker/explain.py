@@ -101,7 +101,8 @@ def _context(operations: Sequence[Operation], chosen: Sequence[Operation]) -> tu
     for o in operations:
         if o.op != "set" or not o.mutates or o.args.value is None or o in chosen:
             continue
-        value, mod_rev = value_of(o.args.value), o.result.mod_rev
+        value = value_of(o.args.value)
+        mod_rev = o.result.mod_rev
         if value in shown and (mod_rev is None or shown[value] in {None, mod_rev}):
             writers.append(o)
     return tuple(writers[-_CONTEXT_MAX:])

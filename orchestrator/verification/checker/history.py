@@ -235,9 +235,11 @@ def executed(operation: Operation) -> Iterator[Operation]:
     if operation.op not in COMPOUND:
         yield operation
         return
-    args, result = operation.args, operation.result
+    args = operation.args
+    result = operation.result
     if operation.outcome == "ok":
-        parts, results = args.then if result.succeeded else args.otherwise, result.results
+        parts = args.then if result.succeeded else args.otherwise
+        results = result.results
     else:
         parts = (*args.then, *args.otherwise)
         results = (Result(),) * len(parts)
@@ -360,12 +362,13 @@ def _fault(operation: Operation) -> str | None:
     return _fault_of_request(operation) or _fault_of_result(operation)
 
 
-def _fault_of_request(one: Operation | Part) -> str | None:
-    op, args = one.op, one.args
+def _fault_of_request(request: Operation | Part) -> str | None:
+    op = request.op
+    args = request.args
     for name in _REQUIRED_ARGUMENTS.get(op, ()):
         if getattr(args, name) is None:
             return f"{_a(op)} needs `args.{name}`"
-    if op in _KEYED and not one.key:
+    if op in _KEYED and not request.key:
         return f"{_a(op)} needs `key`"
     if op == "copy" and not args.target:
         return "a `copy` needs `args.target`"
@@ -379,7 +382,8 @@ def _fault_of_request(one: Operation | Part) -> str | None:
 def _fault_of_result(operation: Operation) -> str | None:
     if operation.outcome != "ok":
         return None
-    op, args, result = operation.op, operation.args, operation.result
+    op = operation.op
+    result = operation.result
     for name in _REQUIRED.get(op, ()):
         if getattr(result, name) is None:
             return f"{_a(op)} that is ok needs `result.{name}`"
@@ -387,7 +391,7 @@ def _fault_of_result(operation: Operation) -> str | None:
         return "a `get` that found something needs `result.value`"
     if op == "incr" and number(result.value) is None:
         return "an `incr` that is ok needs its sum in `result.value`, as decimal text"
-    if op == "session_open" and (result.session is None or args.ttl_ms is None):
+    if op == "session_open" and (result.session is None or operation.args.ttl_ms is None):
         return "a `session_open` that is ok needs `args.ttl_ms` and `result.session`"
     if result.job is not None and not (result.attempt and result.create_rev):
         return "a `claim_job` with a job needs `result.attempt` and `result.create_rev`"
@@ -395,8 +399,9 @@ def _fault_of_result(operation: Operation) -> str | None:
 
 
 def _fault_of_parts(operation: Operation) -> str | None:
-    op, args, result = operation.op, operation.args, operation.result
-    parts = args.then if result.succeeded else args.otherwise
+    op = operation.op
+    result = operation.result
+    parts = operation.args.then if result.succeeded else operation.args.otherwise
     if len(parts) != len(result.results):
         return f"a `{op}` that did {len(parts)} operations has {len(result.results)} results"
     done = (as_operation(*pair, operation) for pair in zip(parts, result.results, strict=True))

@@ -114,7 +114,9 @@ def _queues(operations: Sequence[Operation]) -> list[_Queue]:
 
 def _answered_claim(claim: Operation, job: _Job) -> Operation:
     """The job had data, no claim, and one attempt less. Its state keeps its length."""
-    attempt, rev, key = claim.result.attempt or 0, claim.result.create_rev, job.key(_STATE)
+    attempt = claim.result.attempt or 0
+    rev = claim.result.create_rev
+    key = job.key(_STATE)
     digits = f"{attempt:0{_DIGITS}}"
     lengths = {len(bytes_of(write.args.value)) for write in job.sets(_STATE)}
     state = Part(op="copy", key=key)  # writes an unknown value

@@ -91,7 +91,7 @@ def check(
     go_on = budget.start()
     by_size = sorted(keys.items(), key=lambda item: len(item[1]))
     checked = [_check_key(key, of_key, go_on) for key, of_key in by_size]
-    faults = [one for one in checked if one.verdict is not Verdict.VALID]
+    faults = [key_result for key_result in checked if key_result.verdict is not Verdict.VALID]
     faults.sort(key=lambda fault: fault.verdict is Verdict.UNKNOWN)
     breaches = tuple(islice(find_breaches(simple, early_ms), BREACHES_MAX))
     breaches += tuple(islice(check_marks(simple, keys), BREACHES_MAX))
@@ -102,7 +102,7 @@ def check(
         len(keys),
         len(all_of_them),
         tuple(faults),
-        sum(one.nodes for one in checked),
+        sum(key_result.nodes for key_result in checked),
         breaches,
     )
 

@@ -215,7 +215,8 @@ class AddFloat(Change, frozen=True, kw_only=True):
 
     def effect(self, state: State) -> State | None:
         """Compare the sum, to the precision of a double."""
-        before, by = _decimal(state[0]), _decimal(self.by)
+        before = _decimal(state[0])
+        by = _decimal(self.by)
         if self.total is None:
             return state if before is None or by is None or math.isnan(before + by) else None
         total = _decimal(self.total)
@@ -308,11 +309,11 @@ class Impossible(ModelStep, frozen=True):
         return None
 
 
-def compared(one: Any, how: str, other: Any) -> bool:
+def compared(value: Any, how: str, other: Any) -> bool:
     """Return the result of a comparison."""
     if how in {"=", "!="}:
-        return (one == other) is (how == "=")
-    return bool(one < other) if how == "<" else bool(one > other)
+        return (value == other) is (how == "=")
+    return bool(value < other) if how == "<" else bool(value > other)
 
 
 def bytes_of(value: Any) -> bytes:
@@ -362,7 +363,8 @@ def step_of(operation: Operation, *, answered: bool = True, conditional: bool = 
 
 def _derived(operation: Operation) -> ModelStep:
     """Return the step of an ``append``, an ``incr_float``, or a ``copy`` to its key."""
-    args, result = operation.args, operation.result
+    args = operation.args
+    result = operation.result
     if operation.op == "append":
         return Append(part=bytes_of(args.value), offset=args.offset, size=result.size or 0)
     if operation.op == "copy":
@@ -384,11 +386,11 @@ def _txn(operation: Operation, *, answered: bool, conditional: bool) -> ModelSte
     What the parts before the first change need becomes a need of the step itself, because the
     search uses these to choose steps.
     """
-    args, result = operation.args, operation.result
-    tests = tuple(_test(one) for one in args.compare) if conditional else ()
+    result = operation.result
+    tests = tuple(_test(condition) for condition in operation.args.compare) if conditional else ()
     needed: list[ModelStep] = []
     if result.succeeded:
-        needed = [step for one in tests if (step := _needs(one)) is not None]
+        needed = [step for test in tests if (step := _needs(test)) is not None]
     parts: list[ModelStep] = []
     changed = False
     for part in parts_of(operation):
@@ -466,7 +468,8 @@ def _together(steps: list[ModelStep]) -> tuple[Value | AnyValue, bool | None, in
 
 def _change(operation: Operation, *, answered: bool, conditional: bool) -> ModelStep:
     """Return the step of a ``set`` or ``delete``. Its needs come from condition and answer."""
-    args, result = operation.args, operation.result
+    args = operation.args
+    result = operation.result
     needed: list[ModelStep] = []
     if conditional and args.if_mod_rev is not None:
         needed.append(Read(present=args.if_mod_rev > 0))
@@ -496,7 +499,8 @@ def _change(operation: Operation, *, answered: bool, conditional: bool) -> Model
 
 def _refused(operation: Operation) -> ModelStep:
     """Return the step of an operation that was refused because of the key's state."""
-    args, result = operation.args, operation.result
+    args = operation.args
+    result = operation.result
     if operation.error != "conflict":
         return NotCounted(by=args.by, out_of_range=operation.error == "out_of_range")
     if_value = None if args.if_value is None else value_of(args.if_value)

@@ -7,8 +7,8 @@ keep the number of optional moves small without changing a verdict:
 - **An unknown write whose value was read is required.** If only this operation can have written a
 value in an answer, it took effect before that answer returned. So it gets that return, and the
 revision in the answer.
-- **Values that nobody mentions are equal.** No answer and no condition can tell them apart. So many
-optional moves differ only in their call.
+- **Values that nobody mentions are equal.** No answer and no condition can tell them apart. Thus
+many optional moves differ only in their call.
 - **Equal optional moves are used in the order of their calls.** In any linearization, two equal
 moves can be swapped. So their number says which ones were used.
 
@@ -97,10 +97,10 @@ class _Preparation:
                 self.required.append((position, operation))
             elif operation.mutates:
                 self.optional.append((position, operation))
-        changes = [one for _, o in (*self.required, *self.optional) for one in singles_of(o)]
-        self.counting = any(one.op == "incr" for one in changes)
-        self.deriving = any(one.op in DERIVING for one in changes)
-        sets = [one.args.value for one in changes if one.op == "set" and one.mutates]
+        changes = [change for _, o in (*self.required, *self.optional) for change in singles_of(o)]
+        self.counting = any(change.op == "incr" for change in changes)
+        self.deriving = any(change.op in DERIVING for change in changes)
+        sets = [change.args.value for change in changes if change.op == "set" and change.mutates]
         self.writers = Counter[object](value_of(value) for value in sets if value is not None)
         """How many operations may have written each value."""
         self.values: set[Value] = set()
@@ -181,16 +181,16 @@ class _Preparation:
     def _mention_txn(self, operation: Operation) -> None:
         self._mention_condition(operation)
         changed = False
-        for one in parts_of(operation):
-            if one.result.value is not None and changed:
+        for part in parts_of(operation):
+            if part.result.value is not None and changed:
                 # It may be the transaction's own value, so it says nothing about others.
-                self.values.add(value_of(one.result.value))
+                self.values.add(value_of(part.result.value))
                 continue
             # A delete of a missing key has no part in the revision.
-            changed = changed or (one.mutates and one.result.deleted is not False)
+            changed = changed or (part.mutates and part.result.deleted is not False)
             # The revision in the result of a change is that of the whole transaction.
-            own_rev = None if one.result.found is None else one.result.mod_rev
-            self._mention(replace(one, result=replace(one.result, mod_rev=own_rev)))
+            own_rev = None if part.result.found is None else part.result.mod_rev
+            self._mention(replace(part, result=replace(part.result, mod_rev=own_rev)))
         if changed and operation.result.mod_rev:
             self.revisions.add(operation.result.mod_rev)
             self.answered.add(operation.result.mod_rev)

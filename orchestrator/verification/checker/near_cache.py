@@ -49,12 +49,13 @@ class _Checker:
         for change in changes:
             self._changes[change.key].append(change)
         sets.sort(key=attrgetter("ended_s"))
-        self._ended_s = [one.ended_s for one in sets]
-        self._acknowledged = [0, *accumulate((one.rev for one in sets), max)]
+        self._ended_s = [call.ended_s for call in sets]
+        self._acknowledged = [0, *accumulate((call.rev for call in sets), max)]
 
     def violations(self, name: str, calls: Sequence[Call]) -> Iterator[str]:
         """Yield a sentence for each read of one near cache that breaks a guarantee."""
-        shown, own = 0, defaultdict[str, int](int)
+        shown = 0
+        own = defaultdict[str, int](int)
         for call in calls:
             if call.op != "get":
                 own[call.key] = call.rev or self._since(call, self._rev_at(call.began_s)) or 0

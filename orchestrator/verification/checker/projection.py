@@ -35,7 +35,8 @@ def by_key(operations: Iterable[Operation], early_ms: int = 0) -> dict[Text, lis
     several: list[Operation] = []
     lifetimes = Lifetimes(early_ms)
     for operation in operations:
-        op, args = operation.op, operation.args
+        op = operation.op
+        args = operation.args
         if op in _SINGLE:
             of_key = found.setdefault(operation.key, [])
             if op != "expire" or operation.outcome == "ok":
@@ -98,13 +99,16 @@ def _add_parts(
     operation: Operation, found: dict[Text, list[Operation]], *, succeeded: bool
 ) -> None:
     """Add to each key the comparisons, reads and changes of one branch of a transaction."""
-    args, result = operation.args, operation.result
+    args = operation.args
+    result = operation.result
     branch = args.then if succeeded else args.otherwise
     compared = {compare.key for compare in args.compare}
     for key in dict.fromkeys([*(part.key for part in branch), *sorted(compared, key=bytes_of)]):
         # If a comparison failed, and there are several keys, it may have been another key's.
         believed = succeeded or compared == {key}
-        compares = [one for one in args.compare if one.key == key] if believed else []
+        compares = (
+            [condition for condition in args.compare if condition.key == key] if believed else []
+        )
         chosen = [number for number, part in enumerate(branch) if part.key == key]
         parts = tuple(branch[number] for number in chosen)
         if not parts and not compares:
@@ -112,18 +116,24 @@ def _add_parts(
         results = tuple(result.results[number] for number in chosen) if result.results else ()
         own = Arguments(compare=tuple(compares), then=parts)
         done = Result(succeeded=True, results=results)
-        one = msgspec.structs.replace(operation, op="txn", key=key, args=own, result=done)
-        revision = _last_revision(one) if operation.op == "group" else revision_of(result.results)
+        projected = msgspec.structs.replace(operation, op="txn", key=key, args=own, result=done)
+        revision = (
+            _last_revision(projected) if operation.op == "group" else revision_of(result.results)
+        )
         answer = Result(succeeded=succeeded, results=results, mod_rev=revision)
-        found[key].append(msgspec.structs.replace(one, result=answer))
+        found[key].append(msgspec.structs.replace(projected, result=answer))
 
 
 def _last_revision(part: Operation) -> int | None:
     """Return the revision of a group's last change of one key: each change has its own."""
-    changes = [one for one in executed(part) if one.mutates and one.result.deleted is not False]
+    changes = [
+        single for single in executed(part) if single.mutates and single.result.deleted is not False
+    ]
     return changes[-1].result.mod_rev if changes else None
 
 
 def revision_of(results: Iterable[Result]) -> int | None:
     """Return the revision of a transaction's changes, if a result has it. Reads have others."""
-    return next((one.mod_rev for one in results if one.found is None and one.mod_rev), None)
+    return next(
+        (result.mod_rev for result in results if result.found is None and result.mod_rev), None
+    )

@@ -57,7 +57,7 @@ def _changes(operations: Sequence[Operation]) -> Iterator[_Change]:
 
 def _interrupted(operations: Sequence[Operation], changes: Sequence[_Change]) -> Iterator[Breach]:
     """No other change comes between those of a group."""
-    for group in (one for one in operations if one.op == "group"):
+    for group in (operation for operation in operations if operation.op == "group"):
         for before, after in pairwise(_changes([group])):
             other = _next(changes, before.revision)
             if other is not None and other.revision != after.revision:
@@ -80,9 +80,9 @@ def _shared(changes: Sequence[_Change]) -> Iterator[Breach]:
             )
     for change in changes:
         told = {
-            one.mod_rev
-            for one in change.operation.result.results
-            if one.found is None and one.mod_rev
+            result.mod_rev
+            for result in change.operation.result.results
+            if result.found is None and result.mod_rev
         }
         if len(told) > 1:
             yield breach(
@@ -111,8 +111,10 @@ def _by_key(changes: Sequence[_Change]) -> dict[Text, list[_Change]]:
     found: dict[Text, list[_Change]] = {}
     for change in changes:
         whole = change.operation
-        writes = [one for one in executed(whole) if one.mutates and one.op != "delete"]
-        for key in dict.fromkeys(one.key for one in (writes if whole.op == "txn" else [whole])):
+        writes = [single for single in executed(whole) if single.mutates and single.op != "delete"]
+        for key in dict.fromkeys(
+            single.key for single in (writes if whole.op == "txn" else [whole])
+        ):
             found.setdefault(key, []).append(change)
     return found
 
@@ -141,7 +143,6 @@ def _torn(operations: Sequence[Operation], known: dict[Text, list[_Change]]) -> 
 
 def _seen(operation: Operation) -> Iterator[tuple[Text, int]]:
     """Yield the revisions that a transaction saw before its own changes, with their keys."""
-    args, result = operation.args, operation.result
     changed: set[Text] = set()
     for part in executed(operation):
         if (
@@ -153,7 +154,7 @@ def _seen(operation: Operation) -> Iterator[tuple[Text, int]]:
             yield part.key, part.result.mod_rev
         elif part.op not in UNCHANGING:
             changed.add(part.key)
-    for compare in args.compare if result.succeeded else ():
+    for compare in operation.args.compare if operation.result.succeeded else ():
         if compare.field == "mod_rev" and compare.cmp == "=" and compare.to:
             yield compare.key, int(compare.to)  # type: ignore[arg-type]  # a number
 
@@ -199,12 +200,12 @@ def _creations(operation: Operation) -> Iterator[tuple[Text, int]]:
     """Yield the revisions at which keys were created, with the keys."""
     if operation.outcome != "ok":
         return
-    for one in executed(operation):
-        result = one.result
-        if one.op == "set" and result.created and result.mod_rev:
-            yield one.key, result.mod_rev
-        elif one.op == "get" and result.found and result.create_rev:
-            yield one.key, result.create_rev
+    for single in executed(operation):
+        result = single.result
+        if single.op == "set" and result.created and result.mod_rev:
+            yield single.key, result.mod_rev
+        elif single.op == "get" and result.found and result.create_rev:
+            yield single.key, result.create_rev
 
 
 def _sessions(operations: Sequence[Operation], early_ms: int) -> Iterator[Breach]:
@@ -217,13 +218,13 @@ def _sessions(operations: Sequence[Operation], early_ms: int) -> Iterator[Breach
             yield breach(f"two sessions have the number {number}", *session.opened[:2])
         end_ns = session.end_ns(early_ms * MS)
         for gone in session.gone:
-            closed = any(one.call_ns <= returned(gone) for one in session.closes)
+            closed = any(close.call_ns <= returned(gone) for close in session.closes)
             if end_ns is not None and not closed and returned(gone) < end_ns:
                 left_ms = (end_ns - returned(gone)) // MS
                 yield breach(
                     f"session {number} had ended at least {left_ms} ms before its time", gone
                 )
-        ended = [*session.gone, *(one for one in session.closes if one.outcome == "ok")]
+        ended = [*session.gone, *(close for close in session.closes if close.outcome == "ok")]
         ended_ns = min(map(returned, ended), default=None)
         for kept in session.kept:
             if ended_ns is not None and kept.call_ns > ended_ns:
@@ -242,5 +243,8 @@ def breach(sentence: str, *operations: Operation, key: Text | None = None) -> Br
         key = of.key
         if of.args.fence is not None and not key:
             key = of.args.fence.key
-    who = ", ".join(f"{one.op} by {one.client} at {one.node or 'a node'}" for one in operations)
+    who = ", ".join(
+        f"{operation.op} by {operation.client} at {operation.node or 'a node'}"
+        for operation in operations
+    )
     return Breach(key, f"{sentence} ({who})", operations)

@@ -269,7 +269,8 @@ class SearchState:
         nodes: list[Node] = []
         now_ns = self.returns[position][1].return_ns
         for pool in self._pools_for(state):
-            step, calls = pool.possible.step, pool.possible.calls_ns
+            step = pool.possible.step
+            calls = pool.possible.calls_ns
             if not pool.mask:  # Whatever it takes away is never there again.
                 after = step.take(state) if calls[0] <= now_ns else None
                 if after is not None and (before is None or step.take(before) != after):
@@ -327,10 +328,10 @@ class SearchState:
             pools += self._by_revision[needed]
         return pools
 
-    def spares(self, one: int, other: int) -> bool:
-        """Return whether no exact counter in ``one`` is above its equivalent in ``other``."""
+    def spares(self, used: int, other: int) -> bool:
+        """Return whether no exact counter in ``used`` is above its equivalent in ``other``."""
         # The guard bit above each counter survives if the subtraction needs no borrow.
-        left = ((other & self._accounted) | self._guards) - (one & self._accounted)
+        left = ((other & self._accounted) | self._guards) - (used & self._accounted)
         return left & self._guards == self._guards
 
 
@@ -351,7 +352,8 @@ def _open_move(bit: int, move: Move) -> _OpenMove:
     number = step.value if isinstance(step.value, int) else None
     if isinstance(step, Increment) and step.total is not None:
         number = step.total - step.by
-    low, revision = -1, _HIGH
+    low = -1
+    revision = _HIGH
     if isinstance(step, Change) and step.mod_rev is not None:
         revision = step.mod_rev
         # A needed revision may first settle the state's own, and so lift the floor.
@@ -469,7 +471,9 @@ class _Search:
     def _has_contradiction(self, deepest: int) -> bool:
         """After long without progress, ask whether the operations contradict each other."""
         if deepest > self._asked:
-            self._asked, self._ask_from, self._ask_after = deepest, self.nodes, _NO_PROGRESS_AFTER
+            self._asked = deepest
+            self._ask_from = self.nodes
+            self._ask_after = _NO_PROGRESS_AFTER
         elif self.nodes - self._ask_from >= self._ask_after and self.state.returns:
             self._ask_from = self.nodes
             self._ask_after *= 2
@@ -483,7 +487,7 @@ class _Search:
         if earlier is None:
             self.seen[key] = [node.used]
             return True
-        if any(self.state.spares(one, node.used) for one in earlier):
+        if any(self.state.spares(used, node.used) for used in earlier):
             return False
         earlier.append(node.used)
         return True
@@ -516,13 +520,14 @@ class Evidence:
     def contradicts(self, stuck_ns: int) -> bool:
         """Return whether the answers around ``stuck_ns`` contradict each other. False: unknown."""
         if stuck_ns != self._stuck_ns:
-            self._stuck_ns, self._answers = stuck_ns, FIRST_ANSWERS
+            self._stuck_ns = stuck_ns
+            self._answers = FIRST_ANSWERS
         self._attempts += 1
         # The search itself looks at all operations.
         if self._attempts > _ATTEMPTS_MAX or self._answers >= len(self._operations):
             return False
         ends = sorted((o.return_ns or 0, i) for i, o in enumerate(self._operations) if o.observes)
-        nearest = sorted(ends, key=lambda one: abs(one[0] - stuck_ns))
+        nearest = sorted(ends, key=lambda end: abs(end[0] - stuck_ns))
         binding = {position for _, position in nearest[: self._answers]}
         self._answers *= 4
         found = search(

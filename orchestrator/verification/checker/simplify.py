@@ -35,60 +35,64 @@ def simplify(operations: Sequence[Operation]) -> list[Operation]:
 
 def _simplified(operation: Operation, copied: _CopiedValues) -> Iterator[Operation]:
     args = operation.args
-    if _REWRITTEN.isdisjoint([operation.op, *(one.op for one in (*args.then, *args.otherwise))]):
+    if _REWRITTEN.isdisjoint([operation.op, *(part.op for part in (*args.then, *args.otherwise))]):
         yield operation
         return
-    done = [one for one in executed(operation) if one.outcome != "failed"]
-    parts = [part for one in done for part in _rewritten(one, copied)]
+    done = [single for single in executed(operation) if single.outcome != "failed"]
+    parts = [part for single in done for part in _rewritten(single, copied)]
     if operation.op not in COMPOUND or operation.outcome != "ok":
-        yield from (replace(one, args=replace(one.args, fence=args.fence)) for one in parts)
+        yield from (replace(part, args=replace(part.args, fence=args.fence)) for part in parts)
         return
-    yield from (one for one in parts if one.op == "mark")
-    parts = [one for one in parts if one.op != "mark"]
+    yield from (part for part in parts if part.op == "mark")
+    parts = [part for part in parts if part.op != "mark"]
     keys: set[Text] = set()
     flat = []
-    for one in parts:
+    for step in parts:
         # A condition may name a revision that only existed within the group.
-        own = replace(one.args, if_mod_rev=None) if one.key in keys else one.args
-        flat.append(Part(op=one.op, key=one.key, args=own))  # type: ignore[arg-type]
-        keys.add(one.key)
-    result = replace(operation.result, results=tuple(one.result for one in parts))
+        own = replace(step.args, if_mod_rev=None) if step.key in keys else step.args
+        flat.append(Part(op=step.op, key=step.key, args=own))  # type: ignore[arg-type]
+        keys.add(step.key)
+    result = replace(operation.result, results=tuple(part.result for part in parts))
     args = replace(args, then=tuple(flat), otherwise=tuple(flat))
     yield replace(operation, args=args, result=result)
 
 
-def _rewritten(one: Operation, copied: _CopiedValues) -> Iterator[Operation]:
-    args, result = one.args, one.result
-    if one.op == "copy":
-        yield from _copy(one, copied.get((one.client, one.call_ns, args.target)))
-    elif one.op != "set_deadline":
+def _rewritten(operation: Operation, copied: _CopiedValues) -> Iterator[Operation]:
+    args = operation.args
+    result = operation.result
+    if operation.op == "copy":
+        yield from _copy(operation, copied.get((operation.client, operation.call_ns, args.target)))
+    elif operation.op != "set_deadline":
         # An empty value at an offset changes nothing, and creates no key.
-        if one.op != "append" or args.value != "" or args.offset is None:
-            yield one
+        if operation.op != "append" or args.value != "" or args.offset is None:
+            yield operation
     elif result.changed is False:
         if args.if_ttl is None and args.only is None:
-            yield _as(one, "get", one.key, found=False)
+            yield _as(operation, "get", operation.key, found=False)
     elif args.ttl_ms is not None and args.ttl_ms <= 0:
-        yield _as(one, "delete", one.key, deleted=result.changed)
+        yield _as(operation, "delete", operation.key, deleted=result.changed)
     else:
-        yield replace(one, op="expire", result=Result(found=result.changed))
+        yield replace(operation, op="expire", result=Result(found=result.changed))
 
 
-def _copy(one: Operation, value: Text | None) -> Iterator[Operation]:
-    args, result, source, target = one.args, one.result, one.key, one.args.target
+def _copy(operation: Operation, value: Text | None) -> Iterator[Operation]:
+    args = operation.args
+    result = operation.result
+    source = operation.key
+    target = operation.args.target
     if result.found is False or (result.copied is False and args.replace):
-        yield _as(one, "get", source, found=False)
+        yield _as(operation, "get", source, found=False)
     elif result.copied is False or source == target:
-        yield from (_as(one, "expire", key, found=True) for key in (source, target))
+        yield from (_as(operation, "expire", key, found=True) for key in (source, target))
     else:
         if value is None:
-            yield _as(one, "expire", source, found=True)
+            yield _as(operation, "expire", source, found=True)
         else:
-            yield _as(one, "get", source, found=True, value=value)
+            yield _as(operation, "get", source, found=True, value=value)
         if args.move:
-            yield _as(one, "delete", source, deleted=result.copied)
+            yield _as(operation, "delete", source, deleted=result.copied)
         args = replace(args, target=source)
-        yield replace(one, key=target, args=args, result=Result(value=value))
+        yield replace(operation, key=target, args=args, result=Result(value=value))
 
 
 def _as(operation: Operation, op: Any, key: Text, **result: Any) -> Operation:
@@ -97,25 +101,26 @@ def _as(operation: Operation, op: Any, key: Text, **result: Any) -> Operation:
 
 def _copied_values(operations: Sequence[Operation]) -> _CopiedValues:
     """Return the values that were read after a copy, while no other write was in progress."""
-    singles = [one for operation in operations for one in executed(operation)]
-    targets = {one.args.target for one in singles if one.op == "copy"}
+    singles = [single for operation in operations for single in executed(operation)]
+    targets = {single.args.target for single in singles if single.op == "copy"}
     events: dict[Text, list[tuple[int, bool, Operation]]] = defaultdict(list)
-    for one in singles:
-        key = one.args.target if one.op == "copy" else one.key
-        if key not in targets or one.outcome == "failed" or one.result.copied is False:
+    for single in singles:
+        key = single.args.target if single.op == "copy" else single.key
+        if key not in targets or single.outcome == "failed" or single.result.copied is False:
             continue
-        if one.op == "get" and one.outcome == "ok" and one.result.found:
-            events[key].append((one.return_ns or 0, True, one))
-        elif one.op in {"set", "incr", *DERIVING}:
-            events[key].append((one.call_ns, False, one))
+        if single.op == "get" and single.outcome == "ok" and single.result.found:
+            events[key].append((single.return_ns or 0, True, single))
+        elif single.op in {"set", "incr", *DERIVING}:
+            events[key].append((single.call_ns, False, single))
     values: _CopiedValues = {}
     for key, of_key in events.items():
-        last, busy_until = None, -math.inf
-        for _, is_read, one in sorted(of_key, key=lambda event: event[:2]):
+        last = None
+        busy_until = -math.inf
+        for _, is_read, single in sorted(of_key, key=lambda event: event[:2]):
             if not is_read:
-                last = one if one.op == "copy" and busy_until < one.call_ns else None
-                ends = (one.return_ns or 0) if one.outcome == "ok" else math.inf
+                last = single if single.op == "copy" and busy_until < single.call_ns else None
+                ends = (single.return_ns or 0) if single.outcome == "ok" else math.inf
                 busy_until = max(busy_until, ends)
-            elif last is not None and busy_until < one.call_ns:
-                values.setdefault((last.client, last.call_ns, key), one.result.value)
+            elif last is not None and busy_until < single.call_ns:
+                values.setdefault((last.client, last.call_ns, key), single.result.value)
     return values

@@ -42,7 +42,9 @@ class Summary(msgspec.Struct, frozen=True):
 
 def summarize(history: History) -> Summary:
     """Count the writes of a history."""
-    outcomes = [one.outcome for one in history.operations if one.op not in UNCHANGING]
+    outcomes = [
+        operation.outcome for operation in history.operations if operation.op not in UNCHANGING
+    ]
     keys = by_key(simplify(history.operations))
     counts = {key: _count(of_key) for key, of_key in keys.items()}
     return Summary(
@@ -50,37 +52,50 @@ def summarize(history: History) -> Summary:
             acknowledged=outcomes.count("ok"),
             unknown=outcomes.count("unknown"),
             refused=outcomes.count("failed"),
-            lost=sum(one.lost for one in counts.values()),
-            twice=sum(one.twice for one in counts.values()),
-            unread=sum(one.unread for one in counts.values()),
-            unknown_applied=sum(one.unknown_applied for one in counts.values()),
+            lost=sum(count.lost for count in counts.values()),
+            twice=sum(count.twice for count in counts.values()),
+            unread=sum(count.unread for count in counts.values()),
+            unknown_applied=sum(count.unknown_applied for count in counts.values()),
         ),
-        tuple(key for key, one in counts.items() if one.lost),
+        tuple(key for key, count in counts.items() if count.lost),
     )
 
 
 def _count(operations: Sequence[Operation]) -> Writes:
     """Count the writes of one key that its last read proves to be lost or applied twice."""
-    writes = [one for one in operations if one.op in _STORING and one.outcome == "ok"]
-    reads = [one for one in operations if one.op == "get" and one.outcome == "ok"]
+    writes = [
+        operation
+        for operation in operations
+        if operation.op in _STORING and operation.outcome == "ok"
+    ]
+    reads = [
+        operation for operation in operations if operation.op == "get" and operation.outcome == "ok"
+    ]
     if not reads:
         return Writes(unread=bool(writes))
-    last = max(reads, key=lambda one: one.call_ns)
-    before = [one for one in writes if (one.return_ns or 0) < last.call_ns]
+    last = max(reads, key=lambda read: read.call_ns)
+    before = [write for write in writes if (write.return_ns or 0) < last.call_ns]
     unread = len(before) < len(writes)
     if not last.result.found:
-        deletes = [one for one in operations if one.op in {"delete", "txn"} and one.mutates]
-        lost = sum(not any(_may_follow(delete, one) for delete in deletes) for one in before)
+        deletes = [
+            operation
+            for operation in operations
+            if operation.op in {"delete", "txn"} and operation.mutates
+        ]
+        lost = sum(not any(_may_follow(delete, write) for delete in deletes) for write in before)
         return Writes(lost=lost, unread=unread)
-    mod_rev, changes = last.result.mod_rev, last.result.key_version
+    mod_rev = last.result.mod_rev
+    changes = last.result.key_version
     lost = _lost_increments(operations, before, number(last.result.value))
     if mod_rev is not None:
-        lost = max(lost, sum((one.result.mod_rev or 0) > mod_rev for one in before))
-    changing = [one for one in operations if one.mutates]
-    if changes is None or any(one.op not in {"set", "incr"} for one in changing):
+        lost = max(lost, sum((write.result.mod_rev or 0) > mod_rev for write in before))
+    changing = [operation for operation in operations if operation.mutates]
+    if changes is None or any(change.op not in {"set", "incr"} for change in changing):
         return Writes(lost=lost, unread=unread)  # a deletion restarts the count of changes
-    possible = [one for one in changing if one.call_ns <= (last.return_ns or one.call_ns)]
-    unknown = sum(one.outcome == "unknown" for one in possible)
+    possible = [
+        change for change in changing if change.call_ns <= (last.return_ns or change.call_ns)
+    ]
+    unknown = sum(change.outcome == "unknown" for change in possible)
     return Writes(
         lost=max(lost, len(before) - changes),
         twice=max(0, changes - len(possible)),
@@ -100,12 +115,12 @@ def _lost_increments(
     operations: Sequence[Operation], writes: Sequence[Operation], total: int | None
 ) -> int:
     """Count increments that are missing in the sum, for a key that is only ever added to."""
-    changes = [one for one in operations if one.mutates]
-    if total is None or any(one.op != "incr" or one.args.by <= 0 for one in changes):
+    changes = [operation for operation in operations if operation.mutates]
+    if total is None or any(change.op != "incr" or change.args.by <= 0 for change in changes):
         return 0
-    missing = sum(one.args.by for one in writes) - total
+    missing = sum(write.args.by for write in writes) - total
     lost = 0
-    for by in sorted((one.args.by for one in writes), reverse=True):
+    for by in sorted((write.args.by for write in writes), reverse=True):
         if missing <= 0:
             break
         missing -= by

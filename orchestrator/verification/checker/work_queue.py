@@ -50,7 +50,8 @@ class QueueHistory(msgspec.Struct):
 
 def check_work_queue(history: QueueHistory) -> list[str]:
     """Return a sentence for each kind of violation, with the first jobs that show it."""
-    attempts, found = defaultdict(list), defaultdict(list)
+    attempts = defaultdict(list)
+    found = defaultdict(list)
     for attempt in history.attempts:
         attempts[attempt.job].append(attempt)
     for job in history.puts:
@@ -63,7 +64,8 @@ def check_work_queue(history: QueueHistory) -> list[str]:
 
 
 def _violations(history: QueueHistory, job: str, attempts: list[Attempt]) -> Iterator[str]:
-    put, results = history.puts[job], history.results.get(job, 0)
+    put = history.puts[job]
+    results = history.results.get(job, 0)
     is_set_aside = job in history.set_aside
     if put.outcome == "refused" and (attempts or is_set_aside):
         yield "a job was added although it was refused"
@@ -73,10 +75,10 @@ def _violations(history: QueueHistory, job: str, attempts: list[Attempt]) -> Ite
         yield "a result was written more than once"
     if results and is_set_aside:
         yield "a job was set aside although its result was written"
-    numbers = [one.number for one in attempts]
+    numbers = [attempt.number for attempt in attempts]
     if len(set(numbers)) < len(numbers) or max(numbers, default=0) > history.max_attempts:
         yield "a job reached more workers than its attempts allow"
-    claims = {one.claim_rev for one in attempts}
+    claims = {attempt.claim_rev for attempt in attempts}
     if is_set_aside:
         job_id, counted, last_rev = history.set_aside[job], history.max_attempts, math.inf
     elif attempts:

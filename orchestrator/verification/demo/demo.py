@@ -131,8 +131,10 @@ def _keep_only(folder: Path, name: str) -> None:
 
 def as_json(results: Results) -> dict[str, Any]:
     """Return the result for programs."""
-    kill, writes, judgement = results.faults[0], results.writes, results.judgement
-    elected = [one for one in results.elections if one.won_ms >= kill.at_ms]
+    kill = results.faults[0]
+    writes = results.writes
+    judgement = results.judgement
+    elected = [election for election in results.elections if election.won_ms >= kill.at_ms]
     return {
         "acknowledged": writes.acknowledged,
         "lost": writes.lost,
@@ -140,7 +142,9 @@ def as_json(results: Results) -> dict[str, Any]:
         "unknown_applied": writes.unknown_applied,
         "refused": writes.refused,
         "twice": writes.twice,
-        "wrong": sum(one.startswith("not linearizable") for one in judgement.violations),
+        "wrong": sum(
+            violation.startswith("not linearizable") for violation in judgement.violations
+        ),
         "unavailable_ms": results.longest_gap_ms,
         "elected_ms": round(elected[0].won_ms - kill.at_ms, 1) if elected else None,
         "killed": ", ".join(kill.targets),

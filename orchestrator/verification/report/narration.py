@@ -33,14 +33,14 @@ def after_fault(election: Election, faults: Iterable[Fault]) -> str:
     """
     stood_ms = election.stood_ms or election.won_ms
     recent = [
-        one
-        for one in faults
-        if one.action != "run" and 0 <= stood_ms - one.from_ms < _AFTER_FAULT_MS_MAX
+        fault
+        for fault in faults
+        if fault.action != "run" and 0 <= stood_ms - fault.from_ms < _AFTER_FAULT_MS_MAX
     ]
-    causes = [one for one in recent if one.ends_leadership or len(recent) == 1]
+    causes = [fault for fault in recent if fault.ends_leadership or len(recent) == 1]
     if not causes:
         return ""
-    cause = max(causes, key=lambda one: one.from_ms)
+    cause = max(causes, key=lambda fault: fault.from_ms)
     noun = _NOUNS.get(cause.action, cause.action)
     return f", {election.won_ms - cause.from_ms:.0f} ms after the {noun}"
 
@@ -48,7 +48,9 @@ def after_fault(election: Election, faults: Iterable[Fault]) -> str:
 def elections_of(run: Run) -> list[Election]:
     """Return the elections that were won during the load."""
     found = map(Elections().add, run.events)
-    return [one for one in found if one is not None and one.won_ms >= run.began_ms]
+    return [
+        election for election in found if election is not None and election.won_ms >= run.began_ms
+    ]
 
 
 def describe_elections(
@@ -58,11 +60,11 @@ def describe_elections(
     before_ms = float("-inf")
     for election in elections:
         won = run.since(election.won_ms)
-        present = (one for one in lanes if one["from"] <= won and one["condition"] != "removed")
-        nodes = {one["node"] for one in present if won <= one["to"]}
-        faults = [one for one in run.faults if before_ms < one.from_ms]
+        present = (lane for lane in lanes if lane["from"] <= won and lane["condition"] != "removed")
+        nodes = {lane["node"] for lane in present if won <= lane["to"]}
+        faults = [fault for fault in run.faults if before_ms < fault.from_ms]
         messages = [*_messages(run, election)]
-        ends = {one[end] for one in messages for end in ("from", "to")}
+        ends = {message[end] for message in messages for end in ("from", "to")}
         yield {
             "began": run.since(election.began_ms),
             "won": won,
@@ -83,7 +85,9 @@ def _lines(election: Election, nodes: Sequence[str], after: str) -> list[str]:
 
 def _messages(run: Run, election: Election) -> Iterable[dict[str, Any]]:
     for event in run.events:
-        at_ms, kind, node = event.get("t_ms"), event.get("kind"), str(event.get("node"))
+        at_ms = event.get("t_ms")
+        kind = event.get("kind")
+        node = str(event.get("node"))
         if not isinstance(at_ms, int | float) or "node" not in event:
             continue
         if not election.began_ms <= at_ms <= election.won_ms:
@@ -111,13 +115,15 @@ def summarize(run: Run, elections: Sequence[Election]) -> str:
 
 
 def _faults(run: Run) -> str:
-    others = sum(one.is_harmless for one in run.faults)
+    others = sum(fault.is_harmless for fault in run.faults)
     faults = len(run.faults) - others
     counts = counted(faults, "fault") if faults else "no fault"
     if others:
         counts += f" and {counted(others, 'other step')}"
     if len(run.faults) <= _NAMED_MAX:
-        parts = [f"{one.text} at {run.since(one.from_ms) / 1_000:.1f} s" for one in run.faults]
+        parts = [
+            f"{fault.text} at {run.since(fault.from_ms) / 1_000:.1f} s" for fault in run.faults
+        ]
     else:
         parts = [*_kinds(run)]
     separator = "; " if any("," in part for part in parts) else ", "
@@ -127,7 +133,7 @@ def _faults(run: Run) -> str:
 def _kinds(run: Run) -> Iterable[str]:
     """Yield the most frequent kinds of faults."""
     characters = 0
-    for kind, count in Counter(one.kind or one.action for one in run.faults).most_common():
+    for kind, count in Counter(fault.kind or fault.action for fault in run.faults).most_common():
         characters += len(kind)
         if characters > _KINDS_CHARACTERS_MAX:
             yield "and others"
@@ -142,5 +148,5 @@ def _elections(elections: Sequence[Election]) -> str:
     if len(elections) > _NAMED_MAX:
         last = later[-1]
         return f"{len(elections)} elections were won, the last by {last.leader} in term {last.term}"
-    then = "".join(f", then {one.leader} in term {one.term}" for one in later)
+    then = "".join(f", then {successor.leader} in term {successor.term}" for successor in later)
     return f"The cluster elected {first.leader} in term {first.term}{then}"

@@ -58,11 +58,14 @@ def render(run: Run) -> str:
 def page_data(run: Run) -> dict[str, Any]:
     """Return the data that the page draws."""
     operations = sorted(run.operations, key=lambda operation: operation.call_ns)
-    positions = {(one.client, one.call_ns): number for number, one in enumerate(operations)}
+    positions = {
+        (operation.client, operation.call_ns): number for number, operation in enumerate(operations)
+    }
     clients = in_order({operation.client for operation in operations})
     keys = [*dict.fromkeys(show(operation.key) for operation in operations)]
     kinds = sorted({operation.op for operation in operations})
-    lanes, elections = lanes_of(run), elections_of(run)
+    lanes = lanes_of(run)
+    elections = elections_of(run)
     return {
         "title": run.title,
         "summary": run.summary or summarize(run, elections),
@@ -78,29 +81,30 @@ def page_data(run: Run) -> dict[str, Any]:
         "kinds": kinds,
         "reads": [number for number, kind in enumerate(kinds) if kind in UNCHANGING],
         "operations": _columns(run, operations, clients, keys, kinds),
-        "blamed": [positions[one.client, one.call_ns] for one in run.blamed],
+        "blamed": [positions[operation.client, operation.call_ns] for operation in run.blamed],
         "roles": lanes,
         "elections": [*describe_elections(run, elections, lanes)],
         "faults": [
             {
-                "from": run.since(one.from_ms),
-                "to": run.since(one.to_ms),
-                "text": one.text,
-                "is_harmless": one.is_harmless,
+                "from": run.since(fault.from_ms),
+                "to": run.since(fault.to_ms),
+                "text": fault.text,
+                "is_harmless": fault.is_harmless,
             }
-            for one in run.faults
+            for fault in run.faults
         ],
         "skipped": [*run.skipped],
-        "gaps": [{"from": run.since(one), "to": run.since(other)} for one, other in run.gaps],
+        "gaps": [{"from": run.since(start), "to": run.since(other)} for start, other in run.gaps],
         "steps": msgspec.to_builtins(run.steps),
     }
 
 
 def _verdict(run: Run) -> dict[str, Any]:
     missed = [
-        f"Missed: {one.name} was {one.measured}, and the limit is {one.limit}."
-        for one in run.expectations
-        if not one.met
+        f"Missed: {expectation.name} was {expectation.measured}, "
+        f"and the limit is {expectation.limit}."
+        for expectation in run.expectations
+        if not expectation.met
     ]
     return {
         "state": "violated" if missed else run.state,
@@ -211,7 +215,8 @@ def lanes_of(run: Run) -> list[dict[str, Any]]:
     changes: dict[str, list[tuple[float, Shown]]] = {}
     for at_ms, health in timeline(run.events, run.nodes):
         for node in health.nodes:
-            lane, now = changes.setdefault(node.id, []), shown(node)
+            lane = changes.setdefault(node.id, [])
+            now = shown(node)
             if not lane or lane[-1][1] != now:
                 lane.append((min(max(at_ms, run.began_ms), run.ended_ms), now))
     return [

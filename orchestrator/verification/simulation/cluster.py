@@ -268,7 +268,8 @@ class SimulatedCluster:
 
     def on_open(self, process: Process, opened: OpenedState) -> Callable[[list[Batch]], None]:
         """Check the state that a process has recovered; return what records its later writes."""
-        name, recovered = process.name, opened.recovered
+        name = process.name
+        recovered = opened.recovered
         self.checks.on_start(
             name,
             recovered,
@@ -384,7 +385,8 @@ class SimulatedCluster:
 
     def _report_exit(self, witness: Process, gone: Process) -> None:
         """Report an ended process to another node, as their hosts' network stack would."""
-        link, peer = (witness.name, gone.name), gone.server.server_id
+        link = (witness.name, gone.name)
+        peer = gone.server.server_id
 
         def reconnect() -> None:
             # A restarted process listens again, and a cut link reports nothing.
@@ -415,7 +417,7 @@ class SimulatedCluster:
 def let_join(cluster: SimulatedCluster) -> SimulatedCluster:
     """Let every host ask to join if it has no state; return the cluster."""
     for host in cluster.hosts.values():
-        others = [one.member for one in cluster.hosts.values() if one is not host]
+        others = [peer.member for peer in cluster.hosts.values() if peer is not host]
         host.join_peers = [member.peer_endpoint for member in others]
     return cluster
 

@@ -110,7 +110,8 @@ class Shrunk:
             options = msgspec.structs.replace(self.options, changes=changes, salt=salt)
             outcome = run_seed(self.outcome.seed, options)
             if signature(outcome.failure) == signature(self.outcome.failure):
-                self.options, self.outcome = options, outcome
+                self.options = options
+                self.outcome = outcome
                 return True
         return False
 

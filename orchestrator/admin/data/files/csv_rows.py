@@ -81,7 +81,7 @@ def decode(lines: Iterator[str], warn: Warn) -> Iterator[Row]:
 def _rows(lines: Iterator[str], header: _Header, columns: "_Columns") -> Iterator[Row]:
     text = ""  # the line that was read last
     reader = csv.reader(
-        (text := one for one in lines),
+        (text := read_line for read_line in lines),
         delimiter=header.separator,
         skipinitialspace=header.is_spaced,
         strict=True,
@@ -104,12 +104,14 @@ def _rows(lines: Iterator[str], header: _Header, columns: "_Columns") -> Iterato
 def _without_totals(rows: Iterator[Row], warn: Warn) -> Iterator[Row]:
     """Leave out a last row such as "Total" whose value is empty, or the sum of the others."""
     last = next(rows, None)
-    total, is_only_row = 0.0, True
+    total = 0.0
+    is_only_row = True
     for row in rows:
         assert last is not None, "another row follows it"
         yield last
         total += _number(last.value) or 0
-        last, is_only_row = row, False
+        last = row
+        is_only_row = False
     if last is None:
         return
     if not is_only_row and _TOTAL.fullmatch(last.key):

@@ -95,7 +95,8 @@ def run_inspect(call: Call) -> None:
 
 
 def _steps(call: Call) -> Any:
-    options, notes = call.options, ProgressNotes(call.console.note)
+    options = call.options
+    notes = ProgressNotes(call.console.note)
     if options.prefix is not None and options.topic != "memory":
         raise UsageError("only `inspect memory` takes a PREFIX")
     if options.seconds is not None and options.topic != "hot":
@@ -127,7 +128,9 @@ def _settings() -> Collection[dict[str, Any]]:
             "cache_bytes": status["sizes"].get("bytes_max"),
             "durability": status["durability"],
         }
-        values = status.get("settings") or {field: one for field, one in earlier.items() if one}
+        values = status.get("settings") or {
+            field: value for field, value in earlier.items() if value
+        }
         nodes[node] = {"build": status["build"], **settings_as_text(values)}
         if "settings" not in status:
             unknown[node] = EARLIER_RELEASE

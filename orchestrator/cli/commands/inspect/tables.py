@@ -21,7 +21,9 @@ _UNKNOWN = "(dim)unknown"
 
 def print_memory(console: Console, report: Memory, _limit: int) -> None:
     """Print the fill of the cache, the memory by prefix, and the largest keys."""
-    total, used, most = report.total, report.used_bytes, report.max_bytes
+    total = report.total
+    used = report.used_bytes
+    most = report.max_bytes
     fill = f"{format_size(used)} of {format_size(most)} ({_percent(used, most)})"
     console.say(f"cache  {_bar(used, most)}  {fill}, eviction {report.eviction}\n")
     if not total.keys:
@@ -35,15 +37,15 @@ def print_memory(console: Console, report: Memory, _limit: int) -> None:
         rows.append((report.other, f"(dim){report.other_folders:,} more"))
     rows.append((total, "(bold)total"))
     head = ["memory", "share", "", "keys", "expires", "evictable", "prefix"]
-    console.table(head, [[*_usage(one, total), name] for one, name in rows], "rlrrrrl")
+    console.table(head, [[*_usage(usage, total), name] for usage, name in rows], "rlrrrrl")
     console.say(
         f"\n{format_size(total.expiring_bytes)} expire, {format_size(total.evictable_bytes)} may be"
         f" evicted, {format_size(total.pinned_bytes)} are pinned,"
         f" {format_size(total.bound_bytes)} are bound to sessions\n"
     )
     largest = [
-        [format_size(one.size_bytes), _span(one.ttl_ms, "never"), _cell(one.key)]
-        for one in report.largest
+        [format_size(key.size_bytes), _span(key.ttl_ms, "never"), _cell(key.key)]
+        for key in report.largest
     ]
     console.table(["memory", "expires", "largest keys"], largest, "rrl")
 
@@ -65,9 +67,14 @@ def print_hot(console: Console, report: Hot, _limit: int) -> None:
     reads, writes = counted(report.reads, "read"), counted(report.writes, "write")
     console.say(f"{reads} and {writes} of single keys in {report.seconds:g} s")
 
-    def row(one: KeyCount, total: int) -> list[str]:
-        share = [_bar(one.count, total), _percent(one.count, total)]
-        return [f"{one.count:,}", f"{one.count / report.seconds:,.1f}", *share, _cell(one.key)]
+    def row(count: KeyCount, total: int) -> list[str]:
+        share = [_bar(count.count, total), _percent(count.count, total)]
+        return [
+            f"{count.count:,}",
+            f"{count.count / report.seconds:,.1f}",
+            *share,
+            _cell(count.key),
+        ]
 
     for noun, title, counts, total in (
         ("reads", "most read", report.most_read, report.reads),
@@ -76,7 +83,7 @@ def print_hot(console: Console, report: Hot, _limit: int) -> None:
         if counts:
             console.say()
             head = [noun.rjust(6), "per s", "share", "", title]
-            console.table(head, [row(one, total) for one in counts], "rrlrl")
+            console.table(head, [row(count, total) for count in counts], "rrlrl")
     _print_unknown(console, report.unknown)
 
 
@@ -116,10 +123,12 @@ def _slow_row(request: SlowRequest) -> list[str]:
 
 def print_clients(console: Console, report: Clients, limit: int) -> None:
     """Print the connections of each node, and the sessions: first those that have keys."""
-    rows = [[one.node, f"{one.connections:,}", _count(one.watches)] for one in report.nodes]
+    rows = [[node.node, f"{node.connections:,}", _count(node.watches)] for node in report.nodes]
     console.table(["node", "connections", "watches"], rows, "lrr")
     console.say()
-    sessions = sorted(report.sessions or [], key=lambda one: (not one.locks, -one.bound_count))
+    sessions = sorted(
+        report.sessions or [], key=lambda session: (not session.locks, -session.bound_count)
+    )
     if sessions:
         rows = [row for session in sessions[:limit] for row in _session_rows(session)]
         console.table(["session", "client", "age", "ttl", "locks and bound keys"], rows, "llrrl")
@@ -157,7 +166,10 @@ def print_queues(console: Console, report: Queues, _limit: int) -> None:
     head = ["waiting", "", "delayed", "claimed", "failed", "oldest", "queue"]
     console.table(head, [_queue_row(queue, longest) for queue in report.queues], "rlrrrrl")
     for queue in report.queues:
-        rows = [[f"{one.failed:,}", f"{one.retried:,}", _error(one.error)] for one in queue.reasons]
+        rows = [
+            [f"{reason.failed:,}", f"{reason.retried:,}", _error(reason.error)]
+            for reason in queue.reasons
+        ]
         if queue.has_more_reasons:
             rows.append(["", "", "(dim)not all errors are counted"])
         if rows:
@@ -168,7 +180,8 @@ def print_queues(console: Console, report: Queues, _limit: int) -> None:
 def retry_hints(report: Queues) -> Iterator[str]:
     """Yield the command for each queue with failed jobs, if its name can be typed."""
     for queue in report.queues:
-        name, namespace = os.fsdecode(queue.name), os.fsdecode(queue.namespace)
+        name = os.fsdecode(queue.name)
+        namespace = os.fsdecode(queue.namespace)
         if queue.failed and (name + namespace).isprintable():
             options = f"--namespace={shell_word(namespace)} " * bool(namespace)
             options += "-- " * name.startswith("-")
@@ -194,7 +207,7 @@ def print_settings(console: Console, report: dict[str, Any], _limit: int) -> Non
     nodes: dict[str, dict[str, str]] = report["nodes"]
     rows = []
     for name in dict.fromkeys(
-        name for one in sorted(nodes.values(), key=len)[::-1] for name in one
+        name for node_names in sorted(nodes.values(), key=len)[::-1] for name in node_names
     ):
         groups = defaultdict(list)
         for node, settings in nodes.items():

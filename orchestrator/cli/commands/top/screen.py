@@ -77,7 +77,7 @@ class Screen(msgspec.Struct, kw_only=True):
         else:
             top = self._content(width, room)[:room]
         lines = [*top, *[Part("")] * (room - len(top)), *bottom][-height:]
-        return [Part(one.text[:width], one.style) for one in lines]
+        return [Part(part.text[:width], part.style) for part in lines]
 
     def _content(self, width: int, height: int) -> list[Part]:
         summary = self._summary(width)
@@ -96,7 +96,8 @@ class Screen(msgspec.Struct, kw_only=True):
         return [*top, *map(Part, wrapped[-room:])]
 
     def _summary(self, width: int) -> list[Part]:
-        health, load = self.health, self.load
+        health = self.health
+        load = self.load
         style = _VERDICT_STYLES.get(health.verdict, "bad")
         verdict = wrap(f"{self.cluster}: {health.verdict}, {health.summary}", width)
         rates = (
@@ -135,7 +136,7 @@ class Screen(msgspec.Struct, kw_only=True):
         ]
         if len(parts) >= height:
             count = height - 2
-            chosen = next((place for place, one in enumerate(parts) if one.style == "chosen"), 0)
+            chosen = next((place for place, part in enumerate(parts) if part.style == "chosen"), 0)
             first = max(0, min(chosen - count // 2, len(parts) - count))
             more = Part(f"  {len(parts) - count} more nodes: ↑ ↓", "dim")
             parts = [*parts[first : first + count], more]

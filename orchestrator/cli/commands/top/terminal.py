@@ -71,7 +71,8 @@ class Monitor:
 
     def refresh(self) -> None:
         """Ask the nodes again."""
-        screen, before = self.screen, endpoints(self._state)
+        screen = self.screen
+        before = endpoints(self._state)
         self._state = self._cluster.state
         if endpoints(self._state) != before:
             self._prober.close()
@@ -88,7 +89,8 @@ class Monitor:
         screen.log = last_lines(path, _LOG_LINES) if self._shows_log else None
 
     def _assess(self) -> tuple[Health, Load]:
-        paths, state = self._cluster.paths, self._state
+        paths = self._cluster.paths
+        state = self._state
         # A change gets the earliest time at which it can have happened, so that it is listed
         # before the election that it has caused.
         since_ms, self._asked_ms = self._asked_ms, time.monotonic() * 1_000
@@ -116,7 +118,8 @@ class Monitor:
         if key == "l":
             self._shows_log = not self._shows_log
             return
-        name, cluster = self.screen.chosen, self._cluster
+        name = self.screen.chosen
+        cluster = self._cluster
         actions: dict[str, tuple[str, Callable[[], object]]] = {
             "k": (f"kill {name}", lambda: cluster.kill(name)),
             "s": (f"start {name}", lambda: cluster.start(name)),
@@ -146,10 +149,12 @@ class Monitor:
 
     def _listen(self) -> None:
         """Collect the elections as sentences."""
-        elections, queue = Elections(), EventQueue()
+        elections = Elections()
+        queue = EventQueue()
         while not self._is_closed:
             nodes = self._state.nodes
-            names, ports = [node.name for node in nodes], [node.events for node in nodes]
+            names = [node.name for node in nodes]
+            ports = [node.events for node in nodes]
             for event in subscribe(ports, _KEY_MS):
                 if event is not None:
                     queue.add(event)

@@ -35,7 +35,11 @@ def run_lesson(lesson: Lesson, broken: Rule | None = None) -> Run:
         state=judgement.verdict,
         sentence=judgement.sentence,
         violations=judgement.violations if len(judgement.violations) > 1 else (),
-        blamed=[one for found in verified.violations for one in found.contradiction.operations],
+        blamed=[
+            operation
+            for found in verified.violations
+            for operation in found.contradiction.operations
+        ],
         facts=[
             ("operations", str(len(operations))),
             ("acknowledged writes", str(writes.acknowledged)),

@@ -199,7 +199,9 @@ class Script:
         """Return whether a node has a write, such as ``x=2``, on its disk."""
         state = self.state(name)
         entries = state.log.entries
-        return any(one.index <= state.persisted_index and _text(one) == write for one in entries)
+        return any(
+            entry.index <= state.persisted_index and _text(entry) == write for entry in entries
+        )
 
     def step(self, title: str, text: str, rule: str = "", *, is_wrong: bool = False) -> None:
         """Record a step, with the present state of the nodes and the requests."""
@@ -212,10 +214,10 @@ class Script:
                 rule=rule,
                 is_wrong=is_wrong,
                 nodes=[self._node(node) for node in health.nodes],
-                requests=[self._describe(*one) for one in self._requests],
+                requests=[self._describe(*sent) for sent in self._requests],
             )
         )
-        self._requests = [one for one in self._requests if self._waits(one[1])]
+        self._requests = [sent for sent in self._requests if self._waits(sent[1])]
 
     def alternative(self, other: "Script") -> None:
         """Add the last step of another run, which is not on the time axis of this one."""
@@ -230,9 +232,9 @@ class Script:
             term=state.current_term,
             voted_for=name_of(state.voted_for or ""),
             log=[
-                LogEntry(one.index, one.term, _text(one), one.index <= state.commit_index)
-                for one in state.log.entries
-                if one.index >= self._first_index
+                LogEntry(entry.index, entry.term, _text(entry), entry.index <= state.commit_index)
+                for entry in state.log.entries
+                if entry.index >= self._first_index
             ],
         )
 
@@ -258,5 +260,5 @@ class Script:
 def _text(entry: Entry) -> str:
     """Return what an entry does: ``x=2``, or ``no-op`` if it changes no key."""
     commands = decode_commands(entry.data) if entry.kind is EntryKind.COMMANDS else []
-    writes = [one for one in commands if isinstance(one, Set)]
-    return " ".join(f"{one.key.decode()}={one.value.decode()}" for one in writes) or "no-op"
+    writes = [command for command in commands if isinstance(command, Set)]
+    return " ".join(f"{write.key.decode()}={write.value.decode()}" for write in writes) or "no-op"

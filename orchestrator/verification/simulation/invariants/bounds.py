@@ -41,6 +41,7 @@ class Bounds:
             at_tick = applied
         applied = server.store.last_applied
         self._last_turns[process] = (process.ticks, applied, at_tick)
-        entries, taking = server.raft.state.log.entries, server.snapshots.snapshots.taking
+        entries = server.raft.state.log.entries
+        taking = server.snapshots.snapshots.taking
         held = sum(len(entry.data) for entry in entries if not at_tick < entry.index <= applied)
         return held + (0 if taking is None else taking.run.records.pre_image_bytes)

@@ -73,7 +73,8 @@ class Elections:
 
     def on_turn(self, process: Process) -> bool:
         """Check a node after its turn; return whether it has just become leader."""
-        known, state = process.history, process.server.raft.state
+        known = process.history
+        state = process.server.raft.state
         role = (state.current_term, state.role)
         if not process.outputs:
             known.sent = role
@@ -82,7 +83,8 @@ class Elections:
         self._draws += known.role is None or (role != known.role and state.role in CANDIDATES)
         known.role = role
         if state.role is not Role.LEADER:
-            known.leads_since = known.transfer = None
+            known.leads_since = None
+            known.transfer = None
             return False
         is_new = known.leads_since is None or known.leads_since[0] != state.current_term
         if is_new:
@@ -107,7 +109,8 @@ class Elections:
         assert candidate >= own, f"votes for {candidate}, a log behind its own {own} (§5.4.1)"
 
     def _check_transfer_target(self, source: Process, message: TimeoutNow) -> None:
-        log, disk = source.server.raft.state.log, self._log_of(message.target)
+        log = source.server.raft.state.log
+        disk = self._log_of(message.target)
         if disk is None or disk.hard_state.current_term > message.term:
             return  # The leader's knowledge of that log may be outdated.
         has_log = disk.has(log.last_index, log.last_term)
@@ -128,7 +131,8 @@ class Elections:
 
 def _check_contact(process: Process) -> None:
     """Check that a leader without contact to a majority steps down (thesis §6.2)."""
-    state, leads_since = process.server.raft.state, process.history.leads_since
+    state = process.server.raft.state
+    leads_since = process.history.leads_since
     oldest = process.ticks - TIMEOUTS_MAX * state.options.election_ticks_max
     if leads_since is None or leads_since[1] > oldest:
         return
@@ -140,7 +144,8 @@ def _check_contact(process: Process) -> None:
 
 def _check_transfer(process: Process) -> None:
     """Check that a leadership transfer ends, whatever happens to its target (thesis §3.10)."""
-    known, state = process.history, process.server.raft.state
+    known = process.history
+    state = process.server.raft.state
     target = state.transfer_target
     if target is None:
         known.transfer = None
@@ -156,7 +161,8 @@ def _check_refusal(source: Process, message: PreVoteResponse) -> None:
     """Check a refusal, given the sender's term and role at the start of its turn."""
     if source.history.sent is None:
         return
-    (term, role), state = source.history.sent, source.server.raft.state
+    (term, role) = source.history.sent
+    state = source.server.raft.state
     assert message.term >= term, f"every answer tells its sender's term, {term}: {message} (§5.1)"
     followed = {role, state.role} <= {Role.FOLLOWER, Role.PRE_CANDIDATE}
     if message.hears_leader and followed and state.current_term == term:

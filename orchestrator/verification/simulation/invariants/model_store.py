@@ -117,7 +117,9 @@ class ModelStore:
             c.Fenced: self._fenced,
             c.Batch: self._batch,
             c.Txn: self._txn,
-            c.IdempotentCommand: lambda one: self._once(one.session, one.seq, one.ack, one.op),
+            c.IdempotentCommand: lambda wrapped: self._once(
+                wrapped.session, wrapped.seq, wrapped.ack, wrapped.op
+            ),
             c.IdempotentBatch: self._run,
             **dict.fromkeys((c.OpenSession, c.OpenDistinctSession, c.OpenNamedSession), self._open),
             c.KeepAlive: self._keep_alive,
@@ -162,7 +164,7 @@ class ModelStore:
         if stamp_ms is not None:
             self.time_ms = stamp_ms
             self._expire_due()
-        going = {one.key for one in commands if isinstance(one, c.Evict)}
+        going = {inner.key for inner in commands if isinstance(inner, c.Evict)}
         for command in commands:
             _check_not_evicted(command, going)
             self._deletable = DELETED_MAX
@@ -198,7 +200,8 @@ class ModelStore:
                 elif int(state) >= command.max_attempts or not has_data:
                     self._remove(key)
                 else:
-                    is_claimed, claim = True, command.prefix + b"state/claims/" + job
+                    is_claimed = True
+                    claim = command.prefix + b"state/claims/" + job
                     self._put(key, (b"%06d" % (int(state) + 1)).ljust(len(state)), 0)
                     self._put(claim, command.token, 0, 0, command.session)
 
@@ -335,15 +338,14 @@ class ModelStore:
         return session in self.sessions and len(bound) <= self._limits.bound_keys
 
     def _incr(self, command: c.Incr | c.IncrExpiring | c.IncrStrictly) -> None:
-        key, by = command.key, command.by
-        record = self.keys.get(key)
+        record = self.keys.get(command.key)
         value = b"0" if record is None else record.value
-        if not _NUMBER.fullmatch(value) or int(value) + by not in NUMBERS:
+        if not _NUMBER.fullmatch(value) or int(value) + command.by not in NUMBERS:
             raise RefusedError
         if isinstance(command, c.IncrStrictly) and int(value) not in NUMBERS:
             raise RefusedError
         deadline_ms = self.time_ms + command.ttl_ms if isinstance(command, c.IncrExpiring) else 0
-        self._replace(key, b"%d" % (int(value) + by), deadline_ms)
+        self._replace(command.key, b"%d" % (int(value) + command.by), deadline_ms)
 
     def _incr_float(self, command: c.IncrFloat) -> None:
         """Add numbers that every binary type represents exactly; the workload has no others."""
@@ -375,14 +377,17 @@ class ModelStore:
             self._put(key, value, deadline_ms)
 
     def _copy(self, command: c.Copy) -> None:
-        record, target = self.keys.get(command.key), command.target
+        record = self.keys.get(command.key)
+        target = command.target
         if record and target != command.key and (command.replace or target not in self.keys):
             self._put(target, record.value, record.deadline_ms, record.ttl_ms)
             if command.move:
                 self._remove(command.key)
 
     def _set_deadline(self, command: c.SetDeadline) -> None:
-        key, ttl_ms, unix_ms = command.key, command.ttl_ms, command.unix_ms
+        key = command.key
+        ttl_ms = command.ttl_ms
+        unix_ms = command.unix_ms
         record = self.keys.get(key)
         if record is None or command.if_ttl is (not record.deadline_ms):
             return
@@ -407,7 +412,8 @@ class ModelStore:
             del self.marks[next(iter(self.marks))]
 
     def _expire(self, command: c.Expire) -> None:
-        key, ttl_ms = command.key, command.ttl_ms
+        key = command.key
+        ttl_ms = command.ttl_ms
         record = self.keys.get(key)
         if record is not None:
             deadline_ms = 0 if ttl_ms is None else self.time_ms + ttl_ms
@@ -462,7 +468,8 @@ class ModelStore:
     def _put(
         self, key: bytes, value: bytes, deadline_ms: int, ttl_ms: int = 0, session: int = 0
     ) -> None:
-        before, rev = self.keys.get(key), self._next_rev()
+        before = self.keys.get(key)
+        rev = self._next_rev()
         create_rev, version = (rev, 1) if before is None else (before[2], before[3] + 1)
         self.keys[key] = ModelValue(value, rev, create_rev, version, deadline_ms, ttl_ms, session)
         self._add_event("set", key, value, before)

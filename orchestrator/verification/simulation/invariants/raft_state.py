@@ -51,7 +51,9 @@ def check(state: RaftState) -> None:
         assert not state.progress, "only leaders keep progress"
         assert not state.follower_reads, "only leaders are asked"
     if state.role in (Role.PRE_CANDIDATE, Role.CANDIDATE):
-        is_voter = any(one.is_voter(state.server_id) for _, one in state.configurations)
+        is_voter = any(
+            configuration.is_voter(state.server_id) for _, configuration in state.configurations
+        )
         assert is_voter, "only voters stand for election (thesis §4.2.1)"
     if state.role is Role.CANDIDATE:
         assert state.voted_for == state.server_id, "a candidate voted for itself"
@@ -161,8 +163,8 @@ class ClusterChecks:
             self._check_committed(state, 1)
             if state.role is Role.LEADER:
                 self.check_leader(state)
-        for one, other in combinations(states, 2):
-            _check_log_matching(one, other)
+        for first_state, other in combinations(states, 2):
+            _check_log_matching(first_state, other)
 
     def _check_committed(self, state: RaftState, first: Index) -> None:
         for index in range(max(first, state.log.base_index + 1), state.commit_index + 1):
@@ -187,10 +189,10 @@ class ClusterChecks:
                 assert state.log.term_at(index) == known.term, "Leader Completeness (§5.4)"
 
 
-def _check_log_matching(one: RaftState, other: RaftState) -> None:
+def _check_log_matching(state: RaftState, other: RaftState) -> None:
     """Equal index and term mean equal logs up to there (§5.3)."""
-    base = max(one.log.base_index, other.log.base_index)
-    left = one.log.entries[base - one.log.base_index :]
+    base = max(state.log.base_index, other.log.base_index)
+    left = state.log.entries[base - state.log.base_index :]
     right = other.log.entries[base - other.log.base_index :]
     count = min(len(left), len(right))
     while count and left[count - 1].term != right[count - 1].term:

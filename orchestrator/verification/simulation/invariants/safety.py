@@ -89,7 +89,8 @@ class Checks:
 
     def _check_recovered(self, durable: DurableLog, recovered: Recovered) -> None:
         """Check that a start has recovered all durable entries that are committed."""
-        base, committed = recovered.base[0], self._cluster.last_committed
+        base = recovered.base[0]
+        committed = self._cluster.last_committed
         assert base <= committed, "a snapshot holds committed entries only"
         for index in range(max(base, durable.base) + 1, min(committed, durable.last_index) + 1):
             term = durable.term_at(index)
@@ -104,7 +105,8 @@ class Checks:
         """Check that a frame promises nothing that is not on its sender's disk."""
         if not self.enabled:
             return
-        durable, state = self.durable[source.name], source.server.raft.state
+        durable = self.durable[source.name]
+        state = source.server.raft.state
         decoded = peer_frame(frame)
         for request in decoded.forwarded:
             is_own = request.frame in source.requests_taken
@@ -152,7 +154,9 @@ class Checks:
         """Check one node after its turn, and all nodes from time to time."""
         if not self.enabled:
             return
-        known, state, store = process.history, process.server.raft.state, process.server.store
+        known = process.history
+        state = process.server.raft.state
+        store = process.server.store
         if state.role is Role.LEADER:
             self._check_leader(process)
         before, known.state = known.state, snapshot(state, with_log=False)
@@ -193,7 +197,8 @@ class Checks:
         """Compare whole logs (Figure 3), and each node with its state at the last comparison."""
         self._cluster.check([process.server.raft.state for process in processes])
         for process in processes:
-            before, state = process.history.whole_state, process.server.raft.state
+            before = process.history.whole_state
+            state = process.server.raft.state
             if before is not None:
                 # Another transfer to the same target may have begun since, or
                 # another leadership, with changes of its log in between. Turns check these.
@@ -219,7 +224,7 @@ class Checks:
             self.on_committed(entry)
             if entry.kind is EntryKind.CONFIGURATION:
                 self._add_configuration(decode_configuration(entry.data))
-            in_force = [one for _, one in state.configurations]
+            in_force = [in_log for _, in_log in state.configurations]
             if state.needs_snapshot:
                 in_force.append(self.configuration)  # Its snapshots with the others are lost.
             self._check_majority(index, entry.term, in_force)
@@ -228,7 +233,7 @@ class Checks:
         """Record a committed configuration; incarnations are unique."""
         self.configuration = configuration
         newest = max(map(incarnation_of, self.members))
-        members = {one.server_id for one in configuration.members}
+        members = {member.server_id for member in configuration.members}
         added = sorted(incarnation_of(server_id) for server_id in members - self.members)
         is_newer = all(before < after for before, after in pairwise([newest, *added]))
         assert is_newer, f"a new member has an old incarnation: {configuration}"
@@ -243,20 +248,22 @@ class Checks:
             disk = self.log_of(server_id)
             return disk is not None and disk.has(index, term)
 
-        is_stored = any(have_majority(one, has) for one in configurations)
+        is_stored = any(have_majority(candidate, has) for candidate in configurations)
         assert is_stored, f"entry {index}@{term} is committed, and not on a majority's disks"
 
     def _check_persisted(self, process: Process) -> None:
         """Check that what a node considers durable is, in its present term."""
         state = process.server.raft.state
-        index, disk = state.persisted_index, self.durable[process.name]
+        index = state.persisted_index
+        disk = self.durable[process.name]
         is_stored = index <= state.log.base_index or disk.has(index, state.log.term_at(index))
         assert is_stored, f"takes entry {index} for durable, and its disk lacks it"
 
     def _check_leader(self, process: Process) -> None:
         """Check decisions of leaders: new voters, and cluster time."""
-        server, known = process.server, process.history
-        state, time_ms = server.raft.state, server.outbox.time_ms
+        server = process.server
+        state = server.raft.state
+        time_ms = server.outbox.time_ms
         is_durable = self.durable[process.name].hard_state == state.hard_state
         assert is_durable, "leads before its own vote is durable (Figure 2)"
         step_ms = state.options.election_ticks_min * server.tick_ms
@@ -265,8 +272,8 @@ class Checks:
         assert is_slow, f"cluster time jumps from {self._time_ms} to {time_ms} ms"
         self._time_ms = max(self._time_ms, time_ms)
         index, newest = state.configurations[-1]
-        if index > state.term_start_index and known.voters_index != index:
-            known.voters_index = index
+        if index > state.term_start_index and process.history.voters_index != index:
+            process.history.voters_index = index
             for _, before in state.configurations[-2:-1]:
                 for voter in sorted({*newest.voters} - {*before.voters, *before.voters_outgoing}):
                     has_log = self.durable[name_of(voter)].has(state.term_start_index)
@@ -288,7 +295,8 @@ class Checks:
             process.history.match_index = (state.current_term, {})
         known = process.history.match_index[1]
         for peer, progress in state.progress.items():
-            index, before = progress.match_index, known.get(peer, 0)
+            index = progress.match_index
+            before = known.get(peer, 0)
             if index == before:
                 continue
             assert index > before, f"what matches at {peer} never falls: {index}"

@@ -108,17 +108,17 @@ def _sends(kind: type[Message], test: Callable[[Any], object] = lambda _: True) 
     )
 
 
-_vote_granted = _sends(RequestVoteResponse, lambda one: one.vote_granted)
-_pre_vote_granted = _sends(PreVoteResponse, lambda one: one.vote_granted)
-_appends = _sends(AppendEntries, lambda one: one.entries)
-_ack = _sends(AppendEntriesResponse, lambda one: one.success and one.match_index > 0)
-_rejection = _sends(AppendEntriesResponse, lambda one: not one.success)
-_read_round = _sends(AppendEntries, lambda one: one.read_round > 0)
+_vote_granted = _sends(RequestVoteResponse, lambda message: message.vote_granted)
+_pre_vote_granted = _sends(PreVoteResponse, lambda message: message.vote_granted)
+_appends = _sends(AppendEntries, lambda message: message.entries)
+_ack = _sends(AppendEntriesResponse, lambda message: message.success and message.match_index > 0)
+_rejection = _sends(AppendEntriesResponse, lambda message: not message.success)
+_read_round = _sends(AppendEntries, lambda message: message.read_round > 0)
 
 
 def _commit_news(process: Process, data: bytes) -> object:
     known = process.server.store.last_applied
-    return _sends(AppendEntries, lambda one: one.leader_commit > known)(process, data)
+    return _sends(AppendEntries, lambda message: message.leader_commit > known)(process, data)
 
 
 def _file(part: str) -> When:

@@ -32,7 +32,8 @@ def fail_sync(faults: FaultInjector, random: Random, name: str) -> None:
 @on_node
 def fail_call(faults: FaultInjector, random: Random, name: str) -> None:
     """Let one of the next calls with some name fail."""
-    call, code = random.choice(CALLS), random.choice((errno.EIO, errno.ENOSPC))
+    call = random.choice(CALLS)
+    code = random.choice((errno.EIO, errno.ENOSPC))
     if call == "read" and code == errno.EIO:
         # An unreadable sector is like a damaged one: at most one node has them, and only while no
         # other node has lost data.
@@ -95,7 +96,8 @@ def corrupt_all_snapshots(faults: FaultInjector, random: Random) -> bool:
     Other nodes must have the lost data, so at most one node is affected at a time.
     """
     cluster = faults.cluster
-    name, present = faults.some_node(random), cluster.checks.configuration
+    name = faults.some_node(random)
+    present = cluster.checks.configuration
     voters = {voter.partition("#")[0] for voter in present.voters}
     if name not in voters or len(voters) < 3 or present.is_joint:
         return False
@@ -120,7 +122,8 @@ def lose_sync(faults: FaultInjector, random: Random, name: str) -> None:
 
     The data of the failed sync is lost then, unless the start has synced it again.
     """
-    cluster, host = faults.cluster, faults.cluster.hosts[name]
+    cluster = faults.cluster
+    host = faults.cluster.hosts[name]
     host.disk.fail("sync", errno.EIO, path="wal-", after=random.randint(0, 4))
     end_us = cluster.scheduler.now_us + POWER_CUT_WITHIN_US
     unharmed_us = random.choice((20_000, 100_000))
@@ -145,7 +148,9 @@ def corrupt_log(faults: FaultInjector, random: Random, name: str) -> bool:
     """Kill a process, and damage a sector of its log: a flipped bit, zeros or a copy."""
     faults.cluster.kill(name, power=random.random() < 0.5)
     host = faults.cluster.hosts[name]
-    path = random.choice([f"{host.directory}/{one}" for one in host.files() if segment_number(one)])
+    path = random.choice(
+        [f"{host.directory}/{file}" for file in host.files() if segment_number(file)]
+    )
     settled = host.disk.settled_bytes(path) // SECTOR_BYTES
     if settled == 0:
         return False
@@ -164,7 +169,8 @@ def corrupt_log(faults: FaultInjector, random: Random, name: str) -> bool:
     elif how == "lose":
         after = bytes(SECTOR_BYTES)
     else:
-        start, other = random.choice(frames or [start]), random.choice(frames or [0])
+        start = random.choice(frames or [start])
+        other = random.choice(frames or [0])
         before = content[start : start + SECTOR_BYTES]
         after = content[other : other + SECTOR_BYTES]
     if after == before:
@@ -178,7 +184,9 @@ def corrupt_log(faults: FaultInjector, random: Random, name: str) -> bool:
 @on_node
 def swap_directories(faults: FaultInjector, random: Random, name: str) -> bool:
     """Kill a process, and replace its directory with a copy of another node's."""
-    others = [one for one in faults.cluster.names if one != name and one not in faults.misplaced]
+    others = [
+        node for node in faults.cluster.names if node != name and node not in faults.misplaced
+    ]
     if not others:
         return False
     other = faults.cluster.hosts[random.choice(others)]
@@ -207,7 +215,7 @@ def restore_old_directory(faults: FaultInjector, random: Random) -> bool:
     faults.cluster.kill(name)
     _, former = faults.former_files[name]
     files = {IDENTITY_NAME: faults.cluster.hosts[name].contents()[IDENTITY_NAME]}
-    files |= {one: data for one, data in former.items() if segment_number(one)}
+    files |= {file: data for file, data in former.items() if segment_number(file)}
     _exchange(faults, name, files, "the log of its former incarnation")
     return True
 

@@ -172,7 +172,8 @@ class FaultInjector:
         self.after(random.randint(*self.cluster.profile.fault_pause_us), self._inject)
 
     def _inject(self) -> None:
-        number, profile = self._next, self.cluster.profile
+        number = self._next
+        profile = self.cluster.profile
         self._next += 1
         if profile.strikes is None or number in profile.strikes:
             random = Random(f"{self._seed}/strike/{number}")

@@ -49,7 +49,9 @@ class _DeposedLeader:
 
     def begin(self) -> None:
         """Let no other node hear the leader, and send it writes that only it will have."""
-        random, former, after = self._random, self._former, self._faults.after
+        random = self._random
+        former = self._former
+        after = self._faults.after
         names = [former.name, *(name for name in self._cluster.names if name != former.name)]
         if random.random() < 0.4 and self._cluster.network.delays is None:
             self._delay_messages()
@@ -80,15 +82,15 @@ class _DeposedLeader:
 
     def _delay_messages(self) -> None:
         """Delay all that it hears, and keep sending it reads."""
-        former, random = self._former.name, self._random
-        late_us = random.choice(((50_000, 200_000), (100_000, 400_000)))
+        former = self._former.name
+        late_us = self._random.choice(((50_000, 200_000), (100_000, 400_000)))
 
         def delay_us(target: str, data: bytes) -> int:
             if target != former:
                 return 0
             messages = peer_frame(data).messages
             answers = any(isinstance(message, AppendEntriesResponse) for message in messages)
-            return random.randint(*late_us) if answers else LATE_US
+            return self._random.randint(*late_us) if answers else LATE_US
 
         self._cluster.network.delays = delay_us
         self._is_delayed = True
@@ -108,7 +110,9 @@ class _DeposedLeader:
             self._return()
 
     def _return(self) -> None:
-        cluster, random, former = self._cluster, self._random, self._former
+        cluster = self._cluster
+        random = self._random
+        former = self._former
         cluster.record.counts["overthrown"] += 1
         if former.alive and former.paused:
             cluster.resume(former.name)
@@ -179,7 +183,8 @@ def _report_as_gone(faults: FaultInjector, random: Random, leader: str) -> None:
 
 def late_transfer(faults: FaultInjector, random: Random) -> bool:
     """Let TimeoutNow arrive late, often after the transfer was given up, and during reads."""
-    cluster, network = faults.cluster, faults.cluster.network
+    cluster = faults.cluster
+    network = faults.cluster.network
     leader = cluster.leader()
     if leader is None or len(cluster.names) == 1 or network.delays is not None:
         return False

@@ -110,10 +110,12 @@ def unreliable_network(faults: FaultInjector, random: Random) -> None:
 
 def drop_message_type(faults: FaultInjector, random: Random) -> bool:
     """Lose every frame with a certain type of message, from one node or from all."""
-    network, names = faults.cluster.network, faults.cluster.names
+    network = faults.cluster.network
+    names = faults.cluster.names
     if network.blocks is not None:
         return False
-    kind, source = random.choice(MESSAGES), random.choice([*names, None])
+    kind = random.choice(MESSAGES)
+    source = random.choice([*names, None])
     faults.cluster.note(f"{kind} of {source or 'all'} is lost")
 
     def is_lost(sender: str, _target: str, data: bytes) -> bool:

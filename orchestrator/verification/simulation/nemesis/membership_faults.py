@@ -86,7 +86,8 @@ def _delete_state(
 
 def _settled(faults: FaultInjector) -> Configuration | None:
     """Return the committed configuration if all its members have their state, and none changes."""
-    cluster, present = faults.cluster, faults.cluster.checks.configuration
+    cluster = faults.cluster
+    present = faults.cluster.checks.configuration
     if present.voters_outgoing or faults.lost & set(present.voters) or faults.await_snapshots():
         return None
     if not is_quiet(cluster) or not {*map(name_of, present.voters)} <= {*cluster.hosts}:
@@ -99,7 +100,8 @@ def _settled(faults: FaultInjector) -> Configuration | None:
 
 
 def _request(faults: FaultInjector, op: str, **fields: Any) -> None:
-    cluster, leader = faults.cluster, faults.cluster.leader()
+    cluster = faults.cluster
+    leader = faults.cluster.leader()
     assert leader is not None, "the members are settled, so there is a leader"
     call = cluster.request(leader, op, admin=True, timeout_ms=TIMEOUT_MS, **fields)
     call.on_answer = lambda _: cluster.record.counts.update([f"{op} {call.outcome}"])

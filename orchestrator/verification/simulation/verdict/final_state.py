@@ -34,9 +34,9 @@ def check_final_state(cluster: SimulatedCluster, history: RunHistory) -> None:
     Raises:
         AssertionError: a check failed.
     """
-    profile, checks = cluster.profile, cluster.checks
+    checks = cluster.checks
     checks.check_all(cluster.running)
-    checks.elections.on_end(profile.election_ticks_max - profile.election_ticks_min)
+    checks.elections.on_end(cluster.profile.election_ticks_max - cluster.profile.election_ticks_min)
     for process in cluster.running:
         checks.model.compare(process.name, process.server.store)
     digests = cluster.digests()
@@ -58,7 +58,8 @@ def _check_past(cluster: SimulatedCluster) -> None:
     newest_rev, newest = store.store_rev, store.last_applied
     for back in BACK:
         at_rev, at = max(0, newest_rev - back), max(0, newest - back)
-        pages, digests = [], []
+        pages = []
+        digests = []
         for name in cluster.names:
             page = cluster.ask(name, "range", prefix=b"", at_rev=at_rev, read="local")
             # The history in a snapshot has no lifetimes, and the time left depends on the moment.
@@ -205,7 +206,8 @@ def _check_expired(cluster: SimulatedCluster) -> None:
 
     Assumes that there are no faults and no writes.
     """
-    left, end_ms = [*WITH_TTL, COUNTED_WITH_TTL], cluster.scheduler.now_ms + EXPIRED_MS
+    left = [*WITH_TTL, COUNTED_WITH_TTL]
+    end_ms = cluster.scheduler.now_ms + EXPIRED_MS
     while left and cluster.scheduler.now_ms < end_ms:
         cluster.run_ms(TOLD_MS)
         # A read would renew a sliding TTL.
@@ -226,8 +228,8 @@ def _check_weights(cluster: SimulatedCluster) -> None:
 def _weight_of(session: Session | None) -> int:
     """Return a session's size, computed from its content."""
     assert session is not None, "it is in the table"
-    kept = [one.answer for one in session.answers.values()]
-    kept += [one.digests + one.answer for one in session.runs]
+    kept = [stored.answer for stored in session.answers.values()]
+    kept += [run.digests + run.answer for run in session.runs]
     return SESSION_BYTES + ANSWER_OVERHEAD_BYTES * len(kept) + sum(map(len, kept))
 
 
@@ -265,7 +267,8 @@ def _check_sliding(cluster: SimulatedCluster) -> None:
 
 def _check_room(cluster: SimulatedCluster) -> None:
     """Check that many concurrent writes don't exceed the cache size."""
-    profile, leader = cluster.profile, cluster.elect()
+    profile = cluster.profile
+    leader = cluster.elect()
     store = cluster.process(leader).server.store
     # Below half of the size, entries that are not applied yet are not counted.
     looks = store.data_bytes * 2 > profile.cache_bytes

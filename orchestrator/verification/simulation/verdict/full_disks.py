@@ -23,11 +23,13 @@ def check_full_disks(cluster: SimulatedCluster, workload: Workload) -> None:
     Raises:
         AssertionError: it did not.
     """
-    sizing, counts = cluster.profile.sizing(), cluster.record.counts
+    sizing = cluster.profile.sizing()
+    counts = cluster.record.counts
     workload.running = True
     workload.start_heavy_writers(f"{cluster.seed}/full")
     left = [cluster.hosts[name] for name in cluster.names]
-    written, end_ms = counts[WRITTEN], cluster.scheduler.now_ms + WITHIN_MS
+    written = counts[WRITTEN]
+    end_ms = cluster.scheduler.now_ms + WITHIN_MS
     while counts[WRITTEN] < written + sizing.disk_bytes:
         assert cluster.scheduler.now_ms < end_ms, "nodes with full disks recover by themselves"
         for host in list(left):

@@ -127,7 +127,7 @@ def settle_members(faults: FaultInjector) -> None:
     cluster = faults.cluster
     if not cluster.members_changed:
         return
-    checks, asked = cluster.checks, faults.member_call
+    asked = faults.member_call
     if asked is not None:
         cluster.run_until(lambda: _is_over(cluster, asked), within_ms=SETTLE_MS)
 
@@ -135,10 +135,10 @@ def settle_members(faults: FaultInjector) -> None:
         return {process.server.server_id for process in cluster.running}
 
     cluster.run_until(
-        lambda: is_quiet(cluster) and present() >= set(checks.configuration.everyone()),
+        lambda: is_quiet(cluster) and present() >= set(cluster.checks.configuration.everyone()),
         within_ms=SETTLE_MS,
     )
-    for name in sorted({*cluster.names} - {*map(name_of, checks.configuration.everyone())}):
+    for name in sorted({*cluster.names} - {*map(name_of, cluster.checks.configuration.everyone())}):
         cluster.retire(name)
 
 

@@ -143,8 +143,10 @@ class _PlainClient(Client):
 
     def request(self) -> None:
         """Send a random request of the profile's mix."""
-        random, counts = self.random, self.cluster.record.counts
-        node, kind = random.choice(self.cluster.names), random.choice(self.cluster.profile.mix)
+        random = self.random
+        counts = self.cluster.record.counts
+        node = random.choice(self.cluster.names)
+        kind = random.choice(self.cluster.profile.mix)
         op, request = self._requests.without_session(kind, self.new_value)
         timeout_ms = random.choice((50, 200, 1_000))
         operation = self.workload.invoke(self._number, node, op, request)
@@ -171,7 +173,9 @@ class _HeavyWriter(Client):
 
     def request(self) -> None:
         """Set one of twice as many keys as the cache can hold."""
-        cluster, random, limits = self.cluster, self.random, self.cluster.profile.limits()
+        cluster = self.cluster
+        random = self.random
+        limits = self.cluster.profile.limits()
         size = random.randint(1, limits.value_bytes)
         key = f"cached-{random.randrange(4 * limits.cache_bytes // limits.value_bytes)}"
 

@@ -89,12 +89,18 @@ class RunHistory:
     def operations(self) -> list[Operation]:
         """Return all operations that must be linearizable."""
         unanswered = [request for request in self._open if not _may_be_stale(request)]
-        unknown = [one for request in unanswered for one in self._operations_of(request, {}, 0)]
+        unknown = [
+            operation for request in unanswered for operation in self._operations_of(request, {}, 0)
+        ]
         return [*self._ended, *unknown]
 
     def errors(self) -> list[str]:
         """Return the errors in the history, in sentences."""
-        answered = [one for one in (*self._ended, *self._stale_reads) if one.outcome == "ok"]
+        answered = [
+            operation
+            for operation in (*self._ended, *self._stale_reads)
+            if operation.outcome == "ok"
+        ]
         return [
             *_check_values(answered),
             *self._batch_errors,
@@ -164,7 +170,8 @@ def _result(op: str, request: Fields, reply: Fields, outcome: str) -> Result:
             results=tuple(_result(part["op"], part, result, "ok") for part, result in results),
         )
     else:
-        shown, names = reply, _RESULTS[op] if reply.get("found", True) else ("found",)
+        shown = reply
+        names = _RESULTS[op] if reply.get("found", True) else ("found",)
     fields = {name: shown[name] for name in names}
     if "value" in fields:
         fields["value"] = str(text_of(fields["value"]))
@@ -186,11 +193,12 @@ def _check_linearizable(operations: Sequence[Operation]) -> list[str]:
 
 def _check_values(answered: Sequence[Operation]) -> Iterator[str]:
     """Each revision of a key has one value, and nobody sees it before it is sent."""
-    seen = [one for one in answered if one.result.mod_rev]
-    written = {(one.key, one.result.mod_rev): one for one in seen if one.op != "get"}
+    seen = [answer for answer in answered if answer.result.mod_rev]
+    written = {(answer.key, answer.result.mod_rev): answer for answer in seen if answer.op != "get"}
     first: dict[tuple[Text, int | None], Text | None] = {}
     for operation in seen:
-        key, rev = operation.key, operation.result.mod_rev
+        key = operation.key
+        rev = operation.result.mod_rev
         value = operation.args.value if operation.op == "set" else operation.result.value
         if first.setdefault((key, rev), value) != value:
             yield f"{key}: revision {rev} has two values: {first[key, rev]}, {operation}"
@@ -215,9 +223,9 @@ def _check_batch(parts: Sequence[Operation]) -> Iterator[str]:
 def _check_pages(pages: Sequence[_Page], answered: Sequence[Operation]) -> Iterator[str]:
     """A page shows all keys as they were at its revision."""
     revisions = defaultdict(list)
-    for one in answered:
-        if one.op in {"set", "incr"} and one.key in _NEVER_DELETED:
-            revisions[str(one.key)].append(one.result.mod_rev or 0)
+    for operation in answered:
+        if operation.op in {"set", "incr"} and operation.key in _NEVER_DELETED:
+            revisions[str(operation.key)].append(operation.result.mod_rev or 0)
     known: dict[tuple[str, int], Any] = {}
     for page in pages:
         prefix, at_rev, shown = page
@@ -235,9 +243,9 @@ def _check_pages(pages: Sequence[_Page], answered: Sequence[Operation]) -> Itera
 def to_json_value(value: Any) -> Any:
     """Return a reply as JSON would have it, nested values included."""
     if isinstance(value, list):
-        return [to_json_value(one) for one in value]
+        return [to_json_value(item) for item in value]
     if isinstance(value, dict):
-        return {name: to_json_value(one) for name, one in value.items()}
+        return {name: to_json_value(item) for name, item in value.items()}
     return text_of(value)
 
 

@@ -98,7 +98,8 @@ class Caller:
         if isinstance(step, routing.Pause):
             self._after(step.until_ms, lambda: self._next_step(call))
             return
-        endpoint, hosts = step.endpoint, self._cluster.hosts
+        endpoint = step.endpoint
+        hosts = self._cluster.hosts
         node = next(name for name in hosts if hosts[name].member.client_endpoint == endpoint)
         if self._latest is not None:
             self._counts["retries"] += 1
@@ -223,7 +224,8 @@ def _check_large_request(cluster: SimulatedCluster) -> None:
 
 
 def _check_throughput(cluster: SimulatedCluster, usual: Window, windows: list[Window]) -> None:
-    before, written = usual.counts["written"], [window.counts["written"] for window in windows]
+    before = usual.counts["written"]
+    written = [window.counts["written"] for window in windows]
     assert sum(written) >= UNDER_OVERLOAD_MIN * before * len(written), cluster.explain(
         f"more load leaves at least half of the throughput: in {WINDOW_MS} ms {before} writes "
         f"before, then {written}"
@@ -250,7 +252,8 @@ def _check_retries(cluster: SimulatedCluster, windows: list[Window]) -> None:
 
 
 def _check_recovery(cluster: SimulatedCluster, usual: Window, counts: Counter[str]) -> None:
-    before, written = usual.counts["written"], []
+    before = usual.counts["written"]
+    written = []
     for _ in range(RECOVERY_WINDOWS):
         window = Window(cluster, counts)
         written.append(window.counts["written"])

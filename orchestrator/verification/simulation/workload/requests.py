@@ -92,11 +92,13 @@ class SimulatedRequests(RequestGenerator):
 
     def without_session(self, kind: str, new_value: Callable[[], str]) -> Request:
         """Return a request of a kind in ``PLAIN_KEYS``."""
-        random, keys = self.random, PLAIN_KEYS[kind]
+        random = self.random
+        keys = PLAIN_KEYS[kind]
         key = random.choice(keys) if keys else ""
         match kind:
             case "cas_value":
-                request, known = {"key": key, "value": new_value()}, self._values.get(key, "never")
+                request = {"key": key, "value": new_value()}
+                known = self._values.get(key, "never")
                 return "set", request if known is None else {**request, "if_value": known}
             case "delete" if random.random() < 0.3:
                 return kind, {"key": key, "if_mod_rev": self.revisions.get(key, 0)}
@@ -129,7 +131,8 @@ class SimulatedRequests(RequestGenerator):
             return self._jobs.draw(new_value())
         if kind == "fenced" and not self.lock_rev:
             kind = "lock"
-        key, value = random.choice(SESSION_KEYS[kind]), new_value()
+        key = random.choice(SESSION_KEYS[kind])
+        value = new_value()
         if kind == "delete_range":
             key = random.choice((key, "mixed-"))
         op, request = self.draw(kind, key, lambda: value)
@@ -144,13 +147,15 @@ class SimulatedRequests(RequestGenerator):
             self._jobs.learn(reply)
         self._newest_rev = max(self._newest_rev, reply.get("store_rev", 0))
         if "mod_rev" in reply:
-            key, value = request.get("key", ""), reply.get("value", request.get("value"))
+            key = request.get("key", "")
+            value = reply.get("value", request.get("value"))
             self._values[key] = value.decode() if isinstance(value, bytes) else value
             if reply.get("created"):
                 self._created[key] = reply["mod_rev"]
 
     def _batch(self, new_value: Callable[[], str]) -> list[Fields]:
-        random, operations = self.random, []
+        random = self.random
+        operations = []
         for number in range(random.randint(1, BATCH_MAX)):
             op = random.choice(("set", "get", "incr", "delete"))
             operation = {"op": op, "key": random.choice(TALLIES if op == "incr" else MIXED)}
@@ -187,7 +192,8 @@ class SimulatedRequests(RequestGenerator):
 
     def _untracked_write(self) -> Request:
         """Return a write to one key."""
-        random, key = self.random, self.random.choice(UNTRACKED)
+        random = self.random
+        key = self.random.choice(UNTRACKED)
         op = random.choice(("set", "set", "set", "incr", "incr", "delete", "expire"))
         request: Fields = {"key": key}
         if op == "expire":
@@ -206,7 +212,8 @@ class SimulatedRequests(RequestGenerator):
         return op, request
 
     def _untracked_txn(self) -> Fields:
-        random, key = self.random, self.random.choice(UNTRACKED)
+        random = self.random
+        key = self.random.choice(UNTRACKED)
         compares = (
             {"key": key, "field": "mod_rev", "cmp": "=", "to": self.revisions.get(key, 0)},
             {"key": key, "field": "create_rev", "cmp": "<", "to": self._created.get(key, 0) + 1},

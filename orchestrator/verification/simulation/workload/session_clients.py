@@ -114,7 +114,8 @@ class SessionClient(Client):
             self._send_all([self._new() for _ in range(count)])
 
     def _open(self) -> None:
-        ttl_ms, sent_us = self.random.choice(TTLS_MS), self.cluster.scheduler.now_us
+        ttl_ms = self.random.choice(TTLS_MS)
+        sent_us = self.cluster.scheduler.now_us
 
         def opened(reply: dict[str, Any]) -> None:
             if reply["ok"] and not self._session:
@@ -125,7 +126,8 @@ class SessionClient(Client):
         self._send("session_open", {"ttl_ms": ttl_ms}, opened)
 
     def _keep_alive(self) -> None:
-        session, sent_us = self._session, self.cluster.scheduler.now_us
+        session = self._session
+        sent_us = self.cluster.scheduler.now_us
 
         def renewed(reply: dict[str, Any]) -> None:
             if session == self._session and reply["ok"]:
@@ -171,7 +173,8 @@ class SessionClient(Client):
 
     def _send_invalid(self) -> None:
         """Send an invalid number: it must be refused, without effect."""
-        random, session = self.random, self._session
+        random = self.random
+        session = self._session
         if self._requests.lock_rev and random.random() < 0.5:
             # Without a number, the outcome may stay unknown.
             fence = {"key": LOCK, "create_rev": self._requests.lock_rev}
@@ -185,7 +188,8 @@ class SessionClient(Client):
         ]
         fields: dict[str, Any] = {"session": session, "key": UNTRACKED[0], "value": "rude"}
         if not answered or random.random() < 0.3:
-            seq, ack = self._ack + WINDOW + random.randint(1, 9), self._ack
+            seq = self._ack + WINDOW + random.randint(1, 9)
+            ack = self._ack
         else:
             seq = random.choice(answered)
             ack = min(self._ack, seq - random.randrange(2))
@@ -199,7 +203,11 @@ class SessionClient(Client):
     def _send_all(self, mutations: list[_Numbered]) -> None:
         """Send one mutation, or a batch in which each has its own number."""
         # Some can't be part of a batch. The others then stay unanswered and follow later.
-        alone = [one for one in mutations if one.operation.op in {"txn", "group", "claim_job"}]
+        alone = [
+            mutation
+            for mutation in mutations
+            if mutation.operation.op in {"txn", "group", "claim_job"}
+        ]
         if alone or len(mutations) == 1:
             numbered = (alone or mutations)[0]
             numbered.operation.node = self._send(
@@ -210,18 +218,21 @@ class SessionClient(Client):
             return
         whole = {"session": self._session, "ack": self._ack}
         ops = [
-            {"op": one.operation.op, **{k: v for k, v in one.fields.items() if k not in whole}}
-            for one in mutations
+            {
+                "op": mutation.operation.op,
+                **{k: v for k, v in mutation.fields.items() if k not in whole},
+            }
+            for mutation in mutations
         ]
 
         def answered(reply: dict[str, Any]) -> None:
             results = reply.get("results") or [reply] * len(mutations)
-            for one, result in zip(mutations, results, strict=True):
-                self._on_numbered(one, result)
+            for mutation, result in zip(mutations, results, strict=True):
+                self._on_numbered(mutation, result)
 
         node = self._send("batch", {"ops": ops, **whole}, answered)
-        for one in mutations:
-            one.operation.node = node
+        for mutation in mutations:
+            mutation.operation.node = node
 
     def _send(self, op: str, fields: dict[str, Any], on_reply: Any) -> str:
         """Send a request to some node; return its name. Late answers count too."""
@@ -233,7 +244,8 @@ class SessionClient(Client):
             self.cluster.record.counts[f"{op} numbered {call.outcome}"] += 1
             on_reply(call.reply)
 
-        request, json = {"timeout_ms": timeout_ms, **fields}, random.random() < 0.2
+        request = {"timeout_ms": timeout_ms, **fields}
+        json = random.random() < 0.2
         self.send(node, op, request, answered, timeout_ms=timeout_ms, json=json)
         return node
 

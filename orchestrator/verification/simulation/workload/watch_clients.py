@@ -43,7 +43,8 @@ class _Answer(NamedTuple):
 
 def start_watch_clients(workload: Workload) -> "list[WatchClient]":
     """Start as many clients as the profile has, each with its own random stream."""
-    cluster, machine = workload.cluster, StateMachine()
+    cluster = workload.cluster
+    machine = StateMachine()
     if cluster.profile.watchers:
         cluster.checks.on_committed = partial(_apply, machine)
     return [WatchClient(workload, number, machine) for number in range(cluster.profile.watchers)]
@@ -100,10 +101,10 @@ class WatchClient(Client):
 
     def request(self) -> None:
         """Request the next events."""
-        random, counts = self.random, self.cluster.record.counts
-        if random.random() >= STAY:
+        counts = self.cluster.record.counts
+        if self.random.random() >= STAY:
             self._change_node()
-        wait_ms = random.choice(WAITS_MS)
+        wait_ms = self.random.choice(WAITS_MS)
 
         def count(call: Call) -> None:
             counts[f"watch {call.outcome}"] += 1
@@ -129,11 +130,11 @@ class WatchClient(Client):
             self._next_rev = reply.get("next_rev", self._next_rev)
             return
         events = [
-            (one["kind"], one["rev"], one["key"], one["value"], one.get("prev"))
-            for one in reply["events"]
+            (event["kind"], event["rev"], event["key"], event["value"], event.get("prev"))
+            for event in reply["events"]
         ]
-        revs = [one["rev"] for one in reply["events"]]
-        assert [one["is_last"] for one in reply["events"]] == [
+        revs = [event["rev"] for event in reply["events"]]
+        assert [event["is_last"] for event in reply["events"]] == [
             revs[number : number + 1] != [rev] for number, rev in enumerate(revs, 1)
         ], f"the last event of each revision is marked: {reply['events']}"
         answer = _Answer(reply["node"], self._next_rev, reply["next_rev"], events, floor_rev)
@@ -145,7 +146,9 @@ class WatchClient(Client):
             self._early.append(answer)
 
     def _compare(self, answer: _Answer) -> None:
-        from_rev, next_rev, events = answer.from_rev, answer.next_rev, answer.events
+        from_rev = answer.from_rev
+        next_rev = answer.next_rev
+        events = answer.events
         expected = self._expected(answer.floor_rev + 1 if from_rev is None else from_rev, next_rev)
         if from_rev is None:
             # The watch began between request and answer, so some of the last events may be

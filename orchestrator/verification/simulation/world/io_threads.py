@@ -132,7 +132,8 @@ class SimulatedWriter(_IoThread):
                 self.wal.write(batches)
                 self.wal.sync()
             self._on_durable([*self._writing, *batches])
-        self._waiting, self._writing = [], []
+        self._waiting = []
+        self._writing = []
         self.wal.close(clean=clean)
 
     def end_faults(self) -> None:

@@ -51,7 +51,8 @@ class Network:
         ``bulk`` frames have a connection of their own, so they keep their order only among
         themselves.
         """
-        link, profile = (source, target, bulk), self.profile
+        link = (source, target, bulk)
+        profile = self.profile
         random = self._randoms.get(link)
         if random is None:
             random = self._randoms[link] = Random(f"{self.seed}/{source}>{target}/{bulk}")

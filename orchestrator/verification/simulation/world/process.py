@@ -175,7 +175,8 @@ class Process:
         self._busy_until_us = 0
         """Until then the loop is busy with its last iteration."""
         self._stop_deadline_ms = 0
-        self._timers = self._due_ms = 0
+        self._timers = 0
+        self._due_ms = 0
         self._senders: set[str] = set()
         """The nodes whose frames have arrived since the last turn."""
         environment.disk.before_change = self._before_change
@@ -352,7 +353,8 @@ class Process:
     def _set_timer(self) -> None:
         """Wake the loop when its next step is due, and no longer at the former time."""
         self._timers += 1
-        number, self._due_ms = self._timers, self._target.scheduler.due_ms
+        number = self._timers
+        self._due_ms = self._target.scheduler.due_ms
 
         def wake() -> None:
             if number == self._timers:
