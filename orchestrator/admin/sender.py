@@ -81,7 +81,7 @@ class Sender:
         Raises:
             RequestError: it failed. The attribute ``node`` is None if no node has said why.
         """
-        call = _Call(
+        call = _RestrictedCall(
             self._routing,
             spec.kind,
             now_ms() + seconds * 1_000,
@@ -103,7 +103,7 @@ class Sender:
 
 
 @dataclass
-class _Call(Call):
+class _RestrictedCall(Call):
     """A call that asks only the given endpoints, and gives a node the whole time of an attempt.
 
     The addresses that nodes advertise may be unreachable, or belong to another kind of socket.

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from ..admin.remote.access import RemoteAccess
 
 
-class Call:
+class CommandCall:
     """What a command receives: its options, its output and its cluster."""
 
     def __init__(self, options: argparse.Namespace, console: Console) -> None:
@@ -63,12 +63,12 @@ Argument: TypeAlias = Callable[[Any], object]
 class Command(NamedTuple):
     """A command."""
 
-    run: Callable[[Call], int | None]
+    run: Callable[[CommandCall], int | None]
     """Runs the command; returns the exit code, or None for 0. Its docstring is the help page."""
     arguments: tuple[Argument, ...]
 
 
-def command(*arguments: Argument) -> Callable[[Callable[[Call], int | None]], Command]:
+def command(*arguments: Argument) -> Callable[[Callable[[CommandCall], int | None]], Command]:
     """Make a function a command with these arguments."""
     return lambda run: Command(run, arguments)
 

@@ -3,7 +3,7 @@
 import re
 from typing import Final
 
-from orchestrator.verification.simulation.run import SWARM, Options, run_seed
+from orchestrator.verification.simulation.run import SWARM, RunOptions, run_seed
 
 _WHERE: Final = re.compile(r"^(?:seed \d+: )?(?:n\d+: )?")
 _ASSERTION: Final = re.compile(r"""AssertionError\((["'])(.*)\1\)$""")
@@ -12,7 +12,7 @@ _WIDTH: Final = 90
 
 def run_one(seed: int, world: str = SWARM) -> str:
     """Run a seed; return how it failed, in a line, or an empty string."""
-    outcome = run_seed(seed, Options(profile=world))
+    outcome = run_seed(seed, RunOptions(profile=world))
     return "" if outcome.ok else brief(outcome.failure or "a run failed")
 
 

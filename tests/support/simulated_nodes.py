@@ -9,7 +9,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM, Profile
-from orchestrator.verification.simulation.world.calls import Call, peer_frame
+from orchestrator.verification.simulation.world.calls import SimulatedCall, peer_frame
 from orchestrator.verification.simulation.world.network import isolated
 from raftcache.protocol.peer import PeerFrame
 from raftcache.store.commands import (
@@ -71,7 +71,7 @@ def keep_copies(
     return copies
 
 
-def unanswered_calls(cluster: SimulatedCluster) -> list[Call]:
+def unanswered_calls(cluster: SimulatedCluster) -> list[SimulatedCall]:
     return [call for call in cluster.calls.values() if not call.done]
 
 

@@ -28,7 +28,7 @@ from ...verification.bench.suite import (
     site,
     small_cache_site,
 )
-from ..command import Call, argument, command, number
+from ..command import CommandCall, argument, command, number
 from ..console import Console
 
 IN_FLIGHT_MAX = 100_000
@@ -84,7 +84,7 @@ def _value(text: str) -> int:
         help="profile the leader under one load, and write a flame graph to FILE (needs py-spy)",
     ),
 )
-def run_bench(call: Call) -> None:
+def run_bench(call: CommandCall) -> None:
     """Measure throughput, latency and the nodes' CPU time, and compare them with a baseline.
 
     The baseline is a server that only replies, under the same load. Without options, several loads
@@ -148,7 +148,7 @@ def run_bench(call: Call) -> None:
 
 
 @contextmanager
-def _site(call: Call) -> Iterator[Site]:
+def _site(call: CommandCall) -> Iterator[Site]:
     with site(call.paths_if_any) as where:
         if where.own:
             others = f", not that of {ENDPOINTS}" if read_variable(ENDPOINTS) else ""

@@ -13,7 +13,7 @@ from ...verification.chaos.printer import Printer, timeline
 from ...verification.chaos.results import Results, runs_beside
 from ...verification.chaos.runner import run_scenario
 from ...verification.chaos.scenario import SHIPPED, Scenario, find, plan, shipped
-from ..command import Call, argument, command, number, switch
+from ..command import CommandCall, argument, command, number, switch
 
 _REPEATS_MAX = 1_000
 
@@ -41,7 +41,7 @@ _REPEATS_MAX = 1_000
     ),
     switch("--dry-run", help="print the timeline, and start nothing"),
 )
-def run_chaos(call: Call) -> int:
+def run_chaos(call: CommandCall) -> int:
     """Run a scenario of faults against a temporary cluster, while clients record every reply.
 
     Afterwards all faults are undone, and the recorded operations are checked: no acknowledged write
@@ -77,7 +77,7 @@ def run_chaos(call: Call) -> int:
     return _perform(call, file, scenario, seed)
 
 
-def _list(call: Call) -> int:
+def _list(call: CommandCall) -> int:
     scenarios = [read_scenario(SHIPPED / f"{name}.yaml") for name in shipped()]
     width = max(len(scenario.name) for scenario in scenarios)
     for scenario in scenarios:
@@ -105,14 +105,14 @@ def _list(call: Call) -> int:
     return EXIT_OK
 
 
-def _show(call: Call, file: Path, scenario: Scenario) -> int:
+def _show(call: CommandCall, file: Path, scenario: Scenario) -> int:
     text = file.read_text(encoding="utf-8-sig", errors="replace")
     call.console.say(text.rstrip("\n"))
     call.console.document(name=scenario.name, file=str(file), text=text)
     return EXIT_OK
 
 
-def _dry_run(call: Call, scenario: Scenario, seed: int) -> int:
+def _dry_run(call: CommandCall, scenario: Scenario, seed: int) -> int:
     planned = plan(scenario, seed)
     call.console.say(
         f"{scenario.name}, seed {seed}: {counted(scenario.nodes, 'node')}; selectors are "
@@ -141,7 +141,7 @@ def _dry_run(call: Call, scenario: Scenario, seed: int) -> int:
     return EXIT_OK
 
 
-def _perform(call: Call, file: Path, scenario: Scenario, seed: int) -> int:
+def _perform(call: CommandCall, file: Path, scenario: Scenario, seed: int) -> int:
     console = call.console
     runs = runs_beside(call.paths_if_any)
     printer = Printer(console.paint, lines=not console.as_json)
@@ -169,7 +169,7 @@ def _perform(call: Call, file: Path, scenario: Scenario, seed: int) -> int:
     return code
 
 
-def _summarise(call: Call, done: list[Results]) -> None:
+def _summarise(call: CommandCall, done: list[Results]) -> None:
     verdicts = [results.judgement.verdict for results in done]
     counts = ", ".join(
         f"{verdicts.count(word)} {word}"

@@ -16,7 +16,7 @@ from ...hosting.config.cluster_file import read_spec
 from ...hosting.config.example import example
 from ...hosting.config.schema import schema
 from ...hosting.folder.paths import describe_non_file
-from ..command import Call, argument, command, switch
+from ..command import CommandCall, argument, command, switch
 
 HEAD_BYTES = 4_096
 _LOG = b"RAFTCWAL"
@@ -62,7 +62,7 @@ def recognise(path: Path) -> Literal["spec", "history"]:
         "what", nargs="?", metavar="FILE", help="default: the cluster.yaml that `up` would use"
     )
 )
-def run_check(call: Call) -> int:
+def run_check(call: CommandCall) -> int:
     """Check a cluster.yaml without starting anything.
 
     Every problem is printed with its line and column; exit code 78 if there is any. For a recorded
@@ -97,7 +97,7 @@ def run_check(call: Call) -> int:
     return EXIT_OK
 
 
-def _check_history(call: Call, path: Path) -> int:
+def _check_history(call: CommandCall, path: Path) -> int:
     """Check a recorded history, as `chaos` does at its end."""
     from ...verification.checker.check import judge
     from ...verification.checker.history import HistoryError, read_history
@@ -129,7 +129,7 @@ def _check_history(call: Call, path: Path) -> int:
 
 
 @command()
-def run_schema(call: Call) -> None:
+def run_schema(call: CommandCall) -> None:
     """Print the JSON Schema of cluster.yaml.
 
     Editors use it to complete settings, show their meaning and underline mistakes. Rules about
@@ -146,7 +146,7 @@ def run_schema(call: Call) -> None:
 
 
 @command(switch("--force", help="replace an existing file"))
-def run_init(call: Call) -> None:
+def run_init(call: CommandCall) -> None:
     """Write a cluster.yaml with comments to the current folder.
 
     Examples:

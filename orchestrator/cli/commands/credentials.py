@@ -6,7 +6,7 @@ from raftcache.process.program import PROGRAM
 
 from ...errors import UsageError
 from ...hosting.credentials import CLUSTER, CredentialFolder
-from ..command import Call, argument, command, switch
+from ..command import CommandCall, argument, command, switch
 
 _FOLDER = argument("folder", metavar="DIR", type=Path, help="the folder with the credentials")
 _ROLES = ("read", "write", "admin")
@@ -23,7 +23,7 @@ def _names(text: str) -> list[str]:
     argument("folder", metavar="DIR", type=Path, help="the folder for the credentials"),
     argument("--nodes", type=_names, required=True, metavar="N1,N2", help="the names of the nodes"),
 )
-def run_credentials_create(call: Call) -> None:
+def run_credentials_create(call: CommandCall) -> None:
     """Create the credentials of a cluster that listens on a network.
 
     The folder gets a file for each node, a file for a client with the role admin, and
@@ -47,7 +47,7 @@ def run_credentials_create(call: Call) -> None:
     argument("--role", choices=_ROLES, help="what the client may do (default: write)"),
     switch("--node", help="create it for a node, not for a client"),
 )
-def run_credentials_add(call: Call) -> None:
+def run_credentials_add(call: CommandCall) -> None:
     """Create a credential for a client or for another node.
 
     The role read allows reading all data and the status, write also changing data, and admin also
@@ -93,7 +93,7 @@ _REFUSED = "copy trusted.json to all nodes: they refuse the credential within a 
     argument("name", metavar="NAME", help="a client or a node; cluster: that of all nodes"),
     switch("--next", dest="proceed", help="take the next step"),
 )
-def run_credentials_replace(call: Call) -> None:
+def run_credentials_replace(call: CommandCall) -> None:
     """Replace a credential while the cluster and its clients run.
 
     The old one and the new one are valid until the last step, so that no connection fails while
@@ -126,7 +126,7 @@ def run_credentials_replace(call: Call) -> None:
 
 
 @command(_FOLDER, argument("name", metavar="NAME", help="a client or a node"))
-def run_credentials_revoke(call: Call) -> None:
+def run_credentials_revoke(call: CommandCall) -> None:
     """Make a credential invalid, and delete its file.
 
     A node closes the connections that use it within a second after it has the new `trusted.json`.
@@ -142,7 +142,7 @@ def run_credentials_revoke(call: Call) -> None:
 
 
 @command(_FOLDER)
-def run_credentials_list(call: Call) -> None:
+def run_credentials_list(call: CommandCall) -> None:
     """Show whose credentials are valid, and their roles.
 
     Examples:

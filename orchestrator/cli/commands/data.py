@@ -19,7 +19,7 @@ from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient
 from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, OrchestratorError, UsageError
 from ...units import parse_duration_ms
-from ..command import Call, argument, command, exclusive, switch, to_seconds
+from ..command import CommandCall, argument, command, exclusive, switch, to_seconds
 from ..console import Console, as_json_value, closed_streams, one_line, printable
 
 STDIN_BYTES_MAX = 256 * 1024 * 1024
@@ -67,11 +67,11 @@ _TIMEOUT = argument(
 )
 
 
-def _client(call: Call) -> "closing[OneShotClient]":
+def _client(call: CommandCall) -> "closing[OneShotClient]":
     return closing(call.cluster.client(call.options.timeout))
 
 
-def _ttl_seconds(call: Call) -> float | None:
+def _ttl_seconds(call: CommandCall) -> float | None:
     """Return the time to live that was given, in the unit of the client."""
     ttl_ms: int | None = call.options.ttl
     if ttl_ms is not None and ttl_ms > TTL_MS_MAX:  # the client would raise ValueError
@@ -95,7 +95,7 @@ def _non_empty(key: str) -> bytes:
     switch("--local", help="read at any node without asking the leader; may be stale"),
     _TIMEOUT,
 )
-def run_get(call: Call) -> int:
+def run_get(call: CommandCall) -> int:
     """Print the value of a key and a newline.
 
     If there is no such key, print nothing and end with exit code 1. The read is linearizable: it
@@ -150,7 +150,7 @@ def run_get(call: Call) -> int:
     ),
     _TIMEOUT,
 )
-def run_set(call: Call) -> None:
+def run_set(call: CommandCall) -> None:
     """Write a key.
 
     Exit code 0: the write is committed. 1: the condition does not hold. 2: no answer came, so the
@@ -175,7 +175,7 @@ def run_set(call: Call) -> None:
     call.console.document(created=written.created, mod_rev=written.mod_rev)
 
 
-def _value(call: Call) -> bytes:
+def _value(call: CommandCall) -> bytes:
     return _stdin() if call.options.value == "-" else os.fsencode(call.options.value)
 
 
@@ -194,7 +194,7 @@ def _stdin() -> bytes:
     _IF_REV,
     _TIMEOUT,
 )
-def run_delete(call: Call) -> int:
+def run_delete(call: CommandCall) -> int:
     """Delete a key, or all keys with a prefix.
 
     More than 10,000 keys are deleted in several steps. Exit code 1 if there was none.
@@ -220,7 +220,7 @@ def run_delete(call: Call) -> int:
     return EXIT_OK if deleted else EXIT_CHECK_FAILED
 
 
-def _delete_prefix(call: Call) -> int:
+def _delete_prefix(call: CommandCall) -> int:
     options = call.options
     if options.if_rev is not None:
         raise UsageError("--if-rev is for a single key")
@@ -241,7 +241,7 @@ def _delete_prefix(call: Call) -> int:
 
 
 @command(_KEY, _TIMEOUT)
-def run_ttl(call: Call) -> int:
+def run_ttl(call: CommandCall) -> int:
     """Print how many seconds a key has left, or `never` if it does not expire.
 
     Exit code 1 if there is no such key.
@@ -265,7 +265,7 @@ def run_ttl(call: Call) -> int:
     argument("ttl", type=_ttl_or_never, metavar="30s", help="from now on; never: it stays"),
     _TIMEOUT,
 )
-def run_expire(call: Call) -> int:
+def run_expire(call: CommandCall) -> int:
     """Set when a key expires, without changing its value.
 
     Exit code 1 if there is no such key.
@@ -298,7 +298,7 @@ def run_expire(call: Call) -> int:
     argument("--ttl", type=_ttl_ms, metavar="30s", help="time to live, if this creates the key"),
     _TIMEOUT,
 )
-def run_incr(call: Call) -> None:
+def run_incr(call: CommandCall) -> None:
     """Add to the integer in a key, and print the result.
 
     A missing key counts as 0.
@@ -316,7 +316,7 @@ def run_incr(call: Call) -> None:
 
 
 @command(_KEY, _VALUE, _TIMEOUT)
-def run_append(call: Call) -> None:
+def run_append(call: CommandCall) -> None:
     """Write bytes at the end of a value, and print its new length.
 
     A missing key counts as empty. An existing one keeps its time to live.
@@ -339,7 +339,7 @@ def run_append(call: Call) -> None:
     switch("--if-absent", help="only if TARGET does not exist"),
     _TIMEOUT,
 )
-def run_copy(call: Call) -> int:
+def run_copy(call: CommandCall) -> int:
     """Give another key the value and the time to live of a key.
 
     Exit code 1 if there is no such key, or the condition does not hold.
@@ -370,7 +370,7 @@ def run_copy(call: Call) -> int:
     ),
     _TIMEOUT,
 )
-def run_keys(call: Call) -> None:
+def run_keys(call: CommandCall) -> None:
     """List the keys with a prefix in order, as of one revision.
 
     If more than 10,000 changes are made meanwhile, the other keys are as of a later revision, and a
@@ -426,7 +426,7 @@ def _for_json(item: dict[str, Any]) -> dict[str, Any]:
     switch("--prev", help="print the previous values, too"),
     argument("-n", "--count", type=_integer(1, "from 1"), metavar="N", help="end after N changes"),
 )
-def run_watch(call: Call) -> None:
+def run_watch(call: CommandCall) -> None:
     """Print every change of a key, of all keys with a prefix, or of all keys.
 
     A line has the revision, what happened (set, delete, expire or evict), the key and the value. If

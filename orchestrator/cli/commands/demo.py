@@ -13,7 +13,7 @@ from ...verification.chaos.html_report import REPORT
 from ...verification.chaos.results import WIDTH, make_folder, runs_beside
 from ...verification.demo import demo
 from ...verification.report.report import write_report
-from ..command import Call, argument, command, exclusive, switch
+from ..command import CommandCall, argument, command, exclusive, switch
 from ..console import Console
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     ),
     switch("--explain", help="print the rule of the Raft paper at each line"),
 )
-def run_demo(call: Call) -> int:
+def run_demo(call: CommandCall) -> int:
     """Show a failover, or a lesson about Raft.
 
     Start three nodes in a temporary folder, let clients write, kill the leader with SIGKILL, print
@@ -61,7 +61,7 @@ def run_demo(call: Call) -> int:
     return _lesson(call, *_choose(options.lesson, options.broken))
 
 
-def _failover(call: Call) -> int:
+def _failover(call: CommandCall) -> int:
     console = call.console
     printer = demo.DemoPrinter(
         console.paint, lines=not console.as_json, explain=call.options.explain
@@ -111,7 +111,7 @@ def _choose(name: str | None, broken: str | None) -> "tuple[Lesson, Rule | None]
     return lesson, lesson.rule
 
 
-def _lesson(call: Call, lesson: "Lesson", broken: "Rule | None") -> int:
+def _lesson(call: CommandCall, lesson: "Lesson", broken: "Rule | None") -> int:
     from ...verification.demo.lessons.run import KEY, run_lesson, step_lines
 
     console = call.console

@@ -12,7 +12,7 @@ from ...hosting.folder.paths import FILE_VARIABLE, Paths, working_folder
 from ...hosting.lifecycle.stop import StopResult, stop_cluster, stop_run
 from ...hosting.lifecycle.volatile_data import stop_loses_data
 from ...hosting.processes.runs import run_in
-from ..command import Call, argument, command, switch
+from ..command import CommandCall, argument, command, switch
 from ..console import Console
 
 
@@ -20,7 +20,7 @@ from ..console import Console
     switch("--wipe", help="delete the data and logs, too"),
     argument("--run", metavar="RUN", help="stop the cluster that `ps --all` lists as RUN"),
 )
-def run_down(call: Call) -> int:
+def run_down(call: CommandCall) -> int:
     """Stop the cluster, and check that no process, port or socket of it is left.
 
     Exit code 1 if anything is left. The data is kept.
@@ -40,7 +40,7 @@ def run_down(call: Call) -> int:
     return report_stop(call.console, stop_cluster(paths, wipe=call.options.wipe))
 
 
-def _cluster_without_file(call: Call) -> Paths | None:
+def _cluster_without_file(call: CommandCall) -> Paths | None:
     """Return the cluster that is meant if its cluster.yaml is gone.
 
     It takes precedence over a cluster.yaml further up, which belongs to another cluster.

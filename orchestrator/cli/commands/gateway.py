@@ -9,7 +9,7 @@ from ...errors import BadConfiguration
 from ...extra import require_extra
 from ...hosting.processes.environment import program_environment
 from ...hosting.standalone.gateway import FLAGS, read_gateway_settings
-from ..command import Call, argument, command
+from ..command import CommandCall, argument, command
 
 
 @command(
@@ -18,7 +18,7 @@ from ..command import Call, argument, command
         for flag, (placeholder, meaning) in FLAGS.items()
     ),
 )
-def run_gateway(call: Call) -> int:
+def run_gateway(call: CommandCall) -> int:
     """Run a gateway for HTTP and Redis' protocol in the foreground, for nodes on other hosts.
 
     It serves data and the live page, and can transfer the leadership and add and remove nodes. The

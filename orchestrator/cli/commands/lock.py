@@ -23,7 +23,7 @@ from ...hosting.processes.job import EXIT_SIGNALLED
 from ...hosting.processes.job_cleanup import GRACE_SECONDS_WITHOUT_LOCK
 from ...hosting.processes.signals import ENDING
 from ...units import parse_duration_ms
-from ..command import Call, argument, command, to_seconds
+from ..command import CommandCall, argument, command, to_seconds
 from ..console import Console
 from .run import ENDPOINTS, FENCE_CREATE_REV, FENCE_KEY, require_program, start_command
 
@@ -70,7 +70,7 @@ def _ttl_ms(text: str) -> int:
     ),
     argument("command", nargs="*", metavar="CMD", help="command and its arguments, after --"),
 )
-def run_lock(call: Call) -> int:
+def run_lock(call: CommandCall) -> int:
     """Run a command while holding a lock.
 
     One process holds it at a time; others wait in the order of their requests. The exit code is
@@ -141,7 +141,7 @@ def _check_cluster(client: Client[bytes], state: ClusterInfo) -> None:
         )
 
 
-def _environment(call: Call, held: Held, endpoints: list[str]) -> dict[str, str]:
+def _environment(call: CommandCall, held: Held, endpoints: list[str]) -> dict[str, str]:
     """Return the environment variables for the command."""
     environment = {
         ENDPOINTS: ",".join(endpoints),
@@ -154,7 +154,7 @@ def _environment(call: Call, held: Held, endpoints: list[str]) -> dict[str, str]
     return environment
 
 
-def _credential_path(call: Call) -> str:
+def _credential_path(call: CommandCall) -> str:
     """Return the path of the credential for the cluster; empty if it needs none."""
     return "" if call.remote is None or call.remote.key is None else str(call.remote.key.path)
 

@@ -16,7 +16,7 @@ from ...hosting.config.spec import GATEWAY
 from ...hosting.folder.logs import SUPERVISOR, follow, last_lines
 from ...hosting.folder.paths import Paths
 from ...hosting.folder.state import ClusterState, load_existing
-from ..command import Call, argument, command, number, switch, to_seconds
+from ..command import CommandCall, argument, command, number, switch, to_seconds
 from ..console import Console, printable
 
 _COLOURS = ("green", "yellow", "bold", "red", "dim")
@@ -38,7 +38,7 @@ _COLOURS = ("green", "yellow", "bold", "red", "dim")
         help="number of lines of each (default: 20)",
     ),
 )
-def run_logs(call: Call) -> None:
+def run_logs(call: CommandCall) -> None:
     """Print the last lines of the nodes' logs.
 
     Examples:
@@ -66,7 +66,7 @@ def run_logs(call: Call) -> None:
             _print_line(call, names, name, line)
 
 
-def _chosen(call: Call, paths: Paths, state: ClusterState) -> list[str]:
+def _chosen(call: CommandCall, paths: Paths, state: ClusterState) -> list[str]:
     texts: list[str] = call.options.nodes
     names = [node.name for node in state.nodes]
     if not texts:
@@ -84,7 +84,7 @@ def _chosen(call: Call, paths: Paths, state: ClusterState) -> list[str]:
     return [*chosen, *resolve(plain, candidates)]
 
 
-def _print_line(call: Call, names: list[str], name: str, line: str) -> None:
+def _print_line(call: CommandCall, names: list[str], name: str, line: str) -> None:
     if call.console.as_json:
         call.console.record(node=name, line=line)
         return
@@ -110,7 +110,7 @@ _INDENT = " " * 14
     ),
     switch("--all", help="print every event with its fields, commits too"),
 )
-def run_events(call: Call) -> None:
+def run_events(call: CommandCall) -> None:
     """Print what the nodes do as it happens: elections, votes and their reasons, and faults.
 
     Past events are not kept: run it in one terminal, and a fault in another. If no node can be

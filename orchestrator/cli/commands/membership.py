@@ -19,7 +19,7 @@ from ...errors import UsageError
 from ...hosting.config.spec import NODES_MAX
 from ...hosting.folder.state import load
 from ...hosting.membership.commands import begin
-from ..command import Call, argument, command, number, switch, to_seconds
+from ..command import CommandCall, argument, command, number, switch, to_seconds
 from ..console import Console
 from ..status_table import view_as_json
 from .process import NODES
@@ -54,7 +54,7 @@ _TIMEOUT = argument(
     ),
     _TIMEOUT,
 )
-def run_add(call: Call) -> None:
+def run_add(call: CommandCall) -> None:
     """Add a node with the next free name and ports.
 
     It copies the data first, without a vote; once it has caught up it becomes a voter, and `add`
@@ -94,7 +94,7 @@ def run_add(call: Call) -> None:
     NODES,
     switch("--by-name", help="take NODES as names only (for scripts)"),
 )
-def run_remove(call: Call) -> None:
+def run_remove(call: CommandCall) -> None:
     """Remove nodes permanently, in one change of the membership, and end their processes.
 
     A leader among them transfers its leadership first. Their data directories are kept in
@@ -119,7 +119,7 @@ def run_remove(call: Call) -> None:
     NODES,
     _TIMEOUT,
 )
-def run_replace(call: Call) -> None:
+def run_replace(call: CommandCall) -> None:
     """Re-create nodes whose data is damaged or lost.
 
     A node's directory is set aside; the node starts with an empty one, copies the data from the
@@ -140,7 +140,7 @@ def run_replace(call: Call) -> None:
     argument("size", type=number(1, NODES_MAX), metavar="N", help="number of nodes"),
     _TIMEOUT,
 )
-def run_scale(call: Call) -> None:
+def run_scale(call: CommandCall) -> None:
     """Add or remove nodes until there are N, in one change of the membership.
 
     Nodes that are down are removed first, then those with the highest numbers. The size is
@@ -168,7 +168,7 @@ def _node_command(name: str, endpoint: str, others: list[str], *, secure: bool) 
 
 
 @contextmanager
-def _begin(call: Call, verb: str, given_up: Sequence[str] = ()) -> Iterator[Operation]:
+def _begin(call: CommandCall, verb: str, given_up: Sequence[str] = ()) -> Iterator[Operation]:
     """Begin an operation on the cluster of this command, on this host or on others."""
     if call.remote is None:
         with begin(call.paths, verb, call.console.note, given_up=given_up) as operation:
@@ -180,7 +180,9 @@ def _begin(call: Call, verb: str, given_up: Sequence[str] = ()) -> Iterator[Oper
 
 
 @contextmanager
-def _reported(call: Call, beginning: AbstractContextManager[_Operation]) -> Iterator[_Operation]:
+def _reported(
+    call: CommandCall, beginning: AbstractContextManager[_Operation]
+) -> Iterator[_Operation]:
     """Report what an operation has changed, or what an interruption leaves unfinished."""
     console = call.console
     began = time.monotonic()
@@ -252,7 +254,7 @@ def _summary(outcomes: list[Outcome]) -> str:
 @command(
     argument("nodes", nargs="*", metavar="NODES", help=f"the next leader is one of these: {HELP}")
 )
-def run_transfer(call: Call) -> None:
+def run_transfer(call: CommandCall) -> None:
     """Transfer the leadership to another node, by default to the one with the most complete log.
 
     This takes a few milliseconds, and no write fails. Prints who led, who leads, and how long it

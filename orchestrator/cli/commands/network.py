@@ -13,7 +13,7 @@ from ...errors import UsageError
 from ...hosting.lifecycle import link_control as control
 from ...hosting.lifecycle.link_control import HealResult, LinkChange, LinkPlan
 from ...units import parse_size_bytes
-from ..command import Call, argument, command, exclusive, switch, to_seconds
+from ..command import CommandCall, argument, command, exclusive, switch, to_seconds
 from ..console import Console
 from .process import DURATION, NO_WAIT, NODES, document_failover, undone_after, who_leads
 
@@ -52,7 +52,7 @@ def _kinds(text: str) -> tuple[str, ...]:
     DURATION,
     NO_WAIT,
 )
-def run_partition(call: Call) -> None:
+def run_partition(call: CommandCall) -> None:
     """Cut all links between groups of nodes; links that were cut before are restored.
 
     A node in no group keeps its links: with 'n1|n3', n2 reaches both. Prints who leads afterwards.
@@ -77,7 +77,7 @@ def run_partition(call: Call) -> None:
     DURATION,
     NO_WAIT,
 )
-def run_isolate(call: Call) -> None:
+def run_isolate(call: CommandCall) -> None:
     """Cut the links between each of these nodes and all others.
 
     Their processes go on, and clients still reach them.
@@ -133,7 +133,7 @@ def run_isolate(call: Call) -> None:
     DURATION,
     NO_WAIT,
 )
-def run_link(call: Call) -> None:
+def run_link(call: CommandCall) -> None:
     """Lose, delay, duplicate, reorder or slow down the messages between nodes.
 
     This applies to both directions, unless --one-way is given. For the same link, a later command
@@ -170,7 +170,7 @@ def run_link(call: Call) -> None:
     _inject(call, "link", change)
 
 
-def _inject(call: Call, verb: str, change: LinkPlan) -> None:
+def _inject(call: CommandCall, verb: str, change: LinkPlan) -> None:
     """Inject a fault and report its effect; with ``--for``, remove it afterwards."""
     console = call.console
     duration = call.options.duration
@@ -225,7 +225,7 @@ def _report(console: Console, changed: LinkChange) -> None:
     argument("nodes", nargs="*", metavar="NODES", help=f"only the links of these nodes: {HELP}"),
     switch("--no-wait", help="do not wait until all nodes have caught up"),
 )
-def run_heal(call: Call) -> None:
+def run_heal(call: CommandCall) -> None:
     """Remove the faults of all links, or of the links of some nodes.
 
     This waits until all nodes have caught up.
@@ -272,7 +272,7 @@ def _report_healed(console: Console, healed: HealResult) -> None:
 
 
 @command()
-def run_faults(call: Call) -> None:
+def run_faults(call: CommandCall) -> None:
     """List the faults of links, and how many messages they have affected.
 
     Examples:

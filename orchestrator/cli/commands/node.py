@@ -7,7 +7,7 @@ from raftcache.process.environment import read_variable
 
 from ...hosting.standalone.launch import become_node
 from ...hosting.standalone.options import flags, read_options, variable_of
-from ..command import Call, argument, command
+from ..command import CommandCall, argument, command
 
 _BARE: dict[str, dict[str, Any]] = {"keep-ttl": {"nargs": "?", "const": "true"}}
 """Flags that need no value, as in other commands."""
@@ -22,7 +22,7 @@ _BARE: dict[str, dict[str, Any]] = {"keep-ttl": {"nargs": "?", "const": "true"}}
     ),
     argument("--config", metavar="FILE", help="YAML file with the same settings"),
 )
-def run_node(call: Call) -> int:
+def run_node(call: CommandCall) -> int:
     """Run one node in the foreground, on this or any other host.
 
     Start the same command on every host. The first nodes create a cluster, and others join it. Each

@@ -18,7 +18,7 @@ from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.lifecycle.differences import compare
 from ...hosting.supervision.gateway import read_status
-from ..command import Call, argument, command, switch, to_seconds
+from ..command import CommandCall, argument, command, switch, to_seconds
 from ..console import Console
 from ..differences import describe_comparison
 from ..status_table import view_as_json
@@ -31,7 +31,7 @@ NO_WAIT = switch("--no-wait", help="do not wait for the next leader")
 
 
 @command(NODES, DURATION, NO_WAIT)
-def run_kill(call: Call) -> None:
+def run_kill(call: CommandCall) -> None:
     """Kill nodes with SIGKILL.
 
     They stay down until `start`. If the leader is among them, wait up to 2 s (longer after
@@ -48,7 +48,7 @@ def run_kill(call: Call) -> None:
 
 
 @command(NODES, DURATION, NO_WAIT)
-def run_stop(call: Call) -> None:
+def run_stop(call: CommandCall) -> None:
     """Stop nodes with SIGTERM.
 
     A leader transfers its leadership first. They stay down until `start`.
@@ -61,7 +61,7 @@ def run_stop(call: Call) -> None:
 
 
 @command(NODES, DURATION, NO_WAIT)
-def run_pause(call: Call) -> None:
+def run_pause(call: CommandCall) -> None:
     """Suspend nodes with SIGSTOP.
 
     They keep their connections but do not answer, as on a host that swaps. The others notice it
@@ -75,7 +75,7 @@ def run_pause(call: Call) -> None:
     _inject(call, "pause", "paused", process_control.pause)
 
 
-def _inject(call: Call, fault: str, done: str, inject: Callable[..., Failover]) -> None:
+def _inject(call: CommandCall, fault: str, done: str, inject: Callable[..., Failover]) -> None:
     """Inject a fault and report its effect; with ``--for``, undo it afterwards."""
     options = call.options
     console = call.console
@@ -155,7 +155,7 @@ def document_failover(console: Console, failover: Failover, **more: Any) -> None
 
 
 @command(argument("nodes", nargs="*", default=["paused"], metavar="NODES", help=HELP))
-def run_resume(call: Call) -> None:
+def run_resume(call: CommandCall) -> None:
     """Continue paused nodes with SIGCONT; without NODES, all that are paused.
 
     Examples:
@@ -165,14 +165,14 @@ def run_resume(call: Call) -> None:
     call.console.document(nodes=_resume(call, call.options.nodes)["resumed"])
 
 
-def _resume(call: Call, nodes: list[str]) -> dict[str, Any]:
+def _resume(call: CommandCall, nodes: list[str]) -> dict[str, Any]:
     resumed = process_control.resume(call.paths, nodes)
     call.console.say(f"resumed {', '.join(resumed)}" if resumed else "none of these was paused")
     return {"resumed": resumed}
 
 
 @command(argument("nodes", nargs="*", default=["down"], metavar="NODES", help=HELP))
-def run_start(call: Call) -> None:
+def run_start(call: CommandCall) -> None:
     """Start nodes, and wait until they have caught up; without NODES, all that are down.
 
     A start with much data takes a while, and reports its progress every 2 s.
@@ -185,7 +185,7 @@ def run_start(call: Call) -> None:
     call.console.document(nodes=done.pop("started"), **done)
 
 
-def _start(call: Call, nodes: list[str]) -> dict[str, Any]:
+def _start(call: CommandCall, nodes: list[str]) -> dict[str, Any]:
     began = time.monotonic()
     started, view = process_control.start(call.paths, nodes, notify=call.console.note)
     return {"started": started, **_report_started(call.console, "started", started, view, began)}
@@ -198,7 +198,7 @@ def _start(call: Call, nodes: list[str]) -> dict[str, Any]:
         help="apply cluster.yaml: one node after the other, the leader last, then the gateway",
     ),
 )
-def run_restart(call: Call) -> None:
+def run_restart(call: CommandCall) -> None:
     """Stop nodes and start them again; without NODES, all.
 
     With --rolling, nothing is stopped if cluster.yaml is invalid or has a setting that can't

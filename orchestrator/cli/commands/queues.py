@@ -12,7 +12,7 @@ from ...admin.data.queues import QueueAdmin
 from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, CheckFailed, OrchestratorError, UsageError
 from ...progress import ProgressNotes
-from ..command import Call, argument, command, number
+from ..command import CommandCall, argument, command, number
 
 _DONE = {"retry": "retried", "discard": "discarded", "clear": "deleted"}
 
@@ -30,7 +30,7 @@ _DONE = {"retry": "retried", "discard": "discarded", "clear": "deleted"}
     ),
     argument("--namespace", default="", metavar="PREFIX", help="namespace of the queue"),
 )
-def run_queue(call: Call) -> int:
+def run_queue(call: CommandCall) -> int:
     """Retry or discard the failed jobs of a work queue, or delete all its jobs.
 
     `clear` also deletes jobs that wait or are claimed. Exit code 1 if there is no such queue, or if

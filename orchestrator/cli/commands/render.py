@@ -16,7 +16,7 @@ from ...hosting.render.kubernetes import render_kubernetes
 from ...hosting.render.systemd import render_systemd
 from ...hosting.render.timing import with_round_trip
 from ...units import parse_duration_ms
-from ..command import Call, argument, command, switch
+from ..command import CommandCall, argument, command, switch
 
 TARGETS: dict[str, Callable[[Spec], dict[str, str]]] = {
     "systemd": render_systemd,
@@ -52,7 +52,7 @@ def _round_trip_ms(text: str) -> int:
     argument("--output", metavar="DIR", help="write files there instead of printing them"),
     switch("--force", help="replace files that have been changed"),
 )
-def run_render(call: Call) -> None:
+def run_render(call: CommandCall) -> None:
     """Generate files that run a node on each of several hosts.
 
     The sections `raft`, `storage`, `cache` and `limits` of cluster.yaml apply. Each generated file
@@ -86,7 +86,7 @@ def _title(name: str) -> str:
     return f"\n# ----- {name} -----\n"
 
 
-def _read(call: Call) -> Spec:
+def _read(call: CommandCall) -> Spec:
     """Return the content of cluster.yaml; the defaults if there is none."""
     try:
         reading = read_spec(require_file(call.paths))

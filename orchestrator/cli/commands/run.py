@@ -26,7 +26,7 @@ from ...hosting.config.spec import NODES_MAX
 from ...hosting.folder.state import load_existing
 from ...hosting.processes.job import Job, NotExecutable
 from ...hosting.supervision.supervisor import Supervisor
-from ..command import Call, argument, command, number
+from ..command import CommandCall, argument, command, number
 from ..console import Console
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ class NoSuchCommand(OrchestratorError):  # noqa: N818 - named for the fact
     argument("--chaos", metavar="FILE|NAME", help="inject the faults of this scenario meanwhile"),
     argument("command", nargs="*", metavar="CMD", help="command and its arguments, after --"),
 )
-def run_run(call: Call) -> int:
+def run_run(call: CommandCall) -> int:
     """Run a command with a temporary cluster, which is stopped when the command has ended.
 
     The cluster uses free ports. RAFTCACHE_ENDPOINTS tells the command the endpoints, separated by
@@ -127,7 +127,7 @@ def require_program(program: str) -> None:
     raise NoSuchCommand(f"{program}: there is no such command")
 
 
-def _scenario(call: Call) -> "Scenario | None":
+def _scenario(call: CommandCall) -> "Scenario | None":
     if call.options.chaos is None:
         return None
     from ...verification.chaos.parser import read_scenario
@@ -153,7 +153,10 @@ def _exit_code(job: Job) -> int:
 
 
 def _perform_with_faults(
-    call: Call, command: list[str], environment: Mapping[str, str | None], faults: "CommandFaults"
+    call: CommandCall,
+    command: list[str],
+    environment: Mapping[str, str | None],
+    faults: "CommandFaults",
 ) -> tuple[int, dict[str, Any]]:
     """Run the command; return its exit code, and the fields about the faults for ``--json``."""
     from ...hosting.processes.output import CopiedOutput
@@ -174,7 +177,7 @@ def _perform_with_faults(
 
 
 def _report(
-    call: Call, faults: "CommandFaults", command: list[str], code: int, output: str
+    call: CommandCall, faults: "CommandFaults", command: list[str], code: int, output: str
 ) -> str | None:
     """Write the report of the faults; return its path. A full disk changes no exit code."""
     from ...verification.chaos.results import runs_beside
@@ -196,7 +199,7 @@ def start_command(
 
 
 @command()
-def run_env(call: Call) -> None:
+def run_env(call: CommandCall) -> None:
     """Print the shell command that sets RAFTCACHE_ENDPOINTS for the running cluster.
 
     Examples:

@@ -20,10 +20,10 @@ from ...verification.simulation.nemesis.crash_points import POINTS
 from ...verification.simulation.parallel import Lost, Tally, cores, run_seeds
 from ...verification.simulation.profile import CALM, Profile
 from ...verification.simulation.profiles import PROFILES
-from ...verification.simulation.run import Options, Outcome, run_seed
+from ...verification.simulation.run import Outcome, RunOptions, run_seed
 from ...verification.simulation.shrink import Shrunk, shrink
 from ...verification.simulation.workload.requests import PLAIN_KEYS, SESSION_KEYS
-from ..command import Call, argument, command, number, switch
+from ..command import CommandCall, argument, command, number, switch
 from ..console import Console
 
 SEED_MAX = 2**53
@@ -77,7 +77,7 @@ ENOUGH_SEEDS = 500
     switch("--keep-going", help="continue after a seed that fails"),
     switch("--no-shrink", help="do not reduce a failing seed"),
 )
-def run_simulate(call: Call) -> int:
+def run_simulate(call: CommandCall) -> int:
     """Run whole clusters in virtual time.
 
     This is the shipped node code over simulated disks, networks and clocks. Each seed determines a
@@ -109,7 +109,7 @@ def run_simulate(call: Call) -> int:
     return _many(call, options)
 
 
-def _options(call: Call) -> Options:
+def _options(call: CommandCall) -> RunOptions:
     given = call.options
     if name_of("profile", given.profile) not in PROFILES:
         raise UsageError(f"no profile '{given.profile[:40]}'", hint=f"one of {', '.join(PROFILES)}")
@@ -122,7 +122,7 @@ def _options(call: Call) -> Options:
             changes.setdefault("durability", "fsync")
         if given.nodes is not None:
             changes["nodes"] = given.nodes
-        options = Options(
+        options = RunOptions(
             profile=given.profile, changes=changes, salt=given.salt, verbose=given.trace
         )
         _check_names(options.world(given.seed or 1))
@@ -146,7 +146,7 @@ def _check_names(world: Profile) -> None:
                 raise UsageError(f"no {what} '{name[:60]}'", hint=f"one of: {'; '.join(known)}")
 
 
-def _one(call: Call, seed: int, options: Options) -> int:
+def _one(call: CommandCall, seed: int, options: RunOptions) -> int:
     console = call.console
     began = time.process_time()
     nodes = counted(options.world(seed).nodes, "node")
@@ -178,7 +178,7 @@ def _one(call: Call, seed: int, options: Options) -> int:
     return EXIT_OK if outcome.ok else EXIT_CHECK_FAILED
 
 
-def _many(call: Call, options: Options) -> int:
+def _many(call: CommandCall, options: RunOptions) -> int:
     given = call.options
     console = call.console
     first = 1 if given.seed is None else given.seed
@@ -268,7 +268,7 @@ class _Progress:
             sys.stderr.write("\n")
 
 
-def world_in_words(options: Options, seed: int) -> str:
+def world_in_words(options: RunOptions, seed: int) -> str:
     """Return what is special about the profile of a seed."""
     usual = msgspec.to_builtins(CALM)
     drawn = msgspec.to_builtins(options.world(seed))
@@ -285,12 +285,12 @@ def _value_in_words(value: Any) -> str:
     return ",".join(parts) or "none"
 
 
-def _changes_in_words(options: Options) -> str:
+def _changes_in_words(options: RunOptions) -> str:
     told = ", ".join(f"{name}={_value_in_words(it)}" for name, it in options.changes.items())
     return f", with {told}" if told else ""
 
 
-def how_to_repeat(outcome: Outcome, options: Options) -> str:
+def how_to_repeat(outcome: Outcome, options: RunOptions) -> str:
     """Return the command that repeats a run."""
     parts = [PROGRAM, "simulate", "--seed", str(outcome.seed)]
     if options.profile != "swarm":
@@ -302,7 +302,7 @@ def how_to_repeat(outcome: Outcome, options: Options) -> str:
     return shlex.join(parts)
 
 
-def _report_failure(call: Call, failed: Outcome, options: Options) -> Shrunk | None:
+def _report_failure(call: CommandCall, failed: Outcome, options: RunOptions) -> Shrunk | None:
     """Print what failed, the command that repeats it, and the faults that are needed."""
     _say_failure(call.console, failed, options)
     if call.options.no_shrink:
@@ -323,7 +323,7 @@ def _report_failure(call: Call, failed: Outcome, options: Options) -> Shrunk | N
     return found
 
 
-def _say_failure(console: Console, outcome: Outcome, options: Options) -> None:
+def _say_failure(console: Console, outcome: Outcome, options: RunOptions) -> None:
     console.say()
     for line in outcome.trace[-TAIL_LINES:]:
         console.say(f"  {line}"[:200])
@@ -337,7 +337,7 @@ def _say_counts(console: Console, what: str, counts: dict[str, int]) -> None:
     console.say(f"{what}: {told or 'none'}")
 
 
-def _say_tally(console: Console, tally: Tally, options: Options) -> None:
+def _say_tally(console: Console, tally: Tally, options: RunOptions) -> None:
     _say_counts(console, "faults", tally.faults)
     if tally.points:
         console.say(f"points, {len(tally.points)} of {len(POINTS)}:")
@@ -360,7 +360,7 @@ def _say_verdict(console: Console, tally: Tally, *, interrupted: bool) -> None:
     console.say(console.paint("all guarantees were kept" if tally.ok else verdict, "bold"))
 
 
-def as_json(outcome: Outcome, options: Options) -> dict[str, Any]:
+def as_json(outcome: Outcome, options: RunOptions) -> dict[str, Any]:
     """Return an outcome for JSON, with the names of the releases."""
     return {
         **msgspec.to_builtins(outcome),

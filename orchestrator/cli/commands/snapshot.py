@@ -12,7 +12,7 @@ from ...errors import UsageError
 from ...hosting.config.spec import NODES_MAX
 from ...progress import ProgressNotes
 from ...units import format_size
-from ..command import Call, argument, command, number, switch
+from ..command import CommandCall, argument, command, number, switch
 
 if TYPE_CHECKING:
     from ...admin.snapshots import Saved
@@ -49,7 +49,7 @@ _OPTIONS = {
     switch("--wipe", help="restore: delete the cluster that is here first"),
     switch("--keep-ttl", help="restore: do not deduct the time since the save from times to live"),
 )
-def run_snapshot(call: Call) -> None:
+def run_snapshot(call: CommandCall) -> None:
     """Save all data to a file while the cluster runs, or create a cluster from such a file.
 
     A saved file has every write that was acknowledged before the command. `restore` makes a new
@@ -73,7 +73,7 @@ def run_snapshot(call: Call) -> None:
     {"save": _save, "inspect": _inspect, "restore": _restore}[options.what](call)
 
 
-def _save(call: Call) -> None:
+def _save(call: CommandCall) -> None:
     from ...hosting.folder.backups import BackupFolder
     from ..streams import is_standard_output
 
@@ -110,7 +110,7 @@ def _save(call: Call) -> None:
     )
 
 
-def _save_to_standard_output(call: Call) -> None:
+def _save_to_standard_output(call: CommandCall) -> None:
     """Save to a temporary file first, so that only a verified snapshot is written."""
     from ...files import temporary_folder
     from ..streams import standard_output
@@ -137,7 +137,7 @@ def _summary(saved: "Saved", target: object) -> str:
     )
 
 
-def _save_file(call: Call, target: Path) -> "Saved":
+def _save_file(call: CommandCall, target: Path) -> "Saved":
     from ...admin.snapshots import download_snapshot
     from ...hosting.lifecycle.snapshots import save_snapshot
 
@@ -168,7 +168,7 @@ def _save_file(call: Call, target: Path) -> "Saved":
     return saved
 
 
-def _inspect(call: Call) -> None:
+def _inspect(call: CommandCall) -> None:
     from ...hosting.lifecycle.snapshots import inspect_snapshot
 
     source = Path(call.options.path)
@@ -199,7 +199,7 @@ def _inspect(call: Call) -> None:
     )
 
 
-def _restore(call: Call) -> None:
+def _restore(call: CommandCall) -> None:
     from ...hosting.lifecycle.snapshots import restore_snapshot
 
     options = call.options

@@ -17,7 +17,7 @@ import msgspec
 
 from raftcache.client import Client, NearCache, RequestError
 
-from ..checker.near_cache import Call, Change, check_near_caches
+from ..checker.near_cache import Change, NearCacheCall, check_near_caches
 from .scenario import Load
 
 PREFIX: Final = "near/"
@@ -37,7 +37,7 @@ SHOWN_MAX: Final = 3
 """How many violations are reported one by one."""
 _END_KEY: Final = f"{PREFIX}end"
 
-_Action: TypeAlias = Callable[[NearCache[str], random.Random, str], Call]
+_Action: TypeAlias = Callable[[NearCache[str], random.Random, str], NearCacheCall]
 """Makes one call. The string is a value that was never written."""
 
 
@@ -62,7 +62,7 @@ class NearLoad:
         self._stop = Event()
         self._pool = ThreadPoolExecutor(len(WRITER_ENTRIES) + READERS + 1, "near cache")
         self._clients: list[Future[int]] = []
-        self._calls: dict[str, list[Call]] = {}
+        self._calls: dict[str, list[NearCacheCall]] = {}
         self._doubt = ""
         self.changes: list[Change] = []
 
@@ -130,24 +130,26 @@ class NearLoad:
                     calls.append(call(near, chance, next(values)))
             return near.stats().hits
 
-    def _read_lasting(self, near: NearCache[str], chance: random.Random, _value: str) -> Call:
+    def _read_lasting(
+        self, near: NearCache[str], chance: random.Random, _value: str
+    ) -> NearCacheCall:
         key = f"{PREFIX}{chance.randrange(LASTING_KEYS)}"
         began_s = self._now_s()
-        return Call("get", key, near.get(key), began_s, self._now_s())
+        return NearCacheCall("get", key, near.get(key), began_s, self._now_s())
 
-    def _call(self, near: NearCache[str], chance: random.Random, value: str) -> Call:
+    def _call(self, near: NearCache[str], chance: random.Random, value: str) -> NearCacheCall:
         number = chance.randrange(KEYS)
         key = f"{PREFIX}{number}"
         is_lasting = number < LASTING_KEYS
         began_s = self._now_s()
         if chance.random() >= WRITE_SHARE:
-            return Call("get", key, near.get(key), began_s, self._now_s())
+            return NearCacheCall("get", key, near.get(key), began_s, self._now_s())
         if not is_lasting and chance.random() < 0.25:
             near.delete(key)
-            return Call("delete", key, None, began_s, self._now_s())
+            return NearCacheCall("delete", key, None, began_s, self._now_s())
         ttl = None if is_lasting else chance.choice(TTLS_S)
         rev = near.set(key, value, ttl=ttl, sliding=ttl is not None and chance.random() < 0.5)
-        return Call("set", key, value, began_s, self._now_s(), rev)
+        return NearCacheCall("set", key, value, began_s, self._now_s(), rev)
 
     def _now_s(self) -> float:
         return time.monotonic() - self._began_s

@@ -30,7 +30,7 @@ class Change(msgspec.Struct, frozen=True, gc=False):
     value: str | None
 
 
-class Call(msgspec.Struct, frozen=True, gc=False):
+class NearCacheCall(msgspec.Struct, frozen=True, gc=False):
     """A call of a near cache that has succeeded. Times are seconds since the start of the load."""
 
     op: Literal["get", "set", "delete"]
@@ -43,7 +43,9 @@ class Call(msgspec.Struct, frozen=True, gc=False):
 
 
 class _Checker:
-    def __init__(self, changes: Sequence[Change], sets: list[Call], max_age_s: float) -> None:
+    def __init__(
+        self, changes: Sequence[Change], sets: list[NearCacheCall], max_age_s: float
+    ) -> None:
         self._max_age_s = max_age_s
         self._changes: defaultdict[str, list[Change]] = defaultdict(list)
         for change in changes:
@@ -52,7 +54,7 @@ class _Checker:
         self._ended_s = [call.ended_s for call in sets]
         self._acknowledged = [0, *accumulate((call.rev for call in sets), max)]
 
-    def violations(self, name: str, calls: Sequence[Call]) -> Iterator[str]:
+    def violations(self, name: str, calls: Sequence[NearCacheCall]) -> Iterator[str]:
         """Yield a sentence for each read of one near cache that breaks a guarantee."""
         shown = 0
         own = defaultdict[str, int](int)
@@ -80,7 +82,7 @@ class _Checker:
         """Return the highest revision that was acknowledged before a moment."""
         return self._acknowledged[bisect_left(self._ended_s, seconds)]
 
-    def _since(self, call: Call, rev: int) -> int | None:
+    def _since(self, call: NearCacheCall, rev: int) -> int | None:
         """Return the first revision of the first time, at ``rev`` or later, with a call's value."""
         changes = self._changes[call.key]
         later = bisect_right(changes, rev, key=_rev)
@@ -91,7 +93,7 @@ class _Checker:
 
 
 def check_near_caches(
-    changes: Sequence[Change], calls: Mapping[str, Sequence[Call]], max_age_s: float
+    changes: Sequence[Change], calls: Mapping[str, Sequence[NearCacheCall]], max_age_s: float
 ) -> list[str]:
     """Return the violations. ``calls`` has those of each near cache, one after the other."""
     sets = [call for own in calls.values() for call in own if call.op == "set"]

@@ -19,7 +19,7 @@ from .invariants.bounds import Bounds
 from .invariants.durable_log import DurableLog
 from .invariants.safety import Checks
 from .profile import CALM, Profile
-from .world.calls import Call, call_number, decode_reply, describe_frame, request_frames
+from .world.calls import SimulatedCall, call_number, decode_reply, describe_frame, request_frames
 from .world.disk import SimulatedDisk
 from .world.host import SimulatedHost, member_at, newest_snapshot
 from .world.network import Network
@@ -53,7 +53,7 @@ class SimulatedCluster:
             self.scheduler, f"{seed}/network", profile, self.record, self._deliver_to_peer
         )
         self.network.on_cuts = self._keep_cuts
-        self.calls: dict[int, Call] = {}
+        self.calls: dict[int, SimulatedCall] = {}
         self.published: Counter[tuple[str, str]] = Counter()
         """How many events of each kind each node has published."""
         self.events: list[dict[str, Any]] | None = None
@@ -176,7 +176,7 @@ class SimulatedCluster:
 
     def request(
         self, node: str, op: str, *, json: bool = False, admin: bool = False, **fields: Any
-    ) -> Call:
+    ) -> SimulatedCall:
         """Send a request to a node, over a new connection."""
         frames = request_frames(len(self.calls) + 1, {"op": op, **fields}, json=json)
         call = self.send(node, frames, socket=ADMIN_SOCKET if admin else CLIENT_SOCKET)
@@ -184,10 +184,10 @@ class SimulatedCluster:
         call.is_fresh_read = op in FRESH_READS and fields.get("read") != "local"
         return call
 
-    def send(self, node: str, frames: list[bytes], *, socket: int = CLIENT_SOCKET) -> Call:
+    def send(self, node: str, frames: list[bytes], *, socket: int = CLIENT_SOCKET) -> SimulatedCall:
         """Send any frames to a node; the first one is the routing id."""
         number = len(self.calls) + 1
-        call = Call(number, node, socket, frames, self.scheduler.now_us)
+        call = SimulatedCall(number, node, socket, frames, self.scheduler.now_us)
         self.calls[number] = call
 
         def arrive() -> None:

@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from .run import Options, Outcome, run_seed
+from .run import Outcome, RunOptions, run_seed
 
 HANG_SECONDS = 180.0
 """A run without an outcome after this time counts as endless."""
@@ -79,7 +79,7 @@ class Tally:
 class _Worker:
     """A process that runs one seed."""
 
-    def __init__(self, seed: int, options: Options) -> None:
+    def __init__(self, seed: int, options: RunOptions) -> None:
         self.seed = seed
         context = multiprocessing.get_context("fork")
         self.connection, theirs = context.Pipe(duplex=False)
@@ -114,7 +114,7 @@ class _Worker:
 
 
 def run_seeds(
-    first: int, end: int, options: Options, *, workers: int | None = None
+    first: int, end: int, options: RunOptions, *, workers: int | None = None
 ) -> Generator[Outcome | Lost | None, None, None]:
     """Run the seeds from ``first`` up to but not including ``end``; yield each outcome.
 
@@ -145,7 +145,7 @@ def cores() -> int:
     return len(os.sched_getaffinity(0))
 
 
-def _work(connection: Connection, seed: int, options: Options) -> None:
+def _work(connection: Connection, seed: int, options: RunOptions) -> None:
     """Run a seed, in the process of a worker."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     with suppress(BrokenPipeError):  # The parent has ended.

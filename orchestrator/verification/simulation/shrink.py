@@ -13,7 +13,7 @@ import msgspec
 
 from .profile import CALM
 from .profiles import NEVER_BYTES
-from .run import Options, Outcome, run_seed
+from .run import Outcome, RunOptions, run_seed
 
 RUNS_MAX = 600
 SALTS = 3
@@ -43,7 +43,7 @@ class Shrunk:
     """The smallest failing run that was found, and the search for a smaller one."""
 
     outcome: Outcome
-    options: Options
+    options: RunOptions
     """Those of the smallest run so far."""
     go_on: Callable[[], bool]
     runs: int = 0
@@ -116,7 +116,9 @@ class Shrunk:
         return False
 
 
-def shrink(failed: Outcome, options: Options, go_on: Callable[[], bool] = lambda: True) -> Shrunk:
+def shrink(
+    failed: Outcome, options: RunOptions, go_on: Callable[[], bool] = lambda: True
+) -> Shrunk:
     """Simplify a failing run.
 
     Args:

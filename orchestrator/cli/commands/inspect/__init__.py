@@ -22,7 +22,7 @@ from raftcache.process.program import PROGRAM
 
 from ....errors import TryAgain, UsageError
 from ....progress import ProgressNotes
-from ...command import Call, argument, command, number, to_seconds
+from ...command import CommandCall, argument, command, number, to_seconds
 from ...target import hint_for
 from . import tables
 
@@ -61,7 +61,7 @@ def _sample_seconds(text: str) -> float:
         help="the most prefixes, hot keys, slow requests or sessions to print (default: 20)",
     ),
 )
-def run_inspect(call: Call) -> None:
+def run_inspect(call: CommandCall) -> None:
     """Show what uses the memory, hot keys, slow requests, clients, queues or settings.
 
     It reads a little at a time, fetches no values and changes nothing, so it is safe on a large and
@@ -94,7 +94,7 @@ def run_inspect(call: Call) -> None:
             call.console.say("\n" + (hint_for(call.remote, hints) if call.remote else hints))
 
 
-def _steps(call: Call) -> Any:
+def _steps(call: CommandCall) -> Any:
     options = call.options
     notes = ProgressNotes(call.console.note)
     if options.prefix is not None and options.topic != "memory":
@@ -138,7 +138,7 @@ def _settings() -> Collection[dict[str, Any]]:
 
 
 @contextmanager
-def _performer(call: Call) -> Iterator[Callable[[Ask | Pause], object]]:
+def _performer(call: CommandCall) -> Iterator[Callable[[Ask | Pause], object]]:
     """Return the function that performs a step. It asks only nodes that answer now."""
     cluster = call.cluster
     state = cluster.load_running()

@@ -5,11 +5,11 @@ import sys
 from raftcache.process.program import PROGRAM
 
 from ....errors import UsageError
-from ...command import Call, command
+from ...command import CommandCall, command
 
 
 @command()
-def run_top(call: Call) -> None:
+def run_top(call: CommandCall) -> None:
     """Show nodes, load, events and logs, and cause faults with a key.
 
     The arrow keys choose a node. The keys below the screen are commands for it, such as k for

@@ -6,7 +6,7 @@ The steps have the letters, the nodes and the terms of the figure.
 from raftcache.narration.sentences import Rules
 from raftcache.raft.messages import AppendEntries, Message
 
-from ...simulation.world.calls import Call
+from ...simulation.world.calls import SimulatedCall
 from .script import Script
 
 
@@ -48,7 +48,7 @@ def play(script: Script) -> None:
     script.alternative(_commit_own_term(Script(script.cluster.profile, is_broken=False)))
 
 
-def _store_on_majority(script: Script) -> Call:
+def _store_on_majority(script: Script) -> SimulatedCall:
     """Run up to (c); return a read that was sent to n1 then."""
     script.begin("n2")
     script.cluster.request("n2", "leader_transfer", admin=True, to="n1")

@@ -23,7 +23,7 @@ from ...report.run import Fault, LessonStep, LogEntry, NodeState
 from ...simulation.cluster import SimulatedCluster
 from ...simulation.profile import Profile
 from ...simulation.workload.history import FINAL, OpenRequest, RunHistory, text_of
-from ...simulation.world.calls import Call, peer_frame
+from ...simulation.world.calls import SimulatedCall, peer_frame
 from ...simulation.world.network import links_between
 
 PROFILE = Profile(delay_us=(2_000, 2_000), disk_us=(1_000, 1_000), turn_us=(100, 100))
@@ -53,7 +53,7 @@ class Script:
         self.steps: list[LessonStep] = []
         self.faults: list[Fault] = []
         self._impatient: tuple[str, ...] = ()
-        self._requests: list[tuple[OpenRequest, Call]] = []
+        self._requests: list[tuple[OpenRequest, SimulatedCall]] = []
         """Those whose answer no step has shown yet."""
         self._keys: set[str] = set()
         self._first_index = 0
@@ -161,20 +161,20 @@ class Script:
 
     # Clients
 
-    def write(self, client: int, node: str, key: str, value: str) -> Call:
+    def write(self, client: int, node: str, key: str, value: str) -> SimulatedCall:
         """Send a write to a node."""
         self._keys.add(key)
         return self._send(client, node, "set", key=key, value=value)
 
-    def read(self, client: int, node: str, key: str) -> Call:
+    def read(self, client: int, node: str, key: str) -> SimulatedCall:
         """Send a linearizable read to a node."""
         return self._send(client, node, "get", key=key)
 
-    def answer(self, call: Call) -> None:
+    def answer(self, call: SimulatedCall) -> None:
         """Let time pass until a request is answered."""
         self.until(lambda: call.done)
 
-    def _send(self, client: int, node: str, op: str, **fields: str) -> Call:
+    def _send(self, client: int, node: str, op: str, **fields: str) -> SimulatedCall:
         scheduler = self.cluster.scheduler
         request = OpenRequest(client, node, op, fields, scheduler.now_us)
         self.history.begin(request)
@@ -238,11 +238,11 @@ class Script:
             ],
         )
 
-    def _waits(self, call: Call) -> bool:
+    def _waits(self, call: SimulatedCall) -> bool:
         host = self.cluster.hosts[call.node]
         return not call.done and host.is_running and call.life in {0, host.lives}
 
-    def _describe(self, request: OpenRequest, call: Call) -> str:
+    def _describe(self, request: OpenRequest, call: SimulatedCall) -> str:
         key = request.fields["key"]
         asked = f"reads {key}" if request.op == "get" else f"writes {key}={request.fields['value']}"
         if not call.done:

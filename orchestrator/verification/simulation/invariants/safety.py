@@ -25,7 +25,7 @@ from raftcache.raft.messages import (
 from raftcache.raft.types import Entry, EntryKind, HardState, Index, Role, ServerId, Term
 from raftcache.storage.recovery import Recovered
 
-from ..world.calls import Call, peer_frame
+from ..world.calls import SimulatedCall, peer_frame
 from ..world.process import Process
 from .durable_log import DurableLog, check_hard_state, have_majority
 from .elections import Elections
@@ -131,7 +131,7 @@ class Checks:
                 case _:
                     pass
 
-    def on_reply(self, source: Process, reply: dict[str, Any], call: Call) -> None:
+    def on_reply(self, source: Process, reply: dict[str, Any], call: SimulatedCall) -> None:
         """Check that no read is stale, and that a node's reported state never goes back.
 
         All that was applied anywhere when the read arrived was committed, and the read index is

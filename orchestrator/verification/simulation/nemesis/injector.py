@@ -15,7 +15,7 @@ from raftcache.raft.types import ServerId
 
 from ..cluster import SimulatedCluster
 from ..profile import CALM
-from ..world.calls import Call
+from ..world.calls import SimulatedCall
 from ..world.network import Links
 from ..world.process import Killed
 from ..world.scheduler import NORMAL_RATE
@@ -59,7 +59,7 @@ class FaultInjector:
         """The nodes that lost a snapshot, and use an older one."""
         self.former_files: dict[str, tuple[int, dict[str, bytes]]] = {}
         """The state of nodes when they lost it: incarnation, and files by name."""
-        self.member_call: Call | None = None
+        self.member_call: SimulatedCall | None = None
         """The last membership change that was requested."""
         self.target = ""
         """The node that was chosen for the last fault, if one was."""

@@ -4,7 +4,7 @@ from functools import partial
 from itertools import count
 from random import Random
 
-from ..world.calls import Call
+from ..world.calls import SimulatedCall
 from .injector import FaultInjector, on_node
 
 CRASH_POINTS_MAX = 60
@@ -117,7 +117,7 @@ def transfer(faults: FaultInjector, random: Random) -> bool:
     return True
 
 
-def _check_successor(call: Call) -> None:
+def _check_successor(call: SimulatedCall) -> None:
     reply = call.reply
     is_done = not reply["ok"] or reply["to"] == reply["leader_id"]
     assert is_done, f"a transfer ended before its target led: {reply}"

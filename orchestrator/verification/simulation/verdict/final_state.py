@@ -15,7 +15,7 @@ from ..cluster import SimulatedCluster
 from ..profile import Profile
 from ..workload.history import RunHistory
 from ..workload.requests import COUNTED_WITH_TTL, WITH_TTL
-from ..world.calls import Call
+from ..world.calls import SimulatedCall
 from ..world.io_threads import SLOW_FACTOR
 
 FOUND_MAX = 10
@@ -89,13 +89,13 @@ def check_rest(cluster: SimulatedCluster) -> None:
     assert not waiting, f"whoever is not asked is at rest: {', '.join(waiting)}"
 
 
-def end_us(cluster: SimulatedCluster, call: Call) -> int:
+def end_us(cluster: SimulatedCluster, call: SimulatedCall) -> int:
     """Return when a request is overdue, if it is read at once or after the last pause."""
     late_ms = LATE_TICKS * cluster.profile.tick_ms
     return max(call.sent_us, cluster.healed_us) + (call.timeout_ms + late_ms) * 1_000
 
 
-def _unanswered(cluster: SimulatedCluster) -> list[Call]:
+def _unanswered(cluster: SimulatedCluster) -> list[SimulatedCall]:
     """Return the unanswered requests that were received by processes which still run."""
     lives = {name: host.lives for name, host in cluster.hosts.items() if host.is_running}
     calls = cluster.calls.values()
@@ -288,7 +288,7 @@ def _check_awaited(cluster: SimulatedCluster) -> None:
     leader = cluster.elect()
     process = cluster.running[0]
     wanted = process.server.store.store_rev + 2
-    call: Call = cluster.request(
+    call: SimulatedCall = cluster.request(
         process.name, "watch", key="progress", from_rev=wanted, wait_ms=WATCH_MS
     )
     cluster.run_ms(TOLD_MS)

@@ -11,7 +11,7 @@ from raftcache.narration.names import name_of
 
 from ..cluster import SimulatedCluster, is_quiet
 from ..nemesis.injector import FaultInjector
-from ..world.calls import Call
+from ..world.calls import SimulatedCall
 from ..world.network import isolated
 from ..world.process import Process
 from .final_state import end_us
@@ -112,7 +112,7 @@ def _expect_progress(cluster: SimulatedCluster, left_out: list[str]) -> None:
     )
 
 
-def _any_ok(calls: list[Call]) -> bool:
+def _any_ok(calls: list[SimulatedCall]) -> bool:
     # To refuse a write because the cache is full, a leader must have a quorum.
     return any(call.done and call.outcome in {"ok", "over_quota/no"} for call in calls)
 
@@ -142,6 +142,6 @@ def settle_members(faults: FaultInjector) -> None:
         cluster.retire(name)
 
 
-def _is_over(cluster: SimulatedCluster, asked: Call) -> bool:
+def _is_over(cluster: SimulatedCluster, asked: SimulatedCall) -> bool:
     """Return whether a request is answered or has timed out, so that it can start nothing new."""
     return asked.done or cluster.scheduler.now_us > end_us(cluster, asked)

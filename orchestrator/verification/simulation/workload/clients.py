@@ -9,7 +9,7 @@ from random import Random
 from typing import Any
 
 from ..cluster import SimulatedCluster
-from ..world.calls import Call
+from ..world.calls import SimulatedCall
 from .history import FINAL, OpenRequest, RunHistory
 from .requests import KEYS, SimulatedRequests
 
@@ -71,7 +71,7 @@ class Workload:
         self.history.end(request, reply, self.cluster.scheduler.now_us)
 
 
-class Client:
+class SimulatedClient:
     """One client: sends a request, waits for the answer, pauses, and repeats this."""
 
     def __init__(self, workload: Workload, seed: str, think_us: tuple[int, int]) -> None:
@@ -101,9 +101,9 @@ class Client:
         node: str,
         op: str,
         request: dict[str, Any],
-        on_answer: Callable[[Call], None],
+        on_answer: Callable[[SimulatedCall], None],
         *,
-        on_in_time: Callable[[Call], None] = lambda _: None,
+        on_in_time: Callable[[SimulatedCall], None] = lambda _: None,
         on_timeout: Callable[[], None] = lambda: None,
         timeout_ms: int,
         json: bool = False,
@@ -120,7 +120,7 @@ class Client:
                 self.turn += 1
                 self.think()
 
-        def answered(call: Call) -> None:
+        def answered(call: SimulatedCall) -> None:
             on_answer(call)
             go_on(lambda: on_in_time(call))
 
@@ -128,7 +128,7 @@ class Client:
         self.cluster.scheduler.after((timeout_ms + PATIENCE_MS) * 1_000, lambda: go_on(on_timeout))
 
 
-class _PlainClient(Client):
+class _PlainClient(SimulatedClient):
     """A client without a session."""
 
     def __init__(self, workload: Workload, seed: str, number: int) -> None:
@@ -154,10 +154,10 @@ class _PlainClient(Client):
         if random.random() < 0.1:
             fields["forward"] = False
 
-        def count(call: Call) -> None:
+        def count(call: SimulatedCall) -> None:
             counts[f"{op} {call.outcome}"] += 1
 
-        def settle(call: Call) -> None:
+        def settle(call: SimulatedCall) -> None:
             self.workload.settle(operation, call.reply)
             self._requests.learn(op, request, call.reply)
 
@@ -165,7 +165,7 @@ class _PlainClient(Client):
         self.send(node, op, fields, count, on_in_time=settle, timeout_ms=timeout_ms, json=json)
 
 
-class _HeavyWriter(Client):
+class _HeavyWriter(SimulatedClient):
     """Overwrites a full cache as fast as it is answered, faster than snapshots.
 
     It writes values of up to the largest size to keys that may be evicted.
@@ -179,7 +179,7 @@ class _HeavyWriter(Client):
         size = random.randint(1, limits.value_bytes)
         key = f"cached-{random.randrange(4 * limits.cache_bytes // limits.value_bytes)}"
 
-        def count(call: Call) -> None:
+        def count(call: SimulatedCall) -> None:
             self.think_us = (0, 0) if call.reply["ok"] else REFUSED_PAUSE_US
             cluster.record.counts[WRITTEN] += size if call.reply["ok"] else 0
 

@@ -25,7 +25,7 @@ from raftcache.client.requests.specs import outcome_of
 from raftcache.errors import RequestError
 
 from ..cluster import SimulatedCluster
-from ..world.calls import Call
+from ..world.calls import SimulatedCall
 
 PERMANENT_CLIENTS: Final = 2
 CALLERS: Final = 2
@@ -61,7 +61,7 @@ class Caller:
     _written: int = 0
     _fields: dict[str, Any] = field(default_factory=dict)
     _call: routing.Call | None = None
-    _latest: Call | None = None
+    _latest: SimulatedCall | None = None
     """The latest sending of the present request: its outcome decides what to do next."""
 
     @property
@@ -116,7 +116,7 @@ class Caller:
         self._after(step.answer_by_ms, on_timeout)
 
     def _settle(
-        self, call: routing.Call, sent: Call, outcome: routing.Outcome, endpoint: str
+        self, call: routing.Call, sent: SimulatedCall, outcome: routing.Outcome, endpoint: str
     ) -> None:
         if call is not self._call:
             return

@@ -11,9 +11,9 @@ import msgspec
 
 from ..invariants.model_store import WINDOW
 from ..nemesis.process_faults import CLOCK_RATES
-from ..world.calls import Call
+from ..world.calls import SimulatedCall
 from ..world.scheduler import NORMAL_RATE
-from .clients import Client, Workload
+from .clients import SimulatedClient, Workload
 from .history import OpenRequest, to_json_value
 from .requests import LOCK, SESSION_READS, UNTRACKED, SimulatedRequests
 
@@ -48,7 +48,7 @@ class _Numbered(msgspec.Struct):
     """The first answer; all others must be equal."""
 
 
-class SessionClient(Client):
+class SessionClient(SimulatedClient):
     """A client with a session. It starts at once."""
 
     def __init__(self, workload: Workload, number: int) -> None:
@@ -240,7 +240,7 @@ class SessionClient(Client):
         node = random.choice(self.cluster.names)
         timeout_ms = random.choice((50, 200, 1_000))
 
-        def answered(call: Call) -> None:
+        def answered(call: SimulatedCall) -> None:
             self.cluster.record.counts[f"{op} numbered {call.outcome}"] += 1
             on_reply(call.reply)
 

@@ -11,8 +11,8 @@ from raftcache.raft.types import Entry, EntryKind
 from raftcache.store.machine import StateMachine
 
 from ..invariants.model_store import Event
-from ..world.calls import Call
-from .clients import Client, Workload
+from ..world.calls import SimulatedCall
+from .clients import SimulatedClient, Workload
 
 THINK_US = (0, 30_000)
 WAITS_MS = (0, 30, 300, 1_000)
@@ -58,7 +58,7 @@ def _apply(machine: StateMachine, entry: Entry) -> None:
         machine.apply_empty(entry.index, begins_term=entry.kind is EntryKind.NOOP)
 
 
-class WatchClient(Client):
+class WatchClient(SimulatedClient):
     """A client that watches a key or a prefix. It starts at once."""
 
     def __init__(self, workload: Workload, number: int, machine: StateMachine) -> None:
@@ -106,7 +106,7 @@ class WatchClient(Client):
             self._change_node()
         wait_ms = self.random.choice(WAITS_MS)
 
-        def count(call: Call) -> None:
+        def count(call: SimulatedCall) -> None:
             counts[f"watch {call.outcome}"] += 1
 
         self.send(

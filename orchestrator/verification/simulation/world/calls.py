@@ -15,7 +15,7 @@ LINE_MAX = 400
 
 
 @dataclass(slots=True)
-class Call:
+class SimulatedCall:
     """One request, and its reply.
 
     Attributes:
@@ -40,7 +40,7 @@ class Call:
     timeout_ms: int = TIMEOUT_MS_DEFAULT
     life: int = 0
     replies: list[dict[str, Any]] = field(default_factory=list)
-    on_answer: Callable[["Call"], None] | None = None
+    on_answer: Callable[["SimulatedCall"], None] | None = None
     is_fresh_read: bool = False
     floor_rev: int = 0
 

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from orchestrator.admin.remote.access import RemoteAccess
-from orchestrator.cli.command import Call
+from orchestrator.cli.command import CommandCall
 from orchestrator.cli.console import Console
 from orchestrator.cli.dispatch import build_parser, find_command, run
 from orchestrator.cli.registry import ENTRIES, WITH_ENDPOINTS
@@ -29,10 +29,10 @@ def in_empty_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
-def call(*options: str) -> Call:
+def call(*options: str) -> CommandCall:
     """Return the call of ``get`` with these options."""
     parser = build_parser("get", find_command("get"))
-    return Call(parser.parse_args(["key", *options]), Console("get", as_json=False))
+    return CommandCall(parser.parse_args(["key", *options]), Console("get", as_json=False))
 
 
 @pytest.fixture
@@ -47,7 +47,7 @@ def local(tmp_path: Path) -> str:
     return state.nodes[0].client
 
 
-def seeds(call: Call) -> object:
+def seeds(call: CommandCall) -> object:
     return None if call.remote is None else call.remote.seeds
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from orchestrator.verification.chaos import near_load
 from orchestrator.verification.chaos.parser import parse_scenario
-from orchestrator.verification.checker.near_cache import Call, Change, check_near_caches
+from orchestrator.verification.checker.near_cache import Change, NearCacheCall, check_near_caches
 from raftcache.client.near.memory import Memory
 
 CHANGES = [
@@ -15,11 +15,15 @@ CHANGES = [
     Change(5, "b", "b5"),
 ]
 """Each happens at the second of its revision."""
-SETS = [Call("set", one.key, one.value, one.rev, one.rev, one.rev) for one in CHANGES if one.value]
+SETS = [
+    NearCacheCall("set", one.key, one.value, one.rev, one.rev, one.rev)
+    for one in CHANGES
+    if one.value
+]
 
 
 def get(key, value, at):
-    return Call("get", key, value, at, at)
+    return NearCacheCall("get", key, value, at, at)
 
 
 @pytest.mark.parametrize(
@@ -38,8 +42,8 @@ def get(key, value, at):
         ([get("b", "b2", 4), get("b", None, 4), get("a", "a1", 4)], "a later state"),
         ([SETS[2], get("a", "a3", 3)], None),
         ([SETS[2], get("a", "a1", 3)], "older than its own write"),
-        ([Call("delete", "b", None, 4, 4), get("b", None, 4)], None),
-        ([Call("delete", "b", None, 4, 4), get("b", "b2", 4)], "older than its own write"),
+        ([NearCacheCall("delete", "b", None, 4, 4), get("b", None, 4)], None),
+        ([NearCacheCall("delete", "b", None, 4, 4), get("b", "b2", 4)], "older than its own write"),
     ],
 )
 def test_checker_finds_each_broken_guarantee(calls, why):

@@ -9,7 +9,7 @@ from orchestrator.verification.simulation.aliases import ALIASES
 from orchestrator.verification.simulation.nemesis.all_faults import KINDS
 from orchestrator.verification.simulation.nemesis.crash_points import POINTS
 from orchestrator.verification.simulation.profiles import PROFILES
-from orchestrator.verification.simulation.run import Options
+from orchestrator.verification.simulation.run import RunOptions
 from orchestrator.verification.simulation.workload.requests import PLAIN_KEYS, SESSION_KEYS
 
 NAMES = {
@@ -32,12 +32,12 @@ def test_each_alias_stands_for_one_existing_name(field):
 
 @pytest.mark.parametrize(("name", "alias"), ALIASES["profile"].items())
 def test_the_alias_of_a_profile_draws_the_same_settings(name, alias):
-    assert Options(profile=alias).world(3) == Options(profile=name).world(3)
+    assert RunOptions(profile=alias).world(3) == RunOptions(profile=name).world(3)
 
 
 @pytest.mark.parametrize("field", ["faults", "points", "mix", "deeds"])
 def test_aliases_in_a_field_are_replaced_by_names(field):
-    profile = Options(changes={field: [*ALIASES[field].values()]}).world(1)
+    profile = RunOptions(changes={field: [*ALIASES[field].values()]}).world(1)
 
     assert getattr(profile, field) == (*ALIASES[field],)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.verification.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import RunOptions, run_seed
 from orchestrator.verification.simulation.verdict.full_disks import FILLED
 from orchestrator.verification.simulation.workload.clients import WRITTEN
 from tests.mutation.bug import Planted
@@ -13,7 +13,7 @@ from .helpers import run_and_check
 
 pytestmark = pytest.mark.slow
 
-BOUNDED = Options(profile="bounded")
+BOUNDED = RunOptions(profile="bounded")
 SEEDS_MAX = 8
 
 

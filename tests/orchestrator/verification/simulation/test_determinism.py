@@ -6,15 +6,15 @@ import sys
 
 import pytest
 
-from orchestrator.verification.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import RunOptions, run_seed
 
 SEEDS = (3, 17)
-SHORTER = Options(changes={"events": 1_000})
-VERBOSE = Options(changes={"events": 1_000}, verbose=True)
+SHORTER = RunOptions(changes={"events": 1_000})
+VERBOSE = RunOptions(changes={"events": 1_000}, verbose=True)
 PROGRAM = """
 import json, sys
-from orchestrator.verification.simulation.run import Options, run_seed
-options = Options(changes={"events": 1_000})
+from orchestrator.verification.simulation.run import RunOptions, run_seed
+options = RunOptions(changes={"events": 1_000})
 print(json.dumps([run_seed(seed, options).trace_hash for seed in json.loads(sys.argv[1])]))
 """
 
@@ -46,8 +46,8 @@ def test_different_seed_salt_or_options_change_the_trace() -> None:
     outcomes = [
         run_seed(17, SHORTER),
         run_seed(18, SHORTER),
-        run_seed(17, Options(changes={"events": 1_000}, salt=1)),
-        run_seed(17, Options(changes={"events": 1_000, "strikes": []})),
+        run_seed(17, RunOptions(changes={"events": 1_000}, salt=1)),
+        run_seed(17, RunOptions(changes={"events": 1_000, "strikes": []})),
     ]
 
     assert len({outcome.trace_hash for outcome in outcomes}) == len(outcomes)

@@ -6,7 +6,7 @@ import pytest
 
 from orchestrator.verification.simulation.nemesis.all_faults import KINDS, label_of
 from orchestrator.verification.simulation.profile import CALM
-from orchestrator.verification.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import RunOptions, run_seed
 from tests.support.reports import embedded
 
 
@@ -17,7 +17,9 @@ def test_a_report_has_the_run_and_does_not_change_it(
     tmp_path: Path, fault: str, condition: str
 ) -> None:
     path = tmp_path / "report.html"
-    options = Options(profile="no_faults", changes={"events": 1_500, "faults": [fault], "nodes": 3})
+    options = RunOptions(
+        profile="no_faults", changes={"events": 1_500, "faults": [fault], "nodes": 3}
+    )
 
     outcome = run_seed(3, options, path)
 

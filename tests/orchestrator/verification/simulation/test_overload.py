@@ -2,14 +2,14 @@
 
 import pytest
 
-from orchestrator.verification.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import RunOptions, run_seed
 from tests.mutation.bug import Planted
 from tests.mutation.bugs.retries import RETRY_BUGS
 from tests.support.effort import scaled
 
 from .helpers import run_and_check
 
-OVERLOAD = Options(profile="overload")
+OVERLOAD = RunOptions(profile="overload")
 SEEDS_MAX = 20
 
 

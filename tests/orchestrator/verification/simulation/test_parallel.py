@@ -8,11 +8,11 @@ import pytest
 
 from orchestrator.verification.simulation import parallel
 from orchestrator.verification.simulation.parallel import Lost, Tally, run_seeds
-from orchestrator.verification.simulation.run import Options, Outcome, run_seed
+from orchestrator.verification.simulation.run import Outcome, RunOptions, run_seed
 
 pytestmark = pytest.mark.processes
 
-SHORT = Options(profile="no_faults", changes={"events": 50})
+SHORT = RunOptions(profile="no_faults", changes={"events": 50})
 
 
 def reports(first: int, end: int) -> list[Outcome | Lost]:
@@ -27,7 +27,7 @@ def test_parallel_seeds_run_once_and_match_a_single_run() -> None:
 
 
 def test_dead_worker_is_reported_and_other_seeds_continue(monkeypatch: pytest.MonkeyPatch) -> None:
-    def exit_at_seed_4(seed: int, options: Options) -> Outcome:
+    def exit_at_seed_4(seed: int, options: RunOptions) -> Outcome:
         if seed == 4:
             os._exit(9)
         return run_seed(seed, options)
@@ -43,7 +43,7 @@ def test_dead_worker_is_reported_and_other_seeds_continue(monkeypatch: pytest.Mo
 
 
 def test_hanging_run_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    def endless(seed: int, options: Options) -> Outcome:
+    def endless(seed: int, options: RunOptions) -> Outcome:
         while seed == 2:
             time.sleep(60)
         return run_seed(seed, options)

@@ -10,7 +10,7 @@ from orchestrator.verification.simulation.nemesis.all_faults import COMPANIONS, 
 from orchestrator.verification.simulation.nemesis.crash_points import NEEDS, POINTS
 from orchestrator.verification.simulation.profile import Profile
 from orchestrator.verification.simulation.profiles import PROFILES, draw_profile
-from orchestrator.verification.simulation.run import Options
+from orchestrator.verification.simulation.run import RunOptions
 from orchestrator.verification.simulation.workload.clients import Workload
 from raftcache.node.requests import watches
 from raftcache.store import sessions
@@ -20,7 +20,7 @@ from tests.support.effort import scaled, thinned
 
 from .helpers import run_and_check
 
-SHORTER = Options(changes={"events": 2_000})
+SHORTER = RunOptions(changes={"events": 2_000})
 TESTED_ELSEWHERE = {"swarm", "no_faults", "watch", "overload", "bounded"}
 
 
@@ -46,7 +46,7 @@ def test_every_crash_point_is_reached(group: str) -> None:
     missing = [point.name for point in POINTS.values() if point.group == group]
 
     for seed in range(1, 31):
-        options = Options(profile="no_faults", changes={**changes, "points": missing})
+        options = RunOptions(profile="no_faults", changes={**changes, "points": missing})
         reached = run_and_check(seed, options).points
         missing = [name for name in missing if name not in reached]
         if not missing:
@@ -67,7 +67,7 @@ def test_invariants_hold_under_each_single_fault_kind(kind: str) -> None:
         "reorder": 20,
     }
 
-    outcome = run_and_check(1, Options(profile="no_faults", changes=changes))
+    outcome = run_and_check(1, RunOptions(profile="no_faults", changes=changes))
 
     assert outcome.faults[kind] >= 1
 
@@ -107,7 +107,7 @@ def test_profiles_draw_no_faults_beyond_their_durability() -> None:
 
 @pytest.mark.parametrize("name", sorted({*PROFILES} - TESTED_ELSEWHERE))
 def test_invariants_hold_in_each_profile(name: str) -> None:
-    outcome = run_and_check(2, Options(profile=name, changes={"events": 1_000}))
+    outcome = run_and_check(2, RunOptions(profile=name, changes={"events": 1_000}))
 
     assert outcome.profile == msgspec.structs.replace(draw_profile(2, name), events=1_000)
 
@@ -115,7 +115,7 @@ def test_invariants_hold_in_each_profile(name: str) -> None:
 def test_limits_are_restored_after_a_run_with_small_limits() -> None:
     watches_max = watches.WATCHES_MAX
 
-    run_and_check(1, Options(profile="small_limits", changes={"events": 300}))
+    run_and_check(1, RunOptions(profile="small_limits", changes={"events": 300}))
 
     assert watches_max == watches.WATCHES_MAX
     assert sessions.SessionLimits is SessionLimits

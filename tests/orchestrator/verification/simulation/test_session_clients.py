@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.verification.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import RunOptions, run_seed
 from raftcache.store.expiry import DeadlineIndex
 from raftcache.store.results import Failure, Result
 from raftcache.store.sessions import Sessions
@@ -12,7 +12,7 @@ from tests.mutation.bug import Edit, Planted, bug
 
 from .helpers import run_and_check
 
-SESSIONS = Options(profile="sessions", changes={"events": 2_000})
+SESSIONS = RunOptions(profile="sessions", changes={"events": 2_000})
 SEEDS = range(1, 5)
 
 
@@ -68,6 +68,6 @@ def test_key_that_outlives_its_ttl_is_detected(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_jobs_are_claimed_and_their_history_is_valid() -> None:
-    outcome = run_and_check(2, Options(profile="jobs", changes={"events": 2_000}))
+    outcome = run_and_check(2, RunOptions(profile="jobs", changes={"events": 2_000}))
 
     assert outcome.counts["claim_job numbered ok"] > 10

@@ -3,7 +3,7 @@
 import msgspec
 
 from orchestrator.verification.simulation import shrink as shrinking
-from orchestrator.verification.simulation.run import Options, Outcome, run_seed
+from orchestrator.verification.simulation.run import Outcome, RunOptions, run_seed
 from orchestrator.verification.simulation.shrink import shrink, signature
 from tests.mutation.bug import Planted
 from tests.mutation.catalogue import bug_named
@@ -11,7 +11,7 @@ from tests.mutation.catalogue import bug_named
 NEEDED = (4, "kill")
 
 
-def fake_run(seed: int, options: Options) -> Outcome:
+def fake_run(seed: int, options: RunOptions) -> Outcome:
     """Fake a run that needs one fault, one point and two clients to fail."""
     world = options.world(seed)
     all_of_them = [(number, "kill" if number % 2 == 0 else "pause") for number in range(9)]
@@ -37,7 +37,7 @@ def fake_run(seed: int, options: Options) -> Outcome:
 def test_shrink_removes_options_that_the_failure_does_not_need(monkeypatch) -> None:
     monkeypatch.setattr(shrinking, "run_seed", fake_run)
     points = ["reply.after_send", "leader_tick.after_receive", "shutdown.in_progress"]
-    options = Options(
+    options = RunOptions(
         profile="frequent_faults", changes={"points": points, "clients": 8, "nodes": 5}
     )
 
@@ -52,7 +52,7 @@ def test_shrink_removes_options_that_the_failure_does_not_need(monkeypatch) -> N
 def test_shrink_stops_on_request_or_at_its_run_limit(monkeypatch) -> None:
     monkeypatch.setattr(shrinking, "run_seed", fake_run)
     monkeypatch.setattr(shrinking, "RUNS_MAX", 5)
-    options = Options(changes={"points": ["reply.after_send"]})
+    options = RunOptions(changes={"points": ["reply.after_send"]})
 
     unchanged = shrink(fake_run(7, options), options, go_on=lambda: False)
     bounded = shrink(fake_run(7, options), options)
@@ -62,10 +62,10 @@ def test_shrink_stops_on_request_or_at_its_run_limit(monkeypatch) -> None:
 
 
 def test_shrink_rejects_a_different_failure(monkeypatch) -> None:
-    options = Options()
+    options = RunOptions()
     failed = msgspec.structs.replace(fake_run(7, options), failure="entry 7 is gone")
 
-    def otherwise(seed: int, options: Options) -> Outcome:
+    def otherwise(seed: int, options: RunOptions) -> Outcome:
         return msgspec.structs.replace(fake_run(seed, options), failure="two leaders in term 3")
 
     monkeypatch.setattr(shrinking, "run_seed", otherwise)
@@ -86,7 +86,7 @@ def test_a_planted_bug_is_found_shrunk_and_repeated(monkeypatch) -> None:
     monkeypatch.setattr(shrinking, "RUNS_MAX", 60)
     with Planted(bug_named("lets promises leave before the disk has them")):
         failed = next(one for seed in range(1, 20) if not (one := run_seed(seed)).ok)
-        found = shrink(failed, Options())
+        found = shrink(failed, RunOptions())
         again = run_seed(failed.seed, found.options)
 
     assert found.outcome.events < failed.profile.events

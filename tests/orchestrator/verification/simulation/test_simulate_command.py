@@ -14,7 +14,7 @@ from orchestrator.verification.simulation import run
 from orchestrator.verification.simulation.aliases import alias_of
 from orchestrator.verification.simulation.parallel import Lost
 from orchestrator.verification.simulation.profiles import PROFILES
-from orchestrator.verification.simulation.run import Options, Outcome, run_seed
+from orchestrator.verification.simulation.run import Outcome, RunOptions, run_seed
 from tests.mutation.bug import Planted
 from tests.mutation.catalogue import bug_named
 
@@ -34,7 +34,7 @@ def test_single_seed_prints_its_profile_and_trace_hash(capsys: Captured) -> None
 
     lines = capsys.readouterr().out.splitlines()
     assert lines[0] == "seed 5, profile no_faults: 1 node"
-    outcome = run_seed(5, Options(profile="no_faults", changes={"nodes": 1, "events": 200}))
+    outcome = run_seed(5, RunOptions(profile="no_faults", changes={"nodes": 1, "events": 200}))
     assert lines[1].endswith(f"trace {outcome.trace_hash}")
     assert lines[-1] == "all guarantees were kept"
     assert lines[-2] == "picture: runs/seed-5.html"
@@ -138,7 +138,7 @@ def test_ctrl_c_prints_the_tally_and_exits_130(
     capsys: Captured, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def interrupted(
-        _first: int, _end: int, options: Options
+        _first: int, _end: int, options: RunOptions
     ) -> Generator[Outcome | Lost | None, None, None]:
         yield run.run_seed(1, options)
         raise KeyboardInterrupt
@@ -154,7 +154,7 @@ def test_ctrl_c_prints_the_tally_and_exits_130(
 
 def test_lost_worker_fails_the_run(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
     def dying(
-        _first: int, _end: int, _options: Options
+        _first: int, _end: int, _options: RunOptions
     ) -> Generator[Outcome | Lost | None, None, None]:
         yield Lost(7, "its worker process died: exit code -9")
 

@@ -5,14 +5,14 @@ from typing import Any
 
 import pytest
 
-from orchestrator.verification.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import RunOptions, run_seed
 from raftcache.store.results import Failure, Watch, WatchResult
 from raftcache.store.watch_events import EventFeed
 from tests.support.effort import COVERS_THE_USUAL, scaled
 
 from .helpers import run_and_check
 
-WATCHED = Options(profile="watch", changes={"events": 2_500})
+WATCHED = RunOptions(profile="watch", changes={"events": 2_500})
 SEEDS_MAX = 40
 
 

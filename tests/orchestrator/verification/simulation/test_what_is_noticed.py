@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.verification.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import RunOptions, run_seed
 from tests.mutation.bug import Planted
 from tests.mutation.catalogue import bug_named
 
@@ -67,7 +67,7 @@ CASES: list[tuple[str, dict[str, Any], str]] = [
 def test_planted_bug_is_detected_by_the_intended_check(
     bug: str, changes: dict[str, Any], message: str
 ) -> None:
-    options = Options(
+    options = RunOptions(
         profile="no_faults",
         changes={"fault_pause_us": [20_000, 200_000], "events": 2_000, "clients": 6, **changes},
     )
@@ -81,7 +81,7 @@ def test_planted_bug_is_detected_by_the_intended_check(
 
 def test_clocks_that_differ_more_than_read_leases_allow_are_noticed() -> None:
     """Otherwise the elections of this profile would be too slow to test read leases."""
-    options = Options(profile="read_lease", changes={"clock_rates": [200, 1_000, 200]})
+    options = RunOptions(profile="read_lease", changes={"clock_rates": [200, 1_000, 200]})
 
     failures = (run_seed(seed, options).failure or "" for seed in range(1, 31))
 

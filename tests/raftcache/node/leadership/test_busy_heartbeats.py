@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.profile import CALM
-from orchestrator.verification.simulation.run import Options, run_seed
+from orchestrator.verification.simulation.run import RunOptions, run_seed
 from raftcache.node.leadership import busy_heartbeats
 from raftcache.node.leadership.busy_heartbeats import BusyHeartbeats
 from raftcache.process.progress import ITEMS_PER_REPORT, report_progress
@@ -151,7 +151,7 @@ def test_the_invariants_hold_if_every_report_sends_heartbeats(seed, monkeypatch)
     monkeypatch.setattr(BusyHeartbeats, "take_due", always)
     monkeypatch.setattr(machine, "with_progress", lambda items: report_progress() or items)
 
-    outcome = run_seed(seed, Options())
+    outcome = run_seed(seed, RunOptions())
 
     assert outcome.ok, outcome.detail
     assert any(sent)

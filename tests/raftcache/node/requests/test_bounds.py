@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from orchestrator.verification.simulation.world.calls import Call
+from orchestrator.verification.simulation.world.calls import SimulatedCall
 from raftcache.node import admin
 from raftcache.node.requests import router
 from tests.support.simulated_nodes import elected, isolate, unanswered_calls
@@ -19,7 +19,7 @@ def _small_queues(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(admin, "WAITING_MAX", BOUND)
 
 
-def crowd(cluster: SimulatedCluster, node: str, op: str, **fields: Any) -> list[Call]:
+def crowd(cluster: SimulatedCluster, node: str, op: str, **fields: Any) -> list[SimulatedCall]:
     """Send many requests, and wait until the node has received them."""
     calls = []
     for _ in range(3 * BOUND):
@@ -29,7 +29,7 @@ def crowd(cluster: SimulatedCluster, node: str, op: str, **fields: Any) -> list[
     return calls
 
 
-def outcomes(calls: list[Call]) -> list[str]:
+def outcomes(calls: list[SimulatedCall]) -> list[str]:
     """Return the outcomes, and check that refusals say when to retry."""
     for call in calls:
         if call.outcome == "overloaded/no":

@@ -9,7 +9,7 @@ import random
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from orchestrator.verification.simulation.world.calls import Call, routing_id
+from orchestrator.verification.simulation.world.calls import SimulatedCall, routing_id
 from tests.support.effort import thinned
 from tests.support.protocol_page import examples
 from tests.support.simulated_nodes import elected, isolate
@@ -19,7 +19,7 @@ SLACK_MS = 50
 """A few ticks, and the network delay of the reply."""
 
 
-def ask_everything(cluster: SimulatedCluster, node: str) -> list[Call]:
+def ask_everything(cluster: SimulatedCluster, node: str) -> list[SimulatedCall]:
     """Send every request of the page that may be sent to the clients' socket, all at once."""
     calls = []
     for example in examples():
@@ -79,7 +79,7 @@ def test_deadline_answers_and_frees_waiting_requests(asked: str) -> None:
 def test_every_request_gets_one_answer_whatever_happens_meanwhile(seed: int) -> None:
     cluster, _, _ = elected(seed)
     chance = random.Random(seed)
-    calls: list[Call] = []
+    calls: list[SimulatedCall] = []
     for _ in range(12):
         for node in cluster.names:
             calls += ask_everything(cluster, node)

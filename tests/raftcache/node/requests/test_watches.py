@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from orchestrator.verification.simulation.world.calls import Call
+from orchestrator.verification.simulation.world.calls import SimulatedCall
 from raftcache.node.interfaces import CLIENT_SOCKET
 from raftcache.node.scheduler import Task
 from raftcache.store.commands import COMMAND_VERSION
@@ -248,7 +248,7 @@ def test_timed_out_watch_returns_the_next_revision() -> None:
     assert is_empty(watches_of(cluster, leader))
 
 
-def wait_for(cluster: SimulatedCluster, *calls: Call) -> None:
+def wait_for(cluster: SimulatedCluster, *calls: SimulatedCall) -> None:
     cluster.run_until(lambda: all(call.done for call in calls))
 
 

@@ -3,7 +3,7 @@
 from typing import Any
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from orchestrator.verification.simulation.world.calls import Call
+from orchestrator.verification.simulation.world.calls import SimulatedCall
 from raftcache.node.requests.watches import Watches
 
 Event = tuple[str, int, bytes, bytes | None]
@@ -20,7 +20,7 @@ def events_of(reply: dict[str, Any]) -> list[Event]:
     ]
 
 
-def start_watch(cluster: SimulatedCluster, node: str, **fields: Any) -> Call:
+def start_watch(cluster: SimulatedCluster, node: str, **fields: Any) -> SimulatedCall:
     """Send a watch, and return once it waits."""
     before = len(watches_of(cluster, node))
     call = cluster.request(node, "watch", **{"wait_ms": 60_000, **fields})

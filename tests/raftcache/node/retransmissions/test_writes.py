@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from orchestrator.verification.simulation.world.calls import Call
+from orchestrator.verification.simulation.world.calls import SimulatedCall
 from raftcache.node.retransmissions import decoder as repeated
 from raftcache.settings import Limits
 from raftcache.store.sessions import WINDOW
@@ -34,7 +34,7 @@ def last_index(cluster: SimulatedCluster, name: str) -> int:
     return cluster.process(name).server.raft.state.log.last_index
 
 
-def send(cluster: SimulatedCluster, node: str, request: dict[str, Any]) -> Call:
+def send(cluster: SimulatedCluster, node: str, request: dict[str, Any]) -> SimulatedCall:
     """Send a request, and wait until it has reached the leader."""
     call = cluster.request(node, **{"timeout_ms": 60_000, **request})
     cluster.run_ms(20)
