@@ -5,8 +5,9 @@ A part sees only what is declared here, so none depends on the server.
 """
 
 from collections import Counter
+from collections.abc import Callable
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass, field
+from dataclasses import InitVar, dataclass, field
 from typing import Any
 
 from ..metrics import Counters
@@ -21,6 +22,7 @@ from .interfaces import NodeInfo, Storage
 from .messages.outbox import Outbox
 from .messages.replies import ReplySender
 from .monitoring.events import EventBridge
+from .monitoring.histograms import NodeMetrics
 from .scheduler import Scheduler
 from .turn_budget import Budget
 
@@ -62,6 +64,7 @@ class BaseNode:
         self.scheduler.start(now_ms)
 
 
+@dataclass(slots=True, kw_only=True, eq=False)
 class NodeContext(BaseNode):
     """What the parts of one node have in common."""
 
@@ -69,12 +72,23 @@ class NodeContext(BaseNode):
     store: StateMachine
     """Replaced when a snapshot is installed."""
     storage: Storage
-    replies: ReplySender
     budget: Budget
     """Limits the time in which a turn applies entries and answers reads."""
     faults: LinkFaults | None
     """Faults injected into the links to the peers; None: ``chaos.enabled`` is not set."""
-    _header_leader: ServerId | None = None
+    metrics: InitVar[NodeMetrics]
+    forget: InitVar[Callable[[bytes], None]]
+    """As for ``ReplySender``."""
+    replies: ReplySender = field(init=False)
+    _header_leader: ServerId | None = field(default=None, init=False)
+
+    def __post_init__(self, metrics: NodeMetrics, forget: Callable[[bytes], None]) -> None:
+        """Create what follows from the arguments."""
+        BaseNode.__post_init__(self)  # `super()` fails in a dataclass with slots.
+        header = ReplyHeader(
+            self.info.node_id, self.raft.current_term, None, 0, self.info.cluster_id
+        )
+        self.replies = ReplySender(header, self.outbox, metrics, forget)
 
     def refresh_header(self) -> None:
         """Update term, leader and revision in the header of the replies."""

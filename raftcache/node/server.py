@@ -17,14 +17,16 @@ from ..operations import ADMIN_OPS
 from ..protocol.join import is_join_frame
 from ..protocol.peer import ForwardedRequest, PeerFrame, decode_peer_frame
 from ..protocol.refusals import Refused
-from ..protocol.replies import ReplyHeader
 from ..protocol.requests import request_frame, split_envelope
 from ..protocol.senders import AuthenticatedClient
 from ..raft import membership, transfer
+from ..raft.configuration import server_id_of
 from ..raft.core import Raft
 from ..raft.messages import AppendEntriesResponse, Message
 from ..raft.types import Options, Role, ServerId, TraceEvent
 from ..settings import Limits
+from ..storage.identity import Identity
+from ..storage.recovery import Recovered
 from ..store.commands import Get
 from ..store.machine import StateMachine
 from ..transport.fault_injection import LinkFaults
@@ -48,7 +50,6 @@ from .memory.quota import Quota
 from .messages.message_checks import is_plausible
 from .messages.outbox import Outgoing
 from .messages.pending import TRANSFER_OP, ClientOrigin, Origin, PeerOrigin, Pending
-from .messages.replies import ReplySender
 from .monitoring.events import EventBridge, EventSink
 from .monitoring.histograms import NodeMetrics
 from .raft_driver import RaftDriver
@@ -98,8 +99,9 @@ class Server(NodeContext):
 
     Args:
         info: the identity of the node.
+        recovered: the log, term, vote and configuration that the node had on disk.
         store: the state machine, restored from the newest snapshot.
-        snapshots: what the node had on disk, and when it takes snapshots.
+        snapshots: where snapshots are stored, and when they are taken.
         options: Raft's timeouts, in ticks.
         tick_ms: the length of a tick.
         limits: limits for requests and for the cache.
@@ -116,6 +118,7 @@ class Server(NodeContext):
         self,
         *,
         info: NodeInfo,
+        recovered: Recovered,
         store: StateMachine,
         snapshots: SnapshotSetup,
         options: Options,
@@ -127,10 +130,8 @@ class Server(NodeContext):
         leases: LeaseSetup,
         setup: ServerSetup = ServerSetup(),  # noqa: B008 - a frozen value
     ) -> None:
-        super().__init__(info=info, limits=limits, tick_ms=tick_ms, events=EventBridge(publish))
-        recovered = snapshots.opened.recovered
-        self.raft = raft = Raft(
-            self.server_id,
+        raft = Raft(
+            server_id_of(info.node_id, info.incarnation),
             recovered.identity.configuration,
             options=options,
             random=random,
@@ -139,14 +140,20 @@ class Server(NodeContext):
             snapshot=log_start(recovered),
             trace=self._on_trace,
         )
-        self.store = store
-        self.storage = storage
-        header = ReplyHeader(info.node_id, raft.current_term, None, 0, info.cluster_id)
         self._decoder = setup.decoder or RequestDecoder(limits)
-        metrics = NodeMetrics(setup.clock, setup.sync_times)
-        self.replies = ReplySender(header, self.outbox, metrics, self._decoder.forget)
-        self.budget = Budget(setup.clock)
-        self.faults = setup.faults
+        super().__init__(
+            info=info,
+            limits=limits,
+            tick_ms=tick_ms,
+            events=EventBridge(publish),
+            raft=raft,
+            store=store,
+            storage=storage,
+            budget=Budget(setup.clock),
+            faults=setup.faults,
+            metrics=NodeMetrics(setup.clock, setup.sync_times),
+            forget=self._decoder.forget,
+        )
         self.client_role = setup.client_role
         self._settings_file = setup.settings_file
         self._random = random
@@ -159,14 +166,14 @@ class Server(NodeContext):
         self._now_us = leases.now_us
         self._leases = LeasePolicy(self, leases)
         raft.honour_earlier_promise()
-        self._create_parts(snapshots, setup)
+        self._create_parts(recovered.identity, snapshots, setup)
         self._assign_tasks()
         self._restore_check = setup.restore_check
         self._check_restore()
 
-    def _create_parts(self, snapshots: SnapshotSetup, setup: ServerSetup) -> None:
+    def _create_parts(self, identity: Identity, snapshots: SnapshotSetup, setup: ServerSetup) -> None:
         """Create each part after those that it needs."""
-        random, identity = self._random, snapshots.opened.recovered.identity
+        random = self._random
         self.maintenance = maintenance = Maintenance(self, self._now_us)
         self._quota = Quota(self, Evictor(self, maintenance.usage))
         entries = EntryBuilder(self, maintenance, self._quota, random)

@@ -211,6 +211,7 @@ class Process:
             self.storage = self.writer = SimulatedWriter(opened.wal, self, on_durable)
         self.server = Server(
             info=self._info(opened.recovered.identity.incarnation),
+            recovered=opened.recovered,
             store=restore_store(opened),
             snapshots=SnapshotSetup(
                 opened,
