@@ -77,18 +77,18 @@ class NodeContext(BaseNode):
     faults: LinkFaults | None
     """Faults injected into the links to the peers; None: ``chaos.enabled`` is not set."""
     metrics: InitVar[NodeMetrics]
-    forget: InitVar[Callable[[bytes], None]]
-    """As for ``ReplySender``."""
+    on_refused: InitVar[Callable[[bytes], None]]
+    """Is called with the frame of each request that is refused."""
     replies: ReplySender = field(init=False)
     _header_leader: ServerId | None = field(default=None, init=False)
 
-    def __post_init__(self, metrics: NodeMetrics, forget: Callable[[bytes], None]) -> None:
+    def __post_init__(self, metrics: NodeMetrics, on_refused: Callable[[bytes], None]) -> None:
         """Create what follows from the arguments."""
         BaseNode.__post_init__(self)  # `super()` fails in a dataclass with slots.
         header = ReplyHeader(
             self.info.node_id, self.raft.current_term, None, 0, self.info.cluster_id
         )
-        self.replies = ReplySender(header, self.outbox, metrics, forget)
+        self.replies = ReplySender(header, self.outbox, metrics, on_refused)
 
     def refresh_header(self) -> None:
         """Update term, leader and revision in the header of the replies."""

@@ -23,7 +23,7 @@ from ..raft import membership, transfer
 from ..raft.configuration import server_id_of
 from ..raft.core import Raft
 from ..raft.messages import AppendEntriesResponse, Message
-from ..raft.types import Options, Role, ServerId, TraceEvent
+from ..raft.types import RaftOptions, Role, ServerId, TraceEvent
 from ..settings import Limits
 from ..storage.identity import Identity
 from ..storage.recovery import Recovered
@@ -121,7 +121,7 @@ class Server(NodeContext):
         recovered: Recovered,
         store: StateMachine,
         snapshots: SnapshotSetup,
-        options: Options,
+        options: RaftOptions,
         tick_ms: int,
         limits: Limits,
         storage: Storage,
@@ -152,7 +152,7 @@ class Server(NodeContext):
             budget=Budget(setup.clock),
             faults=setup.faults,
             metrics=NodeMetrics(setup.clock, setup.sync_times),
-            forget=self._decoder.forget,
+            on_refused=self._decoder.forget,
         )
         self.client_role = setup.client_role
         self._settings_file = setup.settings_file
@@ -171,7 +171,9 @@ class Server(NodeContext):
         self._restore_check = setup.restore_check
         self._check_restore()
 
-    def _create_parts(self, identity: Identity, snapshots: SnapshotSetup, setup: ServerSetup) -> None:
+    def _create_parts(
+        self, identity: Identity, snapshots: SnapshotSetup, setup: ServerSetup
+    ) -> None:
         """Create each part after those that it needs."""
         random = self._random
         self.maintenance = maintenance = Maintenance(self, self._now_us)

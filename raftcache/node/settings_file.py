@@ -12,7 +12,7 @@ import msgspec
 
 from ..errors import RaftCacheError
 from ..process.build import running_build
-from ..raft.types import Options
+from ..raft.types import RaftOptions
 from ..settings import LIVE_SETTINGS, SETTINGS_FORMAT, LimitSettings, SharedSettings, from_sections
 from .interfaces import NodeInfo
 
@@ -155,10 +155,10 @@ def tick_ms_of(settings: SharedSettings) -> int:
     return max(1, settings.heartbeat_ms // 5)
 
 
-def options_of(settings: SharedSettings) -> Options:
+def options_of(settings: SharedSettings) -> RaftOptions:
     """Return the options of Raft's core, in ticks."""
     tick_ms = tick_ms_of(settings)
-    return Options(
+    return RaftOptions(
         heartbeat_ticks=max(1, settings.heartbeat_ms // tick_ms),
         election_ticks_min=settings.election_timeout_min_ms // tick_ms,
         election_ticks_max=settings.election_timeout_max_ms // tick_ms,

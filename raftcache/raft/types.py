@@ -65,7 +65,7 @@ class HardState(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 @dataclass(slots=True, kw_only=True)
-class Options:
+class RaftOptions:
     """Timeouts and limits. They never change while a server runs.
 
     Attributes:

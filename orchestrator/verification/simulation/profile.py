@@ -3,7 +3,7 @@
 import msgspec
 
 from raftcache.node.snapshots.setup import SnapshotSizes
-from raftcache.raft.types import Options
+from raftcache.raft.types import RaftOptions
 from raftcache.settings import DEFAULTS, Durability, Eviction, Limits, ReadLease
 from raftcache.sizing import Sizing
 
@@ -126,9 +126,9 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     mix: tuple[str, ...] = ("set", "set", "get", "get", "incr", "cas")
     """The operations of the other clients, repeated by frequency; see ``requests.PLAIN_KEYS``."""
 
-    def options(self) -> Options:
+    def options(self) -> RaftOptions:
         """Return Raft's options."""
-        return Options(
+        return RaftOptions(
             heartbeat_ticks=self.heartbeat_ticks,
             election_ticks_min=self.election_ticks_min,
             election_ticks_max=self.election_ticks_max,

@@ -16,11 +16,20 @@ from raftcache.raft.messages import (
     RequestVote,
     RequestVoteResponse,
 )
-from raftcache.raft.types import Entry, EntryKind, HardState, Index, Options, Role, ServerId, Term
+from raftcache.raft.types import (
+    Entry,
+    EntryKind,
+    HardState,
+    Index,
+    RaftOptions,
+    Role,
+    ServerId,
+    Term,
+)
 
 THREE = ("n1", "n2", "n3")
 FIVE = ("n1", "n2", "n3", "n4", "n5")
-OPTIONS = Options(heartbeat_ticks=2, election_ticks_min=6, election_ticks_max=6)
+OPTIONS = RaftOptions(heartbeat_ticks=2, election_ticks_min=6, election_ticks_max=6)
 """A fixed election timeout, so that tests are deterministic."""
 
 
@@ -39,7 +48,7 @@ def core(
     voted_for: ServerId | None = None,
     voters: tuple[ServerId, ...] = THREE,
     learners: tuple[ServerId, ...] = (),
-    options: Options = OPTIONS,
+    options: RaftOptions = OPTIONS,
 ) -> Raft:
     """Return a server that just started with this log, in this term (that of its log if None)."""
     current_term = term if term is not None else max((0, *terms))
@@ -57,7 +66,7 @@ def leader(
     *terms: Term,
     term: Term | None = None,
     voters: tuple[ServerId, ...] = THREE,
-    options: Options = OPTIONS,
+    options: RaftOptions = OPTIONS,
 ) -> Raft:
     """Return n1 as the new leader of the term after ``term``, its no-op on its own disk.
 

@@ -3,15 +3,15 @@
 from collections.abc import Iterator
 
 from raftcache.raft.messages import AppendEntries, InstallSnapshot
-from raftcache.raft.types import Options, ServerId
+from raftcache.raft.types import RaftOptions, ServerId
 
 from .network import Network
 
-OPTIONS = Options(heartbeat_ticks=3, election_ticks_min=10, election_ticks_max=20)
+OPTIONS = RaftOptions(heartbeat_ticks=3, election_ticks_min=10, election_ticks_max=20)
 TIMEOUT = OPTIONS.election_ticks_max
 
 
-def cluster(count: int, *, seed: int = 1, options: Options = OPTIONS) -> Network:
+def cluster(count: int, *, seed: int = 1, options: RaftOptions = OPTIONS) -> Network:
     return Network(count, seed=seed, options=options)
 
 

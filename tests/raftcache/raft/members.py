@@ -10,7 +10,7 @@ from raftcache.raft.messages import (
     Message,
     RequestVoteResponse,
 )
-from raftcache.raft.types import Entry, EntryKind, HardState, Index, Options, ServerId, Term
+from raftcache.raft.types import Entry, EntryKind, HardState, Index, RaftOptions, ServerId, Term
 
 from .builders import OPTIONS, log_of, time_out, turn, win_pre_vote
 
@@ -36,7 +36,7 @@ def member(
     *entries: Term | Configuration,
     term: Term,
     snapshot: SnapshotPosition | None = None,
-    options: Options = OPTIONS,
+    options: RaftOptions = OPTIONS,
 ) -> Raft:
     """Return a server that just started; its log holds terms, and configurations of that term."""
     first = snapshot.last_included_index + 1 if snapshot else 1
@@ -64,7 +64,7 @@ def leader(
     name: ServerId = "n1",
     began_with: Configuration | None = None,
     snapshot: SnapshotPosition | None = None,
-    options: Options = OPTIONS,
+    options: RaftOptions = OPTIONS,
 ) -> Raft:
     """Return a server that has just won the term after its log's, its no-op on its own disk.
 
@@ -82,7 +82,7 @@ def leader(
     return raft
 
 
-def seated(voters: str = "n1 n2 n3", *, learners: str = "", options: Options = OPTIONS) -> Raft:
+def seated(voters: str = "n1 n2 n3", *, learners: str = "", options: RaftOptions = OPTIONS) -> Raft:
     """Return n1, leading term 1; its no-op 1@1 is committed, and everybody has it."""
     raft = leader(began_with=conf(voters, learners=learners), options=options)
     everybody_has_all(raft)

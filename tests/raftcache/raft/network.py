@@ -19,7 +19,7 @@ from raftcache.raft.types import (
     EntryKind,
     HardState,
     Index,
-    Options,
+    RaftOptions,
     Role,
     ServerId,
     TraceEvent,
@@ -50,12 +50,12 @@ class Network:
         count: int = 3,
         *,
         seed: int = 1,
-        options: Options | None = None,
+        options: RaftOptions | None = None,
         servers: dict[ServerId, Disk] | None = None,
         random: Random | None = None,
     ) -> None:
         self.random = random or Random(seed)
-        self.options = options or Options()
+        self.options = options or RaftOptions()
         names = sorted(servers) if servers else [f"n{k}" for k in range(1, count + 1)]
         self.configuration = Configuration(voters=tuple(names))
         self.events: list[TraceEvent] = []

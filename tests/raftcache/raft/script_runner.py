@@ -55,7 +55,7 @@ from raftcache.raft.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from raftcache.raft.types import Entry, HardState, Options, ServerId, TraceEvent, format_event
+from raftcache.raft.types import Entry, HardState, RaftOptions, ServerId, TraceEvent, format_event
 
 from .builders import log_of
 from .disk import Disk
@@ -63,7 +63,7 @@ from .members import conf
 from .network import Network
 from .server import Server
 
-OPTIONS = Options(heartbeat_ticks=5, election_ticks_min=10, election_ticks_max=20)
+OPTIONS = RaftOptions(heartbeat_ticks=5, election_ticks_min=10, election_ticks_max=20)
 
 
 class _Longest(Random):
@@ -80,7 +80,7 @@ class ScriptNetwork(Network):
         self.out: list[str] = []
         self.reads_seen: dict[ServerId, tuple[int, int]] = {}
         self.loud = True
-        options = Options(
+        options = RaftOptions(
             heartbeat_ticks=OPTIONS.heartbeat_ticks,
             election_ticks_min=OPTIONS.election_ticks_min,
             election_ticks_max=OPTIONS.election_ticks_max,

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from random import Random
 
-from raftcache.raft.types import Options
+from raftcache.raft.types import RaftOptions
 
 
 @dataclass(kw_only=True)
@@ -34,7 +34,7 @@ class Profile:
     """
 
     servers: int
-    options: Options
+    options: RaftOptions
     weights: dict[str, float]
     events: int
     together: float
@@ -72,7 +72,7 @@ def _draw_mix(random: Random) -> Profile:
     shortest = pick([2, 3, 4])
     return Profile(
         servers=pick([1, 2, *[3] * 8, 4, 5]),
-        options=Options(
+        options=RaftOptions(
             heartbeat_ticks=1,
             election_ticks_min=shortest,
             election_ticks_max=shortest + pick([1, 3]),

@@ -5,7 +5,7 @@ from itertools import combinations, permutations
 import pytest
 
 from raftcache.raft.messages import AppendEntries, Message
-from raftcache.raft.types import HardState, Options, Role, ServerId
+from raftcache.raft.types import HardState, RaftOptions, Role, ServerId
 from tests.support.effort import thinned
 
 from .builders import FIVE, THREE, log_of
@@ -13,7 +13,7 @@ from .disk import Disk
 from .labs import others
 from .network import Network
 
-OPTIONS = Options(heartbeat_ticks=3, election_ticks_min=10, election_ticks_max=20)
+OPTIONS = RaftOptions(heartbeat_ticks=3, election_ticks_min=10, election_ticks_max=20)
 TIMEOUT = OPTIONS.election_ticks_max
 
 
@@ -46,7 +46,7 @@ def test_a_command_is_applied_everywhere_in_one_order() -> None:
 
 def test_nearly_equal_timeouts_do_not_split_the_votes_for_ever() -> None:
     """§5.2."""
-    options = Options(heartbeat_ticks=3, election_ticks_min=10, election_ticks_max=12)
+    options = RaftOptions(heartbeat_ticks=3, election_ticks_min=10, election_ticks_max=12)
 
     waited = [
         Network(5, seed=seed, options=options).run_until_leader(ticks_max=20 * 12)

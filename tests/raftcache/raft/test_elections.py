@@ -12,7 +12,7 @@ from raftcache.raft.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from raftcache.raft.types import Index, Options, Role, Term
+from raftcache.raft.types import Index, RaftOptions, Role, Term
 
 from .builders import (
     FIVE,
@@ -210,7 +210,7 @@ def test_an_election_without_a_winner_is_followed_by_another() -> None:
 
 def test_election_timeouts_are_drawn_from_the_whole_interval() -> None:
     """§5.2."""
-    options = Options(heartbeat_ticks=2, election_ticks_min=10, election_ticks_max=19)
+    options = RaftOptions(heartbeat_ticks=2, election_ticks_min=10, election_ticks_max=19)
     raft = core("n1", options=options)
 
     drawn = set()

@@ -2,12 +2,12 @@
 
 from raftcache.raft.core import Raft
 from raftcache.raft.messages import AppendEntries, Message, TimeoutNow
-from raftcache.raft.types import Index, Options, ServerId
+from raftcache.raft.types import Index, RaftOptions, ServerId
 
 from .builders import of, persist, success, tick, turn
 from .members import conf, leader, seated
 
-OPTIONS = Options(heartbeat_ticks=10, election_ticks_min=30, election_ticks_max=30)
+OPTIONS = RaftOptions(heartbeat_ticks=10, election_ticks_min=30, election_ticks_max=30)
 
 
 def settled(voters: str = "n1 n2 n3", *, learners: str = "") -> Raft:
@@ -197,6 +197,6 @@ def test_new_leader_starts_without_a_fast_quorum() -> None:
 
 
 def test_entries_go_to_all_followers_if_majority_first_is_off() -> None:
-    options = Options(majority_first=False)
+    options = RaftOptions(majority_first=False)
 
     assert proposed(seated(options=options)) == {"n2": [2], "n3": [2]}

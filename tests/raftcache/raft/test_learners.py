@@ -2,12 +2,12 @@
 
 from raftcache.raft.core import Raft
 from raftcache.raft.messages import AppendEntriesResponse, InstallSnapshotResponse
-from raftcache.raft.types import Index, Options
+from raftcache.raft.types import Index, RaftOptions
 
 from .builders import rejection, success, tick, turn
 from .members import conf, everybody_has_all, seated
 
-OPTIONS = Options(heartbeat_ticks=2, election_ticks_min=6, election_ticks_max=12)
+OPTIONS = RaftOptions(heartbeat_ticks=2, election_ticks_min=6, election_ticks_max=12)
 SLOW = OPTIONS.election_ticks_min
 
 

@@ -4,7 +4,7 @@ Thesis §9.6, §4.2.3 and §6.2.
 """
 
 from raftcache.raft.messages import PreVote, PreVoteResponse, RequestVoteResponse, TimeoutNow
-from raftcache.raft.types import Index, Options, Role, Term
+from raftcache.raft.types import Index, RaftOptions, Role, Term
 
 from .builders import (
     OPTIONS,
@@ -117,7 +117,7 @@ def test_a_vote_is_refused_while_the_leader_is_heard() -> None:
 
 def test_stickiness_ends_with_the_minimum_election_timeout() -> None:
     """Thesis §4.2.3."""
-    options = Options(heartbeat_ticks=2, election_ticks_min=6, election_ticks_max=99)
+    options = RaftOptions(heartbeat_ticks=2, election_ticks_min=6, election_ticks_max=99)
     raft = core("n1", term=1, options=options)
     raft.state.election_timeout_ticks = 99
     turn(raft, append("n3", term=1))

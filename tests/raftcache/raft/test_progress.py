@@ -5,7 +5,7 @@ from collections import deque
 import pytest
 
 from raftcache.raft.state import Progress, ProgressState
-from raftcache.raft.types import Options
+from raftcache.raft.types import RaftOptions
 
 PROBE, REPLICATE = ProgressState.PROBE, ProgressState.REPLICATE
 
@@ -52,13 +52,13 @@ def test_only_one_probe_is_under_way() -> None:
 
     progress.on_sent(7, 100)
 
-    assert not progress.may_send(Options())
+    assert not progress.may_send(RaftOptions())
     assert progress.next_index == 5, "a probe may have been in vain"
 
 
 def test_the_window_moves_with_the_acknowledgements() -> None:
     progress = Progress(next_index=5, match_index=4, state=REPLICATE)
-    options = Options(inflight_messages_max=2, inflight_bytes_max=100)
+    options = RaftOptions(inflight_messages_max=2, inflight_bytes_max=100)
 
     progress.on_sent(6, 40)
     assert progress.may_send(options)

@@ -5,7 +5,7 @@ import pytest
 
 from raftcache.raft.messages import AppendEntries, AppendEntriesResponse, Message
 from raftcache.raft.state import ProgressState
-from raftcache.raft.types import Entry, EntryKind, Index, Options, Term
+from raftcache.raft.types import Entry, EntryKind, Index, RaftOptions, Term
 
 from .builders import (
     OPTIONS,
@@ -253,7 +253,7 @@ def test_entries_leave_in_parallel_with_the_own_disk_write() -> None:
 
 def test_a_follower_that_matches_is_sent_a_window_of_entries_ahead_of_its_answers() -> None:
     """Thesis §10.2.2, pipelining; bounded in messages."""
-    raft = leader(options=Options(inflight_messages_max=3))
+    raft = leader(options=RaftOptions(inflight_messages_max=3))
     turn(raft, success("n2", term=1, match_index=1))
 
     for _ in range(5):
@@ -272,7 +272,7 @@ def to(messages: list[Message], target: str) -> list[AppendEntries]:
 
 
 def test_the_window_is_bounded_in_bytes() -> None:
-    raft = leader(options=Options(inflight_bytes_max=100))
+    raft = leader(options=RaftOptions(inflight_bytes_max=100))
     turn(raft, success("n2", term=1, match_index=1))
 
     for _ in range(5):
@@ -283,7 +283,7 @@ def test_the_window_is_bounded_in_bytes() -> None:
 
 
 def test_a_message_holds_as_many_entries_as_its_budget_allows_and_at_least_one() -> None:
-    raft = leader(options=Options(append_bytes_max=100))
+    raft = leader(options=RaftOptions(append_bytes_max=100))
     turn(raft, success("n2", term=1, match_index=1))
 
     for size in (40, 40, 40, 900, 10):
