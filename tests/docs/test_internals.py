@@ -9,7 +9,16 @@ from tests.support.paths import ROOT
 
 CHAPTERS = [
     ROOT / f"docs/internals/{name}.md"
-    for name in ("overview", "raft", "node", "store", "client", "gateways", "testing")
+    for name in (
+        "overview",
+        "raft",
+        "node",
+        "store",
+        "client",
+        "gateways",
+        "orchestrator",
+        "testing",
+    )
 ]
 PAGES = [*CHAPTERS, ROOT / "docs/CONTRIBUTING.md"]
 PYTHON_FILE = re.compile(r"`([\w/]+\.py)`")
