@@ -5,6 +5,7 @@ import itertools
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pydantic
 import pytest
 
 from raftcache.client import Client
@@ -116,6 +117,18 @@ def test_calls_that_a_function_can_tell_apart_share_only_their_invalidation(
     assert [call(price, arguments) for arguments in (first, second)] == [2, 3]
 
 
+def test_models_with_other_explicit_fields_share_only_their_invalidation(define):
+    class Change(pydantic.BaseModel):
+        stock: int = 0
+
+    price = define("change", "[next(count), change.model_dump(exclude_unset=True)]")
+    assert [price(Change()), price(Change(stock=0))] == [[0, {}], [1, {"stock": 0}]]
+
+    price.invalidate(Change())
+
+    assert price(Change(stock=0)) == [2, {"stock": 0}]
+
+
 def test_argument_that_is_a_changed_default_is_another_call(define):
     price = define("rates={}")
     [rates] = price.__wrapped__.__defaults__
@@ -187,6 +200,56 @@ def test_invalidate_finds_a_version_with_another_default(define):
     new.invalidate(5)
 
     assert (old(5, 2), old(5, 3)) == (2, 1)
+
+
+@pytest.mark.parametrize(
+    ("first", "first_call", "second", "second_call"),
+    [
+        ("a, tax=1", "5", "a, tax=2", "5, tax=1"),
+        ("a, tax=1", "5", "a, tax=2", "5"),
+        ("a, tax=1", "5", "a, tax", "5, 1"),
+        ("a, b=1, c=1", "5, 2", "a, b=2, c=1", "5"),
+        ("a, b=1, c=2, d=3", "5", "a, b=7, c=8, d=9", "5, 1, 2, 3"),
+        ("a, b=1, c=1", "5, c=3", "a, b=1, renamed=1", "5, renamed=3"),
+        ("a, *, c=1", "5, c=3", "a, *, renamed=1", "5, renamed=3"),
+        ("a, c=1", "5, c=3", "a, added=0, c=1", "5, c=3"),
+        ("a, b", "5, b=3", "a, *, b", "5, b=3"),
+        ("a, b", "a=5, b=3", "b, a", "a=5, b=3"),
+        ("a, **more", "5, tax=1", "a, tax=1, **more", "5"),
+    ],
+)
+def test_invalidate_finds_a_version_with_other_parameters(
+    define, cache, first, first_call, second, second_call
+):
+    calls = [(define(first), first_call), (define(second), second_call)]
+    for price, arguments in calls:
+        call(price, arguments.replace("5", "6"))
+
+    for invalidating, invalidated in calls:
+        for price, arguments in calls:
+            call(price, arguments)
+        call(invalidating.invalidate, invalidated)
+        assert cache.count() == len(calls)
+
+
+def test_invalidate_spares_other_calls_of_versions_with_the_same_parameters(define, cache):
+    old, new = define("a, b=1, c=1"), define("a, b=1, c=1", "next(count) + 0")
+    others = ["5", "3", "3, 5", "5, c=3"]
+    for price, arguments in itertools.product((old, new), ["5, 3", *others]):
+        call(price, arguments)
+
+    new.invalidate(5, 3)
+
+    assert cache.count() == 2 * len(others)
+
+
+def test_invalidate_finds_a_call_to_which_a_decorator_adds_an_argument(define):
+    price = define("connection, item", decorator=with_connection)
+    assert price(item=5) == 0
+
+    price.invalidate(5)
+
+    assert price(item=5) == 1
 
 
 def test_invalidate_spares_calls_whose_names_begin_alike(define):
