@@ -1,7 +1,9 @@
 """Recognises the classes whose objects ``@cached`` can take apart, without importing them."""
 
 import datetime as dt
+import inspect
 from collections.abc import Iterable
+from functools import cached_property, lru_cache
 from typing import Any, Final
 
 _TEXT_MODULES: Final = frozenset({"pathlib", "pathlib._local", "ipaddress", "pydantic.networks"})
@@ -19,6 +21,25 @@ def is_model(kind: Any) -> bool:
         base.__name__ == "BaseModel" and base.__module__.startswith("pydantic.")
         for base in getattr(kind, "__mro__", ())
     )
+
+
+def is_of_pydantic(kind: type) -> bool:
+    """Return whether a class is a model, or another class of Pydantic, such as a URL."""
+    return is_model(kind) or kind.__module__.startswith(("pydantic.", "pydantic_core"))
+
+
+def model_state(model: Any) -> dict[str, Any]:
+    """Return the state of a Pydantic model, without the values of its cached properties."""
+    state = dict(model.__getstate__())
+    derived = _cached_properties(model.__class__)
+    state["__dict__"] = {name: it for name, it in state["__dict__"].items() if name not in derived}
+    return state
+
+
+@lru_cache(maxsize=256)
+def _cached_properties(kind: type) -> set[str]:
+    members = inspect.getmembers_static(kind)
+    return {name for name, member in members if isinstance(member, cached_property)}
 
 
 def is_secret(kind: type) -> bool:

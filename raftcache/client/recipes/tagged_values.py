@@ -20,10 +20,14 @@ from typing import Any, Final
 import msgspec
 
 from .call_names import annotation_form, digest
-from .object_kinds import fields_of, is_model, is_secret, is_text, module_of, zone_of
+from .object_kinds import fields_of, is_model, is_secret, is_text, model_state, module_of, zone_of
 
 _SCALARS: Final = frozenset({type(None), bool, float, str, bytes})
 _INTEGERS: Final = range(-(2**63), 2**64)
+_FACTORIES: Final = {
+    kind.__name__: kind for kind in (list, set, dict, int, float, str, bool, decimal.Decimal)
+}
+"""Those that a ``defaultdict`` keeps. Any other is code, which is not stored."""
 _Conversion = tuple[Callable[[Any], Any], Callable[[Any], Any]]
 """Returns the parts of a value, and creates the value from a list of them."""
 
@@ -56,7 +60,10 @@ _STANDARD: Final[dict[type, _Conversion]] = {
         kind: _by_arguments(kind, lambda value: [str(value)])
         for kind in (int, complex, decimal.Decimal, uuid.UUID)
     },
-    defaultdict: _mapping(dict),  # its factory is code
+    defaultdict: (
+        lambda it: (getattr(it.default_factory, "__name__", None), dict(it)),
+        lambda parts: defaultdict(_FACTORIES.get(parts[0]), parts[1]),
+    ),
     deque: _by_arguments(deque, lambda items: ([*items], items.maxlen)),
     bytearray: _by_arguments(bytearray, lambda data: [bytes(data)]),
     dt.date: _by_arguments(dt.date, lambda day: (day.year, day.month, day.day)),
@@ -146,7 +153,7 @@ def _field_types(kind: Any) -> list[Any]:
 
 def _state_of(value: Any, names: list[str]) -> Any:
     if is_model(type(value)):
-        return value.__getstate__()
+        return model_state(value)
     state = {name: getattr(value, name) for name in names if hasattr(value, name)}
     if not isinstance(value, tuple | msgspec.Struct):
         state.update(getattr(value, "__dict__", {}))

@@ -6,7 +6,9 @@ import functools
 import sys
 import types
 import uuid
-from collections import Counter, OrderedDict, deque
+import zlib
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Iterable
 from dataclasses import dataclass
 from decimal import Decimal
 from ipaddress import IPv4Address
@@ -78,6 +80,24 @@ class Team:
     members: list[User]
 
 
+@pydantic.dataclasses.dataclass
+class Link:
+    target: pydantic.HttpUrl
+
+
+@dataclass
+class Bill:
+    prices: Iterable[Decimal]
+
+
+class Shop(BaseModel):
+    name: str
+
+    @functools.cached_property
+    def connection(self):
+        return object()
+
+
 def account(text="secret"):
     fields = {"from": Admin(name="ada"), "hidden": 7, "cents": 2, "anything": (Decimal(1),)}
     made = Account(**fields, password=pydantic.SecretStr(text), more={1})
@@ -108,7 +128,7 @@ VALUES = [
     *(OrderedDict(b=1, a=2), Counter("aab"), Decimal("9.90"), uuid.UUID(int=1), Colour.RED),
     *(NIGHT, NIGHT.astimezone(dt.UTC), NIGHT.date(), NIGHT.time(), dt.timedelta(-1, 2, 3)),
     *(Path("/a"), IPv4Address("10.0.0.1"), Point((1,)), Struct({1}), Data(Data(Decimal(1)))),
-    User(name="ada"),
+    *(User(name="ada"), defaultdict(list, a=[1]), defaultdict(int), defaultdict(None)),
 ]
 
 
@@ -247,11 +267,36 @@ ADA = User(name="ada")
         (Page[User], Page[User](items=[ADA])),
         (pydantic.RootModel[set[int]], pydantic.RootModel[set[int]]({1})),
         (Account, account()),
+        (Link, Link("https://example.com")),
+        (pydantic.HttpUrl, pydantic.HttpUrl("https://example.com")),
     ],
     ids=str,
 )
 def test_models_come_back_unchanged(annotation, value):
     assert_same(through_cluster(returning(annotation), value), value)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"), [(Iterable[Decimal], [Decimal(1)]), (Bill, Bill((Decimal(1),)))]
+)
+def test_result_keeps_its_types_if_the_annotation_is_abstract(annotation, value):
+    assert_same(through_cluster(returning(annotation), value), value)
+
+
+def test_cached_property_is_no_part_of_a_model():
+    shop = Shop(name="tea")
+    assert shop.connection
+
+    assert_same(through_cluster(returning(Shop), shop), Shop(name="tea"))
+    assert key(anything, shop) == key(anything, Shop(name="tea"))
+
+
+def test_models_need_no_more_room_than_their_json():
+    users = [User(name=f"user-{number}") for number in range(1_000)]
+
+    stored = ResultCodec(returning(list[User])).encode(users)
+
+    assert len(stored) < sum(len(user.model_dump_json()) for user in users)
 
 
 def test_model_keeps_its_parsed_values_and_knows_which_fields_were_set():
@@ -284,7 +329,7 @@ def test_result_of_a_model_that_has_changed_is_not_used(monkeypatch, fields):
 @pytest.mark.parametrize("tag", ["builtins:print", "builtins:object", "this:s"])
 def test_stored_data_can_neither_call_a_function_nor_import_a_module(tag):
     with pytest.raises((TypeError, KeyError)):
-        ResultCodec(returning(Any)).decode(b"\xc1" + msgspec.msgpack.encode([tag]))
+        ResultCodec(returning(Any)).decode(b"\xc1" + zlib.compress(msgspec.msgpack.encode([tag])))
 
 
 def test_models_identify_a_call_by_their_types_and_values():
