@@ -1,5 +1,8 @@
 """What the tests of the manual's recovery procedures share."""
 
+import socket
+from urllib.parse import urlsplit
+
 from raftcache.client import Client, RequestError
 from tests.support.pages import BLOCK
 from tests.support.paths import ROOT
@@ -16,6 +19,12 @@ def steps(page, heading):
     text = (ROOT / "docs/operate" / page).read_text()
     section = text.partition(f"# {heading}\n")[2].partition("\n##")[0]
     return [commands.splitlines() for _, _, commands in BLOCK.findall(section)]
+
+
+def _is_listening(endpoint):
+    address = urlsplit(endpoint)
+    with socket.socket() as probe:
+        return probe.connect_ex((address.hostname, address.port)) == 0
 
 
 class Observer:
@@ -69,8 +78,10 @@ class Observer:
         return [self._status(endpoint) for endpoint in self._endpoints]
 
     def _status(self, endpoint):
+        if not _is_listening(endpoint):  # A client would wait for its whole timeout.
+            return {}
         with Client(endpoint, key=self._key, exactly_once=False) as client:
             try:
-                return client.status(endpoint, timeout=0.5)
+                return client.status(endpoint, timeout=3)
             except RequestError:
                 return {}

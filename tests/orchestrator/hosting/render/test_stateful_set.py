@@ -239,35 +239,60 @@ def test_the_pod_of_a_client_mounts_its_key_with_a_mode_that_clients_accept(cont
     assert "fsGroup" in pod["securityContext"]
 
 
-@pytest.mark.parametrize("source", ["last volume", "backup"])
-def test_a_recovery_survives_a_restart_of_the_containers_after_each_step(demo, source):
-    marking, copying, restoring, cleaning = steps("deployment.md", "Recover in Kubernetes")
-    folder = demo.kubelet.volume("demo-0").parent
-    page = dict(files(ROOT / "docs/operate/deployment.md"))
-    (folder / "restore.yaml").write_text(page["restore.yaml"])
-    observer = Observer(demo.kubelet.endpoints[:3], folder)
-    demo.apply(rendered())
-    demo.wait_for(3)
-    observer.fill()
-    if source == "backup":
-        observer.save_and_spoil(folder / "backup.snapshot")
-    else:
-        demo.kubelet.down |= {"demo-0", "demo-1"}
-        demo.wait_for(3, down=THREE)
-        for name in demo.kubelet.down:
-            shutil.rmtree(demo.kubelet.volume(name) / "node")
-        demo.kubelet.down.clear()
+class Recovery:
+    """A cluster that needs a recovery from this source, and the manual's lines for that."""
 
-    def follow(lines):
+    def __init__(self, demo, source):
+        marking, copying, restoring, cleaning = steps("deployment.md", "Recover in Kubernetes")
+        self.restoring = [*(copying if source == "backup" else marking), *restoring]
+        self.cleaning = cleaning
+        self._demo = demo
+        folder = demo.kubelet.volume("demo-0").parent
+        page = dict(files(ROOT / "docs/operate/deployment.md"))
+        (folder / "restore.yaml").write_text(page["restore.yaml"])
+        self.observer = Observer(demo.kubelet.endpoints[:3], folder)
+        demo.apply(rendered())
+        demo.wait_for(3)
+        self.observer.fill()
+        if source == "backup":
+            self.observer.save_and_spoil(folder / "backup.snapshot")
+        else:
+            self._lose_two_volumes()
+
+    def follow(self, lines):
+        """Type each line, restart the containers, and repeat the line, as after an interruption."""
         for line in lines:
-            demo.type(line)
-            demo.restart_containers()
-            observer.wait_until_settled(lambda: len(demo.kubelet.pods()))
-            demo.type(line)
+            self._demo.type(line)
+            self._demo.restart_containers()
+            self.observer.wait_until_settled(lambda: len(self._demo.kubelet.pods()))
+            self._demo.type(line)
 
-    follow([*(copying if source == "backup" else marking), *restoring])
-    observer.check_recovered()
-    follow(cleaning)
+    def _lose_two_volumes(self):
+        kubelet = self._demo.kubelet
+        kubelet.down |= {"demo-0", "demo-1"}
+        self._demo.wait_for(3, down=THREE)
+        for name in kubelet.down:
+            shutil.rmtree(kubelet.volume(name) / "node")
+        kubelet.down.clear()
 
-    observer.check_recovered()
+
+@pytest.fixture(params=["last volume", "backup"])
+def recovery(request, demo):
+    return Recovery(demo, request.param)
+
+
+def test_a_recovery_survives_a_restart_of_the_containers_after_each_step(recovery):
+    recovery.follow(recovery.restoring)
+
+    recovery.observer.check_recovered()
+
+
+def test_recovered_data_survives_a_restart_after_each_step_of_the_cleanup(demo, recovery):
+    for line in recovery.restoring:
+        demo.type(line)
+    recovery.observer.check_recovered()
+
+    recovery.follow(recovery.cleaning)
+
+    recovery.observer.check_recovered()
     assert {path.name for name in THREE for path in demo.kubelet.volume(name).iterdir()} == {"node"}
