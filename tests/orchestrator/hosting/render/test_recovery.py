@@ -124,10 +124,10 @@ class Site:
         self.hosts = [kind(name, addresses, folder) for name in NAMES]
         self.observer = Observer([f"tcp://{each}:7400" for each in addresses.values()], folder)
         if kind is SystemdHost:
-            self.lost, *self.backup = steps("deployment.md", "Recover with systemd")
+            self.lost, self.stopping, self.starting = steps("deployment.md", "Recover with systemd")
         else:
             (self.lost,) = steps("several-machines.md", "Two of three hosts lost their disks")
-            self.backup = steps("several-machines.md", "Restore a backup")
+            self.stopping, self.starting = steps("several-machines.md", "Restore a backup")
 
     def restart(self, hosts):
         """Kill these nodes, and start them as after a boot."""
@@ -145,16 +145,11 @@ class Site:
                 self.restart([host])
                 assert host.type(line) or " mv -T " in line, line
 
-    def restore_backup(self, source):
+    def save_backup(self):
         first, *others = self.hosts
         self.observer.save_and_spoil(first.folder / "backup.snapshot")
         for host in others:
             shutil.copy(first.folder / "backup.snapshot", host.folder)
-        stopping, starting = self.backup
-        self.follow(stopping, self.hosts)
-        for host in self.hosts:
-            host.source = source
-        self.follow(starting, self.hosts)
 
     def check_recovered(self):
         self.observer.check_recovered()
@@ -186,9 +181,20 @@ def test_the_data_of_the_last_disk_survives_a_restart_after_each_step(site):
 
 
 def test_a_backup_is_restored_despite_a_restart_after_each_step(site):
-    site.restore_backup(ROOT)
+    site.save_backup()
+
+    site.follow(site.stopping, site.hosts)
+    site.follow(site.starting, site.hosts)
 
     site.check_recovered()
+
+
+@pytest.mark.parametrize("heading", ["Two of three hosts lost their disks", "Restore a backup"])
+def test_the_edit_of_the_settings_fails_if_the_folder_has_another_name(tmp_path, heading):
+    (tmp_path / "node.yaml").write_text("data: new\n")
+    edit = steps("several-machines.md", heading)[0][0]
+
+    assert subprocess.run(["sh", "-c", edit], cwd=tmp_path, check=False).returncode == 1
 
 
 @pytest.mark.parametrize("site", [SystemdHost], indirect=True)
@@ -196,8 +202,13 @@ def test_going_back_survives_a_restart_after_each_step_and_the_next_upgrade_is_q
     site, tmp_path
 ):
     check_out("bffc3938", tmp_path / "release")
+    site.save_backup()
+    for host in site.hosts:  # The test above restarts the nodes between these steps.
+        for line in site.stopping:
+            assert host.type(line), line
+        host.source = tmp_path / "release"
 
-    site.restore_backup(tmp_path / "release")
+    site.follow(site.starting, site.hosts)
 
     site.observer.check_recovered()
     for host in site.hosts:
