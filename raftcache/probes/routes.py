@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final
 
-from aiohttp.web_response import Response
+from aiohttp.web import Response
 
 from ..client import AsyncClient, RequestError
 from ..gateway.access.roles import Role

@@ -11,8 +11,7 @@ import threading
 from collections.abc import Callable
 from typing import Final
 
-from aiohttp.web_request import BaseRequest
-from aiohttp.web_response import StreamResponse
+from aiohttp.web import BaseRequest, StreamResponse
 
 from ..gateway.api.routes import Router
 from ..gateway.http.bodies import BodyReader

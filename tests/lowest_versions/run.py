@@ -15,7 +15,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 TESTS = [
-    "tests/raftcache/gateway/http/test_framework.py",
+    "tests/raftcache/gateway/http",
     "tests/raftcache/gateway/test_released.py",
     "tests/orchestrator/hosting/test_cluster_file.py",
     "tests/orchestrator/hosting/test_processes.py",

@@ -8,7 +8,7 @@ import importlib
 from collections.abc import Mapping
 from typing import Any
 
-from aiohttp.web_response import Response
+from aiohttp.web import Response
 
 from ...client import RequestError
 from ...narration.names import natural_key

@@ -4,10 +4,9 @@ import asyncio
 from collections.abc import Sequence
 from http import HTTPStatus
 
-from aiohttp.http import HttpVersion11
+from aiohttp import HttpVersion11
 from aiohttp.http_exceptions import HttpProcessingError
-from aiohttp.web_protocol import RequestPayloadError
-from aiohttp.web_request import BaseRequest
+from aiohttp.web import BaseRequest, RequestPayloadError
 
 from .header_fields import elements
 from .responses import HttpError
@@ -41,7 +40,7 @@ class BodyReader:
         if (request.content_length or 0) > bytes_max:
             raise too_large(bytes_max)
         if "Expect" in headers:
-            await _continue(request, elements(headers.getall("Expect")))
+            _continue(request, elements(headers.getall("Expect")))
         if request.content.is_eof():
             return await _read(request, bytes_max)
         try:
@@ -75,10 +74,9 @@ async def _read(request: BaseRequest, bytes_max: int) -> bytes:
     return parts[0] if len(parts) == 1 else b"".join(parts)
 
 
-async def _continue(request: BaseRequest, expectations: Sequence[str]) -> None:
+def _continue(request: BaseRequest, expectations: Sequence[str]) -> None:
     """Tell a client to send the body, if it waits for that."""
     if any(expectation.lower() != "100-continue" for expectation in expectations):
         raise HttpError(HTTPStatus.EXPECTATION_FAILED, "the only expectation here is 100-continue")
-    if expectations and request.version >= HttpVersion11:
-        await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        request.writer.output_size = 0  # This is not a part of the response.
+    if expectations and request.version >= HttpVersion11 and request.transport is not None:
+        request.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")

@@ -5,7 +5,7 @@ from http import HTTPStatus
 from typing import Any, TypeVar
 
 import msgspec
-from aiohttp.web_request import BaseRequest
+from aiohttp.web import BaseRequest
 
 from .bodies import BodyReader
 from .json_text import read_document

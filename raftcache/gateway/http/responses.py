@@ -9,7 +9,7 @@ from http import HTTPStatus
 from typing import TypeVar
 
 import msgspec
-from aiohttp.web_response import Response
+from aiohttp.web import Response
 
 from ...client import DefiniteError, IndefiniteError, RequestError
 

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
-from aiohttp.web_response import StreamResponse
+from aiohttp.web import StreamResponse
 
 from ...client.requests import specs
 from ...client.requests.steps import Pause, await_steps

@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import Annotated, Final
 
 import msgspec
-from aiohttp.web_response import StreamResponse
+from aiohttp.web import StreamResponse
 from msgspec import Meta
 
 from ..api import watch_route

@@ -8,7 +8,7 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from aiohttp.web_response import Response
+from aiohttp.web import Response
 
 from ..http import responses
 from ..http.call import RouteCall

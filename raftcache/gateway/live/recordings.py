@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import Any, Final
 
 import msgspec
-from aiohttp.web_response import Response
+from aiohttp.web import Response
 from msgspec.structs import replace
 
 from ...health.history import History, Line

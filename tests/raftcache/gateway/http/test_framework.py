@@ -1,40 +1,33 @@
-"""The private attributes of aiohttp that the gateway uses: which they are, and what they mean.
-
-If a new release fails here, adapt raftcache/gateway/ before pyproject.toml admits the release.
-"""
+"""The two private attributes of aiohttp that the gateway uses, and how it works without them."""
 
 import ast
-import asyncio
+import socket
 from pathlib import Path
 
-from aiohttp.http import HttpVersion10, HttpVersion11
-from aiohttp.web_protocol import RequestHandler
-from aiohttp.web_request import BaseRequest
-from aiohttp.web_response import Response
+import pytest
+from aiohttp.web import BaseRequest, RequestHandler
 
+from raftcache import gateway as package
 from raftcache.gateway.http import server
-from raftcache.gateway.http.server import (
-    Connection,
-    ConnectionLimits,
-    HttpServer,
-)
+from raftcache.gateway.http.server import Connection, HttpServer
+from tests.support.gateway import gateway_with_store
+from tests.support.waiting import BOUND_S
 
-PRIVATE = {"_close", "_current_request", "_messages", "_parser", "_version", "_waiter"}
-LIMITS = ConnectionLimits(connections=10, header_seconds=10, idle_seconds=75)
+KEY = "/api/v1/key/k"
 
 
 def test_no_other_private_attribute_is_used():
     used: set[str] = set()
-    for path in Path(server.__file__).parent.glob("*.py"):
+    for path in Path(package.__file__).parent.rglob("*.py"):
         extends = path == Path(server.__file__)  # Elsewhere, `self` is none of its classes.
-        used |= {
-            node.attr
-            for node in ast.walk(ast.parse(path.read_text()))
-            if isinstance(node, ast.Attribute)
-            and (extends or not (isinstance(node.value, ast.Name) and node.value.id == "self"))
-        }
+        for node in ast.walk(ast.parse(path.read_text())):
+            match node:
+                case ast.Attribute(value=ast.Name(id="self")) if not extends:
+                    pass
+                case ast.Attribute(attr=name) | ast.Constant(value=str(name)):
+                    used.add(name)
 
-    assert used & private_names() == PRIVATE
+    assert used & private_names() == {"_messages", "_version"}
 
 
 def private_names():
@@ -44,36 +37,31 @@ def private_names():
     return {name for name in names if name.startswith("_") and not name.startswith("__")} - own
 
 
-def test_private_framework_attributes_have_the_expected_meaning():
-    """``_waiter`` waits while no request is there; ``_messages`` are those that were received."""
-    seen = []
+@pytest.fixture
+def without_private_attributes(monkeypatch):
+    """Hide them from the gateway, but not from aiohttp."""
 
-    async def handle(request):
-        connection = request.protocol
-        waiting = connection._waiter is None
-        seen.append((request._version, connection._current_request is request, waiting))
-        [(message, body)] = connection._messages or [(None, None)]
-        seen.append((message and message.path, body and body.is_eof()))
-        request._version = HttpVersion11
-        return Response()
+    def get(owner, name, default):
+        return default if name.startswith("_") else getattr(owner, name, default)
 
-    async def run():
-        loop = asyncio.get_running_loop()
-        server = await loop.create_server(HttpServer(handle, LIMITS), "127.0.0.1", 0)
-        reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
-        writer.write(b"GET /a HTTP/1.0\r\nConnection: keep-alive\r\n\r\nGET /b HTTP/1.0\r\n")
-        writer.write(b"Connection: close\r\n\r\n")
-        answered = await reader.read()
-        writer.close()
-        server.close()
-        return answered
+    monkeypatch.setattr(server, "getattr", get, raising=False)
+    monkeypatch.setattr(server, "hasattr", lambda *_: False, raising=False)
 
-    answered = asyncio.run(run())
 
-    assert seen == [
-        (HttpVersion10, True, True),
-        ("/b", True),
-        (HttpVersion10, True, True),
-        (None, None),
-    ]
-    assert answered.startswith(b"HTTP/1.1 200 OK")
+@pytest.mark.usefixtures("without_private_attributes")
+def test_without_them_a_malformed_body_times_out_and_is_not_stored():
+    with gateway_with_store(body_timeout_ms=50) as running, running.connect() as wire:
+        wire.send(wire.head("PUT", KEY, Transfer_Encoding="chunked") + b"1\r\na\r\n")
+        running.ask("GET", "/healthz")  # Now the gateway has read the head.
+        wire.send(b"zz\r\n")
+        assert wire.read().status in {400, 408}  # aiohttp's parser in Python tells the body.
+        assert running.ask("GET", KEY).status == 404
+
+
+@pytest.mark.usefixtures("without_private_attributes")
+@pytest.mark.parametrize(("line", "status"), [(b"GET / HTTP/2.0", b"505"), (b"GET", b"400")])
+def test_without_them_a_request_without_a_valid_version_is_refused(gateway, line, status):
+    with socket.create_connection(("127.0.0.1", gateway.port), BOUND_S) as connection:
+        connection.sendall(line + b"\r\nHost: localhost\r\n\r\n")
+        with connection.makefile("rb") as response:
+            assert response.readline().split()[1] == status

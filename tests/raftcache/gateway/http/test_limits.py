@@ -170,6 +170,31 @@ def test_slow_request_head_times_out(begun):
             assert wire.is_closed()
 
 
+def test_each_head_of_a_connection_has_its_own_time_limit():
+    @patiently
+    def check(timeout_ms):
+        with gateway_with_store(header_timeout_ms=timeout_ms) as running, running.connect() as wire:
+            assert wire.ask("GET", "/healthz").status == 200
+            with running.connect() as slow:  # It shows that the limit of the first head is over.
+                slow.send(b"G")
+                assert slow.read().status == 408
+            assert wire.ask("PUT", KEY, b"a").status < 300
+            wire.send(b"G")
+            assert wire.read().status == 408
+
+
+def test_a_gateway_that_stops_receives_the_rest_of_a_body_but_not_of_a_head():
+    with gateway_with_store() as running, running.connect() as wire, running.connect() as slow:
+        wire.send(wire.head("PUT", KEY, b"ab") + b"a")
+        slow.send(b"G")
+        running.ask("GET", "/healthz")  # Now the gateway has read both.
+        running.begin_stop()
+        assert slow.is_closed()
+        wire.send(b"b")
+        assert wire.read().status < 300
+        assert wire.is_closed()
+
+
 def test_idle_connection_is_closed():
     @patiently
     def check(keepalive_ms):
