@@ -96,7 +96,8 @@ class _NodeHistory:
                 yield _SILENT, self._silent_ms
             return
         self._silent_ms = None
-        change, before = _INTO.get(node.state), self._fault
+        change = _INTO.get(node.state)
+        before = self._fault
         self._fault = "" if change is None else change.what
         if self._fault != before:
             yield change or _OUT_OF[before], at_ms
@@ -108,7 +109,8 @@ class _NodeHistory:
             yield _Change("disturbed" if node.client_faults else "healed", text, text)
 
     def _alarm_changes(self, node: NodeHealth) -> Iterator[_Change]:
-        before, self._alarms = self._alarms, {one.partition(":")[0]: one for one in node.alarms}
+        before = self._alarms
+        self._alarms = {alarm.partition(":")[0]: alarm for alarm in node.alarms}
         for word, alarm in self._alarms.items():
             if word not in before:
                 yield _Change("alarm", f"reports {alarm}", f"report {alarm}")
@@ -130,11 +132,13 @@ class History:
         self._changes: list[tuple[float, _Change, list[str]]] = []
         self._links_ms: float | None = None
         """Since when the links differ from the described ones."""
-        self._first_ms = self._due_ms = float("inf")
+        self._first_ms = float("inf")
+        self._due_ms = float("inf")
 
     def add(self, at_ms: float, health: Health) -> None:
         """Process the next judgement."""
-        is_first, self._health = self._health is None, health
+        is_first = self._health is None
+        self._health = health
         changes = [*self._node_changes(at_ms, health, is_first=is_first)]
         links, self._links = self._links, self._known_links(health)
         if is_first:
@@ -158,8 +162,11 @@ class History:
         ]
         if self._links_ms is not None:
             lines += self._link_lines(self._links_ms)
-        self._changes, self._links_ms, self._described = [], None, self._links
-        self._first_ms = self._due_ms = float("inf")
+        self._changes = []
+        self._links_ms = None
+        self._described = self._links
+        self._first_ms = float("inf")
+        self._due_ms = float("inf")
         return sorted(lines, key=lambda line: line.t_ms)
 
     def _node_changes(
@@ -173,7 +180,9 @@ class History:
                 yield node.id, _ADDED, at_ms
             self._nodes[node.id] = known
             yield from ((node.id, *change) for change in known.changes(node, at_ms))
-        yield from ((name, _REMOVED, at_ms) for name, one in before.items() if not one.is_removed)
+        yield from (
+            (name, _REMOVED, at_ms) for name, former in before.items() if not former.is_removed
+        )
 
     def _collect(self, name: str, change: _Change, at_ms: float) -> None:
         """Add a node to the line of the same change, unless it has changed again since."""
@@ -199,7 +208,7 @@ class History:
 
     def _link_lines(self, at_ms: float) -> Iterator[Line]:
         links = self._links
-        before = {pair: one for pair, one in self._described.items() if {*pair} <= {*self._nodes}}
+        before = {pair: link for pair, link in self._described.items() if {*pair} <= {*self._nodes}}
         new = [link for pair, link in links.items() if before.get(pair) != link]
         if cuts := [link for link in new if link.is_cut]:
             yield _line(at_ms, "cut", _ends(cuts), self._describe_cuts())
@@ -211,10 +220,11 @@ class History:
 
     def _describe_cuts(self) -> str:
         assert self._health is not None, "links come from a judgement"
-        cuts, names = cuts_of(self._links.values()), [*self._nodes]
+        cuts = cuts_of(self._links.values())
+        names = [*self._nodes]
         if groups := partition_of(cuts, names):
             return _describe_partition(groups)
-        parts = [one.removeprefix("cut: ") for one in describe_cuts(cuts, names)]
+        parts = [part.removeprefix("cut: ") for part in describe_cuts(cuts, names)]
         if len(parts) <= _PARTS_MAX:
             return f"links are cut: {'; '.join(parts)}"
         if self._health.groups[1:]:

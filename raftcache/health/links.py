@@ -45,9 +45,9 @@ def cuts_of(links: Iterable[Link]) -> frozenset[Pair]:
     return frozenset((link.source, link.target) for link in links if link.is_cut)
 
 
-def is_cut(cuts: AbstractSet[Pair], one: str, other: str) -> bool:
+def is_cut(cuts: AbstractSet[Pair], node: str, other: str) -> bool:
     """Return whether two nodes can't exchange messages, which takes both directions."""
-    return (one, other) in cuts or (other, one) in cuts
+    return (node, other) in cuts or (other, node) in cuts
 
 
 def reachable_peers(cuts: AbstractSet[Pair], alive: Sequence[str]) -> dict[str, list[str]]:
@@ -64,11 +64,13 @@ def groups_of(
     """
     groups: list[set[str]] = []
     for name in sorted(names, key=lambda name: name not in answering):
-        near = [one for one in groups if not all(is_cut(cuts, name, other) for other in one)]
+        near = [group for group in groups if not all(is_cut(cuts, name, other) for other in group)]
         if name not in answering:
-            whole = [one for one in near if not any(is_cut(cuts, name, other) for other in one)]
+            whole = [
+                group for group in near if not any(is_cut(cuts, name, other) for other in group)
+            ]
             near = (whole or near)[:1]
-        groups = [*(one for one in groups if one not in near), {name}.union(*near)]
+        groups = [*(group for group in groups if group not in near), {name}.union(*near)]
     ordered = [[name for name in names if name in group] for group in groups]
     return sorted(ordered, key=lambda group: names.index(group[0]))
 

@@ -73,7 +73,9 @@ class LoadMeter:
 
     def measure(self, statuses: Mapping[str, Status], health: Health) -> Load:
         """Return the load since the last call. ``statuses``: those of the nodes that answer."""
-        self._last = {name: (one, self._rates(name, one)) for name, one in statuses.items()}
+        self._last = {
+            name: (status, self._rates(name, status)) for name, status in statuses.items()
+        }
         known = [rates for _, rates in self._last.values() if rates is not None]
         nodes = {
             name: LoadStats(
@@ -99,10 +101,11 @@ class LoadMeter:
         if not self._last:
             return {}
         name = max(
-            self._last, key=lambda one: (one == leader, self._last[one][0].get("applied", 0))
+            self._last, key=lambda node: (node == leader, self._last[node][0].get("applied", 0))
         )
         status, rates = self._last[name]
-        sizes, counts = status.get("sizes", {}), {} if rates is None else rates.counts
+        sizes = status.get("sizes", {})
+        counts = {} if rates is None else rates.counts
         return {
             "cache_bytes": sizes.get("bytes"),
             "cache_bytes_max": sizes.get("bytes_max"),
@@ -163,19 +166,19 @@ def _rate_fields(rates: Sequence[_Rates]) -> dict[str, Any]:
     """Return the figures of these nodes together."""
     if not rates:
         return {}
-    durations = [sum(counts) for counts in zip(*(one.durations for one in rates), strict=True)]
+    durations = [sum(counts) for counts in zip(*(rate.durations for rate in rates), strict=True)]
     return {
-        "operations": _total([one.operations for one in rates]),
-        "reads": _total([one.reads for one in rates]),
-        "writes": _total([one.writes for one in rates]),
+        "operations": _total([rate.operations for rate in rates]),
+        "reads": _total([rate.reads for rate in rates]),
+        "writes": _total([rate.writes for rate in rates]),
         "p50_ms": quantile_ms(durations, 0.5),
         "p99_ms": quantile_ms(durations, 0.99),
-        "cpu_percent": round(max(one.cpu_percent for one in rates), 1),
+        "cpu_percent": round(max(rate.cpu_percent for rate in rates), 1),
     }
 
 
 def _hit_percent(rates: Sequence[_Rates]) -> float | None:
-    hits, misses = (sum(one.counts.get(name, 0) for one in rates) for name in ("hits", "misses"))
+    hits, misses = (sum(rate.counts.get(name, 0) for rate in rates) for name in ("hits", "misses"))
     return round(100 * hits / (hits + misses), 1) if hits or misses else None
 
 

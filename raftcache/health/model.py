@@ -63,7 +63,7 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
     """The leader, unless it can't reach a majority."""
     term: int | None
     may_fail: int | None
-    """Writes continue after the failure of any so many further nodes."""
+    """Writes continue after the failure of this many further nodes, whichever they are."""
     voters: int
     quorum: int
     joint: bool

@@ -47,9 +47,11 @@ def state_of(status: Mapping[str, Any]) -> str:
 def latest_leader(nodes: Sequence[Observation], *, is_local: bool) -> Leader | None:
     """Return the leader of the latest term. On other hosts, only its followers may be in reach."""
     if is_local:
-        claims = [(one.id, one.get("term")) for one in nodes if one.get("role") == "leader"]
+        claims = [(node.id, node.get("term")) for node in nodes if node.get("role") == "leader"]
     else:
-        claims = [(one.get("leader")["id"], one.get("term")) for one in nodes if one.get("leader")]
+        claims = [
+            (node.get("leader")["id"], node.get("term")) for node in nodes if node.get("leader")
+        ]
     leaders = [Leader(name, term or 0) for name, term in claims]
     return max(leaders, key=lambda leader: leader.term, default=None)
 

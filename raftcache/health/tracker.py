@@ -64,16 +64,19 @@ class _Node:
     def set_process(self, state: str, at_ms: float, fault: int | None = None) -> None:
         """Record a state of the process: a word of `status`, or ``running``."""
         if state != "running":
-            self.process, self.fault = state, fault
+            self.process = state
+            self.fault = fault
             if state != "paused":
                 self.fields = {}
         elif self.process:
-            self.process, self.fault = "" if self.process == "paused" else "starting", None
+            self.process = "" if self.process == "paused" else "starting"
+            self.fault = None
             self.silent_ms = at_ms + SILENT_MS
 
     def add(self, event: Event) -> bool:
         """Process an event of this node; return whether that may change the judgement."""
-        kind, pid = event["kind"], event.get("pid", self._pid)
+        kind = event["kind"]
+        pid = event.get("pid", self._pid)
         is_restarted = kind in {"ready", "joining"} or self._pid not in {pid, None}
         is_new = bool(self.process) or not self.fields
         before = self.fields or {"role": "follower", "caught_up": True}
@@ -82,7 +85,10 @@ class _Node:
             # The time of a fault is taken before its process gets the signal.
             self.fields = fields if self.process == "paused" else {}
             return False
-        self.fields, self.process, self.fault, self._pid = fields, "", None, pid
+        self.fields = fields
+        self.process = ""
+        self.fault = None
+        self._pid = pid
         if kind not in DECISIVE:
             return is_new or self.fields != before
         return is_new or any(self.fields.get(name) != before.get(name) for name in DECISIVE[kind])
@@ -124,7 +130,8 @@ class _Cluster:
 
     def add(self, event: Event) -> bool:
         """Process an event; return whether that may change the judgement."""
-        at_ms, kind = time_of(event), event["kind"]
+        at_ms = time_of(event)
+        kind = event["kind"]
         if kind in {"fault", "undone"}:
             self._on_fault(event, at_ms)
             return True
@@ -176,9 +183,9 @@ def timeline(events: Sequence[Event], nodes: Sequence[str]) -> list[tuple[float,
         if cluster.add(event):
             health = cluster.judge()
             # Whatever its process does then, a node that has ceased to be a voter is removed.
-            left = [one.id for one in health.nodes if one.id in voters and not one.voter]
+            left = [node.id for node in health.nodes if node.id in voters and not node.voter]
             are_reported = any(node.fields.get("voters") for node in cluster.nodes.values())
-            voters = {one.id for one in health.nodes if one.voter and are_reported}
+            voters = {node.id for node in health.nodes if node.voter and are_reported}
             for name in left:
                 cluster.nodes[name].set_process("removed", time_of(event), fault=0)
                 health = cluster.judge()
@@ -212,19 +219,22 @@ class HealthTracker:
 
     def add(self, event: Event) -> list[dict[str, Any]]:
         """Process the next event; return those that follow from it."""
-        at_ms, is_members = time_of(event), event["kind"] == "members"
+        at_ms = time_of(event)
+        is_members = event["kind"] == "members"
         if is_members:
             self._on_members(event, at_ms)
         derived = []
         if (is_members or self._on_event(event, at_ms)) and self._has_heard_all(at_ms):
-            before, health = self._health, self._cluster.judge(at_ms)
-            self._health = health
+            before = self._health
+            health = self._health = self._cluster.judge(at_ms)
             self._history.add(at_ms, health)
             if is_members or health != before:
                 derived.append(_event(at_ms, "health", health))
             if is_members:
                 derived += self._load(at_ms, health)
-        return derived + [_event(one.t_ms, "history", one) for one in self._history.take(at_ms)]
+        return derived + [
+            _event(entry.t_ms, "history", entry) for entry in self._history.take(at_ms)
+        ]
 
     def on_reply(self, name: str, status: Event, at_ms: float) -> None:
         """Use the status of a node that publishes no state, such as one that asks to join."""
@@ -234,15 +244,18 @@ class HealthTracker:
 
     def _on_members(self, event: Event, at_ms: float) -> None:
         known = self._cluster.nodes
-        self._cluster.nodes = {one["id"]: known.get(one["id"]) or _Node() for one in event["nodes"]}
-        for one in event["nodes"]:
-            if one["process"] != "unknown":
-                state = _PROCESS_STATES.get(one["process"], "running")
-                self._cluster.nodes[one["id"]].set_process(state, at_ms)
+        self._cluster.nodes = {
+            member["id"]: known.get(member["id"]) or _Node() for member in event["nodes"]
+        }
+        for member in event["nodes"]:
+            if member["process"] != "unknown":
+                state = _PROCESS_STATES.get(member["process"], "running")
+                self._cluster.nodes[member["id"]].set_process(state, at_ms)
         self._began_ms = at_ms if self._began_ms is None else self._began_ms
 
     def _on_event(self, event: Event, at_ms: float) -> bool:
-        kind, node = event["kind"], self._cluster.nodes.get(event.get("node", ""))
+        kind = event["kind"]
+        node = self._cluster.nodes.get(event.get("node", ""))
         if node is None or kind == "messages":
             return False
         if kind not in {"state", "process"} and not node.fields:

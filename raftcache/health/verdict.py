@@ -9,7 +9,7 @@ from .model import Condition, Group, Health, NodeHealth, Verdict
 from .observations import SILENT, Leader, Observation, Voters, alarms_of, majority
 
 UNHEARD_MS: Final = 5_000
-"""A follower that has not answered its leader for so long can't replace a node that fails."""
+"""A follower that has not answered its leader for this long can't replace a node that fails."""
 _CANNOT_STORE: Final = ("no_space:", "slow_disk:")
 """Neither can a node with one of these alarms."""
 _CONDITIONS: Final[dict[str, Condition]] = {
@@ -47,7 +47,9 @@ class _Assessment:
     def __init__(
         self, nodes: Sequence[Observation], claim: Leader | None, *, is_local: bool
     ) -> None:
-        self._nodes = {one.id: one for one in sorted(nodes, key=lambda one: natural_key(one.id))}
+        self._nodes = {
+            node.id: node for node in sorted(nodes, key=lambda node: natural_key(node.id))
+        }
         ordered = [*self._nodes.values()]
         self._is_local = is_local
         self._claim = claim
@@ -73,7 +75,9 @@ class _Assessment:
 
     def result(self, *, has_problem: bool) -> Health:
         nodes = tuple(self._node(node) for node in self._nodes.values())
-        leader, may_fail, tolerance = self._leader, None, ""
+        leader = self._leader
+        may_fail = None
+        tolerance = ""
         if leader is None:
             verdict, summary = self._without_leader()
         else:
@@ -102,7 +106,9 @@ class _Assessment:
             return False
         leader, term = self._claim
         later = {node.id for node in self._nodes.values() if (node.get("term") or 0) > term}
-        near = [one for one in names if one not in later and not is_cut(self._cuts, leader, one)]
+        near = [
+            name for name in names if name not in later and not is_cut(self._cuts, leader, name)
+        ]
         return self._voters.spare(near) >= 0
 
     def _has_process(self) -> bool:
@@ -126,7 +132,9 @@ class _Assessment:
         """Return what is wrong although all nodes are ready; empty if nothing is."""
         if alarmed := [node for node in nodes if node.alarms]:
             who = f"{len(alarmed)} nodes report" if alarmed[1:] else f"{alarmed[0].id} reports"
-            words = dict.fromkeys(one.partition(":")[0] for node in alarmed for one in node.alarms)
+            words = dict.fromkeys(
+                alarm.partition(":")[0] for node in alarmed for alarm in node.alarms
+            )
             return f"{who} {', '.join(words)}"
         if any(node.client_faults for node in nodes):
             return "links to clients are disturbed"
@@ -195,7 +203,8 @@ class _Assessment:
         return tuple(found)
 
     def _node(self, node: Observation) -> NodeHealth:
-        role, voter = node.get("role"), node.id in self._voters.everyone
+        role = node.get("role")
+        voter = node.id in self._voters.everyone
         condition = _CONDITIONS.get(node.state, "unknown")
         is_outdated = role == "leader" and (self._claim is None or node.id != self._claim.id)
         if node.id in self._reachable and self._is_cut_off(node.id):
