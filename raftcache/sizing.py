@@ -13,11 +13,11 @@ RECORD_BYTES: Final = 192
 DEADLINE_BYTES: Final = 16
 """What a key takes besides its name and value, and what a deadline adds; part of version 5."""
 VALUES_IN_HISTORY: Final = 3
-"""The history has room for so many of the largest values, whatever its setting."""
+"""The history has room for this many of the largest values, whatever its setting."""
 PROCESS_BYTES: Final = 128 * MIB
 """The interpreter, the libraries, the reserve for locks, and tables and queues of a fixed size."""
 QUEUED_REQUESTS: Final = 32
-"""Queues and buffers hold about so many copies of the largest request at most."""
+"""Queues and buffers hold about this many copies of the largest request at most."""
 PEER_BYTES: Final = 16 * MIB
 """Entries on their way to a peer, and requests that it has forwarded."""
 CLIENT_BYTES: Final = 64 * KIB
@@ -63,7 +63,7 @@ class Sizing(msgspec.Struct, frozen=True, kw_only=True):
         return self.snapshot_bytes * 9 // 4 + 3 * self.segment_bytes + 2 * self.request_bytes
 
     def memory_bytes(self, *, nodes: int, clients: int, has_disk: bool = True) -> int:
-        """Return the most memory with so many nodes and client connections.
+        """Return the most memory with this many nodes and client connections.
 
         The term for the log covers a start, which reads it, and otherwise the entries that are
         kept for followers together with the former values that a snapshot still has to write.

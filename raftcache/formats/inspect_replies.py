@@ -8,7 +8,7 @@ from urllib.parse import unquote_to_bytes
 import msgspec
 
 SLOW_MS: Final = 10
-"""A request is slow if a node has needed so long for it."""
+"""A request is slow if a node has needed this long for it."""
 LOCK_KINDS: Final = (b"lock", b"semaphore", b"election")
 LOCK_KEY: Final = re.compile(rb"(%b)/(/?[^/]+)/[0-9a-f]+-[0-9a-f]+\Z" % b"|".join(LOCK_KINDS))
 """The end of the key of a client that holds a place or waits for one: the kind and the name."""

@@ -93,7 +93,9 @@ class Trusted(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def digest(self) -> str:
         """Return a text that is the same for the same keys, names and roles, in any order."""
         nodes = {name: sorted(keys) for name, keys in self.nodes.items()}
-        clients = {name: (one.role, sorted(one.keys)) for name, one in self.clients.items()}
+        clients = {
+            name: (client.role, sorted(client.keys)) for name, client in self.clients.items()
+        }
         content = msgspec.json.encode((sorted(self.cluster), nodes, clients), order="sorted")
         return hashlib.sha256(content).hexdigest()[:16]
 

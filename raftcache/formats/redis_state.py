@@ -67,7 +67,8 @@ class RedisState:
     """The copy of a node. ``operations`` return the fields of their replies."""
 
     def __init__(self) -> None:
-        self._scripts, self._cursors = RecentValues(SCRIPTS_MAX), CursorTable()
+        self._scripts = RecentValues(SCRIPTS_MAX)
+        self._cursors = CursorTable()
         self._generation = 0
         """Rises with each flush of the scripts."""
         self.operations: dict[str, Callable[..., dict[str, Any]]] = {

@@ -73,7 +73,7 @@ class Resolver:
             self._on_result(host, error)
         else:
             # IPv4 first, as most nodes listen on `0.0.0.0`.
-            family, *_, (text, *_) = min(found, key=lambda one: one[0] != socket.AF_INET)
+            family, *_, (text, *_) = min(found, key=lambda info: info[0] != socket.AF_INET)
             self._addresses[host] = text if family == socket.AF_INET else f"[{text}]"
             self._on_result(host, None)
         finally:

@@ -92,7 +92,8 @@ class NodeContext(BaseNode):
 
     def refresh_header(self) -> None:
         """Update term, leader and revision in the header of the replies."""
-        state, header = self.raft.state, self.replies.header
+        state = self.raft.state
+        header = self.replies.header
         if header.store_rev >= self.store.store_rev and self.is_header_current:
             return
         leader = header.leader
@@ -117,7 +118,7 @@ class NodeContext(BaseNode):
         self.events.publish(kind, self.raft.current_term, **fields)
 
     def hears_majority(self, ticks: int) -> bool:
-        """Return whether a majority has answered this leader within so many ticks."""
+        """Return whether a majority has answered this leader within this many ticks."""
         state = self.raft.state
         return has_quorum(
             state.configuration,

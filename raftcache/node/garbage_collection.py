@@ -43,9 +43,11 @@ class GcScheduler:
         ``keys`` is the number of keys that the node stores.
         """
         self._exempted_keys = min(self._exempted_keys, keys)
-        count, is_late = gc.get_count()[0], now_ms - self._young_ms >= YOUNG_MS_MAX
+        count = gc.get_count()[0]
+        is_late = now_ms - self._young_ms >= YOUNG_MS_MAX
         if keys - self._exempted_keys >= NEW_KEYS_MAX:
-            self._young_ms, self._exempted_keys = now_ms, keys
+            self._young_ms = now_ms
+            self._exempted_keys = keys
             gc.collect(1)
             gc.freeze()
         elif now_ms - self._old_ms >= (OLD_MS if idle else OLD_MS_MAX):

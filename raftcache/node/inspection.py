@@ -40,18 +40,21 @@ PAGE_KEYS: Final = 1_000
 LARGEST_KEYS: Final = 10
 BOUND_KEYS_SHOWN: Final = 10
 ERRORS_READ: Final = 500
-"""Of so many jobs of a queue the errors are read."""
+"""Of this many jobs of a queue the errors are read."""
 REASONS_SHOWN: Final = 5
 REASON_BYTES: Final = 200
 _ROW_WORK: Final = 10
-"""A session or a queue is as much work as so many keys."""
+"""A session or a queue is as much work as this many keys."""
 _QUEUE: Final = re.compile(rb"(.*)queue/(/?[^/]+)/", re.DOTALL)
 
 
 def answer_inspect(node: NodeContext, pending: Pending) -> None:
     """Answer with a page of a topic. The node must have a complete state."""
-    arguments, log, keyspace = pending.request.arguments, node.replies.log, node.store.keyspace
-    prefix, after = arguments.get("prefix", b""), arguments.get("after", b"")
+    arguments = pending.request.arguments
+    log = node.replies.log
+    keyspace = node.store.keyspace
+    prefix = arguments.get("prefix", b"")
+    after = arguments.get("after", b"")
     time_ms = max(keyspace.time_ms, node.store.latest_time_ms)
     found: Any
     match arguments["topic"]:
@@ -89,10 +92,12 @@ def _memory(
 ) -> MemoryPage:
     rest = Span(max(prefix, after + b"\0"), prefix_end(prefix))
     keys = [*islice(keyspace.keys_in(rest), PAGE_KEYS)]
-    folders, direct = [], Usage(prefix)
+    folders = []
+    direct = Usage(prefix)
     sizes: list[tuple[int, bytes]] = []
     for folder, group in groupby(keys, lambda key: folder_of(prefix, key)):
-        members, usage = [*group], direct
+        members = [*group]
+        usage = direct
         if folder:
             folders.append(usage := Usage(common_folder(members[0], members[-1])))
         sizes += [(_count(keyspace, key, usage, limits.eviction), key) for key in members]
@@ -127,11 +132,13 @@ def _count(keyspace: Keyspace, key: bytes, usage: Usage, eviction: str) -> int:
 
 def _sessions(keyspace: Keyspace, after: int, time_ms: int) -> dict[str, Any]:
     items: list[SessionInfo] = []
-    ids, work = keyspace.sessions.ids(), 0
+    ids = keyspace.sessions.ids()
+    work = 0
     for session_id in ids[bisect_right(ids, after) :]:
         if work >= PAGE_KEYS:
             return {"items": items, "next": after}
-        session, after = keyspace.sessions.get(session_id), session_id
+        session = keyspace.sessions.get(session_id)
+        after = session_id
         assert session is not None, "it was listed in the same turn"
         keys = [*session.keys]
         locks = islice(filter(LOCK_KEY.search, with_progress(keys)), PAGE_KEYS)
@@ -154,7 +161,8 @@ def _queues(keyspace: Keyspace, after: bytes, time_ms: int) -> dict[str, Any]:
         errors = [*islice(keyspace.keys_in(_span(prefix + ERRORS), reverse=True), ERRORS_READ)]
         if named := _QUEUE.fullmatch(prefix):
             items.append(_queue(keyspace, named, errors, time_ms))
-        after, work = prefix, work + _ROW_WORK + 2 * len(errors)
+        after = prefix
+        work += _ROW_WORK + 2 * len(errors)
     return {"items": items, "next": None}
 
 
@@ -165,7 +173,8 @@ def _queue(
     jobs, unfinished, claimed = (
         keyspace.count(_span(prefix + folder), {}) for folder in (DATA, JOBS, CLAIMS)
     )
-    delayed, failed = keyspace.jobs.count_delayed(prefix, time_ms), max(0, jobs - unfinished)
+    delayed = keyspace.jobs.count_delayed(prefix, time_ms)
+    failed = max(0, jobs - unfinished)
     oldest = parse_key(next(keyspace.keys_in(_span(prefix + JOBS)), b""))
     data = oldest and keyspace.get(job_key(prefix, DATA, oldest[2]))
     added_ms = keyspace.times.time_of(data.create_rev) if data else None

@@ -86,7 +86,9 @@ def _state_fields(node: NodeContext) -> dict[str, Any]:
         "applied": node.store.last_applied,
         "last_index": state.log.last_index,
         "log": _tail(state),
-        "match": {name_of(peer): one.match_index for peer, one in sorted(state.progress.items())},
+        "match": {
+            name_of(peer): progress.match_index for peer, progress in sorted(state.progress.items())
+        },
         "election_ms": state.election_ticks * node.tick_ms,
         "election_timeout_ms": state.election_timeout_ticks * node.tick_ms,
         "faults": rules_in_force(node),

@@ -56,7 +56,8 @@ class RaftDriver:
         The leader's own write does not matter while too few followers have theirs: their
         acknowledgements will wake the loop.
         """
-        behind_disk, state = self._unpersisted, self._raft.state
+        behind_disk = self._unpersisted
+        state = self._raft.state
         if not behind_disk or not self._raft.is_leader:
             return bool(behind_disk)
         if state.hard_state != state.persisted_hard_state:
@@ -122,7 +123,8 @@ class RaftDriver:
 
     def _apply_entries(self, entries: Sequence[Entry]) -> None:
         budget = self._node.budget
-        store, snapshots = self._node.store, self._snapshots
+        store = self._node.store
+        snapshots = self._snapshots
         budget.begin()
         for entry in entries:
             snapshots.on_applied(len(entry.data))
@@ -151,7 +153,8 @@ class RaftDriver:
 
     @property
     def _leads_alone(self) -> bool:
-        state, configuration = self._raft.state, self._raft.state.configuration
+        state = self._raft.state
+        configuration = state.configuration
         only_voter = configuration.voters == (state.server_id,) and not configuration.is_joint
         return only_voter and self._raft.is_leader
 

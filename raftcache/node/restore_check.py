@@ -46,7 +46,8 @@ class RestoreCheck:
         self._is_done = bool(self.alarms) or node.store.last_applied > 0
 
     def _has_other_data(self, node: NodeContext) -> bool:
-        source, cluster_id = self._source, self._identity.cluster_id
+        source = self._source
+        cluster_id = self._identity.cluster_id
         origin = origin_of(cluster_id)
         if origin is not None:
             return origin == EMPTY if source is None else origin != source.origin
@@ -55,7 +56,8 @@ class RestoreCheck:
         if source is None:
             return False
         # A restore creates another cluster, which continues the log and the revisions.
-        applied, store_rev = node.store.last_applied, node.store.store_rev
+        applied = node.store.last_applied
+        store_rev = node.store.store_rev
         is_older = applied > 0 and (applied < source.last_index or store_rev < source.store_rev)
         return is_older or cluster_id == source.cluster_id
 
@@ -65,7 +67,8 @@ class RestoreCheck:
         A restored one begins with a snapshot instead of the first entry. It also begins with a
         single member, unless `snapshot restore` has made it, which skips revisions.
         """
-        log, identity = node.raft.state.log, self._identity
+        log = node.raft.state.log
+        identity = self._identity
         if log.entries and log.entries[0].index == 1:
             return True
         began_together = not identity.configuration_index and len(identity.configuration.voters) > 1

@@ -346,16 +346,19 @@ class Server(NodeContext):
         self.scheduler.run(BEFORE_SENDING)
         if not self._driver.must_send_first:
             return None
-        wanted, crowded = self._driver.wants_disk, self.router.is_crowded
-        return Effects([], self.outbox.take(), [], None, wanted, crowded)
+        wants_disk = self._driver.wants_disk
+        is_crowded = self.router.is_crowded
+        return Effects([], self.outbox.take(), [], None, wants_disk, is_crowded)
 
     def apply_and_reply(self) -> Effects:
         """Run the other tasks, such as applying committed entries, and return the output."""
         self._output = output = Effects([], [], [])
         if self.scheduler.ready:
             self.scheduler.run(AFTER_SENDING)
-        output.peer_frames[:0], output.replies = self.outbox.take(), self.replies.take()
-        output.wants_disk, output.is_crowded = self._driver.wants_disk, self.router.is_crowded
+        output.peer_frames[:0] = self.outbox.take()
+        output.replies = self.replies.take()
+        output.wants_disk = self._driver.wants_disk
+        output.is_crowded = self.router.is_crowded
         return output
 
     def _on_trace(self, event: TraceEvent) -> None:
@@ -411,7 +414,8 @@ class Server(NodeContext):
         self._output.bulk = self.snapshots.turn()
 
     def _contact_peers(self) -> None:
-        self._output.peer_frames, self._output.endpoints = self.peers.take(), self.peers.endpoints()
+        self._output.peer_frames = self.peers.take()
+        self._output.endpoints = self.peers.endpoints()
 
     @property
     def key_count(self) -> int:

@@ -18,7 +18,8 @@ def build_in(package: Path = PACKAGE) -> str:
 
     It depends only on names and contents, so a clone and its wheel have the same one on any host.
     """
-    checksum, top = 0, str(package)  # hashlib would load OpenSSL into each node.
+    checksum = 0  # hashlib would load OpenSSL into each node.
+    top = str(package)
     for folder, folders, files in os.walk(top):
         folders[:] = sorted(name for name in folders if name != "__pycache__")
         for name in sorted(name for name in files if name.endswith(_SUFFIXES) and name[0] != "."):

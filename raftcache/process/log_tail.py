@@ -26,7 +26,9 @@ class LogTail:
         try:
             found = self._path.stat()
             if found.st_ino != self._inode or found.st_size < self._position:
-                self._inode, self._position, self._rest = found.st_ino, 0, b""
+                self._inode = found.st_ino
+                self._position = 0
+                self._rest = b""
             if found.st_size == self._position:
                 return []
             with self._path.open("rb") as file:

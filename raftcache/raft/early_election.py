@@ -58,7 +58,8 @@ def handle_pre_vote(state: RaftState, message: PreVote) -> None:
         if not election.give_way(state, message):
             return
         if was_early:
-            early.last, early.waiting = None, True
+            early.last = None
+            early.waiting = True
     if early.leader_id is not None:
         early.pause_ticks = GIVE_WAY_TICKS
 

@@ -55,7 +55,8 @@ def on_time(state: RaftState, now_us: int) -> None:
     state.now_us = now_us
     given = state.promise
     if given.is_new:
-        given.is_new, given.until_us = False, now_us + LEASE_US
+        given.is_new = False
+        given.until_us = now_us + LEASE_US
     if given.held_vote is not None and now_us >= given.until_us:
         state.after_persist.append(given.held_vote)
         given.held_vote = None
@@ -94,7 +95,8 @@ def on_round_confirmed(state: RaftState) -> None:
     """Extend the lease: a majority has answered the present round."""
     lease = state.lease
     if lease.asked_us is not None:
-        lease.until_us, lease.asked_us = lease.asked_us + USABLE_US, None
+        lease.until_us = lease.asked_us + USABLE_US
+        lease.asked_us = None
 
 
 def left_us(state: RaftState) -> int:
@@ -104,7 +106,8 @@ def left_us(state: RaftState) -> int:
 
 def end(state: RaftState) -> None:
     """End the lease. The round that is under way gives none either."""
-    state.lease.until_us, state.lease.asked_us = 0, None
+    state.lease.until_us = 0
+    state.lease.asked_us = None
 
 
 def give_up(state: RaftState) -> None:

@@ -112,7 +112,8 @@ def rule_ask_leader(state: RaftState) -> None:
         ) << NUMBER_BITS
     requests.last_number += 1
     requests.sent[requests.last_number], state.read_waiting = state.read_waiting, []
-    requests.ticks, requests.is_due = 0, False
+    requests.ticks = 0
+    requests.is_due = False
     state.messages.append(ReadIndex(*state.header(state.leader_id), requests.last_number))
 
 
@@ -197,7 +198,8 @@ def rule_ask_all(state: RaftState) -> None:
 
 
 def _ask_all(state: RaftState) -> None:
-    state.read_asks_all, state.read_is_due = True, False
+    state.read_asks_all = True
+    state.read_is_due = False
     state.read_ticks = 0
     for peer in state.peers():
         # Lost ones are repeated by the heartbeats, which carry the round as well.

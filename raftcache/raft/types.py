@@ -76,7 +76,7 @@ class RaftOptions:
             to a leader it has heard (thesis §4.2.3). Too small: a slow turn becomes an election.
             Too large: a dead leader is replaced later.
         election_ticks_max: the longest election timeout. A leader steps down if no majority has
-            answered for so long.
+            answered for this long.
             The spread should be several message delays, or votes split again and again (§5.2).
         append_bytes_max: bytes of entries in one AppendEntries; one entry always fits.
         inflight_messages_max: AppendEntries with entries that may be unanswered, per follower.

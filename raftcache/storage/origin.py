@@ -47,7 +47,8 @@ def read_source(path: str) -> RestoreSource:
         if Path(path).is_dir():
             return _read_folder(path)
     with closing(SnapshotReader(OS_FILES, path, cluster_id=None)) as reader:
-        index, store_rev = reader.meta.last_included_index, reader.meta.store_rev
+        index = reader.meta.last_included_index
+        store_rev = reader.meta.store_rev
         origin = _digest(f"snapshot {reader.cluster_id} {index} {store_rev}")
         return RestoreSource(origin, reader.cluster_id, index, store_rev)
 

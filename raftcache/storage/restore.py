@@ -34,7 +34,7 @@ REVISION_GAP: Final = 2**40
 BASE_REVISION_MAX: Final = 2**53 - 2**48
 """Leaves room for changes below 2**53, up to which all parsers of JSON are exact."""
 SESSION_GAP_DIVISOR: Final = 1_024
-"""A restore skips one to two of so many parts of the remaining session ids. A cluster needs about
+"""A restore skips one to two of this many parts of the remaining session ids. A cluster needs about
 two million sessions to use up one part."""
 
 Progress = Callable[[str, float], None]
@@ -84,7 +84,8 @@ class RestoredSnapshot:
         self.bound_keys = saved_keys - len(keyspace)
         """How many keys were removed with their sessions."""
         now_us = time.time_ns() // 1_000
-        now_ms, taken = now_us // 1_000, reader.meta.taken
+        now_ms = now_us // 1_000
+        taken = reader.meta.taken
         self.warnings = _warnings(reader, keyspace, now_us, keep_ttl=keep_ttl)
         if taken is not None:
             passed_ms = 0 if keep_ttl else max(0, now_ms - taken.wall_ms)
@@ -100,7 +101,8 @@ class RestoredSnapshot:
         keyspace = self._keyspace
         run = SnapshotRun(keyspace, self.meta.last_included_index, [keyspace.digest()])
         self._copies += 1
-        what, written_bytes = f"writing copy {self._copies} of the data", 0
+        what = f"writing copy {self._copies} of the data"
+        written_bytes = 0
         try:
             while (piece := run.next_slice(SLICE_BYTES)) is not None:
                 yield piece
@@ -158,7 +160,8 @@ def skip_revisions(keyspace: Keyspace, store_rev: int) -> None:
     keyspace.forget(keyspace.store_rev)
     keyspace.store_rev = keyspace.oldest_rev = store_rev
     if keyspace.command_version >= MARKS_VERSION:
-        last, keyspace.marks = keyspace.marks.last, Marks()
+        last = keyspace.marks.last
+        keyspace.marks = Marks()
         keyspace.marks.last = max(last, store_rev)
 
 

@@ -284,7 +284,9 @@ class SnapshotReader:
         check = check_in(self.raw_read(end, TRAILER_BYTES))
         if check is None:
             raise bad_snapshot(self.path, end, "its end is missing")
-        self.meta, self.cluster_id, self.check = header.meta, header.cluster_id, check
+        self.meta = header.meta
+        self.cluster_id = header.cluster_id
+        self.check = check
         self._header_bytes, self._header_check = header.length, header.check
 
 
@@ -302,7 +304,8 @@ class _Cursor:
         end = self._position + count
         if end > len(self._block):
             self._block = self._reader.raw_read(self.offset, max(count, _BLOCK_BYTES))
-            self._position, end = 0, count
+            self._position = 0
+            end = count
         taken = self._block[self._position : end]
         self._position = end
         self.offset += len(taken)

@@ -81,7 +81,8 @@ def torn_bytes(scan: SegmentScan) -> int:
     Raises:
         CorruptRecord: the bytes can't be an unfinished write.
     """
-    data, position = scan.data, scan.position
+    data = scan.data
+    position = scan.position
     if _is_zero(data, position):
         return 0
     if scan.sealed:

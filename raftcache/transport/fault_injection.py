@@ -87,7 +87,7 @@ class LinkFaults:
         self._by_direction = {direction: tuple(found) for direction, found in grouped.items()}
         self._last_ms.clear()
         self._free_ms.clear()
-        self._held = [one for one in self._held if not self._is_cut(one[2])]
+        self._held = [entry for entry in self._held if not self._is_cut(entry[2])]
         if not self.rules:
             self._held = [(0.0, number, held) for _, number, held in self._held]
         heapq.heapify(self._held)
@@ -170,7 +170,8 @@ class LinkFaults:
 
     def _apply(self, direction: _Direction, frame: bytes) -> list[bytes]:
         """Apply a rule to a frame; return the frame if it arrives at once."""
-        rule, random = direction.rule, self._random
+        rule = direction.rule
+        random = self._random
         if rule.drop and random.random() < rule.drop:
             self.counts["lost"] += 1
             return []
@@ -227,7 +228,7 @@ def _pieces(frame: bytes, rules: tuple[FaultRule, ...]) -> list[tuple[FaultRule 
 
 
 def _rule_for(kind: str, rules: tuple[FaultRule, ...]) -> FaultRule | None:
-    return next((one for one in rules if not one.types or kind in one.types), None)
+    return next((rule for rule in rules if not rule.types or kind in rule.types), None)
 
 
 def _split(frame: PeerFrame, rules: tuple[FaultRule, ...]) -> list[tuple[FaultRule | None, bytes]]:

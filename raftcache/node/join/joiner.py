@@ -41,12 +41,12 @@ class Joiner(NodeWithoutState):
     def __post_init__(self) -> None:
         """Prepare the request."""
         super().__post_init__()
-        info, target = self.info, self.target
+        target = self.target
         self.granted: JoinAnswer | None = None
         """The reply that makes this node a member; None until then."""
         self._request = JoinRequest(
-            info.cluster_id,
-            info.node_id,
+            self.info.cluster_id,
+            self.info.node_id,
             0,
             target.claim,
             target.peer_endpoint,
@@ -135,7 +135,8 @@ class Joiner(NodeWithoutState):
     def _detect_data_loss(self) -> None:
         """Check whether too many nodes have lost their state for the cluster to continue."""
         without_state = {*self._without_state, self.info.node_id}
-        alarm, count = "", len(self.target.others) + 1
+        alarm = ""
+        count = len(self.target.others) + 1
         if self._known is not None:
             configuration = self._known[1]
             lost = lost_voters(configuration, without_state)

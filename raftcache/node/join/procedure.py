@@ -69,7 +69,8 @@ def _join_one(
 ) -> tuple[Settings, OpenedState] | None:
     target = target._replace(claim=draw_claim(SystemRandom()))
     if not settings.cluster_id:
-        discovery, is_kept = settings.discovery, home.durability != "memory"
+        discovery = settings.discovery
+        is_kept = home.durability != "memory"
         assert discovery is not None, "other nodes know their cluster"
         claim, lock = take_claim(home.files, home.directory, target.claim, is_kept=is_kept)
         target = target._replace(why="its directory is empty", claim=claim)

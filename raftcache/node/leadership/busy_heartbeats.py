@@ -29,7 +29,8 @@ class BusyHeartbeats:
 
         Such turns count as one tick each, so Raft's own timer is late after a few of them.
         """
-        node, now_ms = self._node, self._now_us() // 1_000
+        node = self._node
+        now_ms = self._now_us() // 1_000
         if now_ms < self._due_ms or not node.tick_ms <= now_ms - node.now_ms <= BUSY_MS_MAX:
             return []
         self._due_ms = now_ms + self._heartbeat_ms

@@ -32,7 +32,8 @@ class LeadershipObserver:
 
     def update(self) -> None:
         """React to what this turn has changed. Call it after Raft has processed its input."""
-        node, state = self._node, self._node.raft.state
+        node = self._node
+        state = node.raft.state
         role, term, leader = state.role, state.current_term, state.leader_id
         if not self._was_ready:
             node.scheduler.retry(Task.LEADERSHIP)
@@ -41,7 +42,8 @@ class LeadershipObserver:
                 self._was_ready = True
                 node.events.publish("ready", term)
             return
-        led, before = self._role is Role.LEADER, self._leader
+        led = self._role is Role.LEADER
+        before = self._leader
         leads_on = led and role is Role.LEADER and term == self._term
         self._note_election(role, leads_on=leads_on)
         self._role, self._term, self._leader = role, term, leader

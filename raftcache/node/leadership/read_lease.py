@@ -53,7 +53,7 @@ class LeasePolicy:
         """
         if self._clocks.get(source) != clock_id:
             self._clocks[source] = clock_id
-            accepted = frozenset(one for one in self._clocks if not self._objection(one))
+            accepted = frozenset(server for server in self._clocks if not self._objection(server))
             self._raft.rely_on_promises(accepted)
 
     def status(self) -> dict[str, Any] | None:
@@ -69,7 +69,8 @@ class LeasePolicy:
 
     def _objection(self, server: ServerId) -> str:
         """Return why the promises of a server are not relied on; empty if they are."""
-        mode, clock_id = self._setup.mode, self._clocks.get(server)
+        mode = self._setup.mode
+        clock_id = self._clocks.get(server)
         if mode == "never":
             return "raft.read_lease is `never`"
         if clock_id is None:

@@ -26,13 +26,17 @@ class ReadinessTracker:
         """Count the ticks of this round, and start the next one when it is complete."""
         state = self._node.raft.state
         if self._term != state.current_term:
-            self._term, self._goal, self._ticks, self._reached = state.current_term, 0, 0, 0
+            self._term = state.current_term
+            self._goal = 0
+            self._ticks = 0
+            self._reached = 0
         self._ticks += 1
         is_over = self._has_applied(self._goal)
         if is_over:
             self._reached = self._goal if self._is_in_time else 0
         if is_over or self._goal == 0:
-            self._goal, self._ticks = state.leader_commit or 0, 0
+            self._goal = state.leader_commit or 0
+            self._ticks = 0
 
     @property
     def has_caught_up(self) -> bool:
@@ -57,5 +61,6 @@ class ReadinessTracker:
 
         That is the case once the leader has committed an entry of its own term (§5.4.2).
         """
-        state, applied = self._node.raft.state, self._node.store.last_applied
+        state = self._node.raft.state
+        applied = self._node.store.last_applied
         return applied >= index > 0 and state.log.term_at(state.commit_index) == state.current_term

@@ -28,13 +28,14 @@ class Transfers:
 
     def start(self, pending: Pending) -> None:
         """Start a transfer, or refuse it. This node must be the leader."""
-        node, state = self._node, self._node.raft.state
+        node = self._node
+        state = node.raft.state
         if not node.raft.accepts_proposals or self._waiting is not None:
             self._refuse(pending, "another leadership transfer is in progress: try again later")
             return
         target = transfer.best_target(state)
         if (wanted := pending.request.arguments.get("to")) is not None:
-            known = [one for one in state.configuration.members if one.node_id == wanted]
+            known = [member for member in state.configuration.members if member.node_id == wanted]
             target = known[-1].server_id if known else None
             if target is None or target == node.server_id:
                 what = "is already the leader" if known else "is not a member of this cluster"
@@ -94,7 +95,8 @@ class Transfers:
 
     def _objection(self, target: ServerId) -> str:
         """Return why this member can't take over now; empty if it can."""
-        state, name = self._node.raft.state, name_of(target)
+        state = self._node.raft.state
+        name = name_of(target)
         if not state.configuration.is_voter(target) or target not in state.progress:
             return f"{name} is not a voter, so it cannot lead"
         progress = state.progress[target]

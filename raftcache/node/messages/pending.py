@@ -129,7 +129,7 @@ class ForwardedRequests:
         )
 
     def _take_if(self, is_taken: Callable[[Pending, tuple[ServerId, Term]], bool]) -> list[Pending]:
-        numbers = [number for number, one in self._by_number.items() if is_taken(*one)]
+        numbers = [number for number, forwarded in self._by_number.items() if is_taken(*forwarded)]
         return [self._by_number.pop(number)[0] for number in numbers]
 
 
@@ -154,7 +154,7 @@ class HeldBytes:
         """Count a request that is about to wait; False: too much waits already."""
         if self._size_bytes >= self._bytes_max and now_ms != self._counted_ms:
             self._counted_ms = now_ms
-            self._size_bytes = sum([len(one.frame) for one in self._waiting()])
+            self._size_bytes = sum([len(waiting.frame) for waiting in self._waiting()])
         if self._size_bytes >= self._bytes_max:
             return False
         self._size_bytes += len(pending.frame)

@@ -36,7 +36,7 @@ LARGE_OPERATION_BYTES: Final = 1024
 """A slow request is searched for its largest operation if they have this size on average."""
 SAMPLES_MAX: Final = 8
 COUNTED_KEYS_MAX: Final = 4_000
-"""When a sample has so many keys, it forgets all but :data:`KEPT_KEYS`."""
+"""When a sample has this many keys, it forgets all but :data:`KEPT_KEYS`."""
 KEPT_KEYS: Final = 500
 NAMES_MAX: Final = 100_000
 """The end of a connection is not always noticed. So the oldest names are forgotten."""
@@ -90,24 +90,25 @@ class RequestLog:
         A forwarded request is kept by the node of its client, which knows all of its duration.
         """
         largest: dict[str, tuple[int, Answered]] = {}
-        for one in answered:
-            pending = one[0]
-            request, size = pending.request, len(pending.frame) + len(one[2])
+        for answer in answered:
+            pending = answer[0]
+            request = pending.request
+            size = len(pending.frame) + len(answer[2])
             if (
                 (request.op not in largest or size > largest[request.op][0])
                 and now_ms - pending.deadline_ms + request.timeout_ms >= SLOW_MS
                 and type(pending.origin) is ClientOrigin
             ):
-                largest[request.op] = size, one
-        for op, (size, one) in largest.items():
+                largest[request.op] = size, answer
+        for op, (size, answer) in largest.items():
             if op not in BACKGROUND_OPS:
-                slow = self._describe(one, size, now_ms)
+                slow = self._describe(answer, size, now_ms)
                 self._slow[slow.kind].append(slow)
 
     def slow_requests(self, now_ms: int) -> list[SlowRequest]:
         """Return the slow requests, with their times relative to now."""
         kept = chain.from_iterable(self._slow.values())
-        return [msgspec.structs.replace(one, unix_ms=one.unix_ms - now_ms) for one in kept]
+        return [msgspec.structs.replace(slow, unix_ms=slow.unix_ms - now_ms) for slow in kept]
 
     def start_sample(self, number: int, end_ms: int) -> None:
         """Count the uses of keys until ``end_ms``. The sample that ends first may make room."""
@@ -203,7 +204,7 @@ def _executed(command: Any, result: Any) -> Iterator[tuple[Any, Any]]:
 
 def _value_bytes(executed: tuple[Any, Any]) -> int:
     """Return the size of the value that an operation has stored or returned."""
-    values = (getattr(one, "value", None) for one in executed)
+    values = (getattr(part, "value", None) for part in executed)
     return sum(len(value) for value in values if type(value) is bytes)
 
 

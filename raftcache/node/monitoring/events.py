@@ -138,5 +138,5 @@ def _has_no_leader(event: TraceEvent) -> bool:
 def without_incarnations(value: Any) -> Any:
     """Return a text of Raft's core, or a list of texts, without incarnations."""
     if isinstance(value, list):
-        return [without_incarnations(one) for one in value]
+        return [without_incarnations(item) for item in value]
     return _INCARNATION.sub("", value) if isinstance(value, str) else value

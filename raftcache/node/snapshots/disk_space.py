@@ -107,7 +107,8 @@ class DiskSpace:
             begun: the snapshot that is being taken or received.
             in_use: the sizes of open snapshots, which take space even after they are removed.
         """
-        storage, usage = self._node.storage, self._usage(state_bytes, begun, in_use)
+        storage = self._node.storage
+        usage = self._usage(state_bytes, begun, in_use)
         free = self._quota_left(usage)
         # A leader may send a larger snapshot than this node would take.
         reserved = usage.needed if begun else max(usage.needed, self.sizing.snapshot_bytes)
@@ -132,13 +133,17 @@ class DiskSpace:
     def _usage(
         self, state_bytes: int, begun: UnfinishedFile | None, in_use: Mapping[Index, int]
     ) -> _Usage:
-        files, newest = {**self._stored, **in_use}, max(self._stored, default=0)
+        files = {**self._stored, **in_use}
+        newest = max(self._stored, default=0)
         newest_bytes = files.get(newest, 0)
         older = sum(size for index, size in files.items() if index < newest and index not in in_use)
         if begun is None:
-            next_bytes, written, needed = state_bytes, 0, state_bytes
+            next_bytes = state_bytes
+            written = 0
+            needed = state_bytes
         else:
-            next_bytes, written = begun.size_bytes, begun.written_bytes
+            next_bytes = begun.size_bytes
+            written = begun.written_bytes
             # The snapshot after this one gets the space of the newest, which may be too little.
             needed = next_bytes + max(0, state_bytes - newest_bytes)
         return _Usage(

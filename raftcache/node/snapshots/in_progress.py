@@ -20,11 +20,11 @@ from .disk_space import UnfinishedFile
 SLICES_QUEUED_MAX = 8
 """How many slices may wait for the disk before reading pauses."""
 BUSY_BYTES = 16 * 1024
-"""If a tick has applied so much, applying took as long as a slice or more."""
+"""If a tick has applied this much, applying took as long as a slice or more."""
 AVERAGED_TICKS = 8
 """Large batches arrive only every few ticks. The node is not idle between them."""
 LATE_SLICES = 16
-"""A slice of a snapshot that is behind the writes has so many times the usual size."""
+"""A slice of a snapshot that is behind the writes has this many times the usual size."""
 PACED_SHARE = 0.7
 """Writes get this share of the room in step with the snapshot, and the rest at its start."""
 HEAD_START_SHARE = 0.05

@@ -106,9 +106,12 @@ class LogTrimmer:
 
     def _cut(self, bytes_max: int) -> None:
         """Free entries at the beginning of the log, ``bytes_max`` or a little more."""
-        log, size_bytes, cut_bytes = self._raft.state.log, self._size_bytes, 0
+        log = self._raft.state.log
+        size_bytes = self._size_bytes
+        cut_bytes = 0
         free_all_to = self._free_all_to
-        index, unneeded = log.base_index, self._stored_everywhere()
+        index = log.base_index
+        unneeded = self._stored_everywhere()
         last = min(self._raft.state.last_applied, self._raft.state.persisted_index)
         for entry in islice(log.entries, max(0, last - log.base_index)):
             if cut_bytes >= bytes_max:

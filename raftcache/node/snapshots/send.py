@@ -29,7 +29,7 @@ CONTACT_TICKS_MAX = 100
 """After how many ticks without any message a follower counts as gone. Until it returns nothing is
 sent to it, and no log is kept for it."""
 REPEATED_ACKS = 3
-"""So many repeated acknowledgements mean that a chunk was lost."""
+"""This many repeated acknowledgements mean that a chunk was lost."""
 REST_TICKS = 20
 """How long to wait after a file could not be read."""
 
@@ -184,11 +184,13 @@ class SnapshotSender:
 
     def is_sending(self, index: Index) -> bool:
         """Return whether this snapshot is being sent to a follower that is not gone."""
-        return any(one.index == index and not one.is_lost for one in self._by_peer.values())
+        return any(
+            sending.index == index and not sending.is_lost for sending in self._by_peer.values()
+        )
 
     def close(self, index: Index) -> None:
         """Stop sending this snapshot. Its followers get a newer one."""
-        for peer in [peer for peer, one in self._by_peer.items() if one.index == index]:
+        for peer in [peer for peer, sending in self._by_peer.items() if sending.index == index]:
             self._end(peer)
 
     def take(self) -> list[Outgoing]:
@@ -214,7 +216,8 @@ class SnapshotSender:
         return sending.term != state.current_term or has_it
 
     def _begin(self, peer: ServerId) -> None:
-        stored, state = self._snapshots.newest, self._raft.state
+        stored = self._snapshots.newest
+        state = self._raft.state
         needed = max(state.log.base_index, state.progress[peer].needs_snapshot)
         if stored is None or stored.meta.last_included_index < needed:
             # No snapshot fits: it was damaged, or the follower had a newer one.
@@ -236,7 +239,8 @@ class SnapshotSender:
     def _on_reader(
         self, peer: ServerId, sending: _Sending, reader: SnapshotReader | RaftCacheError
     ) -> None:
-        is_current, stored = self._by_peer.get(peer) is sending, sending.stored
+        is_current = self._by_peer.get(peer) is sending
+        stored = sending.stored
         if isinstance(reader, RaftCacheError):
             if is_current:
                 self._end(peer)
@@ -252,7 +256,8 @@ class SnapshotSender:
 
     def _pump(self, peer: ServerId, sending: _Sending) -> None:
         """Read all that the window allows at once, because turns are few under heavy writes."""
-        reader, offset = sending.reader, sending.next
+        reader = sending.reader
+        offset = sending.next
         window_end = sending.acked + sending.window * self._setup.sizes.chunk_bytes
         count = min(window_end, sending.stored.size_bytes) - offset
         if reader is None or sending.is_reading or count <= 0:
@@ -278,8 +283,10 @@ class SnapshotSender:
             self._end(peer)
             self._examine(sending.stored)
             return
-        meta, stored = sending.stored.meta, sending.stored
-        source, index = self._node.server_id, sending.index
+        stored = sending.stored
+        meta = stored.meta
+        source = self._node.server_id
+        index = sending.index
         head = InstallSnapshot(source, peer, sending.term, index, meta.last_included_term)
         chunk_bytes = self._setup.sizes.chunk_bytes
         for start in range(0, count, chunk_bytes):
@@ -313,7 +320,7 @@ class SnapshotSender:
         assert stored is not None, "one is examined at a time"
         if isinstance(newest, RaftCacheError) or newest == stored:
             return
-        for peer in [peer for peer, one in self._by_peer.items() if one.stored == stored]:
+        for peer in [peer for peer, sending in self._by_peer.items() if sending.stored == stored]:
             self._end(peer)
         if self._snapshots.newest != stored:
             return  # It was replaced in the meantime.

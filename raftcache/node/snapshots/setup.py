@@ -42,7 +42,7 @@ class SnapshotSetup(msgspec.Struct, frozen=True):
     opened: OpenedState
     runner: JobRunner
     log_bytes: int
-    """A snapshot is taken after about so many bytes of log, or after half the size of the last
+    """A snapshot is taken after about this many bytes of log, or after half the size of the last
     snapshot if that is more. Each node draws its own value."""
     kept: int
     """How many snapshots stay on disk, if there is room. The log reaches back to the oldest."""
