@@ -13,10 +13,10 @@ from typing import Any
 
 import msgspec
 
-from raftcache.health.links import Pair
-from raftcache.health.links import describe_rule as describe_fields
-from raftcache.narration.names import in_order
-from raftcache.process.program import PROGRAM
+from raftcache.common.names import in_order
+from raftcache.common.program import PROGRAM
+from raftcache.monitoring.health.links import Pair
+from raftcache.monitoring.health.links import describe_rule as describe_fields
 from raftcache.protocol.fault_rules import FaultRule
 
 from ..display import shell_word

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
 
 from ..errors import NoQuorum, UsageError
 

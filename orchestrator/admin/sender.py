@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from raftcache.client.client_key import ClientKey
-from raftcache.client.connections.blocking_transport import BlockingTransport
+from raftcache.client.connections.blocking.transport import BlockingTransport
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.response_times import Options
 from raftcache.client.requests.routing import Action, Call, ErrorReply, Outcome, Routing, Send

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 from typing import Any
 
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
 
 SCHEMA = 1
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.health.model import NodeHealth
+from raftcache.monitoring.health.model import NodeHealth
 
 from ..admin.observe.view import ClusterView, NodeView
 from ..display import counted

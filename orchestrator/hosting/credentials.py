@@ -1,4 +1,4 @@
-"""The folder with all credentials of a cluster. :mod:`raftcache.formats.key_files` describes them.
+"""The folder with all credentials of a cluster. :mod:`raftcache.common.key_files` describes them.
 
 Replacing a key takes several steps, because files reach the hosts one after the other. Both keys
 are valid between the first step and the last.
@@ -10,8 +10,7 @@ from typing import Final, Literal, TypeAlias
 import zmq
 from msgspec.structs import replace
 
-from raftcache.errors import KeyFileError
-from raftcache.formats.key_files import (
+from raftcache.common.key_files import (
     FORMAT,
     TRUSTED_FILE,
     ClientKeys,
@@ -26,7 +25,8 @@ from raftcache.formats.key_files import (
     read_node_keys,
     read_trusted,
 )
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
+from raftcache.errors import KeyFileError
 from raftcache.protocol.join import is_node_name
 
 from ..errors import BadConfiguration, UsageError

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import closing
 
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
 
 from ..admin.cluster import endpoints
 from ..admin.observe.probe import Prober

@@ -11,11 +11,11 @@ from ..errors import TooLarge
 from .async_watch import AsyncWatch
 from .client_base import AsyncClientBase, Endpoints, Folder
 from .commands import Commands, as_coroutine
-from .connections.async_direct_calls import AsyncDirectCalls, Deliver
-from .connections.async_session import AsyncSessionManager
-from .connections.async_transport import AsyncTransport
-from .connections.batching import BatchQueue
-from .connections.session_manager import Cleanup
+from .connections.asyncio.batching import BatchQueue
+from .connections.asyncio.direct_calls import AsyncDirectCalls, Deliver
+from .connections.asyncio.session import AsyncSessionManager
+from .connections.asyncio.transport import AsyncTransport
+from .connections.shared.session_manager import Cleanup
 from .fixture_client import local_client
 from .locks.locks import AsyncLock, OnRisk
 from .namespaces import NamespaceBase

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import Self
 
-from .connections.async_transport import AsyncTransport
+from .connections.asyncio.transport import AsyncTransport
 from .requests.records import Event
 from .requests.value_codecs import Seconds, V
 from .watch import POLL_MS, Cursor, WatchBase

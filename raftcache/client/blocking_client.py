@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, overload
 
 from .client_base import BlockingClientBase, Endpoints, Folder
-from .connections.background_transport import BackgroundTransport
-from .connections.blocking_session import BlockingSessionManager
-from .connections.blocking_transport import Interrupted
-from .connections.driver_pool import DriverPool
-from .connections.session_manager import Cleanup
-from .connections.zmq_context import warn_of_dropped
+from .connections.blocking.background_transport import BackgroundTransport
+from .connections.blocking.driver_pool import DriverPool
+from .connections.blocking.session import BlockingSessionManager
+from .connections.blocking.transport import Interrupted
+from .connections.shared.session_manager import Cleanup
+from .connections.shared.zmq_context import warn_of_dropped
 from .fixture_client import local_client
 from .locks.locks import Lock, OnRisk
 from .namespaces import NamespaceBase

@@ -7,8 +7,8 @@ from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
 
 from .client_key import find_key
 from .commands import AsyncCommands, Commands
-from .connections.session_manager import NO_CHANGE, Cleanup, SessionManager, Undo
-from .connections.write_queue import WriteQueue
+from .connections.blocking.write_queue import WriteQueue
+from .connections.shared.session_manager import NO_CHANGE, Cleanup, SessionManager, Undo
 from .forks import RenewedAfterFork, process_lock
 from .requests import specs
 from .requests.clock import left, now_ms

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ..formats.inspect_replies import (
+from ..common.inspect_replies import (
     LOCK_KEY,
     BoundKey,
     FailureReason,
@@ -25,9 +25,9 @@ from ..formats.inspect_replies import (
     folder_of,
     recipe_name,
 )
-from ..formats.job_keys import CLAIMS, DATA, ERRORS, JOBS, job_key, parse_key
+from ..common.job_keys import CLAIMS, DATA, ERRORS, JOBS, job_key, parse_key
+from ..common.progress import with_progress
 from ..operations import PINNED_SUFFIX
-from ..process.progress import with_progress
 from ..settings import Limits
 from ..store.keyspace import Keyspace
 from ..store.records import Record, Span, prefix_end

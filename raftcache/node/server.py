@@ -10,8 +10,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, NamedTuple
 
+from ..common.key_files import ClientRole
 from ..errors import MalformedFrames
-from ..formats.key_files import ClientRole
 from ..metrics import Histogram
 from ..operations import ADMIN_OPS
 from ..protocol.join import is_join_frame

@@ -10,8 +10,8 @@ from typing import Any, Literal
 
 import msgspec
 
+from ..common.build import running_build
 from ..errors import RaftCacheError
-from ..process.build import running_build
 from ..raft.types import RaftOptions
 from ..settings import LIVE_SETTINGS, SETTINGS_FORMAT, LimitSettings, SharedSettings, from_sections
 from .interfaces import NodeInfo

@@ -14,8 +14,8 @@ from typing import Any, Final
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from ..common.progress import with_progress
 from ..operations import AnyWire
-from ..process.progress import with_progress
 from ..store.commands import (
     READS,
     Append,

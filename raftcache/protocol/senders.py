@@ -2,8 +2,8 @@
 
 import msgspec
 
+from ..common.key_files import ClientRole
 from ..errors import MalformedFrames
-from ..formats.key_files import ClientRole
 from ..raft.types import ServerId
 from .join import JoinAnswer, decode_join_frame, is_join_frame
 

@@ -13,10 +13,11 @@ from typing import Any, Final, TextIO
 
 import msgspec
 
+from ..common.logs import set_up_logging
+from ..common.parent_watch import ParentWatch
 from ..errors import RaftCacheError
 from ..node.main import EXIT_REFUSED, run_node
 from ..node.settings_file import settings_of
-from ..process.parent_watch import ParentWatch
 from ..transport.peer_connection import Resolver
 
 HUNG_SECONDS: Final = 30.0
@@ -71,11 +72,7 @@ def is_journal(stream: TextIO) -> bool:
 
 def main(arguments: list[str]) -> int:
     """Run a node with the settings in this file; return the exit code."""
-    logging.basicConfig(
-        level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s", stream=sys.stdout
-    )
-    if is_journal(sys.stdout):
-        logging.getLogger().handlers[0].setFormatter(JournalFormatter())
+    set_up_logging(sys.stdout, JournalFormatter() if is_journal(sys.stdout) else None)
     if len(arguments) != 1:
         _log.error("usage: python -m raftcache.standalone SETTINGS.json")
         return EXIT_REFUSED
@@ -94,7 +91,7 @@ def main(arguments: list[str]) -> int:
 
 def _start_reporting(http: str, endpoint: str, liveness: Liveness, running: ExitStack) -> None:
     if http:
-        from ..probes.server import ProbeServer  # noqa: PLC0415 - it needs aiohttp, and takes time
+        from .probe_server import ProbeServer  # noqa: PLC0415 - it needs aiohttp, and takes time
 
         probes = ProbeServer(http, endpoint, liveness.is_alive)
         probes.start()

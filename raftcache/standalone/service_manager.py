@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from ..client import Client, RequestError
-from ..probes.routes import reason_not_ready
+from .probe_routes import reason_not_ready
 
 START_SECONDS: Final = 0.2
 """How often the node is asked until it is ready."""

@@ -2,8 +2,8 @@
 
 from typing import Final
 
+from ..common.program import PROGRAM
 from ..errors import WrongDirectory
-from ..process.program import PROGRAM
 
 STANDALONE: Final = "state"
 """The name of the directory of a node that `raftcache node` has started, in its folder."""

@@ -13,8 +13,8 @@ from typing import Final
 
 import msgspec
 
+from ..common.program import PROGRAM
 from ..errors import DirectoryLocked, DiskFailed, StateLost, StorageError, WrongDirectory
-from ..process.program import PROGRAM
 from ..raft.types import HardState
 from ..settings import DEFAULTS, Durability
 from .files import DISK_FULL, OS_FILES, Files, closed_on_error, join, read_file

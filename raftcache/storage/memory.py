@@ -11,8 +11,8 @@ from collections.abc import Callable
 
 import msgspec
 
+from ..common.program import PROGRAM
 from ..errors import StorageError
-from ..process.program import PROGRAM
 from ..raft.types import Index
 from .directory import check_owner, lock_directory, lost_memory_state, usable
 from .files import OS_FILES, UNLIMITED_BYTES, Files, closed_on_error

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from ..process.progress import with_progress
+from ..common.progress import with_progress
 from .containers import OrderedKeys
 from .keyspace import Keyspace
 from .records import DELETE, LARGE_VALUE_BYTES, SET, Record, Span, make_record, with_lifetime

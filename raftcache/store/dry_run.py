@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from ..process.progress import with_progress
+from ..common.progress import with_progress
 from . import transactions, writes
 from .commands import (
     READS,

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ..process.progress import with_progress
+from ..common.progress import with_progress
 from .commands import (
     Batch,
     CloseSession,

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
-from ..formats.job_keys import (
+from ..common.job_keys import (
     CLAIMS,
     COUNTER,
     DATA,
@@ -19,7 +19,7 @@ from ..formats.job_keys import (
     parse_key,
     parse_state,
 )
-from ..process.progress import with_progress
+from ..common.progress import with_progress
 from .containers import OrderedKeys, ShardedDict
 from .records import Packed, unpack
 

@@ -17,7 +17,7 @@ from heapq import merge
 from itertools import accumulate, islice
 from typing import Any, Final, Protocol, TypeGuard
 
-from ..process.progress import with_progress
+from ..common.progress import with_progress
 from .commands import Set, SetExpiring
 from .history import ChangeBatch, ChangedKeys, History, RevisionTimes
 from .marks import Marks

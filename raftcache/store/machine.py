@@ -13,9 +13,9 @@ from collections.abc import Mapping
 from itertools import takewhile
 from typing import Any, Final
 
+from ..common.progress import with_progress
 from ..errors import RaftCacheError
 from ..operations import PINNED_SUFFIX
-from ..process.progress import with_progress
 from . import exactly_once, job_claims, reads, transactions, writes
 from .commands import (
     COMMAND_VERSION,

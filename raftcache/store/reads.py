@@ -7,7 +7,7 @@ block a server nor fill its memory.
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from ..process.progress import report_progress
+from ..common.progress import report_progress
 from .commands import Get, Range, ReverseRange, Stat
 from .context import ITEM_OVERHEAD_BYTES, ExecutionContext, Handler
 from .records import Record, Span

@@ -7,8 +7,8 @@ time stamp of the log entry.
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from ..common.progress import report_progress
 from ..limits import INT64_MAX, INT64_MIN
-from ..process.progress import report_progress
 from . import long_double
 from .commands import (
     Append,

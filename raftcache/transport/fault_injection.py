@@ -18,8 +18,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from ..common.names import name_of
 from ..errors import MalformedFrames
-from ..narration.names import name_of
 from ..protocol.fault_rules import CLIENTS, FRAME_ITEMS, PROBE, FaultRule
 from ..protocol.join import JoinAnswer, decode_join_frame, is_join_frame
 from ..protocol.peer import PeerFrame, decode_peer_frame, encode_peer_frame

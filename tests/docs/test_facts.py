@@ -45,7 +45,10 @@ def test_the_exit_codes_of_nodes_are_all_there() -> None:
 
 
 def test_every_alarm_is_explained() -> None:
-    paths = [*(ROOT / "raftcache/node").rglob("*.py"), ROOT / "raftcache/health/observations.py"]
+    paths = [
+        *(ROOT / "raftcache/node").rglob("*.py"),
+        ROOT / "raftcache/monitoring/health/observations.py",
+    ]
     source = "".join(path.read_text() for path in paths)
     alarms = {*re.findall(r"f?\"([a-z]+(?:_[a-z]+)*): ", source)} - {"usage"}
     section = TROUBLESHOOTING.partition("## Alarms")[2].partition("\n## ")[0]

@@ -19,7 +19,7 @@ TESTS = [
     "tests/raftcache/gateway/test_released.py",
     "tests/orchestrator/hosting/test_cluster_file.py",
     "tests/orchestrator/hosting/test_processes.py",
-    "tests/raftcache/probes",
+    "tests/raftcache/standalone",
     "tests/raftcache/protocol/test_refusals.py",
     "tests/released/test_standalone.py::test_data_folder_opens_and_clients_keep_their_roles",
 ]

@@ -3,8 +3,8 @@
 Events can be lost while a node starts, so a cause may be missing. It must not come later.
 """
 
-from raftcache.narration.event_times import causes_of, step_of
-from raftcache.narration.stream import time_of
+from raftcache.monitoring.narration.event_times import causes_of, step_of
+from raftcache.monitoring.narration.stream import time_of
 
 DOWN = {"ended", "stopped", "paused"}
 

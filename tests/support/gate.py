@@ -3,7 +3,7 @@
 from contextlib import contextmanager
 from functools import partial
 
-from raftcache.client.connections import write_queue
+from raftcache.client.connections.blocking import write_queue
 
 from .fake_node import refusal
 

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from raftcache.client.requests.recipe_keys import JOB_COUNTER
+from raftcache.common.job_keys import DUE, parse_state
 from raftcache.errors import DefiniteError, RequestError
-from raftcache.formats.job_keys import DUE, parse_state
 
 from .memory_node import MemoryNode
 from .waiting import BOUND_S, wait_until

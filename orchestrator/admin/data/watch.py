@@ -13,8 +13,8 @@ from typing import Any
 
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.client.watch import HOLD_MS, Cursor
+from raftcache.common.program import PROGRAM
 from raftcache.errors import Compacted, RequestError
-from raftcache.process.program import PROGRAM
 
 from ...errors import CheckFailed, OrchestratorError, UsageError
 from ..cluster import ClusterInfo

@@ -12,8 +12,8 @@ import msgspec
 
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.specs import RequestSpec, ask
+from raftcache.common.program import PROGRAM
 from raftcache.errors import RequestError
-from raftcache.process.program import PROGRAM
 
 from ...errors import NoQuorum, TryAgain, UsageError
 from ..access import ClusterAccess

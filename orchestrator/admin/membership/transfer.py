@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
 
 from ...errors import NoQuorum, OrchestratorError, TryAgain, UsageError
 from ..access import ClusterAccess

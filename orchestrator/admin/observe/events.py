@@ -5,9 +5,9 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
-from raftcache.client.connections.event_subscription import EventSubscription
-from raftcache.narration.event_times import EventTimes
-from raftcache.narration.stream import order_of
+from raftcache.client.connections.shared.event_subscription import EventSubscription
+from raftcache.monitoring.narration.event_times import EventTimes
+from raftcache.monitoring.narration.stream import order_of
 
 from ..cluster import ClusterInfo
 

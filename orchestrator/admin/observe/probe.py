@@ -13,9 +13,9 @@ from typing import Any
 import msgspec
 import zmq
 
-from raftcache.client.connections.connector import Connector
-from raftcache.formats.key_files import ClientKeys, encrypt
-from raftcache.network.lost_hosts import limit_silence
+from raftcache.client.connections.shared.connector import Connector
+from raftcache.common.key_files import ClientKeys, encrypt
+from raftcache.common.lost_hosts import limit_silence
 from raftcache.protocol.fault_rules import PROBE
 
 Reply = dict[str, Any]

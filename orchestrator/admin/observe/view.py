@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from raftcache.health.model import Health
-from raftcache.health.observations import (
+from raftcache.common.program import PROGRAM
+from raftcache.monitoring.health.model import Health
+from raftcache.monitoring.health.observations import (
     Leader,
     Observation,
     alarms_of,
@@ -18,8 +19,7 @@ from raftcache.health.observations import (
     latest_leader,
     state_of,
 )
-from raftcache.health.verdict import assess
-from raftcache.process.program import PROGRAM
+from raftcache.monitoring.health.verdict import assess
 
 from ...errors import UsageError
 from ..cluster import ClusterInfo, NodeRecord
@@ -73,7 +73,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def observation(self) -> Observation:
-        """The same for :mod:`raftcache.health`."""
+        """The same for :mod:`raftcache.monitoring.health`."""
         return Observation(self.name, self.state, self.status, self.voter)
 
 

@@ -5,10 +5,10 @@ from contextlib import closing
 from typing import Any
 
 from raftcache.client.client_key import ClientKey
+from raftcache.common.program import PROGRAM
 from raftcache.errors import KeyFileError
-from raftcache.health.observations import UNREACHABLE
-from raftcache.narration.event_times import EventTimes
-from raftcache.process.program import PROGRAM
+from raftcache.monitoring.health.observations import UNREACHABLE
+from raftcache.monitoring.narration.event_times import EventTimes
 
 from ...errors import BadConfiguration, NoQuorum
 from ..addresses import shown

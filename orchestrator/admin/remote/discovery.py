@@ -10,8 +10,8 @@ import msgspec
 import zmq
 
 from raftcache.client.client_key import ClientKey
-from raftcache.client.connections.connection import Connection
-from raftcache.narration.names import in_order
+from raftcache.client.connections.shared.connection import Connection
+from raftcache.common.names import in_order
 
 from ...errors import NoCluster, UsageError
 from ..addresses import parse_address, shown

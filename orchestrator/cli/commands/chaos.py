@@ -3,7 +3,7 @@
 import secrets
 from pathlib import Path
 
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
 
 from ...display import counted
 from ...documentation import find_page

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
 
 from ...errors import UsageError
 from ...hosting.credentials import CLUSTER, CredentialFolder

@@ -11,8 +11,8 @@ from typing import Any
 from raftcache.client import Copy, Incr, Record
 from raftcache.client.requests.steps import REQUESTS
 from raftcache.client.watch import Cursor
+from raftcache.common.program import PROGRAM
 from raftcache.limits import TTL_MS_MAX
-from raftcache.process.program import PROGRAM
 
 from ...admin.cluster import ClusterInfo
 from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient

@@ -1,9 +1,10 @@
 """`gateway`: runs a gateway in the foreground, on any host."""
 
-import logging
 import os
 import sys
 from pathlib import Path
+
+from raftcache.common.logs import set_up_logging
 
 from ...errors import BadConfiguration
 from ...extra import require_extra
@@ -39,9 +40,7 @@ def run_gateway(call: CommandCall) -> int:
     given["endpoints"] = ",".join(options.endpoints or ())
     given["key"] = options.key_file
     settings = read_gateway_settings(given, os.environ, call.console.note)
-    logging.basicConfig(
-        level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s", stream=sys.stdout
-    )
+    set_up_logging(sys.stdout)
     try:
         if settings.tokens_file and create_tokens(Path(settings.tokens_file)):
             call.console.note(f"wrote {settings.tokens_file} with a token for each role")

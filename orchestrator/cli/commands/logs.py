@@ -3,9 +3,9 @@
 import time
 from typing import Any
 
-from raftcache.narration.elections import Elections, explain
-from raftcache.narration.sentences import narrate
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
+from raftcache.monitoring.narration.elections import Elections, explain
+from raftcache.monitoring.narration.sentences import narrate
 
 from ...admin.links import describe_order, parse_rules
 from ...admin.observe.probe import is_listening

@@ -3,8 +3,8 @@
 import re
 import shlex
 
-from raftcache.health.links import describe_cuts, describe_groups
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
+from raftcache.monitoring.health.links import describe_cuts, describe_groups
 from raftcache.protocol.fault_rules import BANDWIDTH_MAX, DELAY_MS_MAX, FaultRule, kind_named
 
 from ...admin.links import LinkState, as_json, describe_faults

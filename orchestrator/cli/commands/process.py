@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
 
 from ...admin.observe.failover import Failover
 from ...admin.observe.view import ClusterView

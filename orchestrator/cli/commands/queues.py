@@ -4,8 +4,8 @@ import os
 from contextlib import closing
 
 from raftcache.client.locks.lease_queue import Queue
+from raftcache.common.program import PROGRAM
 from raftcache.limits import INT64_MAX
-from raftcache.process.program import PROGRAM
 
 from ...admin.data.client import TIMEOUT_SECONDS
 from ...admin.data.queues import QueueAdmin

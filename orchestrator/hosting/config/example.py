@@ -2,7 +2,7 @@
 
 import textwrap
 
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
 
 from .spec import GATEWAY_OFFSET, SECTIONS, Spec
 from .table import SETTINGS

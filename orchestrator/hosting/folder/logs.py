@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from raftcache.process.log_tail import LogTail
+from raftcache.common.log_tail import LogTail
 
 from .paths import Paths
 

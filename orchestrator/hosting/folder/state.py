@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 
 import msgspec
 
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
 
 from ...admin.cluster import ClusterInfo, MembershipChange, NodeRecord
 from ...errors import BadConfiguration, NoCluster, TryAgain

@@ -5,8 +5,8 @@ from importlib.util import find_spec
 
 import msgspec
 
-from raftcache.process.build import build_in
-from raftcache.process.program import PROGRAM
+from raftcache.common.build import build_in
+from raftcache.common.program import PROGRAM
 from raftcache.settings import LIVE_SETTINGS, shared_values
 
 from ...admin.observe.view import ClusterView

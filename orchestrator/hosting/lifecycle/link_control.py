@@ -14,8 +14,8 @@ from contextlib import closing, contextmanager
 
 import msgspec
 
-from raftcache.health.links import cuts_between, reachable_peers
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
+from raftcache.monitoring.health.links import cuts_between, reachable_peers
 from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients
 
 from ...admin.cluster import endpoints

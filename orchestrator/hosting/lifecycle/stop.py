@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import msgspec
 
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
 
 from ...errors import NoCluster
 from ..folder.paths import Paths

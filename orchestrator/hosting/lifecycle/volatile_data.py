@@ -9,7 +9,7 @@ import secrets
 import shutil
 from collections.abc import Callable
 
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
 
 from ...errors import BadConfiguration, UsageError
 from ..config.spec import Spec

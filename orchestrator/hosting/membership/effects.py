@@ -3,7 +3,7 @@
 import shutil
 from contextlib import closing
 
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
 
 from ...admin.cluster import UP
 from ...admin.membership.requests import MembershipRequests

@@ -8,11 +8,11 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from raftcache.common.environment import read_variable
+from raftcache.common.key_files import is_loopback
 from raftcache.errors import RaftCacheError
-from raftcache.formats.key_files import is_loopback
 from raftcache.gateway.http.listener import split_address
 from raftcache.gateway.settings import SETTINGS_FORMAT, Address, NodeRoutes, Settings, Tls
-from raftcache.process.environment import read_variable
 
 from ...admin.addresses import parse_endpoints
 from ...errors import BadConfiguration, UsageError

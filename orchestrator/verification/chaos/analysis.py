@@ -10,8 +10,8 @@ from itertools import pairwise
 import msgspec
 
 from raftcache.client import Client, RequestError
-from raftcache.narration.elections import Election
-from raftcache.narration.names import join_names
+from raftcache.common.names import join_names
+from raftcache.monitoring.narration.elections import Election
 
 from ...display import shorten
 from ...progress import polling

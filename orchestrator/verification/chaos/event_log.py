@@ -12,9 +12,9 @@ from typing import Any
 
 import msgspec
 
-from raftcache.health.tracker import DECISIVE
-from raftcache.narration.elections import Election, Elections
-from raftcache.narration.stream import order_of, time_of
+from raftcache.monitoring.health.tracker import DECISIVE
+from raftcache.monitoring.narration.elections import Election, Elections
+from raftcache.monitoring.narration.stream import order_of, time_of
 
 from ...admin.observe.events import HOLD_MS, EventQueue, subscribe
 from .faults import Fault

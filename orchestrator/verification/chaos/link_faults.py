@@ -7,8 +7,8 @@ same link, and a node that could not be reached gets the right rules later.
 import random
 from collections.abc import Collection, Iterable, Sequence
 
-from raftcache.health.links import Pair
-from raftcache.narration.names import in_order
+from raftcache.common.names import in_order
+from raftcache.monitoring.health.links import Pair
 
 from ...admin.links import LinkState, describe_rule
 from ...admin.selectors import Candidates

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from raftcache.health.links import cuts_between
+from raftcache.monitoring.health.links import cuts_between
 from raftcache.protocol.fault_rules import BANDWIDTH_MAX, FaultRule, kind_named
 from raftcache.settings import MIB
 

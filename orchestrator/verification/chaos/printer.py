@@ -11,8 +11,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from raftcache.narration.elections import Election
-from raftcache.narration.names import join_names
+from raftcache.common.names import join_names
+from raftcache.monitoring.narration.elections import Election
 
 from ...display import counted, from_here
 from ..report.narration import after_fault

@@ -13,8 +13,8 @@ from typing import Any
 
 import msgspec
 
-from raftcache.narration.elections import Election
-from raftcache.process.program import PROGRAM
+from raftcache.common.program import PROGRAM
+from raftcache.monitoring.narration.elections import Election
 
 from ...display import shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, BadConfiguration

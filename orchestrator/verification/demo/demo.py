@@ -8,8 +8,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from raftcache.narration.elections import Election
-from raftcache.narration.sentences import Line, Rules, narrate
+from raftcache.monitoring.narration.elections import Election
+from raftcache.monitoring.narration.sentences import Line, Rules, narrate
 
 from ...errors import OrchestratorError, TryAgain
 from ..chaos.faults import Fault

@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from raftcache.narration.elections import Election, Elections, explain
-from raftcache.narration.names import in_order
+from raftcache.common.names import in_order
+from raftcache.monitoring.narration.elections import Election, Elections, explain
 
 from ...display import counted
 from .run import Fault, Run

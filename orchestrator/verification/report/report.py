@@ -13,9 +13,9 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from raftcache.health.model import NodeHealth
-from raftcache.health.tracker import timeline
-from raftcache.narration.names import in_order
+from raftcache.common.names import in_order
+from raftcache.monitoring.health.model import NodeHealth
+from raftcache.monitoring.health.tracker import timeline
 
 from ...files import write_private
 from ..checker.explain import show

@@ -1,1 +1,1 @@
-"""Sends requests over ZeroMQ: blocking and with asyncio."""
+"""Sends requests over ZeroMQ: ``blocking`` and with ``asyncio``, on top of ``shared`` parts."""

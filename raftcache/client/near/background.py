@@ -12,9 +12,9 @@ from contextlib import closing, suppress
 from typing import Any, Final, cast
 
 from ...errors import RequestError
-from ..connections.background_transport import BackgroundTransport
-from ..connections.blocking_transport import CHECK_MS, Interrupted
-from ..connections.connection import Connection
+from ..connections.blocking.background_transport import BackgroundTransport
+from ..connections.blocking.transport import CHECK_MS, Interrupted
+from ..connections.shared.connection import Connection
 from ..forks import process_lock
 from ..requests import wire_format
 from ..requests.clock import left, now_ms, now_s

@@ -6,8 +6,8 @@ All workers try to claim the same job, and one of them succeeds. There are no de
 from contextlib import suppress
 from typing import Final
 
+from ...common.job_keys import replace_state
 from ...errors import Compacted
-from ...formats.job_keys import replace_state
 from ..requests.records import Compare, Delete, Item, Set
 from ..requests.specs import ClaimReply
 from ..requests.steps import REQUESTS, Steps, Within

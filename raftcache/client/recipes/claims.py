@@ -12,7 +12,7 @@ import msgspec
 
 from ...errors import RequestError
 from .. import exits
-from ..connections.blocking_transport import BlockingTransport
+from ..connections.blocking.transport import BlockingTransport
 from ..forks import generation
 from ..requests.clock import now_ms
 from ..requests.records import Delete

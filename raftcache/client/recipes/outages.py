@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from ...errors import RequestError
 from ..client_key import ClientKey
-from ..connections.background_transport import BackgroundTransport
-from ..connections.blocking_transport import Interrupted
+from ..connections.blocking.background_transport import BackgroundTransport
+from ..connections.blocking.transport import Interrupted
 from ..forks import RenewedAfterFork, process_lock
 from ..requests import routing
 from ..requests.clock import left, now_ms, now_s

@@ -3,7 +3,7 @@
 import re
 from typing import Any, Final
 
-from ...formats.job_keys import COUNTER, parse_key
+from ...common.job_keys import COUNTER, parse_key
 from ...operations import PINNED_SUFFIX
 from .value_codecs import Codec
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from ...process.program import PROGRAM
+from ...common.program import PROGRAM
 from ..http.responses import HttpError
 
 SECONDS_MAX = 120.0

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import msgspec
 
+from ...common.program import PROGRAM
 from ...limits import KEY_BYTES_MAX
-from ...process.program import PROGRAM
 from ..access.roles import Role
 from ..http.call import RouteCall
 from ..http.responses import ErrorDocument, words_of

@@ -11,8 +11,8 @@ from typing import Any
 from aiohttp.web import Response
 
 from ...client import RequestError
-from ...narration.names import natural_key
-from ...process.build import running_build
+from ...common.build import running_build
+from ...common.names import natural_key
 from ..http import responses
 from ..http.call import RouteCall
 from ..http.responses import HttpError, error_of

@@ -9,8 +9,8 @@ from aiohttp.web import StreamResponse
 from ...client.requests import specs
 from ...client.requests.steps import Pause, await_steps
 from ...errors import RequestError
-from ...inspection import topics
-from ...inspection.steps import ANSWER_SECONDS, Ask, Collection, Reply, as_json
+from ...monitoring.inspection import topics
+from ...monitoring.inspection.steps import ANSWER_SECONDS, Ask, Collection, Reply, as_json
 from ..http.call import RouteCall
 from ..http.event_streams import Events, StreamEvent
 from ..http.responses import HttpError, result_of

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from ...process.program import PROGRAM
+from ...common.program import PROGRAM
 from ..http.call import RouteCall
 from ..http.responses import HttpError
 from .context import LiveContext

@@ -14,10 +14,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from ...client.connections.event_subscription import EventSubscription
-from ...health.tracker import HealthTracker
-from ...narration.event_times import EventTimes, now_us
-from ...narration.stream import Narrator, order_of, time_of
+from ...client.connections.shared.event_subscription import EventSubscription
+from ...monitoring.health.tracker import HealthTracker
+from ...monitoring.narration.event_times import EventTimes, now_us
+from ...monitoring.narration.stream import Narrator, order_of, time_of
 from ..api.context import Context
 from ..settings import NodeAddress
 from .logs import LogFollower

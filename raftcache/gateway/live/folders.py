@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Meta
 
 from ...client import Item, Page
-from ...formats.inspect_replies import folder_of
+from ...common.inspect_replies import folder_of
 from ...limits import KEY_BYTES_MAX, SHORT_KEY_BYTES_MAX
 from ..api.context import Context
 from ..http.call import RouteCall

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from ...client import Item
-from ...formats.inspect_replies import LOCK_KEY, LOCK_KINDS, recipe_name
+from ...common.inspect_replies import LOCK_KEY, LOCK_KINDS, recipe_name
 from ...limits import RANGE_LIMIT_MAX
 from ..api.context import Context
 from ..http.call import RouteCall

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from ...process.log_tail import LogTail
+from ...common.log_tail import LogTail
 
 PAST_BYTES = 16 * 1024
 """How much of the end of a log is read first."""

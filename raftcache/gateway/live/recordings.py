@@ -10,11 +10,11 @@ import msgspec
 from aiohttp.web import Response
 from msgspec.structs import replace
 
-from ...health.history import History, Line
-from ...health.model import Health
-from ...health.tracker import HealthTracker, timeline
-from ...narration.names import in_order
-from ...narration.stream import Narrator, order_of
+from ...common.names import in_order
+from ...monitoring.health.history import History, Line
+from ...monitoring.health.model import Health
+from ...monitoring.health.tracker import HealthTracker, timeline
+from ...monitoring.narration.stream import Narrator, order_of
 from ..http import responses
 from ..http.call import RouteCall
 from ..http.responses import HttpError

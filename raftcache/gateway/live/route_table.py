@@ -3,8 +3,8 @@
 from functools import partial
 from typing import Final
 
-from ...inspection import topics
-from ...process.program import PROGRAM
+from ...common.program import PROGRAM
+from ...monitoring.inspection import topics
 from ..access.roles import Role
 from ..api.routes import EVENTS, OK, Content, Route
 from . import cache, commands, events_route, folders, locks, page, proof, recordings

@@ -8,8 +8,7 @@ from typing import Final, NamedTuple
 
 import zmq
 
-from ...errors import KeyFileError
-from ...formats.key_files import (
+from ...common.key_files import (
     TRUSTED_FILE,
     NodeKeys,
     Trusted,
@@ -17,6 +16,7 @@ from ...formats.key_files import (
     read_node_keys,
     read_trusted,
 )
+from ...errors import KeyFileError
 from ...transport.curve import AuthenticatedSocket, Authenticator
 from ...transport.peer_sockets import PeerSockets
 from ...transport.rejected_connections import RejectedConnections

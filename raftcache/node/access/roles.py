@@ -1,6 +1,6 @@
 """What the roles of clients allow."""
 
-from ...formats.key_files import ClientRole
+from ...common.key_files import ClientRole
 from ...operations import OPERATIONS
 from ...protocol.requests import Request
 

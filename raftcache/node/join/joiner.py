@@ -7,7 +7,7 @@ the reason why it waits. It never creates a cluster.
 
 from random import Random
 
-from ...narration.names import in_order, name_of
+from ...common.names import in_order, name_of
 from ...protocol.join import JoinAnswer, JoinRequest, encode_join_frame, is_join_frame
 from ...raft.configuration import server_id_of
 from ...raft.types import ServerId

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from ...process.parent_watch import ParentWatch
+from ...common.parent_watch import ParentWatch
 from ...protocol.join import JoinAnswer
 from ...raft.configuration import server_id_of
 from ...storage.claim import take_claim

@@ -8,7 +8,7 @@ from hashlib import blake2b
 from secrets import token_hex
 from typing import Any, NamedTuple
 
-from ...narration.names import name_of
+from ...common.names import name_of
 from ...raft import lease
 from ...raft.types import ServerId
 from ...settings import ReadLease

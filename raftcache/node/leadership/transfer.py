@@ -6,7 +6,7 @@ node accepts proposals again. In the second case nothing has changed, unless the
 campaign: that message may be lost or late, so the outcome is unknown.
 """
 
-from ...narration.names import name_of
+from ...common.names import name_of
 from ...raft import transfer
 from ...raft.state import ProgressState
 from ...raft.types import ServerId, Term

@@ -20,8 +20,8 @@ from collections.abc import Iterable
 from operator import itemgetter
 from typing import NamedTuple
 
+from ...common.names import in_order
 from ...errors import MalformedFrames, WrongDirectory
-from ...narration.names import in_order
 from ...protocol.join import (
     DiscoveryAnswer,
     DiscoveryRequest,

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from ...process.program import PROGRAM
+from ...common.program import PROGRAM
 from ...protocol.join import JoinRequest, is_endpoint, is_node_name
 from ...raft.configuration import Configuration, Member, server_id_of
 from ...raft.types import ServerId

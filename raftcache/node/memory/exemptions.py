@@ -8,8 +8,8 @@ failed job may get back the state that it had before it was set aside.
 from collections.abc import Iterator
 from typing import Any, Final
 
-from ...formats.job_keys import DATA, JOBS, job_key, parse_key, parse_state
-from ...process.progress import with_progress
+from ...common.job_keys import DATA, JOBS, job_key, parse_key, parse_state
+from ...common.progress import with_progress
 from ...store.commands import (
     ClaimJob,
     Copy,

@@ -11,8 +11,8 @@ from typing import Any, Final
 
 import msgspec
 
+from ...common.progress import with_progress
 from ...limits import INT64_MIN
-from ...process.progress import with_progress
 from ...store.commands import Append, Copy, IncrFloat, Memory
 from ...store.long_double import TEXT_BYTES_MAX
 

@@ -13,9 +13,9 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from ...formats.inspect_replies import SLOW_MS, KeyCount, Sample, SlowRequest
+from ...common.inspect_replies import SLOW_MS, KeyCount, Sample, SlowRequest
+from ...common.progress import with_progress
 from ...operations import BACKGROUND_OPS, OPERATIONS
-from ...process.progress import with_progress
 from ...store.commands import (
     READS,
     Batch,

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
-from ...formats.inspect_replies import SLOW_MS
+from ...common.inspect_replies import SLOW_MS
 from ...metrics import Histogram
 from ...operations import BACKGROUND_OPS, OPERATIONS
 from ...raft.messages import AppendEntries, AppendEntriesResponse, Message

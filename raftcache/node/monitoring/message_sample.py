@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from ...narration.names import name_of
+from ...common.names import name_of
 from ...raft.messages import (
     AppendEntries,
     AppendEntriesResponse,

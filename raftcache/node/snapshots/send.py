@@ -8,8 +8,8 @@ follower has the snapshot. Errors are retried after a pause.
 from dataclasses import dataclass
 from functools import partial
 
+from ...common.names import name_of
 from ...errors import RaftCacheError
-from ...narration.names import name_of
 from ...protocol.peer import PeerFrame, SnapshotAck, SnapshotChunk, encode_peer_frame
 from ...raft.messages import InstallSnapshot
 from ...raft.state import ProgressState

@@ -16,7 +16,7 @@ from orchestrator.hosting import access
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.supervision.supervisor import Child
-from raftcache.health.links import cuts_between
+from raftcache.monitoring.health.links import cuts_between
 from tests.support.views import THREE_READY, FixedStatuses, node, view_of
 
 WON = {"term": 5, "reason": "election timeout", "votes": ["n2", "n3"], "won_ms": 1234.0}

@@ -24,7 +24,7 @@ from orchestrator.errors import UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.lifecycle.link_control import LinkPlan, plan_link
-from raftcache.health.links import Pair, cuts_between, describe_cuts, reachable_peers
+from raftcache.monitoring.health.links import Pair, cuts_between, describe_cuts, reachable_peers
 from raftcache.protocol.fault_rules import FaultRule
 from tests.support.views import THREE_READY
 

@@ -24,7 +24,7 @@ from raftcache.client import (
     Timeout,
     Unreachable,
 )
-from raftcache.client.connections import write_queue
+from raftcache.client.connections.blocking import write_queue
 from raftcache.client.requests.prefixes import keys_used
 from raftcache.operations import OPERATIONS
 from tests.support.clients import connected

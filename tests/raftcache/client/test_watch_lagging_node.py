@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.client.connections.transport import run_blocking
+from raftcache.client.connections.shared.transport import run_blocking
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.routing import OkReply, Routing
 from raftcache.client.requests.value_codecs import BYTES

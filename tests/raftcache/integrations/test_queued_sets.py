@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from raftcache.client import Timeout, Unreachable
-from raftcache.client.connections import write_queue
+from raftcache.client.connections.blocking import write_queue
 from raftcache.integrations import connection
 from raftcache.integrations.django import RaftCache
 from tests.support.fake_node import refusal

@@ -8,6 +8,7 @@ import pytest
 import zmq
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
+from raftcache.common.parent_watch import ParentWatch
 from raftcache.metrics import Counters
 from raftcache.node import loop as loops
 from raftcache.node.file_worker import Worker
@@ -16,7 +17,6 @@ from raftcache.node.loop import Loop, Resources, Sockets, Waker
 from raftcache.node.messages.outbox import Outgoing
 from raftcache.node.requests.router import CROWD
 from raftcache.node.scheduler import Scheduler, Task
-from raftcache.process.parent_watch import ParentWatch
 from raftcache.storage.memory import MemoryLog
 from raftcache.transport.client_socket import ClientSocket
 from raftcache.transport.event_socket import Publisher

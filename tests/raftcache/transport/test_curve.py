@@ -11,14 +11,14 @@ import pytest
 import zmq
 
 from orchestrator.hosting.credentials import CredentialFolder
-from raftcache.errors import KeyFileError
-from raftcache.formats.key_files import (
+from raftcache.common.key_files import (
     encrypt,
     read_client_keys,
     read_node_keys,
     read_trusted,
     require_keys,
 )
+from raftcache.errors import KeyFileError
 from raftcache.protocol.join import JoinRequest, encode_join_frame
 from raftcache.protocol.peer import PeerFrame, encode_peer_frame
 from raftcache.protocol.senders import sender_of

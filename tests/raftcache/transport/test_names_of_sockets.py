@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 import zmq
 
+from raftcache.common.parent_watch import ParentWatch
 from raftcache.node import main
-from raftcache.process.parent_watch import ParentWatch
 from raftcache.transport import socket_options
 from raftcache.transport.client_socket import ClientSocket
 from raftcache.transport.peer_sockets import PeerSockets

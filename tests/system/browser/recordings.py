@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 
-from raftcache.health.tracker import HealthTracker
+from raftcache.monitoring.health.tracker import HealthTracker
 
 SCENES = ("healthy", "partitioned", "leaderless", "scattered", "lossy")
 SCENE_MS = 4_000

@@ -12,8 +12,8 @@ from orchestrator.admin.data import queues
 from raftcache import AsyncClient, Client
 from raftcache.gateway.live.cache import _collect
 from raftcache.gateway.settings import NodeAddress
-from raftcache.inspection import topics
 from raftcache.limits import KEY_BYTES_MAX
+from raftcache.monitoring.inspection import topics
 from tests.support import hidden_problems as hidden
 from tests.support.shell import SMALL_LOG, cluster_in
 from tests.support.waiting import BOUND_S, wait_until

@@ -4,7 +4,7 @@ import os
 import sys
 
 from orchestrator.cli import main
-from raftcache.network.lost_hosts import limit_silence
+from raftcache.common.lost_hosts import limit_silence
 from raftcache.standalone.main import main as run_node
 
 SECONDS = 5

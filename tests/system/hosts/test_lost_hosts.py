@@ -9,9 +9,9 @@ import pytest
 
 from orchestrator.admin.observe.probe import Prober
 from raftcache.client import RequestError
-from raftcache.client.connections.event_subscription import EventSubscription
-from raftcache.formats.key_files import read_client_keys
-from raftcache.network.lost_hosts import limit_silence
+from raftcache.client.connections.shared.event_subscription import EventSubscription
+from raftcache.common.key_files import read_client_keys
+from raftcache.common.lost_hosts import limit_silence
 from tests.support.waiting import wait_until
 
 from . import short_silence

@@ -3,7 +3,7 @@
 import resource
 import sys
 
-from raftcache.process.parent_watch import ParentWatch
+from raftcache.common.parent_watch import ParentWatch
 
 if __name__ == "__main__":
     parent = ParentWatch()

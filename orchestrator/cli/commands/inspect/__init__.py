@@ -8,8 +8,10 @@ from typing import Any
 
 from raftcache import errors
 from raftcache.client.requests.steps import Pause, run_steps
-from raftcache.inspection import topics
-from raftcache.inspection.steps import (
+from raftcache.common.program import PROGRAM
+from raftcache.limits import KEY_BYTES_MAX, SAMPLE_MS_MAX
+from raftcache.monitoring.inspection import topics
+from raftcache.monitoring.inspection.steps import (
     ANSWER_SECONDS,
     EARLIER_RELEASE,
     Ask,
@@ -17,8 +19,6 @@ from raftcache.inspection.steps import (
     as_json,
     ask_all,
 )
-from raftcache.limits import KEY_BYTES_MAX, SAMPLE_MS_MAX
-from raftcache.process.program import PROGRAM
 
 from ....errors import TryAgain, UsageError
 from ....progress import ProgressNotes

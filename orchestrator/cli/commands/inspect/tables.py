@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
 
-from raftcache.formats.inspect_replies import KeyCount, QueueInfo, SlowRequest, Usage
-from raftcache.inspection.topics import Clients, ClientSession, Hot, Memory, Queues, Slow
-from raftcache.process.program import PROGRAM
+from raftcache.common.inspect_replies import KeyCount, QueueInfo, SlowRequest, Usage
+from raftcache.common.program import PROGRAM
+from raftcache.monitoring.inspection.topics import Clients, ClientSession, Hot, Memory, Queues, Slow
 
 from ....display import counted, shell_word
 from ....units import format_size

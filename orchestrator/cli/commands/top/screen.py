@@ -7,8 +7,8 @@ from textwrap import wrap
 
 import msgspec
 
-from raftcache.health.load import Load, LoadStats
-from raftcache.health.model import Health, NodeHealth
+from raftcache.monitoring.health.load import Load, LoadStats
+from raftcache.monitoring.health.model import Health, NodeHealth
 
 from ....units import format_size
 

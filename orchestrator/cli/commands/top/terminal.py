@@ -10,10 +10,10 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import closing
 
-from raftcache.health.history import History
-from raftcache.health.load import Load, LoadMeter
-from raftcache.health.model import Health
-from raftcache.narration.elections import Elections, explain
+from raftcache.monitoring.health.history import History
+from raftcache.monitoring.health.load import Load, LoadMeter
+from raftcache.monitoring.health.model import Health
+from raftcache.monitoring.narration.elections import Elections, explain
 
 from ....admin.cluster import endpoints
 from ....admin.observe.events import HOLD_MS, EventQueue, subscribe

@@ -1,6 +1,6 @@
 """The leader dies just after it has acknowledged a write."""
 
-from raftcache.narration.sentences import Rules
+from raftcache.monitoring.narration.sentences import Rules
 
 from .script import Script
 

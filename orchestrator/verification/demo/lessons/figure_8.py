@@ -3,7 +3,7 @@
 The steps have the letters, the nodes and the terms of the figure.
 """
 
-from raftcache.narration.sentences import Rules
+from raftcache.monitoring.narration.sentences import Rules
 from raftcache.raft.messages import AppendEntries, Message
 
 from ...simulation.world.calls import SimulatedCall

@@ -1,6 +1,6 @@
 """A leader is on the smaller side of a partition, while the other side elects its successor."""
 
-from raftcache.narration.sentences import Rules
+from raftcache.monitoring.narration.sentences import Rules
 
 from .script import Script
 

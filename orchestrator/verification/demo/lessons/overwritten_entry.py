@@ -1,6 +1,6 @@
 """A new leader replaces an entry that an earlier one could not commit."""
 
-from raftcache.narration.sentences import Rules
+from raftcache.monitoring.narration.sentences import Rules
 from raftcache.raft.messages import AppendEntries, Message
 
 from .script import Script

@@ -10,9 +10,9 @@ from typing import Any
 
 import msgspec
 
-from raftcache.health.model import NodeHealth
-from raftcache.health.tracker import timeline
-from raftcache.narration.names import name_of
+from raftcache.common.names import name_of
+from raftcache.monitoring.health.model import NodeHealth
+from raftcache.monitoring.health.tracker import timeline
 from raftcache.raft.messages import Message
 from raftcache.raft.state import RaftState
 from raftcache.raft.types import Entry, EntryKind, Role

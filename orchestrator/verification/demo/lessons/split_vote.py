@@ -1,6 +1,6 @@
 """Two candidates of one term get two votes each."""
 
-from raftcache.narration.sentences import Rules
+from raftcache.monitoring.narration.sentences import Rules
 from raftcache.raft.types import Role
 
 from .script import Script

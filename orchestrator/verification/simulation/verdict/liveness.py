@@ -7,7 +7,7 @@ membership changes must finish, and hosts that are no members any more are retir
 
 from random import Random
 
-from raftcache.narration.names import name_of
+from raftcache.common.names import name_of
 
 from ..cluster import SimulatedCluster, is_quiet
 from ..nemesis.injector import FaultInjector

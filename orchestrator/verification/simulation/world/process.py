@@ -12,6 +12,7 @@ from functools import partial
 from random import Random
 from typing import Any, NamedTuple, Protocol
 
+from raftcache.common.progress import listen_to_progress
 from raftcache.errors import DiskFailed, StateLost
 from raftcache.node.interfaces import Effects, NodeInfo, OpenedState
 from raftcache.node.join.joiner import Joiner, draw_claim
@@ -29,7 +30,6 @@ from raftcache.node.startup import (
     start_incarnation,
 )
 from raftcache.node.turn import LATE_ROUNDS_MAX, take_turn
-from raftcache.process.progress import listen_to_progress
 from raftcache.protocol.join import JoinAnswer
 from raftcache.raft.types import ServerId
 from raftcache.storage.memory import MemoryLog

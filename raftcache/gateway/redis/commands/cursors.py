@@ -4,7 +4,7 @@ import asyncio
 import secrets
 from typing import Final
 
-from ....formats.redis_state import CursorTable
+from ....common.redis_state import CursorTable
 from ..nodes import GRACE_SECONDS, Nodes
 from ..replies import ReplyError
 

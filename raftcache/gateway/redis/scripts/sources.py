@@ -10,7 +10,7 @@ import time
 from typing import Final
 
 from ....client.requests.wire_format import Fields
-from ....formats.redis_state import SCRIPTS_MAX, RecentValues
+from ....common.redis_state import SCRIPTS_MAX, RecentValues
 from ..commands.databases import unix_ms
 from ..nodes import Nodes, SharedRefresh
 from .sandbox import digest_of

@@ -5,9 +5,9 @@ from collections import deque
 import pytest
 
 from orchestrator.cli.commands.top.screen import KEYS, Screen
-from raftcache.health.links import cuts_between
-from raftcache.health.load import Load, LoadStats
-from tests.raftcache.health.clusters import judged, names
+from raftcache.monitoring.health.links import cuts_between
+from raftcache.monitoring.health.load import Load, LoadStats
+from tests.raftcache.monitoring.health.clusters import judged, names
 
 BUSY = {"operations": 1234567.0, "reads": 1234000.0, "writes": 567.0, "p99_ms": 1234.5}
 CACHE = {"cache_bytes": 2**27, "cache_bytes_max": 2**29, "hit_percent": 99.9, "evictions": 12.0}

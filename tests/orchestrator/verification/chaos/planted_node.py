@@ -12,8 +12,8 @@ from typing import Any
 
 import msgspec
 
+from raftcache.common.parent_watch import ParentWatch
 from raftcache.node.main import main
-from raftcache.process.parent_watch import ParentWatch
 from raftcache.store import machine
 from raftcache.store.commands import Get, Set, SetExpiring, SetWithOptions
 

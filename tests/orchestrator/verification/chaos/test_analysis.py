@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from orchestrator.verification.chaos.analysis import find_windows, gaps_ms
 from orchestrator.verification.chaos.faults import Fault
 from orchestrator.verification.checker.history import Operation
-from raftcache.narration.elections import Election
+from raftcache.monitoring.narration.elections import Election
 from tests.orchestrator.verification.checker.builders import op
 
 

@@ -16,7 +16,7 @@ from orchestrator.verification.chaos.faults import Fault
 from orchestrator.verification.chaos.link_faults import Links, plan
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.chaos.scenario import Step
-from raftcache.health.links import cuts_between
+from raftcache.monitoring.health.links import cuts_between
 from raftcache.protocol.fault_rules import FaultRule
 
 NAMES = ["n1", "n2", "n3"]

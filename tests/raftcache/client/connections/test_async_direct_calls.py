@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from raftcache.client import AsyncClient, Conflict, OutcomeUnknown, Timeout
-from raftcache.client.connections import async_direct_calls
-from raftcache.client.connections.async_connection import AsyncConnection
+from raftcache.client.connections.asyncio import direct_calls as async_direct_calls
+from raftcache.client.connections.asyncio.connection import AsyncConnection
 from tests.raftcache.client.scripted import ask
 from tests.support.clients import serving
 from tests.support.fake_node import refusal

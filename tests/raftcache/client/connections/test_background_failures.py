@@ -7,10 +7,12 @@ import threading
 import pytest
 
 from raftcache.client import AsyncNearCache, NearCache, State
-from raftcache.client.connections import async_session, blocking_session, threads
-from raftcache.client.connections.guard import Guard
-from raftcache.client.connections.session_manager import SessionManager
-from raftcache.client.connections.worker import Worker
+from raftcache.client.connections.asyncio import session as async_session
+from raftcache.client.connections.blocking import session as blocking_session
+from raftcache.client.connections.blocking.worker import Worker
+from raftcache.client.connections.shared import threads
+from raftcache.client.connections.shared.guard import Guard
+from raftcache.client.connections.shared.session_manager import SessionManager
 from raftcache.client.near import reads
 from raftcache.client.recipes.outages import Outage
 from raftcache.client.requests import sessions

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from raftcache.client import OverQuota
-from raftcache.client.connections.batching import BatchQueue
+from raftcache.client.connections.asyncio.batching import BatchQueue
 from raftcache.client.requests import clock
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.specs import RequestSpec

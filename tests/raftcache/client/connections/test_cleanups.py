@@ -4,7 +4,7 @@ import threading
 import time
 
 from raftcache.client import Client, Delete
-from raftcache.client.connections import driver_pool
+from raftcache.client.connections.blocking import driver_pool
 from raftcache.client.requests.steps import REQUESTS
 from tests.support.clients import serving
 from tests.support.fake_node import refusal

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from raftcache.client import Unreachable
-from raftcache.client.connections import descriptors
+from raftcache.client.connections.shared import descriptors
 from tests.support.clients import connected
 from tests.support.memory_node import MemoryNode
 from tests.support.node_scripts import what_is_open

@@ -15,9 +15,10 @@ import pytest
 from msgspec.structs import replace
 
 from raftcache.client import Client, Conflict, Get, OutcomeUnknown, Timeout
-from raftcache.client.connections import direct_calls, session_manager, threads
-from raftcache.client.connections.connection import Connection
-from raftcache.client.connections.worker import Worker
+from raftcache.client.connections.blocking import direct_calls
+from raftcache.client.connections.blocking.worker import Worker
+from raftcache.client.connections.shared import session_manager, threads
+from raftcache.client.connections.shared.connection import Connection
 from raftcache.client.requests import members
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.sessions import WINDOW, AllocatedNumbers

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 import zmq
 
-from raftcache.client.connections.event_subscription import EventSubscription
+from raftcache.client.connections.shared.event_subscription import EventSubscription
 
 WAIT_MS = 30_000
 

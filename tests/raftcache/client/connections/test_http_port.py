@@ -11,7 +11,7 @@ from aiohttp.test_utils import TestServer as HttpServer
 
 from raftcache import AsyncClient, Client
 from raftcache.client import Unreachable
-from raftcache.client.connections.connection import Connection
+from raftcache.client.connections.shared.connection import Connection
 from tests.support.waiting import BOUND_S, async_wait_until
 
 

@@ -15,7 +15,7 @@ from contextlib import suppress
 import pytest
 
 from raftcache.client import AsyncClient, Client, Get, RequestError, Set, State, recipes
-from raftcache.client.connections import threads
+from raftcache.client.connections.shared import threads
 from raftcache.client.recipes import AsyncLock, Election, Lock
 from raftcache.client.requests.response_times import Options
 from tests.support.clients import connected

@@ -8,10 +8,10 @@ import zmq
 
 from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.client.client_key import ClientKey
-from raftcache.client.connections import http_ports
-from raftcache.client.connections.blocking_transport import BlockingTransport
-from raftcache.client.connections.connection import Connection
-from raftcache.formats.key_files import read_node_keys
+from raftcache.client.connections.blocking.transport import BlockingTransport
+from raftcache.client.connections.shared import http_ports
+from raftcache.client.connections.shared.connection import Connection
+from raftcache.common.key_files import read_node_keys
 from tests.support.waiting import wait_until
 
 

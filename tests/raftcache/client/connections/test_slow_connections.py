@@ -8,7 +8,7 @@ import pytest
 import zmq
 
 from raftcache.client import Unreachable
-from raftcache.client.connections import connection
+from raftcache.client.connections.shared import connection
 from raftcache.client.requests.response_times import Options
 from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, found, leader_at, refusal

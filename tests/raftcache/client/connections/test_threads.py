@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import pytest
 
 from raftcache.client import Client, OutcomeUnknown, Unreachable
-from raftcache.client.connections import driver_pool
+from raftcache.client.connections.blocking import driver_pool
 from raftcache.client.requests.sessions import WINDOW
 from tests.support.clients import serving
 from tests.support.fake_node import FakeNode, Request

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import zmq
 
 from raftcache.client import AsyncClient, Client
-from raftcache.client.connections.zmq_context import ZmqContext
+from raftcache.client.connections.shared.zmq_context import ZmqContext
 from tests.support.clients import serving
 from tests.support.node_scripts import assert_nothing_is_left, what_is_open
 

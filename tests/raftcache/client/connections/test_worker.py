@@ -8,8 +8,8 @@ from threading import get_ident
 
 import pytest
 
-from raftcache.client.connections.blocking_transport import Interrupted, now_ms
-from raftcache.client.connections.worker import Worker
+from raftcache.client.connections.blocking.transport import Interrupted, now_ms
+from raftcache.client.connections.blocking.worker import Worker
 from raftcache.errors import Unreachable
 from tests.support.waiting import wait_until
 

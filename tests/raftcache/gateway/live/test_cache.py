@@ -6,7 +6,7 @@ import pytest
 
 from raftcache.client.requests.steps import Pause
 from raftcache.gateway.live import cache
-from raftcache.inspection import topics
+from raftcache.monitoring.inspection import topics
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Running
 

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from orchestrator.files import format_json
 from orchestrator.hosting.credentials import CredentialFolder, new_pair
+from raftcache.common.key_files import TRUSTED_FILE, TrustedClient, read_node_keys, read_trusted
 from raftcache.errors import KeyFileError
-from raftcache.formats.key_files import TRUSTED_FILE, TrustedClient, read_node_keys, read_trusted
 from raftcache.node.access import access
 from raftcache.node.access.access import Access
 from raftcache.transport.curve import CLIENTS, PEERS

@@ -7,9 +7,9 @@ import pytest
 
 from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.run import RunOptions, run_seed
+from raftcache.common.progress import ITEMS_PER_REPORT, report_progress
 from raftcache.node.leadership import busy_heartbeats
 from raftcache.node.leadership.busy_heartbeats import BusyHeartbeats
-from raftcache.process.progress import ITEMS_PER_REPORT, report_progress
 from raftcache.store import machine
 from tests.support.effort import scaled
 from tests.support.simulated_nodes import elections, lose, ready

@@ -6,10 +6,10 @@ import pytest
 
 from orchestrator.hosting.supervision.supervisor import NEVER_RESTARTED
 from orchestrator.verification.simulation.cluster import SimulatedCluster
+from raftcache.common.parent_watch import ParentWatch
 from raftcache.node import main
 from raftcache.node.maintenance.state_check import GRID
 from raftcache.node.settings_file import Settings
-from raftcache.process.parent_watch import ParentWatch
 from raftcache.raft.types import EntryKind
 from raftcache.store.commands import (
     COMMAND_VERSION,

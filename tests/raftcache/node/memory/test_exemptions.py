@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.profile import Profile
-from raftcache.formats.job_keys import DATA, JOBS, encode_state, job_key
+from raftcache.common.job_keys import DATA, JOBS, encode_state, job_key
 from tests.support.simulated_nodes import alarms, elected, ready
 
 from .full_cache import limit, weight

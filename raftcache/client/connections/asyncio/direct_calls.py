@@ -1,0 +1,148 @@
+"""Sends the first request of a call without a task, and reports its success as the reply arrives.
+
+Nearly every call ends with that reply. In any other case a task continues the call, as if it had
+sent the request itself. The blocking client has a module of the same name.
+"""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, Final, TypeAlias
+
+from ...requests import wire_format
+from ...requests.clock import now_ms
+from ...requests.response_times import work_ms
+from ...requests.routing import Kind, OkReply
+from ...requests.sessions import AllocatedNumbers
+from ...requests.specs import RequestSpec
+from ...requests.wire_format import Fields
+from ..shared.session_manager import Numbered, SessionManager
+from ..shared.transport import DIRECT_WAIT_MS
+from .connection import Report
+from .transport import AsyncTransport, FirstRequest
+
+WORK_MS_MAX: Final = 10
+"""A request that needs more time has a task, so that later ones know that they wait for it."""
+
+Deliver: TypeAlias = Callable[[Fields | BaseException], None]
+"""Receives the successful reply or the error. It is called again if it has raised an exception."""
+
+_READ, _ONCE = Kind.READ, Kind.ONCE
+
+
+def is_last_callback(loop: asyncio.AbstractEventLoop) -> bool:
+    """Return whether the loop is known to have nothing else to run, so no call can join this."""
+    return not getattr(loop, "_ready", True)
+
+
+def _is_complete(reply: Fields) -> bool:
+    """Return whether each write of a numbered request has succeeded, and has its result."""
+    return all(one["ok"] and "reply_dropped" not in one for one in reply.get("results", [reply]))
+
+
+class _Attempt(FirstRequest):
+    spec: RequestSpec[Any]
+    deadline_ms: float
+    work_ms: float
+    numbered: Numbered | None
+    deliver: Deliver
+
+    def release(self) -> None:
+        """Let the cluster reject the write if it arrives late."""
+        if self.numbered is not None:
+            self.numbered.numbers.settle()
+
+
+class AsyncDirectCalls:
+    """The calls of a client that have no task."""
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, transport: AsyncTransport, sessions: SessionManager
+    ) -> None:
+        self._loop, self._transport, self._sessions = loop, transport, sessions
+        self._routing = transport.routing
+        self._attempts: dict[int, _Attempt] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._timer_ms = 0.0
+        """When tasks take over the calls that are in flight then. A timer for each is slower."""
+
+    def send(self, spec: RequestSpec[Any], deadline_ms: float, deliver: Deliver) -> bool:
+        """Send a call for the leader if that is possible at once; return whether it was sent."""
+        routing, kind, fields, now = self._routing, spec.kind, spec.fields, now_ms()
+        connection = self._transport.connections.get(routing.steady_endpoint(now, any_node=False))
+        work, numbered = work_ms(fields) + routing.work_ms, None
+        if connection is None or work > WORK_MS_MAX or deadline_ms < now + DIRECT_WAIT_MS:
+            return False
+        if kind is not _READ and self._sessions.exactly_once:
+            if (numbered := self._sessions.try_number(fields, AllocatedNumbers())) is None:
+                return False
+            kind, fields = _ONCE, numbered.fields
+        elif kind is not _READ and connection.has_ended():  # the write could not be repeated
+            return False
+        request_id = self._transport.next_id()
+        timeout_ms = routing.timeout_ms(kind, connection.endpoint, deadline_ms - now, work)
+        try:
+            request = wire_format.encode_request(
+                spec.op, fields, request_id=request_id, timeout_ms=timeout_ms
+            )
+        except Exception:  # noqa: BLE001 - the caller gets this error in the usual way
+            return False
+        if now >= self._timer_ms:
+            self._loop.call_later(DIRECT_WAIT_MS / 1_000, self.continue_all)
+            self._timer_ms = now + DIRECT_WAIT_MS
+        attempt = _Attempt(
+            request_id, connection, now, [], spec, deadline_ms, work, numbered, deliver
+        )
+        is_sent = False
+        try:
+            self._attempts[request_id] = attempt
+            is_sent = connection.send_now(request_id, request, self._on_outcome, now)
+        finally:
+            if not is_sent:  # or interrupted by a signal handler: then nobody waits for it
+                self._attempts.pop(request_id, None)
+                attempt.release()
+        return is_sent
+
+    def continue_all(self) -> set[asyncio.Task[None]]:
+        """Let tasks continue the calls that are in flight, and return all tasks."""
+        self._timer_ms = 0
+        for request_id in [*self._attempts]:
+            self._start_task(request_id)
+        return self._tasks
+
+    def abandon(self) -> None:
+        """Release the calls that were in flight when the loop was closed."""
+        for attempt in self._attempts.values():
+            attempt.release()
+
+    def _on_outcome(self, report: Report) -> None:
+        request_id, outcome, reply = report
+        if (attempt := self._attempts.get(request_id)) is None:
+            return
+        attempt.reports.append(report)
+        numbered = attempt.numbered
+        if type(outcome) is not OkReply or (numbered and not _is_complete(reply)):
+            self._start_task(request_id)
+            return
+        attempt.deliver(reply)  # first, because the caller waits for nothing else
+        attempt.release()
+        del self._attempts[request_id]
+        routing, now = self._routing, now_ms()
+        routing.on_contact(attempt.connection.endpoint, outcome.leader, now, through_leader=True)
+        if numbered is not None or attempt.spec.kind is _READ:
+            routing.response_times.learn(max(0, now - attempt.sent_ms - attempt.work_ms))
+
+    def _start_task(self, request_id: int) -> None:
+        self._tasks.add(task := self._loop.create_task(self._continue(request_id)))
+        task.add_done_callback(self._tasks.discard)
+
+    async def _continue(self, request_id: int) -> None:
+        if (attempt := self._attempts.pop(request_id, None)) is None:
+            return  # it has ended meanwhile, or has another task
+        outcome: Fields | BaseException
+        try:
+            outcome = await self._sessions.send(
+                self._transport, attempt.spec, attempt.deadline_ms, attempt.numbered, attempt
+            )
+        except BaseException as error:  # noqa: BLE001 - the caller must receive any error
+            outcome = error
+        attempt.deliver(outcome)

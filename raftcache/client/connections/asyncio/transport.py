@@ -1,0 +1,151 @@
+"""Sends the requests of the asyncio client, many calls at a time.
+
+``routing`` decides which node to ask. All calls of a client share one connection per node.
+"""
+
+import asyncio
+import contextlib
+import itertools
+from collections.abc import Callable
+
+import msgspec
+import zmq
+
+from ....errors import OutcomeUnknown
+from ...requests import routing, wire_format
+from ...requests.clock import left_s, now_ms
+from ...requests.wire_format import Fields
+from ..shared.descriptors import reason_of
+from ..shared.zmq_context import ZmqContext
+from .connection import AsyncConnection, Report
+
+RETIRED_MAX = 8
+"""How many connections are kept for late replies. Then the oldest is closed."""
+
+_PAUSE_ID = 0
+
+
+class FirstRequest(msgspec.Struct):
+    """A request that was sent before its call had a task, and what was reported about it."""
+
+    id: int
+    connection: AsyncConnection
+    sent_ms: float
+    reports: list[Report]
+
+    def adopt(self, call: routing.Call, report: Callable[[Report], None]) -> int:
+        """Make it the first request of ``call``, whose outcomes ``report`` gets; return its id."""
+        step = call.send_to(self.connection.endpoint, self.sent_ms)
+        if self.reports:
+            report(self.reports[0])
+        else:
+            self.connection.expect(self.id, step, report)
+        return self.id
+
+
+class AsyncTransport:
+    """The connections to all nodes, and the calls that use them."""
+
+    def __init__(self, routing_: routing.Routing) -> None:
+        self.routing = routing_
+        self.next_id = itertools.count(_PAUSE_ID + 1).__next__
+        self.connections: dict[str | None, AsyncConnection] = {}
+        self._retired: list[AsyncConnection] = []
+        self._context = ZmqContext()
+        self._is_closed = False
+
+    @property
+    def closed(self) -> bool:
+        """Whether :meth:`close` was called, or the connections are those of a parent process."""
+        return self._is_closed or self._context.is_inherited
+
+    async def perform(
+        self, call: routing.Call, op: str, fields: Fields, first: FirstRequest | None = None
+    ) -> Fields:
+        """Send one call, or continue it after ``first``, and return its successful reply.
+
+        Raises:
+            RequestError: The call failed. The class says whether it may have taken effect.
+        """
+        loop = asyncio.get_running_loop()
+        outcomes: asyncio.Queue[Report] = asyncio.Queue()
+        sent: dict[int, AsyncConnection] = {} if first is None else {first.id: first.connection}
+        try:
+            call.begin(fields)
+            current = None if first is None else first.adopt(call, outcomes.put_nowait)
+            while True:
+                # Earlier requests may still be answered.
+                while current is not None and not call.is_redirected:
+                    request_id, outcome, reply = await outcomes.get()
+                    current = None if request_id == current else current
+                    if outcome is not None and call.settle(
+                        now_ms(), outcome, sent[request_id].endpoint
+                    ):
+                        return reply
+                self._check_open(call)
+                for endpoint in call.to_connect_ahead(one.endpoint for one in sent.values()):
+                    with contextlib.suppress(zmq.ZMQError):  # reported when the node is asked
+                        self._connection(loop, endpoint)
+                step = call.next_step(now_ms())
+                if isinstance(step, routing.Pause):
+                    current = _PAUSE_ID
+                    loop.call_later(
+                        left_s(step.until_ms), outcomes.put_nowait, (_PAUSE_ID, None, {})
+                    )
+                else:
+                    current = self.next_id()
+                    request = wire_format.encode_request(
+                        op, fields, request_id=current, timeout_ms=step.timeout_ms
+                    )
+                    try:
+                        sent[current] = connection = self._connection(loop, step.endpoint)
+                    except zmq.ZMQError as error:
+                        call.settle(now_ms(), routing.NotSent(reason_of(error)), step.endpoint)
+                        current = None
+                    else:
+                        connection.submit(call, current, request, step, outcomes.put_nowait)
+        finally:
+            call.end()
+            for request_id, connection in sent.items():
+                connection.forget(request_id)
+
+    async def sleep(self, seconds: float) -> None:
+        """Wait for this many seconds."""
+        await asyncio.sleep(seconds)
+
+    def _check_open(self, call: routing.Call) -> None:
+        if self.closed:
+            if call.in_doubt:
+                raise OutcomeUnknown("this AsyncClient was closed before an answer came")
+            raise ValueError("this AsyncClient is closed")
+
+    def close(self) -> None:
+        """Close all connections. Calls that are waiting fail."""
+        self._is_closed = True
+        for connection in [*self.connections.values(), *self._retired]:
+            connection.close()
+        self._retired.clear()
+        self._context.end()
+
+    def abandon(self) -> None:
+        """Close all connections after their event loop, which has ended all calls."""
+        self._is_closed = True
+        self._context.end()
+
+    def _connection(self, loop: asyncio.AbstractEventLoop, endpoint: str) -> AsyncConnection:
+        connection = self.connections.get(endpoint)
+        if connection is None:
+            assert not self._is_closed, "a closed client sends nothing"
+            connection = AsyncConnection(
+                loop, self._context, endpoint, self._on_retired, self.routing
+            )
+            self.connections[endpoint] = connection
+        return connection
+
+    def _on_retired(self, connection: AsyncConnection) -> None:
+        retired = dict.fromkeys([*self._retired, connection])
+        self._retired = [one for one in retired if not one.closed]
+        if self.connections.get(connection.endpoint) is connection:
+            del self.connections[connection.endpoint]
+        if len(self._retired) > RETIRED_MAX:
+            self._retired.pop(0).close()

@@ -1,0 +1,64 @@
+"""Connections that are used in the background, apart from the calls of their client."""
+
+import contextlib
+from _socket import socketpair  # gevent replaces that of `socket`
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from ...client_key import ClientKey
+from ...requests.routing import Routing
+from .transport import BlockingTransport
+from .worker import Worker
+
+
+class BackgroundTransport(BlockingTransport):
+    """A transport with a worker thread of its own. Any thread can close it at once.
+
+    A socket pair ends a wait for a reply, and not a lock, because an interrupted thread could leave
+    a lock locked. Writing to a closed socket object fails safely, while a closed file descriptor
+    could be reused by another file.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        endpoints: Sequence[str],
+        key: ClientKey | None = None,
+        on_idle: Callable[[], float | None] | None = None,
+    ) -> None:
+        # The bound method keeps the connections alive until the thread has ended.
+        self.worker = Worker(name, on_idle or self._on_idle)
+        self.is_closed = False
+        self._pair: tuple[Any, ...] = ()
+        """The reading and the writing socket, from the first connection on."""
+        super().__init__(Routing(endpoints, key=key), self._is_active)
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether it was created before a fork: its thread and connections are the parent's."""
+        return self._context.is_inherited
+
+    def close(self, *, wait: bool = True) -> None:
+        """End the current call, the thread and the connections; again this has no effect."""
+        if self.is_inherited:
+            return
+        self.is_closed = True
+        with contextlib.suppress(OSError, IndexError):
+            self._pair[1].send(b"!")
+        self.worker.stop(self._close, wait=wait)
+
+    def _close(self) -> None:
+        super().close()
+        for one in self._pair:
+            one.close()
+
+    def _cancel_fd(self) -> int:
+        self._pair = self._pair or socketpair()
+        return int(self._pair[0].fileno())
+
+    def _on_idle(self) -> float | None:
+        """Do background work, as described in :class:`Worker`."""
+        return None
+
+    def _is_active(self) -> bool:
+        return not self.is_closed and self.worker.is_wanted

@@ -1,0 +1,223 @@
+"""Sends the first request of a call in the caller's thread, over a connection that is open.
+
+Nearly every call ends with the reply to it. In any other case the worker continues the call, as if
+it had sent that request itself (:mod:`.worker`). So only the worker connects, opens sessions and
+decides what to repeat. A :class:`Driver` has both the connections and the worker.
+
+A signal handler can run between any two instructions of this file. It may raise an exception, use
+the client, or close it. Rules of this file:
+
+- Nothing here waits for a lock, or holds one that others wait for.
+- A connection belongs to whoever has taken it from the transport. It is put back only after a
+  complete reply, so no call receives a part of another's.
+- Shared state changes only by single assignments, each of which leaves it consistent.
+- A successful call runs no destructor, because Python would ignore a KeyboardInterrupt in it.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, TypeVar
+
+from ....errors import OutcomeUnknown, Timeout, Unreachable
+from ...requests import wire_format
+from ...requests.clock import now_ms
+from ...requests.members import MEMBERS_ID
+from ...requests.response_times import work_ms
+from ...requests.routing import Kind, Routing
+from ...requests.sessions import AllocatedNumbers
+from ...requests.specs import RequestSpec
+from ...requests.wire_format import Fields
+from ..shared.connection import Connection
+from ..shared.session_manager import Numbered, SessionManager
+from ..shared.threads import allocate_lock, get_ident
+from ..shared.transport import DIRECT_WAIT_MS, Work, run_blocking
+from .transport import CLOSED_IN_FLIGHT, BlockingTransport, FirstRequest, Interrupted
+from .worker import Worker
+
+T = TypeVar("T")
+
+
+_READ, _MUTATION, _ONCE = Kind.READ, Kind.MUTATION, Kind.ONCE
+"""Faster than the attributes of an enumeration."""
+
+
+class _Attempt(FirstRequest):
+    """A first request, and what must be released if its call is interrupted."""
+
+    numbers: AllocatedNumbers | None = None
+    numbered: Numbered | None = None
+    owner: dict[None, str] = {}  # noqa: RUF012 - each struct gets its own
+
+    def claim(self, claimant: str) -> bool:
+        """Claim it: the worker to continue, or the caller to abandon it. Only one succeeds."""
+        return self.owner.setdefault(None, claimant) == claimant
+
+    def release(self) -> None:
+        """Drop unsent data, and let the cluster reject the write if it arrives late."""
+        if self.numbers is not None:
+            self.numbers.settle()
+        if self.connection is not None:
+            self.connection.close()
+
+
+class Driver:
+    """A worker and its connections, for the calls of one thread at a time.
+
+    The worker may be busy during a direct call. ``callees`` are the threads that run a call of the
+    client at present.
+    """
+
+    def __init__(
+        self,
+        routing: Routing,
+        sessions: SessionManager,
+        callees: set[int],
+        on_idle: Callable[[], float | None] = lambda: None,
+    ) -> None:
+        self.worker = worker = Worker("raftcache-calls", on_idle)
+        self.transport = BlockingTransport(routing, lambda: worker.is_wanted)
+        self._routing = routing
+        self._callees = callees
+        self._sessions = sessions
+        self._spare_numbers: AllocatedNumbers | None = None
+        """Used again for the next write, so that its destructor does not run."""
+        self._is_active = False
+        """Whether the caller may be using a socket."""
+        self._is_closed = False
+        self._closing = allocate_lock()
+
+    def send(self, spec: RequestSpec[Any], deadline_ms: float) -> Fields | None:
+        """Send one call and return its successful reply. None: nothing was sent."""
+        if self._is_active:  # a signal handler or a destructor calls in the middle of another call
+            return None
+        attempt = _Attempt()
+        try:
+            self._is_active = True  # before the check, because `close` does both in reverse order
+            is_done = self.worker.is_free and self._try(attempt, spec, deadline_ms)
+            self._is_active = False
+            if self._is_closed:
+                self.close()
+            if is_done or attempt.connection is None:
+                return attempt.reply
+            by_ms = max(deadline_ms, now_ms() + DIRECT_WAIT_MS)
+            return self.worker.do(partial(self._continue, attempt, spec, deadline_ms), by_ms)
+        except BaseException as error:
+            self._is_active = False
+            self._abandon(attempt, spec, error)
+            raise
+
+    def run(self, work: Work[T]) -> T:
+        """Run a coroutine function with the transport. This is a job of the worker."""
+        ident = get_ident()
+        self._callees.add(ident)
+        try:
+            return run_blocking(work(self.transport))
+        finally:
+            self._callees.discard(ident)
+
+    def stop(self, *, wait: bool = True) -> None:
+        """End the current call and the thread, and close the connections."""
+        self.worker.stop(self.close, wait=wait)
+
+    def close(self) -> None:
+        """Close the connections. If the caller is using one, it does so when it has finished.
+
+        This can't wait for the caller, whose signal handler may be waiting for this.
+        """
+        self._is_closed = True
+        if not self._is_active and self._closing.acquire(False):
+            self.transport.close()
+
+    def _try(self, attempt: _Attempt, spec: RequestSpec[Any], deadline_ms: float) -> bool:
+        """Send the request if that is possible at once; return whether the call is complete.
+
+        If it is not, ``attempt`` has a connection exactly if the request was sent.
+        """
+        routing, kind, fields = self._routing, spec.kind, spec.fields
+        attempt.sent_ms = now = now_ms()
+        endpoint = routing.steady_endpoint(now, any_node=spec.any_node)
+        if endpoint is None or spec.pinned is not None or now >= deadline_ms:
+            return False
+        if kind is not _READ and self._sessions.exactly_once:
+            numbered = None if "ops" in fields else self._number(attempt, fields)
+            if numbered is None:
+                return False
+            kind, fields = _ONCE, numbered.fields
+        work = work_ms(fields)
+        attempt.id = self.transport.next_id()
+        timeout_ms = routing.timeout_ms(kind, endpoint, deadline_ms - now, work)
+        request = wire_format.encode_request(
+            spec.op, fields, request_id=attempt.id, timeout_ms=timeout_ms
+        )
+        attempt.connection = connection = self.transport.take(endpoint)
+        is_sent = connection is not None and self._send(connection, kind, request, now)
+        if is_sent and not self._await_success(attempt, min(deadline_ms, now + DIRECT_WAIT_MS)):
+            return False
+        if connection is not None:
+            attempt.connection = None
+            self.transport.put_back(connection)
+        if attempt.numbers is not None:
+            attempt.numbers.settle()
+            self._spare_numbers, attempt.numbers = attempt.numbers, None
+        if is_sent and kind is not _MUTATION:
+            taken_ms = now_ms() - now - work
+            routing.response_times.learn(taken_ms if taken_ms > 0 else 0.0)
+        return is_sent
+
+    def _number(self, attempt: _Attempt, fields: Fields) -> Numbered | None:
+        attempt.numbers = self._spare_numbers or AllocatedNumbers()
+        self._spare_numbers = None
+        attempt.numbered = self._sessions.try_number(fields, attempt.numbers)
+        if attempt.numbered is None:
+            self._spare_numbers, attempt.numbers = attempt.numbers, None
+        return attempt.numbered
+
+    def _send(self, connection: Connection, kind: Kind, request: bytes, now: float) -> bool:
+        """Return whether the request was sent. One that can't be repeated needs more care."""
+        if not connection.has_answered or (kind is _MUTATION and connection.has_ended()):
+            return False
+        self._routing.nodes.ask(connection, self._routing.leader, now)
+        return connection.try_send(request)
+
+    def _await_success(self, attempt: _Attempt, by_ms: float) -> bool:
+        """Return whether the node replies with a success that changes nothing in the routing."""
+        assert attempt.connection is not None, "the request was sent"
+        while (frame := attempt.connection.await_frame(by_ms)) is not None:
+            reply = wire_format.decode_reply(frame) or {}
+            if reply.get("id") == attempt.id:
+                attempt.reply = reply
+                is_success = reply["ok"] and "reply_dropped" not in reply
+                return is_success and wire_format.leader_of(reply) == self._routing.leader
+            if reply.get("id") == MEMBERS_ID:
+                self._routing.nodes.learn(reply)
+            else:
+                attempt.strays += 1
+        return False
+
+    def _continue(self, attempt: _Attempt, spec: RequestSpec[Any], deadline_ms: float) -> Fields:
+        if not attempt.claim("worker"):
+            raise Interrupted
+        numbered, attempt.numbered, attempt.numbers = attempt.numbered, None, None
+        return self.run(
+            lambda transport: self._sessions.send(transport, spec, deadline_ms, numbered, attempt)
+        )
+
+    def _abandon(self, attempt: _Attempt, spec: RequestSpec[Any], error: BaseException) -> None:
+        """Release what an interrupted call holds, unless the worker has continued it.
+
+        Raises:
+            IndefiniteError: ``error`` says that nothing was sent, but the request was.
+        """
+        is_sent = False
+        if attempt.claim("caller"):
+            is_sent = attempt.connection is not None
+            attempt.release()
+        if self._is_closed:
+            self.close()
+        if is_sent and isinstance(error, Interrupted) and spec.kind is not _READ:
+            raise OutcomeUnknown(CLOSED_IN_FLIGHT) from None
+        if is_sent and isinstance(error, Unreachable):
+            advice = "; it may have been done: read before you write again"
+            raise Timeout(
+                f"no node answered by the deadline{'' if spec.kind is _READ else advice}"
+            ) from None

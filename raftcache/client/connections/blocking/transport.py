@@ -1,0 +1,327 @@
+"""Sends the requests of the blocking client, one call at a time, with one connection per node.
+
+``routing`` decides which node to ask. If a node does not reply in time, its connection stays
+open until the call ends, because the reply may still arrive. Then the connection is closed, and
+unsent data is dropped.
+
+Another thread may send a first request meanwhile (:mod:`.direct_calls`). So whoever uses a
+connection takes it out of the idle ones before.
+"""
+
+import contextlib
+import itertools
+import math
+from collections.abc import Callable
+
+import msgspec
+import zmq
+
+from ....errors import OutcomeUnknown
+from ...requests import routing, specs, wire_format
+from ...requests.clock import now_ms
+from ...requests.members import MEMBERS_ID
+from ...requests.wire_format import Fields
+from ..shared.connection import Connection
+from ..shared.descriptors import reason_of
+from ..shared.threads import sleep
+from ..shared.zmq_context import ZmqContext
+
+CHECK_MS = 200
+"""How often a waiting call checks whether it was cancelled. Smaller: more wakeups."""
+_STATUS_MS = 1_000
+"""How long a node may take to report its cluster id."""
+CLOSED_IN_FLIGHT = "the client was closed before an answer came"
+
+
+class Interrupted(Exception):  # noqa: N818 - an event, and nobody's error
+    """The call was cancelled, or the client was closed."""
+
+
+class FirstRequest(msgspec.Struct):
+    """The first request of a call, which the caller has sent itself."""
+
+    id: int = 0
+    sent_ms: float = 0
+    connection: Connection | None = None
+    reply: Fields | None = None
+    strays: int = 0
+
+
+class BlockingTransport:
+    """Sends calls one after the other, in one thread.
+
+    It raises Interrupted if ``is_wanted`` returns false, which it checks regularly.
+    """
+
+    def __init__(self, routing_: routing.Routing, is_wanted: Callable[[], bool]) -> None:
+        self.routing = routing_
+        self.last_endpoint = ""
+        """The node whose reply was processed last."""
+        self.foreign: set[str] = set()
+        """The endpoints whose nodes have reported another id than ``routing.cluster_id``."""
+        self._unchecked: set[str] = set()
+        """The endpoints with a new connection, over which no cluster id has been reported yet."""
+        self._is_wanted = is_wanted
+        self.next_id = itertools.count(1).__next__
+        self._connections: dict[str, Connection] = {}
+        """Those that nobody is using."""
+        self._unanswered: dict[int, Connection] = {}
+        """The connections of unanswered requests of the current call, by request id. They are
+        closed at its end, so that nothing is sent or answered late."""
+        self._strays = 0
+        """How many unrelated frames have arrived during the current step."""
+        self._context = ZmqContext()
+
+    async def perform(
+        self, call: routing.Call, op: str, fields: Fields, first: FirstRequest | None = None
+    ) -> Fields:
+        """Do the same as :meth:`send`, for the coroutines that both clients share."""
+        return self.send(call, op, fields, first)
+
+    async def sleep(self, seconds: float) -> None:
+        """Wait for this many seconds; then raise Interrupted if the call was cancelled."""
+        sleep(seconds)
+        self.check_cancelled()
+
+    def send(
+        self, call: routing.Call, op: str, fields: Fields, first: FirstRequest | None = None
+    ) -> Fields:
+        """Send one call, or continue it after ``first``, and return its successful reply.
+
+        Raises:
+            RequestError: The call failed. The class says whether it may have taken effect.
+            Interrupted: The call was cancelled.
+        """
+        try:
+            call.begin(fields)
+            reply = None if first is None else self._resume(call, first)
+            while reply is None:
+                self.check_cancelled()
+                asked = (connection.endpoint for connection in self._unanswered.values())
+                for endpoint in call.to_connect_ahead(asked):
+                    with contextlib.suppress(OSError, zmq.ZMQError):  # reported when it is asked
+                        self.put_back(self._connection(endpoint))
+                step, self._strays = call.next_step(now_ms()), 0
+                if isinstance(step, routing.Pause):
+                    reply = self._listen(call, step.until_ms)
+                else:
+                    reply = self._ask(call, step, op, fields)
+        except Interrupted:
+            if call.kind is not routing.Kind.READ and (call.in_doubt or self._unanswered):
+                raise OutcomeUnknown(CLOSED_IN_FLIGHT) from None
+            raise
+        finally:
+            call.end()
+            for connection in self._unanswered.values():
+                connection.close()
+            self._unanswered.clear()
+        return reply
+
+    def take(self, endpoint: str) -> Connection | None:
+        """Return the idle connection to a node, if there is one. Nobody else uses it then."""
+        return self._connections.pop(endpoint, None)
+
+    def put_back(self, connection: Connection) -> None:
+        """Keep a connection without unanswered requests for later calls, unless there is one."""
+        if self._connections.setdefault(connection.endpoint, connection) is not connection:
+            connection.close()
+
+    def close(self) -> None:
+        """Close all connections, in the thread that sends calls or after that thread has ended."""
+        for connection in self._connections.values():
+            connection.close()
+        self._connections.clear()
+        self._context.end()
+
+    def _cancel_fd(self) -> int | None:
+        """Return a file descriptor that ends every wait at once when it becomes readable."""
+        return None
+
+    def _resume(self, call: routing.Call, first: FirstRequest) -> Fields | None:
+        """Process the first request like one of :meth:`_ask`."""
+        connection = first.connection
+        assert connection is not None, "it was sent"
+        step = call.send_to(connection.endpoint, first.sent_ms)
+        self._unanswered[first.id], self._strays = connection, first.strays
+        if first.reply is None:
+            return self._listen(call, step.answer_by_ms, connection)
+        return first.reply if self._settle(call, first.id, specs.outcome_of(first.reply)) else None
+
+    def _ask(
+        self, call: routing.Call, step: routing.Send, op: str, fields: Fields
+    ) -> Fields | None:
+        """Send one request. Return the reply if it completes the call."""
+        request_id = fields.get("id", self.next_id())  # in `member_add`, the name of the member
+        request = wire_format.encode_request(
+            op, fields, request_id=request_id, timeout_ms=step.timeout_ms
+        )
+        endpoint, answer_by_ms = step.endpoint, step.answer_by_ms
+        try:
+            connection = self._connection(endpoint)
+        except (OSError, zmq.ZMQError) as error:
+            call.settle(now_ms(), routing.NotSent(reason_of(error)), endpoint)
+            return None
+        try:
+            if self.routing.cluster_id is not None and endpoint in self._unchecked:
+                wait_ms = _left_ms(answer_by_ms)
+                if not self._check_cluster_id(call, connection, step):
+                    return None
+                answer_by_ms = now_ms() + wait_ms
+            if not self._try_send(call, connection, request):
+                reply = self._await_connection(call, connection, step.connect_by_ms)
+                if reply is not None:
+                    return reply
+                if call.is_redirected or not self._try_send(call, connection, request):
+                    self._settle_not_sent(call, connection)
+                    return None
+            self._unanswered[request_id] = connection
+        finally:
+            if connection not in self._unanswered.values() and not connection.is_closed:
+                self.put_back(connection)
+        return self._listen(call, answer_by_ms, connection)
+
+    def _check_cluster_id(
+        self, call: routing.Call, connection: Connection, step: routing.Send
+    ) -> bool:
+        """Return whether a node reports the expected id; if not, settle the step as not sent."""
+        endpoint, wait_ms = connection.endpoint, min(step.timeout_ms, _STATUS_MS)
+        request = wire_format.encode_request("status", {}, request_id=0, timeout_ms=wait_ms)
+        if not connection.send(request, _left_ms(step.connect_by_ms)):
+            self._settle_not_sent(call, connection)
+            return False
+        by_ms, outcome = now_ms() + wait_ms, None
+        while outcome is None and (left_ms := _left_ms(by_ms)) > 0:
+            connection.wait(left_ms)
+            outcome, reply = self._take_reply(connection, 0)
+        if isinstance(outcome, routing.OkReply):
+            if reply.get("cluster_id") == self.routing.cluster_id:
+                self._unchecked.remove(endpoint)
+                return True
+            self.foreign.add(endpoint)
+        connection.close()
+        call.settle(now_ms(), routing.NotSent("it did not report the id of the cluster"), endpoint)
+        return False
+
+    def _try_send(self, call: routing.Call, connection: Connection, request: bytes) -> bool:
+        call.ask_for_members(connection, now_ms())
+        return connection.try_send(request)
+
+    def _await_connection(
+        self, call: routing.Call, connection: Connection, by_ms: float
+    ) -> Fields | None:
+        """Wait until a connection is ready. An earlier request may be answered meanwhile."""
+        while (left_ms := _left_ms(by_ms)) > 0:
+            pause_ms = connection.resolve() or CHECK_MS
+            if connection.has_ended() or self._wait(min(left_ms, pause_ms), connection):
+                reply = self._take_replies(call)
+                if reply is not None or call.is_redirected:
+                    return reply
+                if connection.has_ended() or connection.has_work(sending=True):
+                    break
+            self.check_cancelled()
+        return None
+
+    def _settle_not_sent(self, call: routing.Call, connection: Connection) -> None:
+        """Report that a connection is not ready. If it may still succeed, it is kept."""
+        endpoint, reason = connection.endpoint, connection.delay()
+        has_ended = connection.has_ended()
+        if has_ended or connection.is_overdue():
+            reason = connection.failure() if has_ended else reason
+            connection.close()
+        call.settle(now_ms(), routing.NotSent(reason), endpoint)
+
+    def _listen(
+        self, call: routing.Call, by_ms: float, current: Connection | None = None
+    ) -> Fields | None:
+        """Wait for a reply to any request of this call. None: it is time for the next step.
+
+        ``current`` has the request of this step. A pause has none.
+        """
+        while True:
+            left_ms = _left_ms(by_ms)
+            if self._wait(min(left_ms, CHECK_MS)):
+                reply = self._take_replies(call)
+                if reply is not None or call.is_redirected:
+                    return reply
+                if current is not None and current not in self._unanswered.values():
+                    return None
+            if left_ms <= 0:
+                break
+            self.check_cancelled()
+        if current is not None:
+            call.settle(now_ms(), routing.NoAnswer(self._strays), current.endpoint)
+        return None
+
+    def _take_replies(self, call: routing.Call) -> Fields | None:
+        """Return the reply that completes the call, if any."""
+        for request_id, connection in [*self._unanswered.items()]:
+            outcome, reply = self._take_reply(connection, request_id)
+            if outcome is not None and self._settle(call, request_id, outcome):
+                return reply
+        return None
+
+    def _take_reply(
+        self, connection: Connection, request_id: int
+    ) -> tuple[routing.Outcome | None, Fields]:
+        """Return the outcome of a request, if known, and its reply."""
+        # Check this first: frames that arrived before the end of the connection must still be read.
+        ended = connection.has_ended()
+        while (frame := connection.receive()) is not None:
+            reply = wire_format.decode_reply(frame) or {}
+            if reply.get("id") == request_id:
+                return specs.outcome_of(reply), reply
+            if reply.get("id") == MEMBERS_ID:
+                self.routing.nodes.learn(reply)
+            else:
+                self._strays += 1
+        return (routing.ConnectionLost() if ended else None), {}
+
+    def _settle(self, call: routing.Call, request_id: int, outcome: routing.Outcome) -> bool:
+        """Process a reply or the end of a connection; return whether the call is complete."""
+        connection = self._unanswered.pop(request_id)
+        self.last_endpoint = connection.endpoint
+        connection.has_answered = not isinstance(outcome, routing.ConnectionLost)
+        if connection.has_answered and not connection.has_ended():
+            self.put_back(connection)
+        else:
+            connection.close()
+        return call.settle(now_ms(), outcome, connection.endpoint)
+
+    def _connection(self, endpoint: str) -> Connection:
+        """Take the connection to a node, or open one."""
+        connection = self.take(endpoint)
+        if connection is not None and connection.has_ended():
+            if self.routing.key is not None:
+                connection.failure()  # After a failed handshake, the next one uses another key.
+            connection.close()
+            connection = None
+        if connection is None:
+            context = self._context.started()
+            connection = Connection(context, endpoint, self._cancel_fd(), self.routing.key)
+            self._unchecked.add(endpoint)
+        return connection
+
+    def _wait(self, left_ms: float, connecting: Connection | None = None) -> bool:
+        """Wait until a reply may have arrived, or a connection may be ready.
+
+        Returns:
+            Whether one of them may have happened.
+        """
+        if connecting is None and not self._unanswered:
+            sleep(left_ms / 1_000)
+            return False
+        poller = zmq.Poller()
+        if connecting is not None:
+            connecting.listen_with(poller, zmq.POLLOUT)
+        for connection in self._unanswered.values():
+            connection.listen_with(poller)
+        return bool(poller.poll(math.ceil(left_ms)))
+
+    def check_cancelled(self) -> None:
+        """Raise Interrupted if nobody waits for the current call any more."""
+        if not self._is_wanted():
+            raise Interrupted
+
+
+def _left_ms(until_ms: float) -> float:
+    return max(0.0, until_ms - now_ms())

@@ -1,0 +1,90 @@
+"""Sends the batches of the write queue in a session of its own, and notices outages."""
+
+import math
+from collections.abc import Sequence
+from contextlib import closing
+from typing import Final
+
+import msgspec
+
+from ....errors import NO_ANSWER, RequestError
+from ...requests.clock import now_ms
+from ...requests.routing import Call, Routing
+from ...requests.wire_format import Fields, error_of
+from ..shared.connection import Connection
+from ..shared.session_manager import NO_CHANGE
+from ..shared.transport import run_blocking
+from .session import BlockingSessionManager
+from .transport import BlockingTransport
+
+_BYTES_PER_MS: Final = 5_000
+"""A large request gets more time, as if it were sent at this speed."""
+
+
+class _Transport(BlockingTransport):
+    """A transport that remembers the nodes to which it could not connect."""
+
+    refused: frozenset[str] = frozenset()
+
+    def _settle_not_sent(self, call: Call, connection: Connection) -> None:
+        if connection.has_ended():
+            self.refused |= {connection.endpoint}
+        super()._settle_not_sent(call, connection)
+
+    def _try_send(self, call: Call, connection: Connection, request: bytes) -> bool:
+        if is_sent := super()._try_send(call, connection, request):
+            self.refused -= {connection.endpoint}
+        return is_sent
+
+
+class WriteSender:
+    """The connections of the write queue. Only its thread sends, but any may read the state."""
+
+    def __init__(self, known: Routing, ttl_ms: int, *, exactly_once: bool) -> None:
+        routing = Routing(known.endpoints, leader=known.leader, key=known.key)
+        self._transport = _Transport(routing, lambda: True)
+        self._sessions = BlockingSessionManager(
+            [*known.endpoints], known.key, [], ttl_ms, exactly_once=exactly_once
+        )
+        self._sessions.keepalive.worker.wake()  # Python 3.12.0 to 3.12.2 start no thread at exit.
+        self.is_unanswered = False
+        """Whether the last request got no answer in time."""
+        self.deadline_ms = -math.inf
+        """That of the current or last request."""
+
+    @property
+    def is_outage(self) -> bool:
+        """Whether the last request got no answer, or no node accepts a connection."""
+        refused, nodes = self._transport.refused, self._transport.routing.nodes
+        return self.is_unanswered or (
+            bool(refused) and refused.issuperset((*nodes, *nodes.learned))
+        )
+
+    def send(
+        self, ops: Sequence[Fields], timeout_ms: float, *, in_last_session: bool = False
+    ) -> list[RequestError | None]:
+        """Send a batch, and return the error of each operation. An empty one is only a probe.
+
+        Once a batch ``in_last_session`` is answered, no earlier one can take effect any more.
+
+        Raises:
+            RequestError: The whole batch has failed.
+        """
+        spec = msgspec.structs.replace(NO_CHANGE, fields={"ops": ops}) if ops else NO_CHANGE
+        size = sum([len(op.get("value", "")) for op in ops])
+        self.deadline_ms = now_ms() + timeout_ms + size / _BYTES_PER_MS
+        numbered = self._sessions.number_in_last(spec.fields) if in_last_session else None
+        try:
+            reply = run_blocking(
+                self._sessions.send(self._transport, spec, self.deadline_ms, numbered)
+            )
+        except RequestError as error:
+            self.is_unanswered = isinstance(error, NO_ANSWER)
+            raise
+        self.is_unanswered = False
+        return [None if result["ok"] else error_of(result) for result in reply["results"]]
+
+    def close(self) -> None:
+        """End the session and close the connections."""
+        with closing(self._transport), closing(self._sessions.keepalive):
+            run_blocking(self._sessions.close(self._transport))

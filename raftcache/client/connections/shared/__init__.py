@@ -1,0 +1,1 @@
+"""What the connections of both clients share: sockets, sessions and threads."""

@@ -1,0 +1,44 @@
+"""Keeps the threads and tasks of a client running after an exception, which no caller can catch."""
+
+from collections.abc import Callable
+from contextlib import suppress
+from types import TracebackType
+from typing import Final
+
+from ...requests.listeners import logger
+
+RESTART_S: Final = 0.1
+"""The pause before background work that has failed is repeated."""
+
+
+class Guard:
+    """A context manager that logs and suppresses exceptions, except those that ``passes`` accepts.
+
+    ``what`` names the work in the log. A failure that repeats the previous one is not logged.
+    """
+
+    def __init__(
+        self, what: str, passes: Callable[[BaseException], bool] = lambda _error: False
+    ) -> None:
+        self._what = what
+        self._passes = passes
+        self._last_kind: type[BaseException] | None = None
+
+    def __enter__(self) -> None:
+        """Begin an attempt."""
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> bool:
+        """Return whether an exception is suppressed."""
+        is_repeated = kind is self._last_kind
+        self._last_kind = kind
+        if error is None or self._passes(error):
+            return False
+        if not is_repeated:
+            with suppress(BaseException):  # the handlers and filters are the program's
+                logger().error("%s failed; the client continues", self._what, exc_info=error)
+        return True

@@ -1,0 +1,204 @@
+"""Computes operations per second and latencies from successive replies to ``status``."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, NamedTuple, TypeAlias
+
+import msgspec
+
+from ...metrics import BOUNDS_SECONDS
+from ...operations import BACKGROUND_OPS, OPERATIONS
+from .model import Health
+
+Status: TypeAlias = Mapping[str, Any]
+
+_EXECUTED: Final = frozenset({"ok", "conflict"})
+"""The results of requests that this node has executed. It has refused or forwarded the others."""
+_COMPOUND: Final = frozenset({"batch", "txn"})
+_ON_KEYS: Final = {
+    name: row.writes
+    for name, row in OPERATIONS.items()
+    if row.scope == "keys" and name not in BACKGROUND_OPS | _COMPOUND
+}
+"""Single operations on keys, and whether they write."""
+
+
+class LoadStats(msgspec.Struct, frozen=True, kw_only=True):
+    """The load of a node, or of all. None: unknown."""
+
+    operations: float | None = None
+    """Per second. Those of batches and transactions count one by one."""
+    reads: float | None = None
+    writes: float | None = None
+    p50_ms: float | None = None
+    p99_ms: float | None = None
+    cpu_percent: float | None = None
+    memory_bytes: int | None = None
+    keys: int | None = None
+    lag: int | None = None
+
+
+class Load(LoadStats, frozen=True, kw_only=True):
+    """The load of a cluster: the sums of the operations, and the maxima of the last four fields."""
+
+    nodes: dict[str, LoadStats] = {}
+    """Those that answer."""
+    cache_bytes: int | None = None
+    """What counts towards ``cache_bytes_max``."""
+    cache_bytes_max: int | None = None
+    hit_percent: float | None = None
+    """Of the reads of single keys; None also if there were none."""
+    evictions: float | None = None
+    """Keys per second."""
+    expiries: float | None = None
+
+
+class _Rates(NamedTuple):
+    """What a node has done between two replies."""
+
+    operations: float
+    reads: float | None
+    writes: float | None
+    cpu_percent: float
+    durations: Sequence[int]
+    """Requests by duration, in the buckets of :mod:`raftcache.metrics`."""
+    counts: Mapping[str, float]
+    """Hits, misses, evictions and expiries per second, as far as the node counts them."""
+
+
+class LoadMeter:
+    """Compares the status of each node with the one before."""
+
+    def __init__(self) -> None:
+        self._last: dict[str, tuple[Status, _Rates | None]] = {}
+
+    def measure(self, statuses: Mapping[str, Status], health: Health) -> Load:
+        """Return the load since the last call. ``statuses``: those of the nodes that answer."""
+        self._last = {
+            name: (status, self._rates(name, status)) for name, status in statuses.items()
+        }
+        known = [rates for _, rates in self._last.values() if rates is not None]
+        nodes = {
+            name: LoadStats(
+                **_rate_fields([] if rates is None else [rates]),
+                memory_bytes=status.get("metrics", {}).get("process", {}).get("memory_bytes"),
+                keys=status.get("sizes", {}).get("keys"),
+                lag=health.node(name).lag,
+            )
+            for name, (status, rates) in self._last.items()
+        }
+        return Load(
+            **_rate_fields(known),
+            memory_bytes=_highest(node.memory_bytes for node in nodes.values()),
+            keys=_highest(node.keys for node in nodes.values()),
+            lag=_highest(node.lag for node in nodes.values()),
+            nodes=nodes,
+            hit_percent=_hit_percent(known),
+            **self._cache_fields(health.leader),
+        )
+
+    def _cache_fields(self, leader: str | None) -> dict[str, Any]:
+        """Return the figures that all nodes have in common, from the one that is least behind."""
+        if not self._last:
+            return {}
+        name = max(
+            self._last, key=lambda node: (node == leader, self._last[node][0].get("applied", 0))
+        )
+        status, rates = self._last[name]
+        sizes = status.get("sizes", {})
+        counts = {} if rates is None else rates.counts
+        return {
+            "cache_bytes": sizes.get("bytes"),
+            "cache_bytes_max": sizes.get("bytes_max"),
+            "evictions": counts.get("evictions"),
+            "expiries": counts.get("expiries"),
+        }
+
+    def _rates(self, name: str, new: Status) -> _Rates | None:
+        old, rates = self._last.get(name, ({}, None))
+        if not old.get("metrics") or not new.get("metrics") or old["pid"] != new["pid"]:
+            return None
+        seconds = (new["uptime_ms"] - old["uptime_ms"]) / 1_000
+        if seconds == 0:
+            return rates
+        # In a container, a new process has the number of the previous one.
+        return _between(old, new, seconds) if seconds > 0 else None
+
+
+def _between(before: Status, after: Status, seconds: float) -> _Rates | None:
+    old, new = before["metrics"], after["metrics"]
+    uses = {name: after["counts"][name] - count for name, count in before.get("counts", {}).items()}
+    counts = [late - early for late, early in zip(_counts(new), _counts(old), strict=True)]
+    if min(*counts, *uses.values()) < 0:
+        return None
+    reads, writes, opaque, *durations = counts
+    cpu = new["process"].get("cpu_seconds", 0.0) - old["process"].get("cpu_seconds", 0.0)
+    return _Rates(
+        (reads + writes + opaque) / seconds,
+        None if opaque else reads / seconds,
+        None if opaque else writes / seconds,
+        100 * cpu / seconds,
+        durations,
+        {name: round(count / seconds, 2) for name, count in uses.items()},
+    )
+
+
+def _counts(metrics: Status) -> list[int]:
+    """Return reads, writes, batches with unknown contents, and the buckets of the latency.
+
+    Nodes of earlier releases do not count the operations in batches.
+    """
+    batched = metrics.get("batched")
+    reads, writes = (batched["reads"], batched["writes"]) if batched else (0, 0)
+    opaque = 0
+    for name, result, count in metrics["requests"]:
+        if result not in _EXECUTED:
+            continue
+        if name in _COMPOUND:
+            opaque += 0 if batched else count
+        elif _ON_KEYS.get(name):
+            writes += count
+        elif name in _ON_KEYS:
+            reads += count
+    return [reads, writes, opaque, *metrics["latency"]["counts"]]
+
+
+def _rate_fields(rates: Sequence[_Rates]) -> dict[str, Any]:
+    """Return the figures of these nodes together."""
+    if not rates:
+        return {}
+    durations = [sum(counts) for counts in zip(*(rate.durations for rate in rates), strict=True)]
+    return {
+        "operations": _total([rate.operations for rate in rates]),
+        "reads": _total([rate.reads for rate in rates]),
+        "writes": _total([rate.writes for rate in rates]),
+        "p50_ms": quantile_ms(durations, 0.5),
+        "p99_ms": quantile_ms(durations, 0.99),
+        "cpu_percent": round(max(rate.cpu_percent for rate in rates), 1),
+    }
+
+
+def _hit_percent(rates: Sequence[_Rates]) -> float | None:
+    hits, misses = (sum(rate.counts.get(name, 0) for rate in rates) for name in ("hits", "misses"))
+    return round(100 * hits / (hits + misses), 1) if hits or misses else None
+
+
+def _total(values: Sequence[float | None]) -> float | None:
+    return None if None in values else round(sum(value or 0.0 for value in values), 1)
+
+
+def _highest(values: Iterable[int | None]) -> int | None:
+    return max((value for value in values if value is not None), default=None)
+
+
+def quantile_ms(durations: Sequence[int], share: float) -> float | None:
+    """Return a quantile, interpolated within its bucket; None if there are no durations.
+
+    For the last bucket, which has no upper bound, it is the lower one.
+    """
+    left = share * sum(durations)
+    lows, highs = (0.0, *BOUNDS_SECONDS), (*BOUNDS_SECONDS, BOUNDS_SECONDS[-1])
+    for low, high, count in zip(lows, highs, durations, strict=True):
+        if count and left <= count:
+            return round(1_000 * (low + (high - low) * left / count), 3)
+        left -= count
+    return None

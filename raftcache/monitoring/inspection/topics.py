@@ -1,0 +1,264 @@
+"""The topics about what is stored, and about who uses the cluster and how.
+
+They are memory and work queues; and hot keys, slow requests and clients. ``unknown`` of a report
+tells which nodes are missing in it, and why.
+"""
+
+import secrets
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable
+from operator import attrgetter
+from typing import Final
+
+import msgspec
+
+from ...client.requests.steps import Pause
+from ...common.inspect_replies import (
+    LOCK_KEY,
+    SLOW_MS,
+    KeyCount,
+    KeySize,
+    MemoryPage,
+    QueueInfo,
+    Sample,
+    SessionInfo,
+    SlowRequest,
+    Usage,
+    common_folder,
+    folder_of,
+    recipe_name,
+)
+from ...errors import Unsupported
+from .steps import Collection, PageReader, ask_all
+
+LARGEST_KEYS: Final = 10
+_SIZE: Final = attrgetter("size_bytes")
+_CONNECT_SECONDS: Final = 0.1
+"""After this time the nodes have counted the connections of the one who asks."""
+
+
+class Memory(msgspec.Struct, kw_only=True):
+    """The memory of the keys with a prefix: ``total`` is ``folders``, ``other`` and ``direct``."""
+
+    prefix: bytes
+    node: str = ""
+    keys_expected: int = 0
+    """How many keys had the prefix when the first page was read."""
+    used_bytes: int = 0
+    """Of the whole cache, like the next two."""
+    max_bytes: int = 0
+    eviction: str = ""
+    total: Usage
+    folders: list[Usage] = []
+    """The largest folders, in descending order. One with a single subfolder has its name."""
+    other_folders: int = 0
+    other: Usage
+    direct: Usage
+    """The keys that are in no folder below the prefix."""
+    largest: list[KeySize] = []
+
+
+class Queues(msgspec.Struct, frozen=True):
+    """The work queues of all namespaces."""
+
+    node: str
+    queues: list[QueueInfo]
+
+
+def memory(
+    prefix: bytes = b"", on_progress: Callable[[Memory], None] | None = None, limit: int = 20
+) -> Collection[Memory]:
+    """Add up the keys with a prefix, page by page. ``on_progress`` gets the sums so far.
+
+    Each page is of the time at which it is read.
+    """
+    statuses, _ = yield from ask_all({"op": "status"})
+    reader = PageReader(statuses)
+    report = Memory(prefix=prefix, total=Usage(prefix), other=Usage(prefix), direct=Usage(prefix))
+    last: list[Usage] = []  # The next page may continue this folder.
+    after: bytes | None = b""
+    while after is not None:
+        reply = yield from reader.page("memory", prefix=prefix, after=after)
+        page = msgspec.convert(reply, MemoryPage)
+        report.node = reader.node
+        report.eviction = page.eviction
+        after = page.next
+        report.used_bytes, report.max_bytes = page.used_bytes, page.max_bytes
+        report.keys_expected = page.count or report.keys_expected
+        for usage in (page.direct, *page.folders):
+            report.total.add(usage)
+        report.direct.add(page.direct)
+        report.largest = sorted(report.largest + page.largest, key=_SIZE)[::-1][:LARGEST_KEYS]
+        folders = _joined(prefix, last, page.folders)
+        last = [folders.pop()] if folders and after is not None else []
+        _rank(report, folders, limit)
+        if on_progress is not None:
+            on_progress(msgspec.structs.replace(report, folders=report.folders + last))
+    return report
+
+
+def _joined(prefix: bytes, last: list[Usage], folders: list[Usage]) -> list[Usage]:
+    """Return the last folder of a page and those of the next, whose first may be the same."""
+    if last and folders and folders[0].prefix.startswith(folder_of(prefix, last[0].prefix)):
+        folders[0].add(last[0])
+        folders[0].prefix = common_folder(last[0].prefix, folders[0].prefix)
+        return folders
+    return last + folders
+
+
+def _rank(report: Memory, folders: list[Usage], limit: int) -> None:
+    """Add complete folders to a report, which keeps only the largest."""
+    ranked = sorted(report.folders + folders, key=_SIZE, reverse=True)
+    report.folders = ranked[:limit]
+    for usage in ranked[limit:]:
+        report.other_folders += 1
+        report.other.add(usage)
+
+
+def queues() -> Collection[Queues]:
+    """List the queues that have ever had a job."""
+    statuses, _ = yield from ask_all({"op": "status"})
+    reader = PageReader(statuses)
+    found = yield from reader.items("queues", "after", QueueInfo)
+    return Queues(reader.node, found)
+
+
+class Hot(msgspec.Struct, frozen=True):
+    """The operations on single keys during a sample, on all nodes."""
+
+    seconds: float
+    reads: int
+    writes: int
+    most_read: list[KeyCount]
+    most_written: list[KeyCount]
+    unknown: dict[str, str]
+
+
+class Slow(msgspec.Struct, frozen=True):
+    """The slow requests that the nodes have kept."""
+
+    threshold_ms: int
+    requests: list[SlowRequest]
+    """The newest first."""
+    slowest: list[SlowRequest]
+    """The slowest of each kind, in descending order."""
+    unknown: dict[str, str]
+
+
+class Place(msgspec.Struct, frozen=True):
+    """A lock, semaphore or election that a session wants. The one at position 1 holds it."""
+
+    kind: str
+    name: bytes
+    namespace: bytes
+    position: int
+
+
+class ClientSession(msgspec.Struct, frozen=True):
+    """A session. Its client and age are None if the client has not given its name."""
+
+    id: int
+    client: str | None
+    age_ms: int | None
+    ttl_ms: int
+    locks: list[Place]
+    bound_count: int
+    """How many keys are bound to it, with those of its locks."""
+    bound_keys: list[bytes]
+    """The first of them that belong to no lock."""
+
+
+class NodeClients(msgspec.Struct, frozen=True):
+    """The clients of a node, without the one that asks."""
+
+    node: str
+    connections: int
+    watches: int | None
+
+
+class Clients(msgspec.Struct, frozen=True):
+    """Who is connected. ``sessions`` is None if all nodes run an earlier release."""
+
+    sessions: list[ClientSession] | None
+    nodes: list[NodeClients]
+    unknown: dict[str, str]
+
+
+def hot(seconds: float = 3.0, limit: int = 10) -> Collection[Hot]:
+    """Let all nodes count the uses of keys for a while."""
+    request = {"op": "inspect", "topic": "hot", "sample": secrets.randbits(48)}
+    started, unknown = yield from ask_all({**request, "sample_ms": round(seconds * 1_000)})
+    yield Pause(seconds)
+    replies, lost = yield from ask_all(request, [*started])
+    samples = [msgspec.convert(reply, Sample) for reply in replies.values()]
+    return Hot(
+        seconds,
+        sum(sample.reads for sample in samples),
+        sum(sample.writes for sample in samples),
+        _most_used((counted for sample in samples for counted in sample.most_read), limit),
+        _most_used((counted for sample in samples for counted in sample.most_written), limit),
+        unknown | lost,
+    )
+
+
+def _most_used(counts: Iterable[KeyCount], limit: int) -> list[KeyCount]:
+    sums: Counter[bytes] = Counter()
+    for counted in counts:
+        sums[counted.key] += counted.count
+    return [KeyCount(*item) for item in sums.most_common(limit)]
+
+
+def slow() -> Collection[Slow]:
+    """Read the slow requests of all nodes. Their times are those of this host's clock."""
+    now_ms = round(time.time() * 1_000)  # Not later: the step also waits for silent nodes.
+    replies, unknown = yield from ask_all({"op": "inspect", "topic": "slow"})
+    requests = [
+        msgspec.convert({**item, "unix_ms": now_ms + item["unix_ms"]}, SlowRequest)
+        for reply in replies.values()
+        for item in reply["items"]
+    ]
+    slowest: dict[tuple[str, int], SlowRequest] = {}
+    for request in sorted(requests, key=attrgetter("duration_ms"), reverse=True):
+        slowest.setdefault(request.kind, request)
+    requests.sort(key=attrgetter("unix_ms"), reverse=True)
+    return Slow(SLOW_MS, requests, [*slowest.values()], unknown)
+
+
+def clients() -> Collection[Clients]:
+    """List the sessions, and count the connections and watches of each node."""
+    yield Pause(_CONNECT_SECONDS)
+    statuses, unknown = yield from ask_all({"op": "status"})
+    nodes = [
+        NodeClients(node, max(0, status.get("clients", 0) - 1), status.get("watches"))
+        for node, status in statuses.items()
+    ]
+    try:
+        sessions = yield from PageReader(statuses).items("sessions", "after_session", SessionInfo)
+    except Unsupported:
+        return Clients(None, nodes, unknown)
+    return Clients(_with_locks(sessions), nodes, unknown)
+
+
+def _with_locks(sessions: list[SessionInfo]) -> list[ClientSession]:
+    """Tell the keys of locks from the others. The order of their creation is that of the queue."""
+    found = {
+        listed.id: ClientSession(
+            listed.id, listed.client, listed.age_ms, listed.ttl_ms, [], listed.bound_count, []
+        )
+        for listed in sessions
+    }
+    positions: Counter[bytes] = Counter()
+    keys = [
+        (bound.create_rev, bound.key, listed.id) for listed in sessions for bound in listed.bound
+    ]
+    for _, key, session_id in sorted(keys):
+        if lock := LOCK_KEY.search(key):
+            queue = key[: lock.end(2)]
+            name = recipe_name(lock[2])
+            positions[queue] += 1
+            place = Place(lock[1].decode(), name, key[: lock.start()], positions[queue])
+            found[session_id].locks.append(place)
+        else:
+            found[session_id].bound_keys.append(key)
+    return [*found.values()]

@@ -1,1 +1,0 @@
-"""Addresses and socket options that nodes, clients and gateways share."""
