@@ -8,7 +8,7 @@ import pytest
 
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.folder.backups import BackupFolder
-from orchestrator.hosting.standalone.launch import _snapshot_to_restore
+from orchestrator.hosting.standalone.launch import _restore_settings
 from orchestrator.progress import ProgressNotes
 from raftcache.raft.configuration import Configuration
 from raftcache.storage.files import OS_FILES
@@ -76,4 +76,4 @@ def test_a_node_is_not_restored_from_a_folder_of_backups(folder, tmp_path):
     newest = backup(folder, 2, THEIRS)
 
     with pytest.raises(BadConfiguration, match=f"of 2 different clusters; .*{newest.name}"):
-        _snapshot_to_restore("backups", tmp_path / "state", tmp_path, ProgressNotes())
+        _restore_settings("backups", tmp_path / "state", tmp_path, ProgressNotes())
