@@ -154,7 +154,14 @@ def test_a_last_row_of_totals_is_left_out_with_a_warning(last, is_left_out):
     keys, warnings = read_with_warnings(f"Key;Value\na;1\nb;2,5\n{last}\n;\n")
 
     assert (keys == ["a", "b"]) == is_left_out
-    assert ["line 4 is left out" in warning for warning in warnings] == [True] * is_left_out
+    assert any("line 4 is left out" in warning for warning in warnings) == is_left_out
+
+
+def test_a_last_row_that_may_be_a_total_is_imported_with_a_warning():
+    keys, warnings = read_with_warnings("key,value\na,$3\nb,$5\nTotal,$8\n")
+
+    assert keys == ["a", "b", "Total"]
+    assert warnings == ["line 4 is taken as the key 'Total', and not as a total"]
 
 
 @pytest.mark.parametrize(

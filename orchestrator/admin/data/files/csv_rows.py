@@ -122,6 +122,7 @@ def _without_totals(rows: Iterator[Row], warn: Warn) -> Iterator[Row]:
                 "a key, move it up"
             )
             return
+        warn(f"line {last.line} is taken as the key {last.key.decode()!r}, and not as a total")
     yield last
 
 
