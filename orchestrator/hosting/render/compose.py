@@ -10,7 +10,8 @@ from .commands import client_port, kubernetes_name, node_arguments, probes_port
 from .yaml_files import MERGE, write_documents
 
 FILE = "compose.yaml"
-_DATA, _KEYS = "/data", "/keys"
+_DATA = "/data"
+_KEYS = "/keys"
 
 _FIRST_LINES = """
 A trial setup: all nodes run on this host, so the data is lost with it. For several hosts, use
@@ -29,7 +30,7 @@ def render_compose(spec: Spec) -> dict[str, str]:
     port = client_port(spec)
     nodes = [f"n{place}" for place in range(1, (len(spec.hosts) or spec.nodes) + 1)]
     published = {node: port + place for place, node in enumerate(nodes, 1)}
-    endpoints = ",".join(f"tcp://127.0.0.1:{each}" for each in published.values())
+    endpoints = ",".join(f"tcp://127.0.0.1:{host_port}" for host_port in published.values())
     shared = _shared(spec, nodes)
     services = {
         node: {
@@ -37,7 +38,7 @@ def render_compose(spec: Spec) -> dict[str, str]:
             "environment": {
                 "RAFTCACHE_NODE_ADVERTISE": f"{node}:{port}",
                 # For the commands of `docker compose exec`.
-                "RAFTCACHE_ENDPOINTS": ",".join(f"tcp://{each}:{port}" for each in nodes),
+                "RAFTCACHE_ENDPOINTS": ",".join(f"tcp://{node}:{port}" for node in nodes),
                 "RAFTCACHE_KEY": f"{_KEYS}/client-admin.json",
             },
             "ports": [f"127.0.0.1:{outside}:{port}"],

@@ -14,7 +14,8 @@ FILE = "raftcache.yaml"
 USER_ID = 10_001
 """The user in docs/deployment/Dockerfile."""
 _EVENTS_OFFSET = 200
-_DATA, _KEYS = "/data", "/keys"
+_DATA = "/data"
+_KEYS = "/keys"
 _WITHOUT_PRIVILEGES = {
     "allowPrivilegeEscalation": False,
     "readOnlyRootFilesystem": True,
@@ -65,7 +66,7 @@ def _object(kind: str, api: str, name: str, cluster: str, spec: dict[str, Any]) 
 
 
 def _service(name: str, cluster: str, ports: dict[str, int], **spec: Any) -> dict[str, Any]:
-    spec["ports"] = [{"name": each, "port": number} for each, number in ports.items()]
+    spec["ports"] = [{"name": port_name, "port": number} for port_name, number in ports.items()]
     return _object("Service", "v1", name, cluster, spec)
 
 
@@ -245,7 +246,9 @@ def _gateway_container(
         "image": f"raftcache:{__version__}",
         "args": ["gateway", f"--names={service}", *arguments],
         "env": [_from_field("NAMESPACE", "namespace")],
-        "ports": [{"name": each, "containerPort": number} for each, number in ports.items()],
+        "ports": [
+            {"name": port_name, "containerPort": number} for port_name, number in ports.items()
+        ],
         "readinessProbe": _probe("/readyz", seconds=2, failures=3, **https),
         "livenessProbe": _probe("/healthz", seconds=10, failures=3, **https),
         "resources": {"requests": {"cpu": "250m", "memory": "512Mi"}, "limits": {"memory": "2Gi"}},

@@ -9,7 +9,7 @@ from ..config.spec import Spec
 
 
 def memory_bytes(spec: Spec, clients: int | None = None) -> int:
-    """Return the most memory of a node with so many connections; None: as many as it allows."""
+    """Return the most memory of a node with this many connections; None: as many as it allows."""
     return _sizing_of(spec).memory_bytes(
         nodes=len(spec.hosts) or spec.nodes,
         clients=spec.clients if clients is None else clients,

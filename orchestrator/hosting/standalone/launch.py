@@ -98,7 +98,8 @@ def _former_cluster(settings: Path) -> str:
 
 def node_settings(options: NodeOptions) -> dict[str, Any]:
     """Return the settings of the process, as ``raftcache.standalone`` reads them."""
-    listen, advertise = options.listen, options.advertise
+    listen = options.listen
+    advertise = options.advertise
     assert advertise is not None, "it has a default"
     node = {
         "format": SETTINGS_FORMAT,
