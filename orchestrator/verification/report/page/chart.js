@@ -79,7 +79,7 @@ function layOut() {
   const faults = run.faults.map((fault, index) => ({ ...fault, number: index + 1 }));
   const list = [];
   if (steps.length) list.push(rowOfMarks("steps", steps, [byNumber]));
-  if (faults.length) list.push(rowOfMarks(faults.every((one) => one.is_harmless) ? "steps" : "faults", faults, [byText, byFirstWords, byNumber]));
+  if (faults.length) list.push(rowOfMarks(faults.every((fault) => fault.is_harmless) ? "steps" : "faults", faults, [byText, byFirstWords, byNumber]));
   for (const node of run.nodes) {
     const spans = run.roles.filter((role) => role.node === node);
     list.push({
@@ -122,7 +122,7 @@ function place(marks, labelOf, toX = x) {
   });
 }
 
-const linesOf = (placed) => placed.reduce((most, one) => Math.max(most, one.line + 1), 1);
+const linesOf = (placed) => placed.reduce((most, placement) => Math.max(most, placement.line + 1), 1);
 
 /* The row keeps its height while zooming. It shows the longest labels for which there is room. */
 function rowOfMarks(label, marks, labels) {
@@ -136,17 +136,17 @@ function rowOfMarks(label, marks, labels) {
       if (linesOf(placed) <= lines) break;
     }
     pen.textBaseline = "top";
-    for (const one of placed) {
-      const top = y + (one.line % lines) * ROW.mark;
-      pen.fillStyle = colour(one.mark.is_harmless ? "step" : "fault");
-      pen.fillRect(x(one.mark.from), top + 14, Math.max(4, x(one.mark.to) - x(one.mark.from)), 6);
+    for (const placement of placed) {
+      const top = y + (placement.line % lines) * ROW.mark;
+      pen.fillStyle = colour(placement.mark.is_harmless ? "step" : "fault");
+      pen.fillRect(x(placement.mark.from), top + 14, Math.max(4, x(placement.mark.to) - x(placement.mark.from)), 6);
       pen.fillStyle = colour("text");
-      if (one.label) pen.fillText(one.label, one.left + 1, top + 1, one.needed);
+      if (placement.label) pen.fillText(placement.label, placement.left + 1, top + 1, placement.needed);
     }
   };
   const at = (ms, below) => {
-    const meets = (one) => one.left - 4 <= x(ms) && x(ms) <= Math.max(one.left + one.needed, x(one.mark.to)) + 4;
-    const found = placed.find((one) => one.line % lines === Math.floor(below / ROW.mark) && meets(one));
+    const meets = (placement) => placement.left - 4 <= x(ms) && x(ms) <= Math.max(placement.left + placement.needed, x(placement.mark.to)) + 4;
+    const found = placed.find((placement) => placement.line % lines === Math.floor(below / ROW.mark) && meets(placement));
     return found ? `${byText(found.mark)}, ${during(found.mark)}` : "";
   };
   return { label, height: lines * ROW.mark, paint, at };
@@ -184,7 +184,7 @@ function paintAxis(height) {
   const steps = [1, 2, 5];
   const wanted = (view.to - view.from) / (width() / 110);
   let step = 10 ** Math.floor(Math.log10(wanted));
-  step *= steps.find((one) => one * step >= wanted) || 10;
+  step *= steps.find((factor) => factor * step >= wanted) || 10;
   const digits = Math.max(0, -Math.floor(Math.log10(step / 1000)));
   pen.textBaseline = "top";
   for (let at = Math.ceil(view.from / step) * step; at <= view.to; at += step) {
@@ -264,20 +264,20 @@ function paintClient(list, y, height) {
   const colours = Object.fromEntries([...names, "read", "text", "bad"].map((name) => [name, colour(name)]));
   let drawn = -1;
   for (let index = first(list, view.from); index < list.length; index += 1) {
-    const one = list[index];
-    if (one.start > view.to) break;
-    const left = x(one.start);
-    const right = Math.max(left + 1, x(one.end) - 0.5);
-    if (right <= drawn && one.outcome === 0 && !run.blamed.includes(one.index)) continue;
+    const operation = list[index];
+    if (operation.start > view.to) break;
+    const left = x(operation.start);
+    const right = Math.max(left + 1, x(operation.end) - 0.5);
+    if (right <= drawn && operation.outcome === 0 && !run.blamed.includes(operation.index)) continue;
     drawn = Math.max(drawn, Math.floor(right));
-    const name = one.outcome ? names[one.outcome] : run.reads.includes(one.kind) ? "read" : "write";
+    const name = operation.outcome ? names[operation.outcome] : run.reads.includes(operation.kind) ? "read" : "write";
     pen.fillStyle = colours[name];
     pen.fillRect(left, y + 2, right - left, height - 4);
-    if (one.point !== null && right - left > 6) {
+    if (operation.point !== null && right - left > 6) {
       pen.fillStyle = colours.text;
-      pen.fillRect(x(one.point) - 1, y, 2, height);
+      pen.fillRect(x(operation.point) - 1, y, 2, height);
     }
-    if (run.blamed.includes(one.index)) {
+    if (run.blamed.includes(operation.index)) {
       pen.strokeStyle = colours.bad;
       pen.lineWidth = 3;
       pen.strokeRect(left - 3, y + 1, right - left + 6, height - 2);
@@ -300,8 +300,8 @@ function first(list, ms) {
 function nearest(list, ms) {
   const index = first(list, ms);
   const found = [list[index - 1], list[index]].filter(Boolean);
-  const distance = (one) => Math.max(0, one.start - ms, ms - one.end);
-  found.sort((one, other) => distance(one) - distance(other));
+  const distance = (operation) => Math.max(0, operation.start - ms, ms - operation.end);
+  found.sort((operation, other) => distance(operation) - distance(other));
   return found.length && distance(found[0]) * (width() / (view.to - view.from)) < 6 ? found[0] : null;
 }
 
@@ -315,12 +315,12 @@ function bins() {
   const found = Array.from({ length: count }, () => ({ count: 0, longest: 0 }));
   for (const list of operations) {
     for (let index = first(list, view.from); index < list.length; index += 1) {
-      const one = list[index];
-      if (one.end > view.to) break;
-      if (one.outcome) continue;
-      const bin = found[Math.min(count - 1, Math.floor((one.end - view.from) / span))];
+      const operation = list[index];
+      if (operation.end > view.to) break;
+      if (operation.outcome) continue;
+      const bin = found[Math.min(count - 1, Math.floor((operation.end - view.from) / span))];
       bin.count += 1;
-      bin.longest = Math.max(bin.longest, one.end - one.start);
+      bin.longest = Math.max(bin.longest, operation.end - operation.start);
     }
   }
   return { found, span };
@@ -355,9 +355,9 @@ function scale(text, y) {
 }
 
 function latencyAt(ms) {
-  const near = operations.map((list) => nearest(list, ms)).filter((one) => one && !one.outcome);
+  const near = operations.map((list) => nearest(list, ms)).filter((operation) => operation && !operation.outcome);
   if (!near.length) return "";
-  const slowest = near.reduce((one, other) => (one.end - one.start > other.end - other.start ? one : other));
+  const slowest = near.reduce((operation, other) => (operation.end - operation.start > other.end - other.start ? operation : other));
   return `slowest operation at ${seconds(ms)}: ${(slowest.end - slowest.start).toFixed(2)} ms`;
 }
 
@@ -372,15 +372,15 @@ function describeRole(node, span) {
 }
 
 function gapAt(ms) {
-  const gap = run.gaps.find((one) => one.from <= ms && ms <= one.to);
+  const gap = run.gaps.find((period) => period.from <= ms && ms <= period.to);
   return gap ? `No write was acknowledged ${during(gap)}.` : "";
 }
 
-function describeOperation(client, one) {
-  if (!one) return "";
-  const took = `${seconds(one.start)} to ${seconds(one.end)} (${(one.end - one.start).toFixed(2)} ms)`;
-  const effect = one.point === null ? "" : ` It took effect at ${seconds(one.point)} at the earliest.`;
-  return `${client}: ${run.kinds[one.kind]} ${one.key} ${one.text}. ${took}, ${OUTCOMES[one.outcome]}.${effect}`;
+function describeOperation(client, operation) {
+  if (!operation) return "";
+  const took = `${seconds(operation.start)} to ${seconds(operation.end)} (${(operation.end - operation.start).toFixed(2)} ms)`;
+  const effect = operation.point === null ? "" : ` It took effect at ${seconds(operation.point)} at the earliest.`;
+  return `${client}: ${run.kinds[operation.kind]} ${operation.key} ${operation.text}. ${took}, ${OUTCOMES[operation.outcome]}.${effect}`;
 }
 
 /* ---- input ---- */

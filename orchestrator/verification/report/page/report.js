@@ -30,8 +30,8 @@ function legend() {
     ["blamed", "answers that contradict each other", run.blamed.length],
   ].filter(([, , has]) => has);
   const ofRun = [
-    ["fault", "injected fault", run.faults.some((one) => !one.is_harmless)],
-    ["step", "step that is no fault", run.faults.some((one) => one.is_harmless)],
+    ["fault", "injected fault", run.faults.some((fault) => !fault.is_harmless)],
+    ["step", "step that is no fault", run.faults.some((fault) => fault.is_harmless)],
     ["gap", "no write was acknowledged", run.gaps.length],
   ];
   return { run: ofRun.filter(([, , has]) => has), nodes: ofNodes, clients: ofClients };
@@ -62,10 +62,10 @@ function writeHead() {
     element("dt", name, pair);
     element("dd", value, pair);
   }
-  for (const one of run.expectations) {
+  for (const expectation of run.expectations) {
     const row = element("tr", "", byId("expectations"));
-    row.className = one.met ? "met" : "missed";
-    for (const text of [one.name, one.limit, one.measured, row.className]) element("td", text, row);
+    row.className = expectation.met ? "met" : "missed";
+    for (const text of [expectation.name, expectation.limit, expectation.measured, row.className]) element("td", text, row);
   }
   byId("expectations").hidden = !run.expectations.length;
   byId("output").textContent = run.output;
@@ -74,8 +74,8 @@ function writeHead() {
 }
 
 function writeFaults() {
-  byId("no-faults").hidden = run.faults.some((one) => !one.is_harmless);
-  if (run.faults.some((one) => one.is_harmless)) byId("faults-title").append(" and other steps");
+  byId("no-faults").hidden = run.faults.some((fault) => !fault.is_harmless);
+  if (run.faults.some((fault) => fault.is_harmless)) byId("faults-title").append(" and other steps");
   for (const text of run.skipped) element("li", text, byId("skipped"));
   for (const fault of run.faults) {
     const item = element("li", "", byId("faults"));

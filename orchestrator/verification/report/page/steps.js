@@ -18,7 +18,7 @@ function writeLogs(step, indexes, parent) {
     role.append(node.condition === "cut off" ? `${node.role}, cut off` : node.role);
     element("td", node.term, row);
     element("td", node.voted_for || "–", row);
-    for (const index of indexes) writeEntry(node.log.find((one) => one.index === index), element("td", "", row));
+    for (const index of indexes) writeEntry(node.log.find((entry) => entry.index === index), element("td", "", row));
   }
 }
 
@@ -35,7 +35,7 @@ function writeEntry(entry, cell) {
 function writeSteps() {
   byId("lesson").hidden = !run.steps.length;
   const entries = run.steps.flatMap((step) => step.nodes.flatMap((node) => node.log));
-  const indexes = [...new Set(entries.map((entry) => entry.index))].sort((one, other) => one - other);
+  const indexes = [...new Set(entries.map((entry) => entry.index))].sort((index, other) => index - other);
   for (const step of run.steps) {
     const item = element("li", "", byId("steps"));
     item.className = step.is_wrong ? "wrong" : "";
