@@ -49,16 +49,16 @@ def plain_batch(wire: BatchWire[Any, Any], value_bytes: int) -> Batch | Idempote
         return None
     kinds = {*map(type, wires)}
     if kinds == {PlainGet}:
-        return Batch(tuple([Get(one.key) for one in wires]))
-    if kinds != {PlainSet} or max([len(one.value) for one in wires]) > value_bytes:
+        return Batch(tuple([Get(plain.key) for plain in wires]))
+    if kinds != {PlainSet} or max([len(plain.value) for plain in wires]) > value_bytes:
         return None
     sets = [
-        SetCommand(one.key, one.value)
-        if one.ttl_ms is UNSET
-        else SetExpiring(one.key, one.value, one.ttl_ms)
-        for one in wires
+        SetCommand(plain.key, plain.value)
+        if plain.ttl_ms is UNSET
+        else SetExpiring(plain.key, plain.value, plain.ttl_ms)
+        for plain in wires
     ]
-    seqs = [one.seq for one in wires]
+    seqs = [plain.seq for plain in wires]
     if seqs.count(UNSET) == len(seqs):
         return Batch(tuple(sets))
     return _idempotent_batch(wire, seqs, sets)
@@ -69,14 +69,16 @@ def combine_operations(operations: list[Operation]) -> Batch | IdempotentBatch:
     if {*map(type, operations)} == {IdempotentCommand}:
         numbered = cast("list[IdempotentCommand]", operations)
         first, count = numbered[0], len(numbered)
-        seqs = [one.seq for one in numbered]
+        seqs = [command.seq for command in numbered]
         if (
             count > 1
             and seqs == [*range(first.seq, first.seq + count)]
-            and all((one.session, one.ack) == (first.session, first.ack) for one in numbered)
+            and all(
+                (command.session, command.ack) == (first.session, first.ack) for command in numbered
+            )
         ):
-            digests = pack_digests([one.digest for one in numbered])
-            ops: tuple[Any, ...] = tuple([one.op for one in numbered])
+            digests = pack_digests([command.digest for command in numbered])
+            ops: tuple[Any, ...] = tuple([command.op for command in numbered])
             return IdempotentBatch(first.session, first.seq, first.ack, digests, ops)
     return Batch(tuple(operations))
 
@@ -90,5 +92,5 @@ def _idempotent_batch(
     ack = 0 if wire.ack is UNSET else wire.ack
     if first <= ack or seqs != [*range(first, first + count)]:
         return None
-    digests = pack_digests([digest_of(one) for one in sets])
+    digests = pack_digests([digest_of(command) for command in sets])
     return IdempotentBatch(wire.session, first, ack, digests, tuple(sets))

@@ -109,7 +109,9 @@ class OrderedKeys(SortedList):  # type: ignore[misc]  # sortedcontainers has no 
         if keys[0] > maxes[-1]:
             self.append_sorted(keys)
             return
-        start, count, load = 0, len(keys), self._load
+        start = 0
+        count = len(keys)
+        load = self._load
         while start < count:
             at = min(bisect_right(maxes, keys[start]), len(maxes) - 1)
             part = lists[at]
@@ -152,7 +154,9 @@ class OrderedKeys(SortedList):  # type: ignore[misc]  # sortedcontainers has no 
 
     def remove_all(self, keys: Iterable[bytes]) -> None:
         """Remove distinct ``keys``, which must be present."""
-        lists, maxes, length_min = self._lists, self._maxes, self._load // 2 + 1
+        lists = self._lists
+        maxes = self._maxes
+        length_min = self._load // 2 + 1
         for key in keys:
             at = bisect_left(maxes, key)
             part = lists[at]

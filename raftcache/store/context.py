@@ -142,7 +142,8 @@ class StagedChanges:
         self, span: Span, _differs: object, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, Record]]:
         """Iterate over ``span`` in order. Nothing may change meanwhile."""
-        keyspace, (replaced, written) = self._keyspace, self._ordered()
+        keyspace = self._keyspace
+        replaced, written = self._ordered()
         keys = written.keys_in(span, reverse=reverse)
         if keyspace.count(span, {}) > replaced.count_in(span):
             others = filterfalse(self._kinds.__contains__, keyspace.keys_in(span, reverse=reverse))
@@ -179,7 +180,8 @@ class StagedChanges:
         if self._kinds:
             keyspace.open_revision()
             for key, kind in with_progress([*self._kinds.items()]):
-                before, record = keyspace.get(key), self.records[key]
+                before = keyspace.get(key)
+                record = self.records[key]
                 if record is not None:
                     keyspace.place(key, record, before)
                 elif before is not None:

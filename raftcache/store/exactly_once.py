@@ -84,7 +84,8 @@ def execute_once(context: ExecutionContext, command: IdempotentCommand) -> Any:
 
 def execute_batch_once(context: ExecutionContext, command: IdempotentBatch) -> BatchResult:
     """Execute mutations with consecutive sequence numbers, which are usually all new."""
-    sessions, ops = context.keyspace.sessions, command.ops
+    sessions = context.keyspace.sessions
+    ops = command.ops
     session, first_seq = command.session, command.first_seq
     assert len(command.digests) == DIGEST_BYTES * len(ops), "each operation has its digest"
     if not sessions.admits_run(session, first_seq, len(ops), command.ack):

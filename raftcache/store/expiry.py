@@ -20,12 +20,12 @@ from .containers import ShardedDict
 from .records import NEVER, Packed, header_of, with_entry
 
 RUN_ENTRIES: Final = 256
-"""With so many entries the open run is full."""
+"""With this many entries the open run is full."""
 RUN_ENTRIES_MIN: Final = 16
 """The entries of a run that has shrunk to this size are moved, because a run takes memory too."""
 AHEAD_MS: Final = 3_000
-"""So long before most entries of a run are due, those with later deadlines are moved. If very many
-had the same time, moving them only then would block the server."""
+"""This long before most entries of a run are due, those with later deadlines are moved. If very
+many had the same time, moving them only then would block the server."""
 AHEAD_ENTRIES: Final = 1_024
 """How many entries one call of :meth:`DeadlineIndex.prepare` examines for that."""
 _SHRINK_STEP: Final = 64
@@ -84,7 +84,8 @@ class DeadlineIndex:
             self._runs[self._open_id] = _Run(array("Q", times_ms), [*keys])
             heappush(self._heads, (times_ms[0], keys[0], self._open_id))
             heappush(self._unprepared, (times_ms[len(keys) // 2], self._open_id))
-            self._open, self._parts = [], None
+            self._open = []
+            self._parts = None
             while self._open_id in self._runs:
                 self._open_id = (self._open_id + 1) % _RUN_IDS
         return self._open_id
@@ -116,7 +117,8 @@ class DeadlineIndex:
         keys: list[bytes] = []
         while (run_id := self._find_due(time_ms)) is not None and len(keys) < count_max:
             keys.append(self._pop(run_id, 0))
-            run, heads = self._runs.get(run_id), self._heads
+            run = self._runs.get(run_id)
+            heads = self._heads
             if run is not None and (len(heads) == 1 or run.times_ms[0] <= heads[1][0]):
                 keys += self._take_following(run_id, time_ms, count_max - len(keys))
         return keys
@@ -126,7 +128,8 @@ class DeadlineIndex:
 
         If ``next_ms`` is then not after ``time_ms``, it is the earliest deadline.
         """
-        unprepared, examined = self._unprepared, 0
+        unprepared = self._unprepared
+        examined = 0
         while unprepared and unprepared[0][0] <= time_ms + AHEAD_MS and examined < AHEAD_ENTRIES:
             run_id = heappop(unprepared)[1]
             for entry_ms, key in self._entries(run_id):
@@ -150,7 +153,7 @@ class DeadlineIndex:
             heapify(self._unprepared)
 
     def free(self, count: int) -> bool:
-        """Free about so many entries of an index that is no longer used; True: all are freed."""
+        """Free about this many entries of an index that is no longer used; True: all are freed."""
         self._parts = None
         while self._runs and count > 0:
             count -= len(self._runs.popitem()[1].keys)
@@ -174,7 +177,8 @@ class DeadlineIndex:
 
     def _take_following(self, run_id: int, time_ms: int, count_max: int) -> list[bytes]:
         """Remove the first entries of the heap's first run, while they are the next due ones."""
-        run, records = self._runs[run_id], self._records
+        run = self._runs[run_id]
+        records = self._records
         # The second of a heap is one of the two after the first.
         end: tuple[Any, ...] = min([(time_ms + 1, b""), *self._open[:1], *self._heads[1:3]])
         keys = run.keys[: min(run.position(end[0], end[1]), count_max)]

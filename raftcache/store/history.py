@@ -193,7 +193,7 @@ class History:
         return differs
 
     def free(self, changes_max: int) -> bool:
-        """Free about so many changes of a history that is no longer used; True: all are freed."""
+        """Free about this many changes of a history that is no longer used; True: all are freed."""
         while self._steps and changes_max > 0:
             step = self._steps.popleft()
             changes_max -= len(step.keys) if isinstance(step, ChangeBatch) else 1
@@ -263,7 +263,8 @@ class ChangedKeys:
 
         None: not all of these revisions are kept.
         """
-        revs, start, end = self._revs, span.start, span.end
+        revs = self._revs
+        start, end = span.start, span.end
         if not revs or from_rev < revs[0]:
             return None
         first = bisect_left(revs, from_rev)

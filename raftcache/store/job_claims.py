@@ -18,7 +18,8 @@ from .results import ClaimResult, Failure, NextJobResult, SingleResult
 
 def claim_job(context: ExecutionContext, command: ClaimJob) -> SingleResult:
     """Claim the free job with the lowest ID. Other jobs whose delay has ended get their places."""
-    keyspace, queue = context.keyspace, command.prefix
+    keyspace = context.keyspace
+    queue = command.prefix
     if (refusal := keyspace.sessions.refusal_to_bind(command.session, b"")) is not None:
         return refusal
     index = keyspace.jobs
@@ -84,7 +85,7 @@ def end_entry(keyspace: Keyspace) -> None:
     if index.removed:
         if keyspace.command_version >= ClaimJob.since:
             jobs = index.removed
-            keys = [job_key(queue, one, job) for queue, job in jobs for one in (ERRORS, CLAIMS)]
+            keys = [job_key(queue, kind, job) for queue, job in jobs for kind in (ERRORS, CLAIMS)]
             keyspace.remove_each(sorted(filter(keyspace.has, keys)), DELETE)
             index.update()
         index.removed.clear()

@@ -59,7 +59,8 @@ class JobIndex:
             if (entries := self._queues.get(queue)) is None:
                 entries = self._queues[queue] = OrderedKeys()
             key = job_key(queue, JOBS, job_id)
-            state, claim = self._records.get(key), self._records.get(job_key(queue, CLAIMS, job_id))
+            state = self._records.get(key)
+            claim = self._records.get(job_key(queue, CLAIMS, job_id))
             if (before := _entry(job_id, changed.get(key, state))) is not None:
                 entries.discard(before)
             is_claimed = claim is not None and unpack(claim).session
@@ -94,7 +95,7 @@ class JobIndex:
         return self._last_due_ms
 
     def free(self, count: int) -> bool:
-        """Free about so many jobs of an index that is no longer used; True: all are freed."""
+        """Free about this many jobs of an index that is no longer used; True: all are freed."""
         while self._queues and count > 0:
             queue, entries = self._queues.popitem()
             size = len(entries)

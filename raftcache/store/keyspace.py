@@ -266,7 +266,8 @@ class Keyspace:
             self.on_keys_changed(keys)
         if self.marks.numbers:
             self.marks.remove(keys)
-        first_rev, ends = self.store_rev + 1, array("Q", accumulate(replaced.sizes))
+        first_rev = self.store_rev + 1
+        ends = array("Q", accumulate(replaced.sizes))
         batch = ChangeBatch(first_rev, tuple(keys), tuple(replaced.records), ends, kind)
         self.store_rev += len(keys)
         self.history.append_batch(batch)
@@ -292,7 +293,7 @@ class Keyspace:
             self.oldest_rev = self.history.forget(self.oldest_rev)
 
     def resize_history(self, changes: int, size_bytes: int) -> None:
-        """Keep up to so many changes, and so many bytes of them."""
+        """Keep up to this many changes, and this many bytes of them."""
         self.history_size = (changes, size_bytes)
         self.history.changes_max, self.history.bytes_max = changes, size_bytes
         self.forget()
@@ -326,7 +327,8 @@ class Keyspace:
 
         Nothing may change meanwhile.
         """
-        records, keys = self.table.packed, self.keys_in(span, reverse=reverse)
+        records = self.table.packed
+        keys = self.keys_in(span, reverse=reverse)
         if not differs:
             for key in keys:
                 yield key, unpack(records[key])

@@ -23,7 +23,7 @@ _BITS_MAX: Final = 16_384
 _MAGNITUDES: Final = range(-4_951, 4_933)
 """The powers of ten of the first digits of all numbers."""
 _EXPONENT_DIGITS_MAX: Final = 7
-"""With so many digits in the exponent, any number is out of range."""
+"""With this many digits in the exponent, any number is out of range."""
 _INFINITE: Final = (1, _BITS_MAX)
 
 _EXACT: Final = Context(MAX_PREC, ROUND_HALF_EVEN, MIN_EMIN, MAX_EMAX)
@@ -64,11 +64,11 @@ def _parse(text: bytes) -> Number | None:
     return (-number[0], number[1]) if sign == b"-" else number
 
 
-def add(one: Number, other: Number) -> bytes | None:
+def add(number: Number, other: Number) -> bytes | None:
     """Return the sum with up to 17 decimals and no exponent; None: it is not finite."""
-    unit = min(one[1], other[1])
-    total = _rounded((one[0] << one[1] - unit) + (other[0] << other[1] - unit), unit)
-    if total is None or _INFINITE in {one, other}:
+    unit = min(number[1], other[1])
+    total = _rounded((number[0] << number[1] - unit) + (other[0] << other[1] - unit), unit)
+    if total is None or _INFINITE in {number, other}:
         return None
     shown = _EXACT.quantize(_EXACT.multiply(total[0], _power_of_two(total[1])), _LAST_DECIMAL)
     return f"{shown:f}".rstrip("0").rstrip(".").encode() if shown else b"0"

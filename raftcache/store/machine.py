@@ -202,7 +202,8 @@ class StateMachine:
         """
         assert index == self.last_applied + 1, "entries are applied in order and once"
         stamp_ms, commands = decode_entry(data)
-        keyspace, context = self.keyspace, self._context
+        keyspace = self.keyspace
+        context = self._context
         if stamp_ms is not None:
             assert stamp_ms >= keyspace.time_ms, "cluster time never falls"
             keyspace.time_ms = stamp_ms
@@ -214,17 +215,20 @@ class StateMachine:
             context.now_ms = stamp_ms
         results: list[Result] = []
         if commands and type(commands[0]) is Evict:
-            evictions: list[Any] = [*takewhile(lambda one: type(one) is Evict, commands)]
+            evictions: list[Any] = [*takewhile(lambda op: type(op) is Evict, commands)]
             results += writes.evict_all(context, evictions)
             commands = commands[len(evictions) :]
         if are_plain(commands):
             results += keyspace.put_all(commands)
         else:
-            handlers, context.is_query = context.handlers, False
+            handlers = context.handlers
+            context.is_query = False
             reply_bytes = context.limits.reply_bytes
             for command in with_progress(commands):
-                context.reply_budget, context.largest_bytes = reply_bytes, 0
-                context.delete_budget, context.rewritten_bytes = DELETED_MAX, 0
+                context.reply_budget = reply_bytes
+                context.largest_bytes = 0
+                context.delete_budget = DELETED_MAX
+                context.rewritten_bytes = 0
                 results.append(handlers[type(command)](context, command))
             context.long_integers.clear()
         self._advance(index)
@@ -253,7 +257,8 @@ class StateMachine:
             assert not query.changes(), "a batch that changes something goes through the log"
         else:
             assert type(query) in READS, "a command that changes something goes through the log"
-        context.reply_budget, context.largest_bytes = context.limits.reply_bytes, 0
+        context.reply_budget = context.limits.reply_bytes
+        context.largest_bytes = 0
         context.is_query = True
         result: Result = context.handlers[type(query)](context, query)
         return result

@@ -60,7 +60,7 @@ class MemoryCosts(msgspec.Struct, frozen=True, gc=False):
     """Each deadline."""
 
     def of(self, records: int, deadlines: int) -> int:
-        """Return the memory of so many records and deadlines, besides keys and values."""
+        """Return the memory of this many records and deadlines, besides keys and values."""
         return self.record_bytes * records + self.deadline_bytes * deadlines
 
 
@@ -308,7 +308,8 @@ Packed: TypeAlias = bytes | LargeRecord
 
 def pack(record: Record, digest: int, entry_ms: int = 0, run: int = 0) -> Packed:
     """Return a record with its digest and its entry in the index of deadlines."""
-    value, is_extended = record.value, record.ttl_ms or record.session
+    value = record.value
+    is_extended = record.ttl_ms or record.session
     header = pack_header(
         record.mod_rev,
         record.create_rev,

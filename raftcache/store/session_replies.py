@@ -124,7 +124,8 @@ class RunReader:
     def answer_of(self, run: SavedReplyRange, seq: int, digest: int) -> Result:
         """Return the saved reply to a repeated mutation of the range ``run``."""
         if run is not self._run:
-            self._digests, self._results = unpack_digests(run.digests), decode_run(run.answer)
+            self._digests = unpack_digests(run.digests)
+            self._results = decode_run(run.answer)
             self._run = run
         position = seq - run.first_seq
         if self._digests[position] != digest:

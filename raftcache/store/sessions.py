@@ -132,12 +132,17 @@ class Sessions:
     def name(self, session_id: int, client: str, opened_ms: int) -> None:
         """Record who has opened a session, and when."""
         session = self._table[session_id]
-        session.client, session.opened_ms = client, opened_ms
+        session.client = client
+        session.opened_ms = opened_ms
 
     def names(self) -> list[tuple[int, str, int]]:
         """Return the arguments of :meth:`name` for each session that has one."""
         sessions = self._table.values()
-        return [(one.session_id, one.client, one.opened_ms) for one in sessions if one.client]
+        return [
+            (session.session_id, session.client, session.opened_ms)
+            for session in sessions
+            if session.client
+        ]
 
     def keep_alive(self, session_id: int, time_ms: int) -> int | None:
         """Restart a session's time to live and return that; None: the session has ended."""
@@ -175,7 +180,9 @@ class Sessions:
 
     def find_due_ms(self) -> int:
         """Return when the first session ends, and update ``due_ms``."""
-        ends, table, floor_ms = self._ends, self._table, self.floor_ms
+        ends = self._ends
+        table = self._table
+        floor_ms = self.floor_ms
         while ends:
             listed_ms, session_id = ends[0]
             session = table.get(session_id)
@@ -347,7 +354,7 @@ class Sessions:
         )
 
     def free(self, sessions_max: int) -> bool:
-        """Free so many sessions of a table that is no longer used; True: all are freed."""
+        """Free this many sessions of a table that is no longer used; True: all are freed."""
         for _ in range(min(sessions_max, len(self._table))):
             self._table.popitem()
         return not self._table

@@ -105,7 +105,9 @@ class RecordTable:
 
     def summarize_unbound(self, keys: Iterable[bytes], *, timed: bool) -> list[KeySummary]:
         """Summarize those keys that exist and are not bound; if ``timed``, that also expire."""
-        dicts, lasting, expiring = self.packed.dicts, self.costs.of(1, 0), self.costs.of(1, 1)
+        dicts = self.packed.dicts
+        lasting = self.costs.of(1, 0)
+        expiring = self.costs.of(1, 1)
         found = []
         for key in keys:
             packed = dicts[crc32(key[SHARED]) & BUCKET_MASK].get(key)
@@ -128,14 +130,16 @@ class RecordTable:
     def put(self, key: bytes, record: Record, digest: int | None = None) -> None:
         """Store ``record`` under ``key``. Its digest is computed unless it is given."""
         shard = self.packed.dicts[crc32(key[SHARED]) & BUCKET_MASK]
-        before, deadline_ms = shard.get(key), record.deadline_ms
+        before = shard.get(key)
+        deadline_ms = record.deadline_ms
         if before is None:
             self.ordered.add(key)
             entry_ms = run = 0
         else:
             _, entry_ms, run = self._subtract(key, before)
             if deadline_ms < entry_ms:
-                key, entry_ms = self.deadlines.remove(entry_ms, key, run), 0
+                key = self.deadlines.remove(entry_ms, key, run)
+                entry_ms = 0
             elif deadline_ms and not entry_ms:
                 key = self.ordered.stored(key)
         if deadline_ms and not entry_ms:
@@ -146,7 +150,8 @@ class RecordTable:
         self, sets: Sequence[Set | SetExpiring], first_rev: int, time_ms: int
     ) -> Replaced:
         """Store the values of ``sets`` at consecutive revisions. Deadlines count from a time."""
-        dicts, index, open_run = self.packed.dicts, self.deadlines, self.deadlines.open_run()
+        dicts = self.packed.dicts
+        open_run = self.deadlines.open_run()
         befores, sizes = replaced = Replaced([], [])
         new_keys: list[bytes] = []
         entries: list[tuple[int, bytes]] = []
@@ -162,7 +167,8 @@ class RecordTable:
             added = size + len(value)
             if before is None:
                 new_keys.append(key)
-                create_rev, version, entry_ms, run = rev, 0, 0, 0
+                create_rev, version = rev, 0
+                entry_ms = run = 0
                 payload += added
             else:
                 header = unpack_header(before if isinstance(before, bytes) else before.header)
@@ -180,9 +186,10 @@ class RecordTable:
                         self._count_deadline(key, former_ms, -1)
                     if deadline_ms < entry_ms:
                         if run == open_run:
-                            index.add_all(entries)
+                            self.deadlines.add_all(entries)
                             entries = []
-                        key, entry_ms = index.remove(entry_ms, key, run), 0
+                        key = self.deadlines.remove(entry_ms, key, run)
+                        entry_ms = 0
                 elif deadline_ms:
                     key = self.ordered.stored(key)
             if deadline_ms:
@@ -204,7 +211,7 @@ class RecordTable:
             befores.append(before)
             sizes.append(size)
         self.ordered.add_new(new_keys)
-        index.add_all(entries)
+        self.deadlines.add_all(entries)
         self.digest_sum += digest_sum
         self.payload_bytes += payload
         self._timed_payload_bytes += timed_payload
@@ -237,7 +244,8 @@ class RecordTable:
 
         This is most of the time of a start, so there is no call of a method for a usual record.
         """
-        dicts, values = self.packed.dicts, columns.values
+        dicts = self.packed.dicts
+        values = columns.values
         headers = pack_headers(columns, digests, self.deadlines.open_run())
         for key, header, value in zip(keys, headers, values, strict=True):
             dicts[crc32(key[SHARED]) & BUCKET_MASK][key] = (
@@ -268,7 +276,7 @@ class RecordTable:
                 self.redis_deadlines[prefix][1] += sum(found)
 
     def free(self, keys_max: int) -> bool:
-        """Free about so many keys of a table that is no longer used; True: all are freed."""
+        """Free about this many keys of a table that is no longer used; True: all are freed."""
         records_gone = self.packed.free(keys_max)
         deadlines_gone = self.deadlines.free(keys_max)
         jobs_gone = self.jobs.free(keys_max)

@@ -101,11 +101,16 @@ class EventFeed:
         Changes before the history have no previous record. They are enough for a watch without
         previous values, if each is the only one of its key.
         """
-        keyspace, span = self._keyspace, span_of(watch)
+        keyspace = self._keyspace
+        span = span_of(watch)
         older: list[Change] | None = []
         if from_rev < self.oldest:
             older = keyspace.changed_keys.find(span, from_rev, keyspace.oldest_rev)
-        if older is None or (older and watch.prev) or len({one.key for one in older}) < len(older):
+        if (
+            older is None
+            or (older and watch.prev)
+            or len({change.key for change in older}) < len(older)
+        ):
             return self.past(from_rev)
         newer = keyspace.history.changes_after(max(from_rev, self.oldest) - 1)
         found = older + changes_of(newer, watch.key, is_prefix=watch.is_prefix)

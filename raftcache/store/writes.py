@@ -65,7 +65,8 @@ def set_value(
     session: int = 0,
 ) -> SingleResult:
     """Store a value if the conditions hold; the last three parameters are those of a record."""
-    key, view = command.key, context.view
+    key = command.key
+    view = context.view
     before = view.get(key)
     if command.if_mod_rev is not None or command.if_value is not None:
         conflict = _conflict(context, before, command.if_mod_rev, command.if_value)
@@ -195,7 +196,8 @@ def increment_expiring(context: ExecutionContext, command: IncrExpiring) -> Sing
 
 def append(context: ExecutionContext, command: Append) -> SingleResult:
     """Write bytes at the end of a value, or at an offset."""
-    before, part = context.view.get(command.key), command.value
+    before = context.view.get(command.key)
+    part = command.value
     old = b"" if before is None else before.value
     if command.offset is not None and not part:
         return AppendResult(len(old))
@@ -231,7 +233,9 @@ def increment_float(context: ExecutionContext, command: IncrFloat) -> SingleResu
 
 def copy(context: ExecutionContext, command: Copy) -> SingleResult:
     """Store the value and the deadline of a key under another one."""
-    view, key, target = context.view, command.key, command.target
+    view = context.view
+    key = command.key
+    target = command.target
     source, before = view.get(key), view.get(target)
     if source is None or (before is not None and not command.replace):
         return CopyResult(copied=False, found=source is not None)
@@ -247,7 +251,9 @@ def copy(context: ExecutionContext, command: Copy) -> SingleResult:
 
 def set_deadline(context: ExecutionContext, command: SetDeadline) -> SingleResult:
     """Change the deadline of a key if the conditions hold; delete the key if that has passed."""
-    view, key, ttl_ms = context.view, command.key, command.ttl_ms
+    view = context.view
+    key = command.key
+    ttl_ms = command.ttl_ms
     before = view.get(key)
     if before is None or not _may_set_deadline(command, before, view.time_ms):
         return DeadlineResult(changed=False)
@@ -288,7 +294,8 @@ def expire(context: ExecutionContext, command: Expire) -> SingleResult:
 
 def touch(context: ExecutionContext, command: Touch) -> SingleResult:
     """Extend the deadline of a sliding key that was read, unless the key has changed since."""
-    record, view = context.keyspace.get(command.key), context.keyspace
+    view = context.keyspace
+    record = view.get(command.key)
     if record is None or record.mod_rev != command.mod_rev or not record.is_sliding:
         return ExpireResult(found=False)
     deadline_ms = max(record.deadline_ms, view.time_ms + record.ttl_ms)

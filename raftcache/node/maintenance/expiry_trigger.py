@@ -28,7 +28,8 @@ class Expiry:
 
     def on_tick(self) -> None:
         """Let the clock tick, and expire keys if no write does."""
-        node, store = self._node, self._node.store
+        node = self._node
+        store = node.store
         store.prepare_expiry(store.latest_time_ms)
         # The time is that of the last tick, and the sleep has to end before the deadline.
         left_ms = store.next_deadline_ms - store.latest_time_ms - 2 * node.tick_ms
@@ -46,14 +47,14 @@ class Expiry:
 
         It is replicated while the last one is applied, and requests are served between the two.
         """
-        node, store = self._node, self._node.store
+        store = self._node.store
         if (
             store.has_overdue_keys
             and self._is_active()
             and self._expiry_index <= store.last_applied + 1
             and self._is_stored_by_majority(self._expiry_index)
-            and node.raft.accepts_proposals
-            and node.has_room
+            and self._node.raft.accepts_proposals
+            and self._node.has_room
         ):
             self._expiry_index = self._time.propose([])
 
@@ -65,13 +66,14 @@ class Expiry:
         At most one such entry is proposed for each heartbeat, unless the last one was full. None is
         proposed before the last one is applied, or while the disk is full.
         """
-        node, store = self._node, self._node.store
-        now_ms, deadline_ms = self._time.now_ms, store.next_deadline_ms
+        store = self._node.store
+        now_ms = self._time.now_ms
+        deadline_ms = store.next_deadline_ms
         if store.time_ms + STAMP_MS <= now_ms < deadline_ms and store.has_delayed_jobs:
             deadline_ms = now_ms
-        if deadline_ms == NEVER or deadline_ms > now_ms or not node.raft.accepts_proposals:
+        if deadline_ms == NEVER or deadline_ms > now_ms or not self._node.raft.accepts_proposals:
             return False
-        if self._expiry_index > store.last_applied or not node.has_room:
+        if self._expiry_index > store.last_applied or not self._node.has_room:
             return False
         has_backlog = deadline_ms <= store.time_ms
         return has_backlog or not self._rest_ticks
@@ -86,5 +88,7 @@ class Expiry:
     def _is_active(self) -> bool:
         """Return whether this node advances the clock. Entries of former terms may be lost."""
         if self._term != (term := self._node.raft.current_term):
-            self._term, self._expiry_index, self._rest_ticks = term, 0, 0
+            self._term = term
+            self._expiry_index = 0
+            self._rest_ticks = 0
         return self._time.is_active()

@@ -70,7 +70,8 @@ class TtlRefresher:
         """
         if not self._waiting:
             return
-        raft, leader = self._node.raft, self._node.raft.state.leader_id
+        raft = self._node.raft
+        leader = raft.state.leader_id
         if raft.is_leader:
             if self._time.is_active() and self._may_propose():
                 self._time.advance(until_ms=self._deadline_ms - 1)

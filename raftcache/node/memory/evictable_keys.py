@@ -33,7 +33,8 @@ class EvictableKeys:
 
     def summarize(self, keys: Iterable[bytes]) -> list[KeySummary]:
         """Return those of these keys that are evictable."""
-        store, timed = self._node.store, self._is_volatile
+        store = self._node.store
+        timed = self._is_volatile
         if store.keyspace.table.pinned_bytes and not timed:
             keys = filterfalse(store.is_pinned, keys)
         return store.keyspace.table.summarize_unbound(keys, timed=timed)
@@ -42,17 +43,21 @@ class EvictableKeys:
         """Return lists with all evictable keys and maybe others, and the length of them all."""
         if self._index is not None and self._cursor is None:
             return self._index.parts(), len(self._index)
-        keyspace, timed = self._node.store.keyspace, self._is_volatile
+        keyspace = self._node.store.keyspace
+        timed = self._is_volatile
         return keyspace.key_lists(timed=timed), keyspace.count_keys(timed=timed)
 
     def update(self, *, is_needed: bool = True) -> bool:
         """Begin, continue or drop the index; return whether :meth:`lists` may be used."""
-        store, timed = self._node.store, self._is_volatile
+        store = self._node.store
+        timed = self._is_volatile
         count = store.keyspace.count_keys(timed=timed)
         evictable = store.keyspace.table.count_evictable(timed=timed)
         if self._source != (store, timed) or evictable >= 2 * SHARE_MIN * count:
             self._source[0].keyspace.on_keys_changed = None
-            self._index, self._cursor, self._source = None, None, (store, timed)
+            self._index = None
+            self._cursor = None
+            self._source = (store, timed)
         is_sparse = count > SCANNED_KEYS and evictable < SHARE_MIN * count
         if self._index is None and is_needed and is_sparse:
             self._index, self._cursor = OrderedKeys(), b""
@@ -68,7 +73,8 @@ class EvictableKeys:
         return self._node.limits.eviction.startswith("volatile")
 
     def _on_changed(self, keys: Sequence[bytes]) -> None:
-        index, evictable = self._index, {key for _, _, key in self.summarize(keys)}
+        index = self._index
+        evictable = {key for _, _, key in self.summarize(keys)}
         assert index is not None, "changes are followed only for an index"
         for key in keys:
             if key not in evictable:

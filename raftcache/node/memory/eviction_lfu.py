@@ -26,7 +26,7 @@ EPOCH_USES_MIN: Final = 16
 EPOCH_MAX: Final = 2**27
 """Everything is forgotten at this epoch, so that a state fits in 32 bits."""
 HALF_LIFE: Final = 32 * EPOCHS
-"""After so many epochs, counts and measurements have half their weight."""
+"""After this many epochs, counts and measurements have half their weight."""
 
 _COUNTS: Final = 16
 """A stamp is ``epoch * _COUNTS + count``, with a count from 1."""
@@ -51,7 +51,7 @@ _NEXT_COUNT: Final = [
 _BONUS: Final = EPOCHS * _COUNTS
 """The table has states: stamps plus this for each count. A new key replaces the lowest state."""
 _WAYS: Final = 8
-"""A bucket of the table has the checksums of so many keys, and then their states: 4 bytes each."""
+"""A bucket of the table has the checksums of this many keys, then their states: 4 bytes each."""
 _TAG_BYTES: Final = 4 * _WAYS
 _BUCKET_BYTES: Final = 2 * _TAG_BYTES
 
@@ -183,10 +183,15 @@ class LfuEstimate:
 
     def _count(self, keys: list[bytes], *, are_reads: bool) -> int:
         """Count a use of each key; return how many were not used in this epoch before."""
-        find, words, buckets = self._table.find, self._words, self._buckets
-        hits, cohorts = self._rates.hits, self._rates.cohorts
+        find = self._table.find
+        words = self._words
+        buckets = self._buckets
+        hits = self._rates.hits
+        cohorts = self._rates.cohorts
         now = self._epoch * _COUNTS
-        highest, repeated, unknown = now + _COUNTS - 1, 0, 0
+        highest = now + _COUNTS - 1
+        repeated = 0
+        unknown = 0
         first_count = 2 if are_reads else 1  # A key that is read was written before.
         for code in map(crc32, keys):
             start = code % buckets * _BUCKET_BYTES
@@ -199,7 +204,8 @@ class LfuEstimate:
                     states = words[slot : slot + _WAYS].tolist()
                     slot += states.index(min(states))
                 words[slot - _WAYS] = code
-            count, state = first_count, words[slot]
+            count = first_count
+            state = words[slot]
             stamp = state - state % _COUNTS * _BONUS
             if state and highest - stamp < _STAMPS:
                 cohorts[stamp % _STAMPS] -= 1
@@ -216,8 +222,11 @@ class LfuEstimate:
 
     def _densities(self, keys: Iterable[bytes]) -> list[float]:
         """Return the expected hits per epoch of each key."""
-        find, words, buckets = self._table.find, self._words, self._buckets
-        by_group, highest = self._rates.densities, (self._epoch + 1) * _COUNTS - 1
+        find = self._table.find
+        words = self._words
+        buckets = self._buckets
+        by_group = self._rates.densities
+        highest = (self._epoch + 1) * _COUNTS - 1
         # A key that was not read since the table was created is no better than one that was.
         read_first = by_group[_GROUP_AT[highest - 2]] if highest < _STAMPS else 0.0
         unknown = min(self._rates.unknown_density, 0.9 * read_first)

@@ -19,7 +19,7 @@ from .eviction_lru import LruEstimate
 REPORTED_MAX: Final = 128
 """How many of the keys that were read since the last tick a follower reports to its leader."""
 COLLECTED_MAX: Final = 1_000
-"""So many reads are processed together at most."""
+"""This many reads are processed together at most."""
 
 
 class KeyUsage:
@@ -54,7 +54,8 @@ class KeyUsage:
             self.update()
         else:
             self._report_reads()
-            self._lfu, self._seen_rev = None, node.store.store_rev
+            self._lfu = None
+            self._seen_rev = node.store.store_rev
         eviction = node.limits.eviction
         is_half_full = node.store.data_bytes * 2 > node.limits.cache_bytes
         self._counts_reads = eviction.endswith("lfu") or (eviction != "none" and is_half_full)
@@ -63,7 +64,8 @@ class KeyUsage:
 
     def update(self) -> None:
         """Bring the estimate and the candidates of a leader up to date."""
-        store, limits = self._node.store, self._node.limits
+        store = self._node.store
+        limits = self._node.limits
         reads, self._reads = self._reads, []
         if self.candidates and reads:
             for key in self.candidates.keys() & reads:

@@ -74,7 +74,8 @@ class Rewrites:
         self.more_growth = 0
         """The memory that its copies and sums may need beyond the ``growth`` of the command."""
         self.lengths = Lengths()
-        self._store, self._earlier = store, earlier
+        self._store = store
+        self._earlier = earlier
         self._before: dict[bytes, int] = {}
         self._sums: dict[bytes, int] = {}
         """The most length of the last sum of each key."""
@@ -94,7 +95,7 @@ class Rewrites:
     def _sum(self, op: IncrFloat) -> None:
         self._length(op.key)  # It examines the earlier commands.
         length = max(op.length_max(self._store), self._sums.get(op.key, 0))
-        if length < TEXT_BYTES_MAX and any(op.key in one.unknown for one in self._all):
+        if length < TEXT_BYTES_MAX and any(op.key in lengths.unknown for lengths in self._all):
             length = TEXT_BYTES_MAX
             self.more_growth += length
         self._sums[op.key] = length
@@ -116,7 +117,7 @@ class Rewrites:
         source = self._store.find(op.key)
         if source is not None:
             self.more_growth += length - len(source.value)
-        elif any(op.key in one.written or op.key in one.appended for one in self._all):
+        elif any(op.key in lengths.written or op.key in lengths.appended for lengths in self._all):
             self.more_growth += self._store.record_bytes(op.target, length, timed=True)
 
     @property

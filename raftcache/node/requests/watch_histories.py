@@ -70,13 +70,15 @@ class WatchHistories:
 
         Assumes that all changes so far were recorded.
         """
-        name, feed = (watch.key, watch.is_prefix), self._feed
+        name = (watch.key, watch.is_prefix)
+        feed = self._feed
         history = self._histories.pop(name, None)
         is_new = history is None
         if history is None:
             # Changes from before the store's history lack their previous records.
             history = _History(min(max(from_rev, feed.oldest) - 1, feed.store_rev))
-        history.requested_rev, history.requested_ms = feed.store_rev, now_ms
+        history.requested_rev = feed.store_rev
+        history.requested_ms = now_ms
         self._histories[name] = history
         if is_new:
             if watch.is_prefix:
@@ -109,7 +111,8 @@ class WatchHistories:
             self._drop(name)
 
     def _extend(self, name: _Name, changes: list[Change]) -> None:
-        history, sizes = self._histories[name], [*map(_size, changes)]
+        history = self._histories[name]
+        sizes = [*map(_size, changes)]
         history.changes += changes
         history.size_bytes += sum(sizes)
         self.size_bytes += sum(sizes)
@@ -118,7 +121,8 @@ class WatchHistories:
 
     def _shorten(self, name: _Name, bytes_max: int) -> None:
         """Drop the oldest revisions of a history that is too long."""
-        history, count = self._histories[name], 0
+        history = self._histories[name]
+        count = 0
         too_many = len(history.changes) - self._feed.limits[0]
         for change in history.changes:
             fits = count >= too_many and history.size_bytes <= bytes_max

@@ -77,7 +77,7 @@ class ProposedGroup(RequestGroup):
                 None if pending is None or id(pending) in gone else pending
                 for pending in self.slots
             ]
-            self.repeated = [each for each in self.repeated if id(each[1]) not in gone]
+            self.repeated = [repeat for repeat in self.repeated if id(repeat[1]) not in gone]
         return expired
 
 
@@ -150,7 +150,8 @@ class ProposedTable:
     def take_all(self) -> Iterator[Pending]:
         """Remove and yield all requests, because the leadership is lost."""
         groups, self._by_index = self._by_index, {}
-        self.bytes = self.request_count = 0
+        self.bytes = 0
+        self.request_count = 0
         self._by_key = {}
         for group in groups.values():
             yield from group.requests

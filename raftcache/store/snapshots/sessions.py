@@ -58,7 +58,10 @@ class SessionSnapshot:
     def end(self) -> None:
         """Stop observing changes."""
         self._sessions.on_change = None
-        self._ids, self._kept, self._answers, self._present = [], {}, [], None
+        self._ids = []
+        self._kept = {}
+        self._answers = []
+        self._present = None
         self._position = 0
 
     def next_part(self, room: int) -> bytes | None:
@@ -80,7 +83,8 @@ class SessionSnapshot:
         rows: list[SessionRow] = []
         self._look_ahead()
         while self._present is not None and (not rows or room >= self._next_row_bytes()):
-            session, answers = self._present, self._answers
+            session = self._present
+            answers = self._answers
             row = SessionRow(session.session_id, session.ttl_ms, session.renewed_ms, session.ack)
             room -= ROW_BYTES
             while answers and (room >= self._next_bytes() or not (rows or row.seqs)):
@@ -122,7 +126,8 @@ class SessionSnapshot:
         self._present = Session(session.session_id, session.ttl_ms, session.renewed_ms, session.ack)
 
     def _keep(self, session: Session) -> None:
-        position, session_id = self._position, session.session_id
+        position = self._position
+        session_id = session.session_id
         if (
             position < len(self._ids)
             and self._ids[position] <= session_id <= self._ids[-1]
@@ -146,7 +151,8 @@ class SessionLoader:
         sessions = self._sessions
         if not self._has_begun:
             self._has_begun = True
-            sessions.last_id, sessions.floor_ms = made.last_id, made.floor_ms
+            sessions.last_id = made.last_id
+            sessions.floor_ms = made.floor_ms
         if (made.last_id, made.floor_ms) != (sessions.last_id, sessions.floor_ms):
             self._refuse("its tables of sessions differ")
         if not made.last_id or made.floor_ms > time_ms:
