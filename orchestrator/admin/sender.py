@@ -11,8 +11,8 @@ from typing import Any
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.blocking.transport import BlockingTransport
 from raftcache.client.requests.clock import now_ms
-from raftcache.client.requests.response_times import Options
-from raftcache.client.requests.routing import Action, Call, ErrorReply, Outcome, Routing, Send
+from raftcache.client.requests.response_times import RoutingLimits
+from raftcache.client.requests.routing import Action, ErrorReply, Outcome, RoutedCall, Routing, Send
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.client.requests.wire_format import Fields
 from raftcache.errors import BadRequest, Forbidden, RequestError, TooLarge, Unsupported
@@ -26,7 +26,7 @@ RETRY_SECONDS = 0.05
 
 _READ_MS = 1_000
 """The timeout of a read at one node. A command ends too soon to learn the response times."""
-_OPTIONS = Options(
+_OPTIONS = RoutingLimits(
     connect_ms=400, silence_ms=_READ_MS, silence_ms_min=_READ_MS, silence_ms_max=_READ_MS
 )
 _REPLY_MS = 250
@@ -103,7 +103,7 @@ class Sender:
 
 
 @dataclass
-class _RestrictedCall(Call):
+class _RestrictedCall(RoutedCall):
     """A call that asks only the given endpoints, and gives a node the whole time of an attempt.
 
     The addresses that nodes advertise may be unreachable, or belong to another kind of socket.

@@ -265,7 +265,8 @@ class AsyncClient(AsyncClientBase[V]):
         self._notice_fork()
         if self._transport.closed:
             self._connect()
-            self._is_closing, self._write_queue = False, None
+            self._is_closing = False
+            self._write_queue = None
         return self
 
     async def __aexit__(
@@ -347,7 +348,8 @@ class AsyncClient(AsyncClientBase[V]):
                 raise RuntimeError("an AsyncClient belongs to one event loop: make one in each")
             self._direct.abandon()
             self._transport.abandon()
-            self._transport, self._queues = AsyncTransport(self._routing), {}
+            self._transport = AsyncTransport(self._routing)
+            self._queues = {}
             self._sessions.resume(self._transport)
         self._direct = AsyncDirectCalls(loop, self._transport, self._sessions)
         self._loop = loop

@@ -97,7 +97,8 @@ class Client(BlockingClientBase[V], Closeable):
         )
 
     def _connect(self) -> None:
-        endpoints, key = self._routing.endpoints, self._routing.key
+        endpoints = self._routing.endpoints
+        key = self._routing.key
         self._sessions = sessions = BlockingSessionManager(
             endpoints, key, self._listeners, self._ttl_ms, exactly_once=self._exactly_once
         )

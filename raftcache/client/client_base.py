@@ -27,7 +27,7 @@ Folder: TypeAlias = str | Path | None
 C = TypeVar("C")
 
 
-class Options(TypedDict, total=False):
+class ClientOptions(TypedDict, total=False):
     """The options of a :class:`Client`, except the codec, which determines the client's type."""
 
     timeout: Seconds
@@ -36,13 +36,13 @@ class Options(TypedDict, total=False):
     key: str | Path | None
 
 
-class BytesOptions(Options, total=False):
+class BytesOptions(ClientOptions, total=False):
     """The options of a client whose values are bytes."""
 
     codec: Literal["bytes"]
 
 
-class CodecOptions(Options, Generic[C]):
+class CodecOptions(ClientOptions, Generic[C]):
     """The options of a client with another codec."""
 
     codec: C

@@ -34,7 +34,8 @@ class ClientKey:
 
         While the cluster's key is replaced, the file has two, and a node uses one of them.
         """
-        keys, failed = self.read(), self._failed.get(endpoint)
+        keys = self.read()
+        failed = self._failed.get(endpoint)
         cluster_key = next((key for key in keys.cluster if key != failed), keys.cluster[0])
         encrypt(socket, keys, cluster_key)
         return cluster_key

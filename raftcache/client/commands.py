@@ -242,7 +242,7 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
         operation = Set(key, value, if_mod_rev, if_value, ttl, sliding, bind, fence, keep_ttl)
         if wait:
             return self._write(operation, wire_format.mod_rev_of, timeout)
-        if bind or any(one is not None for one in (if_mod_rev, if_value, fence, timeout)):
+        if bind or any(option is not None for option in (if_mod_rev, if_value, fence, timeout)):
             raise ValueError("wait=False excludes bind, if_mod_rev, if_value, fence and timeout")
         return self._run(self._set_later(operation.fields(self._requests.codec)))
 
@@ -547,7 +547,8 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
         Raises:
             Conflict: Every attempt within ``timeout`` met a change. Nothing was written.
         """
-        write, seconds = Set(key, default, ttl=ttl, fence=fence), self._seconds(timeout)
+        write = Set(key, default, ttl=ttl, fence=fence)
+        seconds = self._seconds(timeout)
         return self._run(single_keys.update(self._requests, write, function, seconds))
 
     def get_many(self, keys: Iterable[K], *, timeout: Seconds | None = None) -> dict[K, V]:

@@ -103,7 +103,8 @@ class _FixtureClient(_Base):  # type: ignore[misc]
                     " add the fixture `raft_cluster` to the current test. The cluster of the folder"
                     " is not used instead"
                 )
-            arguments, listeners = local_arguments(None, self._options), self._listeners
+            arguments = local_arguments(None, self._options)
+            listeners = self._listeners
             if self._is_async:
                 self._transport.close()
                 with contextlib.suppress(RuntimeError):  # its event loop is closed
@@ -112,7 +113,8 @@ class _FixtureClient(_Base):  # type: ignore[misc]
                 super().close()
             super().__init__(**arguments)
             self._listeners += listeners
-            self._number, self._is_connected = fixture.number, True
+            self._number = fixture.number
+            self._is_connected = True
 
     def _is_outdated(self) -> bool:
         return self._number != fixture.number or not self._is_connected

@@ -71,7 +71,8 @@ class Deferred(Generic[T]):
         return outcome
 
     def _settle(self, outcome: Outcome) -> None:
-        self._outcome, self._is_there = outcome, True
+        self._outcome = outcome
+        self._is_there = True
 
 
 class _Added(Deferred[bool]):
@@ -103,7 +104,9 @@ class _Collected(Generic[V]):
     def get(self, key: Text, default: D) -> "Deferred[V | D]": ...
     def get(self, key: Text, default: object = None) -> Deferred[Any]:
         """Read a key. The result is its value, or ``default`` if the key does not exist."""
-        return self._add(Get(key), Deferred(lambda one: default if one is None else one.value))
+        return self._add(
+            Get(key), Deferred(lambda record: default if record is None else record.value)
+        )
 
     def exists(self, key: Text) -> Deferred[bool]:
         """Read a key. The result says whether it exists."""
@@ -207,9 +210,9 @@ class _Collected(Generic[V]):
     def _add(self, operation: Operation, deferred: Deferred[Any] | None = None) -> Deferred[Any]:
         [checked] = operations_of([operation])
         fields = checked.fields(self._codec)  # raises if it cannot be encoded
-        size = _OVERHEAD_BYTES + sum(len(one) for one in fields.values() if isinstance(one, bytes))
+        size = sum(len(value) for value in fields.values() if isinstance(value, bytes))
         deferred = deferred or Deferred()
-        self._commands.append((operation, deferred, size))
+        self._commands.append((operation, deferred, _OVERHEAD_BYTES + size))
         return deferred
 
     @contextmanager
@@ -220,9 +223,10 @@ class _Collected(Generic[V]):
         of this size; the last reads, if their results did not fit in the reply. If the batch fails
         as a whole for another reason, the commands after it are not sent.
         """
-        count = size = 0
-        for _, _, size_of_one in self._commands[:OPERATIONS_MAX]:
-            size += size_of_one
+        count = 0
+        size = 0
+        for _, _, command_bytes in self._commands[:OPERATIONS_MAX]:
+            size += command_bytes
             if count and size > self._batch_bytes_max:
                 break
             count += 1

@@ -71,5 +71,6 @@ def delete_prefix(client: Client[bytes], prefix: bytes) -> None:
         while more:
             after = names[-1] if names else None
             page = client.range(prefix, limit=_PAGE, keys_only=True, after=after)
-            names, more = [item.key for item in page.items], page.more
+            names = [item.key for item in page.items]
+            more = page.more
             delete(client, names)

@@ -44,7 +44,8 @@ class Connection:
     def client(self) -> Client[bytes]:
         """The client."""
         if not self._clients:
-            endpoints, timeout = self._endpoints, self._timeout
+            endpoints = self._endpoints
+            timeout = self._timeout
             self._clients.append(
                 Client(endpoints, timeout=timeout) if endpoints else Client.local(timeout=timeout)
             )
@@ -147,7 +148,8 @@ def shared_connection(endpoints: str | Sequence[str], options: Mapping[str, Any]
     Frameworks create a backend for each thread, and all of them can use one connection. The options
     are a result of ``read_options``.
     """
-    timeout, ignore_exc = options.get("timeout", TIMEOUT_S), options.get("ignore_exc", False)
+    timeout = options.get("timeout", TIMEOUT_S)
+    ignore_exc = options.get("ignore_exc", False)
     text = endpoints if isinstance(endpoints, str) else ",".join(endpoints or ())
     text = text.replace(";", ",")
     connection = Connection(text, timeout, ignore_exc=ignore_exc)

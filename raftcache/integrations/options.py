@@ -47,9 +47,11 @@ def read_options(given: Mapping[str, Any], own: Mapping[str, Parse]) -> dict[str
     Raises:
         ValueError: A value is not valid.
     """
-    known, options = {**_COMMON, **own}, dict[str, Any]()
+    known = {**_COMMON, **own}
+    options = dict[str, Any]()
     for spelling in sorted(given, key=lambda spelling: spelling not in known):
-        name, value = str(spelling).lower(), given[spelling]
+        name = str(spelling).lower()
+        value = given[spelling]
         name = _SYNONYMS.get(name, name)
         if name not in known:
             warn_of_ignored(spelling, _advice(name, known))

@@ -325,9 +325,9 @@ class Queue:
         mine = held.fence
         while True:
             waiters, at_rev = yield from self._waiters(limits.seconds)
-            if not any(one.create_rev == mine.create_rev for one in waiters):
+            if not any(waiter.create_rev == mine.create_rev for waiter in waiters):
                 raise LeaseLost(f"{self.name}: the session ended while this waited")
-            ahead = [one for one in waiters if one.create_rev < mine.create_rev]
+            ahead = [waiter for waiter in waiters if waiter.create_rev < mine.create_rev]
             if len(ahead) < self.places:
                 if self.places > 1 and waiters[-1].create_rev > mine.create_rev:
                     yield from self._wake_next(mine, limits)

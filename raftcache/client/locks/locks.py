@@ -141,7 +141,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         """
         # Another task may leave the block than entered it, as in test fixtures.
         mine = [held for held in self._entered.copy() if held.recipe is self]
-        held = next((one for one in reversed(mine) if one.owner == owner), mine[-1])
+        held = next((place for place in reversed(mine) if place.owner == owner), mine[-1])
         self._entered.remove(held)
         is_noticed = kind is not None or held.is_noticed
         loss = held.loss() if held.state() is State.LOST and not held.given_back else None
@@ -345,7 +345,7 @@ class Lock(LockBase[BlockingClientBase[Any]], _LeaseHolder):
     If a holder did not release the lock, the next one waits ``delay`` more seconds before it
     starts.
 
-    With a ``timeout``, a block whose lock is not free within so many seconds raises ``Timeout``,
+    With a ``timeout``, a block whose lock is not free within this many seconds raises ``Timeout``,
     and :meth:`acquire` returns None. :meth:`contenders` shows the ``identifier`` of the holder and
     of those who wait: by default their host and process.
     """
@@ -478,7 +478,7 @@ class AsyncLock(LockBase[AsyncClientBase[Any]], _AsyncLeaseHolder):
     If a holder did not release the lock, the next one waits ``delay`` more seconds before it
     starts.
 
-    With a ``timeout``, a block whose lock is not free within so many seconds raises ``Timeout``,
+    With a ``timeout``, a block whose lock is not free within this many seconds raises ``Timeout``,
     and :meth:`acquire` returns None. :meth:`contenders` shows the ``identifier`` of the holder and
     of those who wait: by default their host and process.
     """

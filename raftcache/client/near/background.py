@@ -19,7 +19,7 @@ from ..forks import process_lock
 from ..requests import wire_format
 from ..requests.clock import left, now_ms, now_s
 from ..requests.members import MEMBERS_ID
-from ..requests.routing import Call, Kind, Routing
+from ..requests.routing import Kind, RoutedCall, Routing
 from ..requests.steps import Steps, Within, run_steps
 from ..watch import HOLD_MS, POLL_MS
 from . import reads
@@ -49,7 +49,9 @@ class _Watches(_Thread):
 
     def _on_idle(self) -> float | None:
         with suppress(RequestError, Interrupted):
-            self.send(Call(self.routing, Kind.READ, now_ms() + POLL_MS, any_node=True), "ping", {})
+            self.send(
+                RoutedCall(self.routing, Kind.READ, now_ms() + POLL_MS, any_node=True), "ping", {}
+            )
             if (connection := self.take(self.last_endpoint)) is not None:
                 with closing(connection), suppress(RequestError):
                     self._follow(connection)
@@ -63,7 +65,8 @@ class _Watches(_Thread):
             self.check_cancelled()
             waiting = {group for group, _, _ in polls.values()}
             for group in {*reads.groups([*self._memories.copy()])} - waiting:
-                steps, request_id = reads.poll(group, REQUEST_S, HOLD_MS), self.next_id()
+                steps = reads.poll(group, REQUEST_S, HOLD_MS)
+                request_id = self.next_id()
                 fields = cast("Within", next(steps)).spec.fields
                 self.routing.nodes.ask(connection, None, now_ms())
                 request = wire_format.encode_request(
@@ -90,13 +93,16 @@ class _Renewals(_Thread):
     """Renews the proofs of the memories that are read, and reports their reads, together."""
 
     def _on_idle(self) -> float | None:
-        began, wanted, next_rounds = now_s(), {}, []
+        began = now_s()
+        wanted = {}
+        next_rounds = []
         for memory in self._memories.copy():
             period = max(ROUND_S_MIN, min(ROUND_S, memory.max_age * 0.4))
             if began >= memory.round_began + period / 2:  # early, to share the request of another
                 if (work := memory.next_round()) is None:
                     continue
-                memory.round_began, (keys, needs_proof) = began, work
+                memory.round_began = began
+                keys, needs_proof = work
                 if keys or needs_proof:
                     wanted[memory] = keys
             next_rounds.append(memory.round_began + period)
@@ -107,7 +113,7 @@ class _Renewals(_Thread):
         return max(ROUND_S_MIN, left(min(next_rounds))) if next_rounds else None
 
     def _send_step(self, step: Within) -> Any:
-        call = Call(self.routing, step.spec.kind, now_ms() + step.seconds * 1_000)
+        call = RoutedCall(self.routing, step.spec.kind, now_ms() + step.seconds * 1_000)
         return step.spec.read(self.send(call, step.spec.op, step.spec.fields))
 
 
@@ -118,7 +124,8 @@ class Background:
         self._memories: set[Memory] = set()
         self._watches = _Watches("raftcache-near-watch", routing, self._memories)
         self._renewals = _Renewals("raftcache-near-renewal", routing, self._memories)
-        self._is_watching = self._is_closed = False
+        self._is_watching = False
+        self._is_closed = False
 
     @property
     def is_closed(self) -> bool:
@@ -160,7 +167,8 @@ class Background:
         self._is_closed = True
         memories = self._memories.copy()
         self._memories.clear()
-        wait = wait and not any(one.is_locked_by_caller for one in memories)  # the threads need it
+        # The threads need the locks of the memories.
+        wait = wait and not any(memory.is_locked_by_caller for memory in memories)
         self._watches.close(wait=wait)
         self._renewals.close(wait=wait)
         for memory in memories:

@@ -122,7 +122,8 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[C, V]):
 
     def _look_up(self, key: bytes) -> Entry | None:
         """Return the entry of a key if it may be read."""
-        memory, background = self._check(key), self._background
+        memory = self._check(key)
+        background = self._background
         if background is None or background.is_closed:
             return None
         return memory.look_up(key, background.wake)

@@ -32,7 +32,7 @@ ENTRY_BYTES: Final = 400
 ROUND_S: Final = 0.1
 """How often the keys that were read from memory are reported to the cluster."""
 IDLE_S: Final = 1.0
-"""After so long without a read, only the watch continues."""
+"""After this long without a read, only the watch continues."""
 REPORT_BYTES_PER_S: Final = 1024 * 1024
 """A report is a read, whose reply has the value. Only reports that are due may exceed this."""
 REPORT_BYTES_MIN: Final = 1024
@@ -127,8 +127,10 @@ class Memory:
         max_bytes: int,
         clock: Callable[[], float] = since_boot_s,
     ) -> None:
-        self.prefix, self.max_age = prefix, max_age
-        self.max_entries, self._max_bytes = max_entries, max_bytes
+        self.prefix = prefix
+        self.max_age = max_age
+        self.max_entries = max_entries
+        self._max_bytes = max_bytes
         self.clock = clock
         self.round_began = -math.inf
         """When the background thread has last worked for it. Only that thread uses this."""
@@ -138,7 +140,10 @@ class Memory:
         self._entries: OrderedDict[bytes, Entry] = OrderedDict()
         self._unreported: dict[bytes, None] = {}
         """The keys that were read from memory, which the cluster does not know."""
-        self._size_bytes = self._misses = self._evictions = self._resets = 0
+        self._size_bytes = 0
+        self._misses = 0
+        self._evictions = 0
+        self._resets = 0
         self._count_hit = itertools.count(1).__next__
         """Unlike ``+=``, this is atomic without a lock and without the GIL."""
         self._hit_readings = 0
@@ -206,7 +211,8 @@ class Memory:
     @_atomic
     def doubt(self) -> None:
         """Require a new proof, because any key may have been written."""
-        self._current_at, self._doubted_at = -math.inf, self.clock()
+        self._current_at = -math.inf
+        self._doubted_at = self.clock()
 
     @_atomic
     def stop(self) -> None:
@@ -260,7 +266,9 @@ class Memory:
                 self._resize(key, self._entries[key], None)
         entries = [self._entries.get(key) for key in keys]
         if not for_caller:  # the first read of an entry may be waiting for a queued write
-            entries = [one if one and (one.value or one.until > 0) else None for one in entries]
+            entries = [
+                entry if entry and (entry.value or entry.until > 0) else None for entry in entries
+            ]
         return Read(Position(self._epoch, self._rev, self.clock()), keys, entries, for_caller)
 
     @_atomic
@@ -289,7 +297,8 @@ class Memory:
         if position.epoch != self._epoch or position.rev is None or self._rev is None:
             self._remove_unanswered(read)
             if read.for_caller:  # its revision may be of another cluster
-                self._current_at, self._doubted_at = -math.inf, self.clock()
+                self._current_at = -math.inf
+                self._doubted_at = self.clock()
             return
         if has_polled and self._rev >= rev and position.sent > self._doubted_at:
             self._current_at = max(self._current_at, position.sent)
@@ -314,9 +323,11 @@ class Memory:
     @_atomic
     def next_round(self) -> tuple[list[bytes], bool] | None:
         """Return the keys to report and whether to renew the proof. None: nobody reads."""
-        now, reads = self.clock(), self._hits() + self._misses
+        now = self.clock()
+        reads = self._hits() + self._misses
         if reads != self._seen_reads:
-            self._seen_reads, self._idle_at = reads, now + IDLE_S
+            self._seen_reads = reads
+            self._idle_at = now + IDLE_S
         if now >= self._idle_at and not self._unreported:
             self._is_awake = False
             return None
@@ -349,7 +360,8 @@ class Memory:
     def _wake(self, wake: Callable[[], None]) -> None:
         if not self._is_awake:
             wake()
-            self._is_awake, self._idle_at = True, self.clock() + IDLE_S
+            self._idle_at = self.clock() + IDLE_S
+            self._is_awake = True
 
     def _apply(self, event: Fields) -> None:
         """Apply an event. It lacks the time to live, which a new value may have."""
@@ -368,11 +380,13 @@ class Memory:
 
     def _store(self, key: bytes, entry: Entry, result: Fields, sent: float) -> None:
         """Store a result. Reads of an expiring key end early enough to be reported in time."""
-        ttl_ms, until = result.get("ttl_ms"), math.inf
+        ttl_ms = result.get("ttl_ms")
+        until = math.inf
         entry.expires = entry.report_by = math.inf
         if ttl_ms is not None:
             ttl = ttl_ms / 1_000
-            entry.expires, entry.report_by = sent + ttl, sent + ttl / 4
+            entry.expires = sent + ttl
+            entry.report_by = sent + ttl / 4
             until = entry.expires - max(ttl / 2, 3 * ROUND_S)
         self._resize(key, entry, result["value"] if result["found"] else None)
         if key in self._entries:
@@ -417,8 +431,10 @@ class Memory:
             entry.until = -math.inf
         self._entries = OrderedDict()
         self._epoch += 1
-        self._size_bytes = self._shown_rev = 0
-        self._cluster_id = self._rev = None
+        self._size_bytes = 0
+        self._shown_rev = 0
+        self._cluster_id = None
+        self._rev = None
         self._current_at = -math.inf
 
 

@@ -24,7 +24,8 @@ class JobSearch:
     """Finds and claims jobs with reads and transactions. ``seconds`` limits each request."""
 
     def __init__(self, store: JobStore, max_attempts: int) -> None:
-        self._jobs, self._claims = store.jobs, store.claims
+        self._jobs = store.jobs
+        self._claims = store.claims
         self._max_attempts = max_attempts
         self._claimed_below = 0
         """All jobs with a lower ID were claimed at the last read; 0 if they were few."""
@@ -43,7 +44,8 @@ class JobSearch:
                 if job_id not in claimed:
                     free = job_id, job
                     break
-                start, skipped = job_id + 1, skipped + 1
+                start = job_id + 1
+                skipped += 1
             if free is not None or not (jobs.more or claims.more):
                 self._claimed_below = start if skipped > SCANNED_MAX else 0
                 return free, at_rev
@@ -63,7 +65,8 @@ class JobSearch:
     def claim(self, candidate: Candidate, token: bytes, seconds: float) -> Steps[ClaimReply]:
         """Claim a job unless another worker was faster, or set it aside after its last attempt."""
         job_id, job = candidate
-        key, attempt = self._claims.key(job_id), int(job.value) + 1
+        key = self._claims.key(job_id)
+        attempt = int(job.value) + 1
         is_free = [
             Compare(job.key, "mod_rev", "=", job.mod_rev),
             Compare(key, "exists", "=", False),

@@ -26,10 +26,10 @@ class RetryPolicy:
         self.delay = delay
 
     def may_retry(self, attempts: int) -> bool:
-        """Return whether a job that has failed so often gets another attempt."""
+        """Return whether a job that has failed this often gets another attempt."""
         return attempts < self.max_attempts
 
     def delay_after(self, attempts: int) -> float:
-        """Return the delay of a job that has failed so often."""
+        """Return the delay of a job that has failed this often."""
         doubled = min(self.delay * 2.0 ** min(attempts - 1, 64), RETRY_DELAY_S_MAX)
         return max(self.delay, doubled) * _random.uniform(1, 1.5)

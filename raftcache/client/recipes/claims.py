@@ -16,7 +16,7 @@ from ..connections.blocking.transport import BlockingTransport
 from ..forks import generation
 from ..requests.clock import now_ms
 from ..requests.records import Delete
-from ..requests.routing import Call, Kind, Routing
+from ..requests.routing import Kind, RoutedCall, Routing
 from ..requests.sessions import Session, State
 from ..requests.steps import REQUESTS
 
@@ -86,7 +86,7 @@ def _delete(claims: list[Claim], known: Routing) -> None:
     with closing(BlockingTransport(routing, lambda: True)) as transport, suppress(RequestError):
         for start in range(0, len(due), _BATCH_CLAIMS):
             batch = REQUESTS.batch(due[start : start + _BATCH_CLAIMS])
-            call = Call(routing, Kind.READ, now_ms() + DELETE_MS)  # it may be repeated like a read
+            call = RoutedCall(routing, Kind.READ, now_ms() + DELETE_MS)  # repeated like a read
             transport.send(call, batch.op, batch.fields)
 
 

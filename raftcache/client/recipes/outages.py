@@ -69,7 +69,7 @@ class Outage(BackgroundTransport, RenewedAfterFork):
         """Ask the cluster whether it answers; return the seconds until the next attempt."""
         if not self.is_known:
             return None
-        call = routing.Call(self.routing, routing.Kind.READ, now_ms() + ANSWER_MS)
+        call = routing.RoutedCall(self.routing, routing.Kind.READ, now_ms() + ANSWER_MS)
         try:
             self.send(call, "get", {"key": b"\0"})
         except (RequestError, Interrupted):

@@ -137,7 +137,7 @@ def txn(
     keys = [*_conditions(then), *_conditions(otherwise)]
     by_value = not _is_exact(codec) and any(map(_is_of_value, compare))
     if by_value:
-        keys += [as_bytes(one.key) for one in compare]
+        keys += [as_bytes(comparison.key) for comparison in compare]
     for _ in range(ATTEMPTS):
         found = yield from _read(codec, keys)
         if_so, if_not = _exact(codec, then, found), _exact(codec, otherwise, found)
@@ -145,9 +145,14 @@ def txn(
         if not by_value:
             result = yield requests.txn(compare, if_so, if_not, fence) if found else spec
             return result
-        broken = next((one for one in compare if not _holds(codec, one, found)), None)
+        broken = next(
+            (comparison for comparison in compare if not _holds(codec, comparison, found)), None
+        )
         if broken is None:
-            unchanged = [_unchanged(one, found) if _is_of_value(one) else one for one in compare]
+            unchanged = [
+                _unchanged(comparison, found) if _is_of_value(comparison) else comparison
+                for comparison in compare
+            ]
             result = yield requests.txn(unchanged, if_so, [], fence)
         else:
             result = yield requests.txn([_unchanged(broken, found)], if_not, [], fence)
@@ -171,16 +176,16 @@ def is_same(codec: Codec[Any], stored: bytes, value: object) -> bool:
         return False
 
 
-def _equal(one: Any, other: Any) -> bool:
+def _equal(value: Any, other: Any) -> bool:
     """Compare decoded values. 1, True and 1.0 differ; the order of dict keys does not matter."""
-    if type(one) is not type(other):
+    if type(value) is not type(other):
         return False
-    if isinstance(one, dict):
-        keys = [{(type(key), key) for key in values} for values in (one, other)]
-        return keys[0] == keys[1] and all(_equal(one[key], other[key]) for key in one)
-    if isinstance(one, list | tuple):
-        return len(one) == len(other) and all(map(_equal, one, other))
-    return repr(one) == repr(other) if isinstance(one, float) else bool(one == other)
+    if isinstance(value, dict):
+        keys = [{(type(key), key) for key in values} for values in (value, other)]
+        return keys[0] == keys[1] and all(_equal(value[key], other[key]) for key in value)
+    if isinstance(value, list | tuple):
+        return len(value) == len(other) and all(map(_equal, value, other))
+    return repr(value) == repr(other) if isinstance(value, float) else bool(value == other)
 
 
 def _is_exact(codec: Codec[Any]) -> bool:
@@ -194,12 +199,14 @@ def _is_of_value(compare: Compare) -> bool:
 
 def _holds(codec: Codec[Any], compare: Compare, found: _Found) -> bool:
     """Evaluate a condition like the cluster does, but compare decoded values."""
-    record, to = found.get(as_bytes(compare.key)), compare.to
+    record = found.get(as_bytes(compare.key))
+    to = compare.to
     present: Any
     if compare.field == "value":
         if record is None:
             return False
-        present, to = record.value, encoded(codec, to)
+        present = record.value
+        to = encoded(codec, to)
         if is_same(codec, present, compare.to):
             present = to
     elif not isinstance(to, int):

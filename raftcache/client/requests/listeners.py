@@ -30,54 +30,70 @@ class WatchOutage:
             self.on_change()
 
 
-class Notifications:
-    """Decides what listeners receive: every change of state, and the loss of every session.
+class SessionChanges:
+    """Finds every change of the state of a session, and the loss of every session."""
 
-    It combines the changes of the session with the outages of watches.
-    """
+    def __init__(self) -> None:
+        self._session: Session | None = None
+        self._last_state: State | None = None
+
+    def of(self, session: Session, state: State) -> list[State]:
+        """Return the states that listeners have not received yet."""
+        changes = []
+        if session is not self._session:
+            if self._last_state not in (None, State.LOST):
+                changes.append(State.LOST)  # the previous session
+            self._session = session
+            self._last_state = None
+        if state is not self._last_state:
+            changes.append(state)
+            self._last_state = state
+        return changes
+
+
+class Notifications:
+    """Combines the changes of the session with the outages of watches, for the listeners."""
 
     def __init__(self, listeners: list[Listener], outage: WatchOutage) -> None:
         self._listeners = listeners
         self._outage = outage
-        self._session: Session | None = None
-        self._session_state: State | None = None
+        self._session_changes = SessionChanges()
         self._had_outage = outage.is_active
         self._last_state: State | None = None
 
     def due(self, session: Session | None) -> list[tuple[Listener, State]]:
         """Return the calls of listeners that are due, in order."""
-        has_outage = self._outage.is_active
-        state = None if session is None else session.state(now_ms())
-        of_session = [] if session is None or state is None else self._changes(session, state)
-        states = [one for one in of_session if not (has_outage and one is State.CONNECTED)]
-        if has_outage and not self._had_outage:
-            states.insert(0, State.SUSPENDED)
-        elif self._had_outage and not has_outage and state is not State.SUSPENDED:
-            states.append(State.CONNECTED)
-        self._had_outage = has_outage
-        combined = []
-        for one in states:
-            if one is State.LOST or one is not self._last_state:
-                combined.append(one)
-                self._last_state = one
-        return [
-            (listener, one)
-            for listener in [*self._listeners]
-            for one in (
-                listener.due(of_session) if isinstance(listener, SessionListener) else combined
+        session_state = None
+        of_session = []
+        if session is not None:
+            session_state = session.state(now_ms())
+            of_session = self._session_changes.of(session, session_state)
+        of_client = self._without_repeats(self._with_outage(of_session, session_state))
+        calls = []
+        for listener in [*self._listeners]:
+            states = (
+                listener.due(of_session) if isinstance(listener, SessionListener) else of_client
             )
-        ]
+            calls += [(listener, state) for state in states]
+        return calls
 
-    def _changes(self, session: Session, state: State) -> list[State]:
-        """Return the states of sessions that listeners have not received yet."""
+    def _with_outage(self, of_session: list[State], session_state: State | None) -> list[State]:
+        """Return the states of the client, which is suspended during an outage."""
+        had_outage, self._had_outage = self._had_outage, self._outage.is_active
+        if self._had_outage:
+            states: list[State] = [state for state in of_session if state is not State.CONNECTED]
+            return states if had_outage else [State.SUSPENDED, *states]
+        if had_outage and session_state is not State.SUSPENDED:
+            return [*of_session, State.CONNECTED]
+        return of_session
+
+    def _without_repeats(self, states: list[State]) -> list[State]:
+        """Leave out what listeners know already. Each loss is that of another session."""
         changes = []
-        if session is not self._session:
-            if self._session_state not in (None, State.LOST):
-                changes.append(State.LOST)  # the previous session
-            self._session, self._session_state = session, None
-        if state is not self._session_state:
-            changes.append(state)
-            self._session_state = state
+        for state in states:
+            if state is State.LOST or state is not self._last_state:
+                changes.append(state)
+                self._last_state = state
         return changes
 
 

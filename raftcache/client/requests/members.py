@@ -79,5 +79,7 @@ class KnownNodes(tuple[str, ...]):  # noqa: SLOT001 - a tuple can't have slots
         if members and (reply.get("leader") is not None or not self.learned):
             endpoints = dict.fromkeys(member.client for member in members)
             self.learned = tuple(
-                one for one in endpoints if one.startswith("tcp://") and one not in self
+                endpoint
+                for endpoint in endpoints
+                if endpoint.startswith("tcp://") and endpoint not in self
             )

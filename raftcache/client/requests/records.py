@@ -228,7 +228,8 @@ class Expire(msgspec.Struct, frozen=True):
 
     def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
         """Return the fields of the request."""
-        key, ttl_ms = as_bytes(self.key), None if self.ttl is None else milliseconds(self.ttl)
+        key = as_bytes(self.key)
+        ttl_ms = None if self.ttl is None else milliseconds(self.ttl)
         return with_fence({"op": self.op, "key": key, "ttl_ms": ttl_ms}, self.fence)
 
 

@@ -25,7 +25,7 @@ _SHARE_OF_NEW_DEVIATION = 1 / 4
 _DEVIATIONS = 4
 
 
-class Options(msgspec.Struct, frozen=True):
+class RoutingLimits(msgspec.Struct, frozen=True):
     """The time limits of routing, in milliseconds."""
 
     connect_ms: float = 250
@@ -72,7 +72,7 @@ def work_ms(fields: Mapping[str, Any]) -> float:
 class ResponseTimes:
     """An estimate of response times, in milliseconds."""
 
-    options: Options
+    options: RoutingLimits
     """Has the timeout before the first measurement, and the bounds."""
     _mean_ms: float = -1
     """Negative before the first measurement."""

@@ -108,7 +108,7 @@ class RequestBuilder(Generic[V]):
         """Build a ``batch``. It counts as a read if it has only reads.
 
         Raises:
-            TooLarge: A batch cannot have so many operations.
+            TooLarge: A batch cannot have this many operations.
         """
         if len(operations) > OPERATIONS_MAX:
             raise TooLarge(
@@ -130,7 +130,7 @@ class RequestBuilder(Generic[V]):
         if isinstance(compare, Compare):
             raise TypeError(f"expected a list of conditions, not {compare!r}")
         fields: Fields = {
-            "compare": [wire.compare_fields(one, self.codec) for one in compare],
+            "compare": [wire.compare_fields(comparison, self.codec) for comparison in compare],
             "then": self._all_fields(then),
             "else": self._all_fields(otherwise),
         }
@@ -172,7 +172,8 @@ class RequestBuilder(Generic[V]):
         """Build the request for the next page, with the options of the first; None: no more."""
         if not before.more or not before.items:
             return None
-        last, at_rev = before.items[-1].key, before.at_rev if snapshot else None
+        last = before.items[-1].key
+        at_rev = before.at_rev if snapshot else None
         return self.page(prefix, after=last, at_rev=at_rev, **options)
 
     def claim_job(self, prefix: bytes, token: bytes, max_attempts: int) -> RequestSpec[ClaimReply]:
@@ -191,7 +192,9 @@ class RequestBuilder(Generic[V]):
 
 
 def _kind_of(operations: Sequence[Operation]) -> Kind:
-    return Kind.MUTATION if any(one.op in WRITE_OPS for one in operations) else Kind.READ
+    return (
+        Kind.MUTATION if any(operation.op in WRITE_OPS for operation in operations) else Kind.READ
+    )
 
 
 def operations_of(operations: Iterable[Operation]) -> list[Operation]:

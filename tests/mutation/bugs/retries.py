@@ -38,7 +38,7 @@ _IGNORES_SIZE = (
 )
 _LEARNS_NOTHING = (
     Edit(
-        f"{_ROUTING}:Call._learn",
+        f"{_ROUTING}:RoutedCall._learn",
         "if not self._trouble or was_slow:",
         "if not self._trouble and not self._silences:",
     ),

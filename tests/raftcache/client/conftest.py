@@ -8,7 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from raftcache.client.requests.response_times import Options
+from raftcache.client.requests.response_times import RoutingLimits
 from tests.support.clients import connected
 from tests.support.fake_node import FakeNode
 from tests.support.fake_store import FakeStore
@@ -44,7 +44,7 @@ def connect(kind, variant, node):
     def make(**options):
         client = stack.enter_context(connected(kind, node, **{"session_ttl": 600, **options}))
         if variant == "lost replies":
-            client._routing.options = Options(backoff_ms=0)
+            client._routing.options = RoutingLimits(backoff_ms=0)
         return client if variant == "plain" else client.wrap(client.namespace("shop/"))
 
     node.loses_replies = variant == "lost replies"

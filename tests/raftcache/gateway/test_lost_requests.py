@@ -8,7 +8,7 @@ from functools import cache
 
 import pytest
 
-from raftcache.client.requests.response_times import Options
+from raftcache.client.requests.response_times import RoutingLimits
 from raftcache.errors import DefiniteError, IndefiniteError
 from raftcache.gateway.api.route_table import ROUTES
 from raftcache.gateway.redis.commands.table import COMMANDS
@@ -86,7 +86,7 @@ def prepared_gateway(node):
             running._gateway.context.client,
             running._gateway._redis._state.backend.client,
         ):
-            client._routing.options = Options(rest_ms=0)  # The next case need not wait.
+            client._routing.options = RoutingLimits(rest_ms=0)  # The next case need not wait.
         return running
 
     def prepare(seconds):

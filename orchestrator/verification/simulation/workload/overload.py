@@ -20,7 +20,7 @@ from random import Random
 from typing import Any, Final
 
 from raftcache.client.requests import routing
-from raftcache.client.requests.response_times import Options
+from raftcache.client.requests.response_times import RoutingLimits
 from raftcache.client.requests.specs import outcome_of
 from raftcache.errors import RequestError
 
@@ -60,7 +60,7 @@ class Caller:
     is_stopping: bool = False
     _written: int = 0
     _fields: dict[str, Any] = field(default_factory=dict)
-    _call: routing.Call | None = None
+    _call: routing.RoutedCall | None = None
     _latest: SimulatedCall | None = None
     """The latest sending of the present request: its outcome decides what to do next."""
 
@@ -86,12 +86,12 @@ class Caller:
         ]
         self._fields = {"session": self._session, "ack": self._written, "ops": ops}
         deadline_ms = self._now_ms + DEADLINE_MS
-        self._call = call = routing.Call(self._routing, routing.Kind.ONCE, deadline_ms)
+        self._call = call = routing.RoutedCall(self._routing, routing.Kind.ONCE, deadline_ms)
         self._latest = None
         call.begin(self._fields)
         self._next_step(call)
 
-    def _next_step(self, call: routing.Call) -> None:
+    def _next_step(self, call: routing.RoutedCall) -> None:
         if call is not self._call:
             return
         step = call.next_step(self._now_ms)
@@ -116,7 +116,7 @@ class Caller:
         self._after(step.answer_by_ms, on_timeout)
 
     def _settle(
-        self, call: routing.Call, sent: SimulatedCall, outcome: routing.Outcome, endpoint: str
+        self, call: routing.RoutedCall, sent: SimulatedCall, outcome: routing.Outcome, endpoint: str
     ) -> None:
         if call is not self._call:
             return
@@ -151,10 +151,12 @@ def _callers(
         timeout_ms: when to repeat a request; 0: they learn it.
     """
     endpoints = tuple(host.member.client_endpoint for host in cluster.hosts.values())
-    fixed = Options(silence_ms=timeout_ms, silence_ms_min=timeout_ms, silence_ms_max=timeout_ms)
+    fixed = RoutingLimits(
+        silence_ms=timeout_ms, silence_ms_min=timeout_ms, silence_ms_max=timeout_ms
+    )
     for number in clients:
         random = Random(f"{cluster.seed}/overload/{number}")
-        shared = routing.Routing(endpoints, fixed if timeout_ms else Options(), random=random)
+        shared = routing.Routing(endpoints, fixed if timeout_ms else RoutingLimits(), random=random)
         for _ in range(CALLERS):
             session = cluster.ask(cluster.names[0], "session_open", ttl_ms=600_000)["session"]
             yield Caller(cluster, shared, random, counts, session)

@@ -26,7 +26,8 @@ WORK_MS_MAX: Final = 10
 Deliver: TypeAlias = Callable[[Fields | BaseException], None]
 """Receives the successful reply or the error. It is called again if it has raised an exception."""
 
-_READ, _ONCE = Kind.READ, Kind.ONCE
+_READ = Kind.READ
+_ONCE = Kind.ONCE
 
 
 def is_last_callback(loop: asyncio.AbstractEventLoop) -> bool:
@@ -36,7 +37,9 @@ def is_last_callback(loop: asyncio.AbstractEventLoop) -> bool:
 
 def _is_complete(reply: Fields) -> bool:
     """Return whether each write of a numbered request has succeeded, and has its result."""
-    return all(one["ok"] and "reply_dropped" not in one for one in reply.get("results", [reply]))
+    return all(
+        result["ok"] and "reply_dropped" not in result for result in reply.get("results", [reply])
+    )
 
 
 class _Attempt(FirstRequest):
@@ -58,7 +61,9 @@ class AsyncDirectCalls:
     def __init__(
         self, loop: asyncio.AbstractEventLoop, transport: AsyncTransport, sessions: SessionManager
     ) -> None:
-        self._loop, self._transport, self._sessions = loop, transport, sessions
+        self._loop = loop
+        self._transport = transport
+        self._sessions = sessions
         self._routing = transport.routing
         self._attempts: dict[int, _Attempt] = {}
         self._tasks: set[asyncio.Task[None]] = set()
@@ -67,15 +72,20 @@ class AsyncDirectCalls:
 
     def send(self, spec: RequestSpec[Any], deadline_ms: float, deliver: Deliver) -> bool:
         """Send a call for the leader if that is possible at once; return whether it was sent."""
-        routing, kind, fields, now = self._routing, spec.kind, spec.fields, now_ms()
+        routing = self._routing
+        kind = spec.kind
+        fields = spec.fields
+        now = now_ms()
         connection = self._transport.connections.get(routing.steady_endpoint(now, any_node=False))
-        work, numbered = work_ms(fields) + routing.work_ms, None
+        work = work_ms(fields) + routing.work_ms
+        numbered = None
         if connection is None or work > WORK_MS_MAX or deadline_ms < now + DIRECT_WAIT_MS:
             return False
         if kind is not _READ and self._sessions.exactly_once:
             if (numbered := self._sessions.try_number(fields, AllocatedNumbers())) is None:
                 return False
-            kind, fields = _ONCE, numbered.fields
+            kind = _ONCE
+            fields = numbered.fields
         elif kind is not _READ and connection.has_ended():  # the write could not be repeated
             return False
         request_id = self._transport.next_id()
@@ -126,7 +136,8 @@ class AsyncDirectCalls:
         attempt.deliver(reply)  # first, because the caller waits for nothing else
         attempt.release()
         del self._attempts[request_id]
-        routing, now = self._routing, now_ms()
+        routing = self._routing
+        now = now_ms()
         routing.on_contact(attempt.connection.endpoint, outcome.leader, now, through_leader=True)
         if numbered is not None or attempt.spec.kind is _READ:
             routing.response_times.learn(max(0, now - attempt.sent_ms - attempt.work_ms))

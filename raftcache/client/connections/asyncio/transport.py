@@ -33,7 +33,7 @@ class FirstRequest(msgspec.Struct):
     sent_ms: float
     reports: list[Report]
 
-    def adopt(self, call: routing.Call, report: Callable[[Report], None]) -> int:
+    def adopt(self, call: routing.RoutedCall, report: Callable[[Report], None]) -> int:
         """Make it the first request of ``call``, whose outcomes ``report`` gets; return its id."""
         step = call.send_to(self.connection.endpoint, self.sent_ms)
         if self.reports:
@@ -60,7 +60,7 @@ class AsyncTransport:
         return self._is_closed or self._context.is_inherited
 
     async def perform(
-        self, call: routing.Call, op: str, fields: Fields, first: FirstRequest | None = None
+        self, call: routing.RoutedCall, op: str, fields: Fields, first: FirstRequest | None = None
     ) -> Fields:
         """Send one call, or continue it after ``first``, and return its successful reply.
 
@@ -83,7 +83,7 @@ class AsyncTransport:
                     ):
                         return reply
                 self._check_open(call)
-                for endpoint in call.to_connect_ahead(one.endpoint for one in sent.values()):
+                for endpoint in call.to_connect_ahead(asked.endpoint for asked in sent.values()):
                     with contextlib.suppress(zmq.ZMQError):  # reported when the node is asked
                         self._connection(loop, endpoint)
                 step = call.next_step(now_ms())
@@ -113,7 +113,7 @@ class AsyncTransport:
         """Wait for this many seconds."""
         await asyncio.sleep(seconds)
 
-    def _check_open(self, call: routing.Call) -> None:
+    def _check_open(self, call: routing.RoutedCall) -> None:
         if self.closed:
             if call.in_doubt:
                 raise OutcomeUnknown("this AsyncClient was closed before an answer came")
@@ -144,7 +144,7 @@ class AsyncTransport:
 
     def _on_retired(self, connection: AsyncConnection) -> None:
         retired = dict.fromkeys([*self._retired, connection])
-        self._retired = [one for one in retired if not one.closed]
+        self._retired = [other for other in retired if not other.closed]
         if self.connections.get(connection.endpoint) is connection:
             del self.connections[connection.endpoint]
         if len(self._retired) > RETIRED_MAX:

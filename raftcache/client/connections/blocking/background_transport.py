@@ -49,8 +49,8 @@ class BackgroundTransport(BlockingTransport):
 
     def _close(self) -> None:
         super().close()
-        for one in self._pair:
-            one.close()
+        for end in self._pair:
+            end.close()
 
     def _cancel_fd(self) -> int:
         self._pair = self._pair or socketpair()

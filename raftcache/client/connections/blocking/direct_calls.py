@@ -37,7 +37,9 @@ from .worker import Worker
 T = TypeVar("T")
 
 
-_READ, _MUTATION, _ONCE = Kind.READ, Kind.MUTATION, Kind.ONCE
+_READ = Kind.READ
+_MUTATION = Kind.MUTATION
+_ONCE = Kind.ONCE
 """Faster than the attributes of an enumeration."""
 
 
@@ -133,7 +135,9 @@ class Driver:
 
         If it is not, ``attempt`` has a connection exactly if the request was sent.
         """
-        routing, kind, fields = self._routing, spec.kind, spec.fields
+        routing = self._routing
+        kind = spec.kind
+        fields = spec.fields
         attempt.sent_ms = now = now_ms()
         endpoint = routing.steady_endpoint(now, any_node=spec.any_node)
         if endpoint is None or spec.pinned is not None or now >= deadline_ms:
@@ -142,7 +146,8 @@ class Driver:
             numbered = None if "ops" in fields else self._number(attempt, fields)
             if numbered is None:
                 return False
-            kind, fields = _ONCE, numbered.fields
+            kind = _ONCE
+            fields = numbered.fields
         work = work_ms(fields)
         attempt.id = self.transport.next_id()
         timeout_ms = routing.timeout_ms(kind, endpoint, deadline_ms - now, work)
@@ -197,7 +202,8 @@ class Driver:
     def _continue(self, attempt: _Attempt, spec: RequestSpec[Any], deadline_ms: float) -> Fields:
         if not attempt.claim("worker"):
             raise Interrupted
-        numbered, attempt.numbered, attempt.numbers = attempt.numbered, None, None
+        numbered, attempt.numbered = attempt.numbered, None
+        attempt.numbers = None
         return self.run(
             lambda transport: self._sessions.send(transport, spec, deadline_ms, numbered, attempt)
         )

@@ -114,7 +114,8 @@ class DriverPool:
 
     def _clean_up(self) -> float | None:
         """Delete pending keys; return the seconds until the next attempt."""
-        transport, cleanups = self._cleaner.transport, self._cleanups
+        transport = self._cleaner.transport
+        cleanups = self._cleanups
         while cleanups:
             left = [cleanups.popleft() for _ in range(min(len(cleanups), _CLEANUPS_MAX))]
             deadline_ms = now_ms() + _CLEANUP_MS

@@ -73,7 +73,7 @@ class BlockingTransport:
         self._context = ZmqContext()
 
     async def perform(
-        self, call: routing.Call, op: str, fields: Fields, first: FirstRequest | None = None
+        self, call: routing.RoutedCall, op: str, fields: Fields, first: FirstRequest | None = None
     ) -> Fields:
         """Do the same as :meth:`send`, for the coroutines that both clients share."""
         return self.send(call, op, fields, first)
@@ -84,7 +84,7 @@ class BlockingTransport:
         self.check_cancelled()
 
     def send(
-        self, call: routing.Call, op: str, fields: Fields, first: FirstRequest | None = None
+        self, call: routing.RoutedCall, op: str, fields: Fields, first: FirstRequest | None = None
     ) -> Fields:
         """Send one call, or continue it after ``first``, and return its successful reply.
 
@@ -101,7 +101,8 @@ class BlockingTransport:
                 for endpoint in call.to_connect_ahead(asked):
                     with contextlib.suppress(OSError, zmq.ZMQError):  # reported when it is asked
                         self.put_back(self._connection(endpoint))
-                step, self._strays = call.next_step(now_ms()), 0
+                step = call.next_step(now_ms())
+                self._strays = 0
                 if isinstance(step, routing.Pause):
                     reply = self._listen(call, step.until_ms)
                 else:
@@ -137,25 +138,27 @@ class BlockingTransport:
         """Return a file descriptor that ends every wait at once when it becomes readable."""
         return None
 
-    def _resume(self, call: routing.Call, first: FirstRequest) -> Fields | None:
+    def _resume(self, call: routing.RoutedCall, first: FirstRequest) -> Fields | None:
         """Process the first request like one of :meth:`_ask`."""
         connection = first.connection
         assert connection is not None, "it was sent"
         step = call.send_to(connection.endpoint, first.sent_ms)
-        self._unanswered[first.id], self._strays = connection, first.strays
+        self._unanswered[first.id] = connection
+        self._strays = first.strays
         if first.reply is None:
             return self._listen(call, step.answer_by_ms, connection)
         return first.reply if self._settle(call, first.id, specs.outcome_of(first.reply)) else None
 
     def _ask(
-        self, call: routing.Call, step: routing.Send, op: str, fields: Fields
+        self, call: routing.RoutedCall, step: routing.Send, op: str, fields: Fields
     ) -> Fields | None:
         """Send one request. Return the reply if it completes the call."""
         request_id = fields.get("id", self.next_id())  # in `member_add`, the name of the member
         request = wire_format.encode_request(
             op, fields, request_id=request_id, timeout_ms=step.timeout_ms
         )
-        endpoint, answer_by_ms = step.endpoint, step.answer_by_ms
+        endpoint = step.endpoint
+        answer_by_ms = step.answer_by_ms
         try:
             connection = self._connection(endpoint)
         except (OSError, zmq.ZMQError) as error:
@@ -181,15 +184,17 @@ class BlockingTransport:
         return self._listen(call, answer_by_ms, connection)
 
     def _check_cluster_id(
-        self, call: routing.Call, connection: Connection, step: routing.Send
+        self, call: routing.RoutedCall, connection: Connection, step: routing.Send
     ) -> bool:
         """Return whether a node reports the expected id; if not, settle the step as not sent."""
-        endpoint, wait_ms = connection.endpoint, min(step.timeout_ms, _STATUS_MS)
+        endpoint = connection.endpoint
+        wait_ms = min(step.timeout_ms, _STATUS_MS)
         request = wire_format.encode_request("status", {}, request_id=0, timeout_ms=wait_ms)
         if not connection.send(request, _left_ms(step.connect_by_ms)):
             self._settle_not_sent(call, connection)
             return False
-        by_ms, outcome = now_ms() + wait_ms, None
+        by_ms = now_ms() + wait_ms
+        outcome = None
         while outcome is None and (left_ms := _left_ms(by_ms)) > 0:
             connection.wait(left_ms)
             outcome, reply = self._take_reply(connection, 0)
@@ -202,12 +207,12 @@ class BlockingTransport:
         call.settle(now_ms(), routing.NotSent("it did not report the id of the cluster"), endpoint)
         return False
 
-    def _try_send(self, call: routing.Call, connection: Connection, request: bytes) -> bool:
+    def _try_send(self, call: routing.RoutedCall, connection: Connection, request: bytes) -> bool:
         call.ask_for_members(connection, now_ms())
         return connection.try_send(request)
 
     def _await_connection(
-        self, call: routing.Call, connection: Connection, by_ms: float
+        self, call: routing.RoutedCall, connection: Connection, by_ms: float
     ) -> Fields | None:
         """Wait until a connection is ready. An earlier request may be answered meanwhile."""
         while (left_ms := _left_ms(by_ms)) > 0:
@@ -221,9 +226,10 @@ class BlockingTransport:
             self.check_cancelled()
         return None
 
-    def _settle_not_sent(self, call: routing.Call, connection: Connection) -> None:
+    def _settle_not_sent(self, call: routing.RoutedCall, connection: Connection) -> None:
         """Report that a connection is not ready. If it may still succeed, it is kept."""
-        endpoint, reason = connection.endpoint, connection.delay()
+        endpoint = connection.endpoint
+        reason = connection.delay()
         has_ended = connection.has_ended()
         if has_ended or connection.is_overdue():
             reason = connection.failure() if has_ended else reason
@@ -231,7 +237,7 @@ class BlockingTransport:
         call.settle(now_ms(), routing.NotSent(reason), endpoint)
 
     def _listen(
-        self, call: routing.Call, by_ms: float, current: Connection | None = None
+        self, call: routing.RoutedCall, by_ms: float, current: Connection | None = None
     ) -> Fields | None:
         """Wait for a reply to any request of this call. None: it is time for the next step.
 
@@ -252,7 +258,7 @@ class BlockingTransport:
             call.settle(now_ms(), routing.NoAnswer(self._strays), current.endpoint)
         return None
 
-    def _take_replies(self, call: routing.Call) -> Fields | None:
+    def _take_replies(self, call: routing.RoutedCall) -> Fields | None:
         """Return the reply that completes the call, if any."""
         for request_id, connection in [*self._unanswered.items()]:
             outcome, reply = self._take_reply(connection, request_id)
@@ -276,7 +282,7 @@ class BlockingTransport:
                 self._strays += 1
         return (routing.ConnectionLost() if ended else None), {}
 
-    def _settle(self, call: routing.Call, request_id: int, outcome: routing.Outcome) -> bool:
+    def _settle(self, call: routing.RoutedCall, request_id: int, outcome: routing.Outcome) -> bool:
         """Process a reply or the end of a connection; return whether the call is complete."""
         connection = self._unanswered.pop(request_id)
         self.last_endpoint = connection.endpoint

@@ -9,7 +9,7 @@ import msgspec
 
 from ....errors import NO_ANSWER, RequestError
 from ...requests.clock import now_ms
-from ...requests.routing import Call, Routing
+from ...requests.routing import RoutedCall, Routing
 from ...requests.wire_format import Fields, error_of
 from ..shared.connection import Connection
 from ..shared.session_manager import NO_CHANGE
@@ -26,12 +26,12 @@ class _Transport(BlockingTransport):
 
     refused: frozenset[str] = frozenset()
 
-    def _settle_not_sent(self, call: Call, connection: Connection) -> None:
+    def _settle_not_sent(self, call: RoutedCall, connection: Connection) -> None:
         if connection.has_ended():
             self.refused |= {connection.endpoint}
         super()._settle_not_sent(call, connection)
 
-    def _try_send(self, call: Call, connection: Connection, request: bytes) -> bool:
+    def _try_send(self, call: RoutedCall, connection: Connection, request: bytes) -> bool:
         if is_sent := super()._try_send(call, connection, request):
             self.refused -= {connection.endpoint}
         return is_sent
@@ -55,7 +55,8 @@ class WriteSender:
     @property
     def is_outage(self) -> bool:
         """Whether the last request got no answer, or no node accepts a connection."""
-        refused, nodes = self._transport.refused, self._transport.routing.nodes
+        refused = self._transport.refused
+        nodes = self._transport.routing.nodes
         return self.is_unanswered or (
             bool(refused) and refused.issuperset((*nodes, *nodes.learned))
         )

@@ -22,7 +22,7 @@ SHORTAGE: Final = (
 
 
 def are_free(count: int) -> bool:
-    """Return whether so many file descriptors are unused.
+    """Return whether this many file descriptors are unused.
 
     This opens none, and does not release the interpreter's lock, so that other threads of the
     program do not take them meanwhile.
@@ -39,7 +39,7 @@ def are_free(count: int) -> bool:
 
 
 def require(count: int) -> None:
-    """Raise a ``ZMQError`` unless so many file descriptors are unused."""
+    """Raise a ``ZMQError`` unless this many file descriptors are unused."""
     if not are_free(count):
         raise zmq.ZMQError(errno.EMFILE)
 

@@ -48,13 +48,17 @@ class EventSubscription(RenewedAfterFork):
         self._check_s = 0.0
 
     def _after_fork(self) -> None:
-        self._context, self._subscribers, self._endpoints = None, [], ()
+        self._context = None
+        self._subscribers = []
+        self._endpoints = ()
 
     @property
     def is_connected(self) -> bool:
         """Whether there is a connection to any node."""
         self._notice_fork()
-        return any(one.state() == zmq.Event.HANDSHAKE_SUCCEEDED for one in self._subscribers)
+        return any(
+            subscriber.state() == zmq.Event.HANDSHAKE_SUCCEEDED for subscriber in self._subscribers
+        )
 
     def connect(self, endpoints: Sequence[str]) -> None:
         """Receive from these endpoints. Call this regularly, so that lost connections return.
@@ -63,8 +67,8 @@ class EventSubscription(RenewedAfterFork):
         connection is lost, but not when a node has refused the key or its host has moved.
         """
         self._notice_fork()
-        for one in self._subscribers:
-            one.connector.advance()
+        for subscriber in self._subscribers:
+            subscriber.connector.advance()
         now = now_s()
         if endpoints == self._endpoints and now < self._check_s:
             return
@@ -73,36 +77,41 @@ class EventSubscription(RenewedAfterFork):
         if self._context is None or keys != self._keys:
             self.close()
             self._context = ZmqContext()
-        self._endpoints, self._keys = endpoints, keys
+        self._endpoints = endpoints
+        self._keys = keys
         # While the key of the cluster is replaced there are two, and a node uses one of them.
         servers = [""] if keys is None else keys.cluster
         wanted = dict.fromkeys((endpoint, server) for endpoint in endpoints for server in servers)
         # Connections to nodes that stay are kept, because a new one would miss events.
         former = self._subscribers
-        known = {one.address: one for one in former if not one.must_be_replaced()}
+        known = {
+            subscriber.address: subscriber
+            for subscriber in former
+            if not subscriber.must_be_replaced()
+        }
         self._subscribers = [
             known.get(address) or _Subscriber(self._context.started(), address, self._topics, keys)
             for address in wanted
         ]
-        for one in {*former}.difference(self._subscribers):
-            one.close()
+        for subscriber in {*former}.difference(self._subscribers):
+            subscriber.close()
 
     def wait(self, timeout_ms: int) -> bool:
         """Wait for an event; return whether there is one."""
         self._notice_fork()
         poller = zmq.Poller()
-        for one in self._subscribers:
-            poller.register(one.socket, zmq.POLLIN)
-            timeout_ms = min(timeout_ms, int(one.connector.advance() or timeout_ms))
+        for subscriber in self._subscribers:
+            poller.register(subscriber.socket, zmq.POLLIN)
+            timeout_ms = min(timeout_ms, int(subscriber.connector.advance() or timeout_ms))
         return bool(poller.poll(timeout_ms))
 
     def receive(self, events_max: int) -> Iterator[dict[str, Any]]:
         """Yield the events that have arrived, up to ``events_max`` of each connection."""
         self._notice_fork()
-        for one in self._subscribers:
+        for subscriber in self._subscribers:
             for _ in range(events_max):
                 try:
-                    event = _decode(one.socket.recv_multipart(zmq.NOBLOCK)[-1])
+                    event = _decode(subscriber.socket.recv_multipart(zmq.NOBLOCK)[-1])
                 except zmq.Again:
                     break
                 except msgspec.DecodeError:
@@ -113,9 +122,10 @@ class EventSubscription(RenewedAfterFork):
     def close(self) -> None:
         """Close all connections."""
         self._notice_fork()
-        for one in self._subscribers:
-            one.close()
-        self._subscribers, self._endpoints = [], ()
+        for subscriber in self._subscribers:
+            subscriber.close()
+        self._subscribers = []
+        self._endpoints = ()
         if self._context is not None:
             self._context.end()
             self._context = None

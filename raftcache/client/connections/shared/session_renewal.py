@@ -5,7 +5,7 @@ from typing import Final
 
 from ....errors import RequestError, SessionExpired, TooLarge
 from ...requests.clock import now_ms
-from ...requests.routing import Call, Kind
+from ...requests.routing import Kind, RoutedCall
 from ...requests.sessions import BoundKey, Session
 from ...requests.specs import OPERATIONS_MAX
 from .transport import Transport
@@ -19,7 +19,7 @@ async def renew(transport: Transport, session: Session) -> float:
     now = now_ms()
     if now < session.renew_at_ms():
         return (session.renew_at_ms() - now) / 1_000 + 0.001
-    call = Call(transport.routing, Kind.READ, session.next_change_ms(now))
+    call = RoutedCall(transport.routing, Kind.READ, session.next_change_ms(now))
     try:
         await transport.perform(call, "session_keepalive", {"session": session.id})
     except SessionExpired:
@@ -38,8 +38,10 @@ async def _find_deleted(transport: Transport, keys: list[BoundKey], deadline_ms:
     most = OPERATIONS_MAX
     while part := keys[:most]:
         # A `get` would return the value, and count as a hit.
-        ops = [{"op": "range", "prefix": one.key, "limit": 1, "keys_only": True} for one in part]
-        call = Call(transport.routing, Kind.READ, deadline_ms)
+        ops = [
+            {"op": "range", "prefix": bound.key, "limit": 1, "keys_only": True} for bound in part
+        ]
+        call = RoutedCall(transport.routing, Kind.READ, deadline_ms)
         try:
             reply = await transport.perform(call, "batch", {"ops": ops})
         except TooLarge:  # for the request limit of this cluster

@@ -8,7 +8,7 @@ and needs no event loop (:func:`run_blocking`).
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
-from ...requests.routing import Call, Routing
+from ...requests.routing import RoutedCall, Routing
 from ...requests.wire_format import Fields
 
 T = TypeVar("T")
@@ -23,7 +23,7 @@ class Transport(Protocol):
 
     routing: Routing
 
-    async def perform(self, call: Call, op: str, fields: Fields, first: Any = None) -> Fields:
+    async def perform(self, call: RoutedCall, op: str, fields: Fields, first: Any = None) -> Fields:
         """Send one call, or continue it after its ``first`` request, and return its reply."""
 
     async def sleep(self, seconds: float) -> None:

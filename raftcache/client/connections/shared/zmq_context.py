@@ -34,7 +34,7 @@ class _Sockets(zmq.Context["zmq.Socket[bytes]"]):
 
     def socket(self, *args: Any, **kwargs: Any) -> "zmq.Socket[bytes]":
         made: zmq.Socket[bytes] = super().socket(*args, **kwargs)
-        self.opened = (*(one for one in self.opened if not one.closed), made)
+        self.opened = (*(socket for socket in self.opened if not socket.closed), made)
         return made
 
 
@@ -43,7 +43,8 @@ _in_use: Final[dict[_Sockets, _Shared]] = {}
 
 
 def _running() -> _Shared | None:
-    return next((one for one in _in_use.copy().values() if one.started_in == generation()), None)
+    in_use = _in_use.copy().values()
+    return next((shared for shared in in_use if shared.started_in == generation()), None)
 
 
 def _start() -> _Shared:
@@ -93,12 +94,12 @@ class ZmqContext:
         if sockets is None or self.is_inherited:
             return
         sockets.closed = True
-        for one in sockets.opened:
-            if one.closed:  # At the end of the interpreter, pyzmq fails to create a ZMQError.
+        for socket in sockets.opened:
+            if socket.closed:  # At the end of the interpreter, pyzmq fails to create a ZMQError.
                 continue
             with suppress(zmq.ZMQError):  # another thread has just closed it
-                one.disable_monitor()  # or libzmq could wait forever to report to a closed socket
-            one.close(0)
+                socket.disable_monitor()  # or libzmq could wait forever to report to it
+            socket.close(0)
         _in_use.pop(sockets, None)
 
     def __del__(self) -> None:

@@ -17,7 +17,7 @@ import pytest
 from raftcache.client import AsyncClient, Client, Get, RequestError, Set, State, recipes
 from raftcache.client.connections.shared import threads
 from raftcache.client.recipes import AsyncLock, Election, Lock
-from raftcache.client.requests.response_times import Options
+from raftcache.client.requests.response_times import RoutingLimits
 from tests.support.clients import connected
 from tests.support.fake_node import refusal
 from tests.support.memory_node import MemoryNode
@@ -195,7 +195,9 @@ def test_exception_while_a_connection_is_replaced_leaves_the_client_usable(troub
     with connected("async", node, session_ttl=600) as client:
         check = usable_check(without_log(client), store)
         ms = 10 if trouble == "late reply" else 1_000
-        client._routing.options = Options(connect_ms=ms, silence_ms_max=ms, rest_ms=0, backoff_ms=0)
+        client._routing.options = RoutingLimits(
+            connect_ms=ms, silence_ms_max=ms, rest_ms=0, backoff_ms=0
+        )
         store.trouble = strike
         for interruption in interruptions(":_check_", "retire", ":close", ":_close"):
             with interruption:

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from raftcache.client import State, Unreachable
-from raftcache.client.requests.listeners import Notifications, WatchOutage
+from raftcache.client.requests.listeners import SessionChanges
 from raftcache.client.requests.sessions import Session
 from tests.support.clients import connected, serving
 from tests.support.fake_node import FakeNode, Request
@@ -20,17 +20,17 @@ def variant():
 
 
 def test_each_state_change_and_session_loss_is_reported_once():
-    changes = Notifications([], WatchOutage())._changes
+    changes = SessionChanges()
     first, second, third = (Session(number, 1, 0) for number in (7, 8, 9))
 
-    assert changes(first, State.CONNECTED) == [State.CONNECTED]
-    assert changes(first, State.CONNECTED) == []
-    assert changes(first, State.SUSPENDED) == [State.SUSPENDED]
-    assert changes(first, State.LOST) == [State.LOST]
-    assert changes(first, State.LOST) == []
-    assert changes(second, State.LOST) == [State.LOST]
-    assert changes(third, State.CONNECTED) == [State.CONNECTED]
-    assert changes(first, State.CONNECTED) == [State.LOST, State.CONNECTED]
+    assert changes.of(first, State.CONNECTED) == [State.CONNECTED]
+    assert changes.of(first, State.CONNECTED) == []
+    assert changes.of(first, State.SUSPENDED) == [State.SUSPENDED]
+    assert changes.of(first, State.LOST) == [State.LOST]
+    assert changes.of(first, State.LOST) == []
+    assert changes.of(second, State.LOST) == [State.LOST]
+    assert changes.of(third, State.CONNECTED) == [State.CONNECTED]
+    assert changes.of(first, State.CONNECTED) == [State.LOST, State.CONNECTED]
 
 
 def test_listeners_are_notified_of_every_session_loss(connect, store):

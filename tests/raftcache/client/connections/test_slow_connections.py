@@ -9,7 +9,7 @@ import zmq
 
 from raftcache.client import Unreachable
 from raftcache.client.connections.shared import connection
-from raftcache.client.requests.response_times import Options
+from raftcache.client.requests.response_times import RoutingLimits
 from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, found, leader_at, refusal
 from tests.support.node_scripts import always, never
@@ -51,7 +51,7 @@ def _patient_handshakes(monkeypatch):
 
 def wait_for_connections(client):
     """Let the next requests of the client wait until they can be sent."""
-    client.inner._routing.options = Options(connect_ms=LONG_MS)
+    client.inner._routing.options = RoutingLimits(connect_ms=LONG_MS)
 
 
 def test_a_late_reply_ends_the_wait_for_a_connection(kind):
@@ -104,7 +104,7 @@ def test_all_nodes_are_connected_when_one_is_silent(kind):
 def test_a_connection_may_take_longer_than_one_attempt(kind):
     with Distant() as distant, FakeNode(never) as silent, connected(kind, silent) as client:
         client.inner._routing.endpoints = (distant.endpoint,)
-        client.inner._routing.options = Options(connect_ms=1)
+        client.inner._routing.options = RoutingLimits(connect_ms=1)
         with pytest.raises(Unreachable):
             client.get("k", timeout=0.2)
 
@@ -115,7 +115,7 @@ def test_a_connection_that_never_becomes_ready_is_replaced(kind, monkeypatch):
     monkeypatch.setattr(connection, "_READY_MS", 0)
     with Distant() as distant, FakeNode(never) as silent, connected(kind, silent) as client:
         client.inner._routing.endpoints = (distant.endpoint,)
-        client.inner._routing.options = Options(connect_ms=1)
+        client.inner._routing.options = RoutingLimits(connect_ms=1)
 
         def has_connected_again():
             with pytest.raises(Unreachable):

@@ -8,7 +8,7 @@ import pytest
 
 from raftcache.client.requests import members
 from raftcache.client.requests.members import REFRESH_MS, KnownNodes
-from raftcache.client.requests.routing import Call, Kind, NotSent, OkReply, Pause, Routing
+from raftcache.client.requests.routing import Kind, NotSent, OkReply, Pause, RoutedCall, Routing
 from tests.support.clients import connected, serving
 from tests.support.fake_node import FakeNode, found, leader_at, refusal
 from tests.support.fake_store import FakeStore
@@ -115,7 +115,7 @@ def test_only_a_list_from_a_node_with_a_leader_replaces_the_members(reply, learn
 def test_each_unreachable_member_delays_the_return_of_the_given_node_by_one_attempt(back_ms):
     routing = Routing([GIVEN])
     routing.nodes.learn(listing(NEW, OTHER))
-    call, now_ms = Call(routing, Kind.READ, 100_000), 0
+    call, now_ms = RoutedCall(routing, Kind.READ, 100_000), 0
     while True:
         step = call.next_step(now_ms)
         if isinstance(step, Pause):

@@ -5,14 +5,14 @@ import random
 
 import pytest
 
-from raftcache.client.requests.response_times import Options
+from raftcache.client.requests.response_times import RoutingLimits
 from raftcache.client.requests.routing import (
-    Call,
     ErrorReply,
     Kind,
     NotSent,
     Outcome,
     Pause,
+    RoutedCall,
     Routing,
     Send,
 )
@@ -113,7 +113,7 @@ def test_timeout_of_a_write_in_doubt_names_the_last_error_of_a_node():
 def test_write_is_not_retried_just_before_the_deadline():
     """Its outcome could become unknown, although it has had no effect so far."""
     world = World(leader=A).at(A, no("no_leader", A))
-    world.routing.options = Options(backoff_ms=230, backoff_ms_max=250)
+    world.routing.options = RoutingLimits(backoff_ms=230, backoff_ms_max=250)
 
     with pytest.raises(NoLeader):
         world.run(Kind.MUTATION)
@@ -123,7 +123,7 @@ def test_write_is_not_retried_just_before_the_deadline():
 
 def test_a_first_try_is_made_however_little_time_there_is():
     world = World(leader=A).at(A, ok(A))
-    call = Call(world.routing, Kind.MUTATION, 10)
+    call = RoutedCall(world.routing, Kind.MUTATION, 10)
 
     assert isinstance(call.next_step(0), Send)
 
@@ -220,7 +220,7 @@ def test_a_paused_leader_costs_a_read_no_more_than_its_first_wait():
 
     world.run(Kind.READ)
 
-    assert world.log == [(0, A), (round(Options().silence_ms), B)]
+    assert world.log == [(0, A), (round(RoutingLimits().silence_ms), B)]
 
 
 def test_a_slow_cluster_is_given_more_time_at_each_silence():
@@ -269,7 +269,7 @@ def test_a_mutation_is_held_only_briefly_by_a_node_that_is_not_known_to_lead():
 
 
 def test_a_deadline_in_the_far_future_asks_for_no_more_than_the_protocol_allows():
-    call = Call(Routing((A,)), Kind.MUTATION, deadline_ms=1e9, pinned=A)
+    call = RoutedCall(Routing((A,)), Kind.MUTATION, deadline_ms=1e9, pinned=A)
 
     step = call.next_step(0)
 
@@ -378,7 +378,7 @@ def had_no_effect(outcome: Outcome) -> bool:
 
 def test_a_distant_node_gets_more_time_to_connect_when_no_other_can_be_reached():
     """An encrypted connection takes several round trips."""
-    call = Call(Routing((A, B)), Kind.READ, deadline_ms=1e9)
+    call = RoutedCall(Routing((A, B)), Kind.READ, deadline_ms=1e9)
     now_ms, timeouts = 0.0, []
     while len(timeouts) < 12:
         step = call.next_step(now_ms)
@@ -389,7 +389,7 @@ def test_a_distant_node_gets_more_time_to_connect_when_no_other_can_be_reached()
         now_ms = step.connect_by_ms
         call.settle(now_ms, NotSent("no connection in time"), step.endpoint)
 
-    first = Options().connect_ms
+    first = RoutingLimits().connect_ms
     assert timeouts == [first * times for times in (1, 1, 2, 2, 4, 4, 8, 8, 16, 16, 16, 16)]
 
 

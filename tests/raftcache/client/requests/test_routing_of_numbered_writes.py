@@ -6,15 +6,15 @@ from typing import Any
 
 import pytest
 
-from raftcache.client.requests.response_times import Options, ResponseTimes
+from raftcache.client.requests.response_times import ResponseTimes, RoutingLimits
 from raftcache.client.requests.routing import (
     Action,
-    Call,
     ConnectionLost,
     ErrorReply,
     Kind,
     NoAnswer,
     OkReply,
+    RoutedCall,
     Send,
 )
 from raftcache.errors import (
@@ -55,7 +55,7 @@ def test_a_paused_leader_is_left_in_under_one_election_timeout(kind):
     world.run(kind)
 
     assert world.log == [(0, A), (100, B)]
-    assert Options().silence_ms < ELECTION_TIMEOUT_MS / 2
+    assert RoutingLimits().silence_ms < ELECTION_TIMEOUT_MS / 2
 
 
 def test_new_leader_hint_is_followed_at_once():
@@ -68,7 +68,7 @@ def test_new_leader_hint_is_followed_at_once():
 
 def test_a_late_hint_matters_if_it_names_a_new_leader():
     """Otherwise an overloaded leader would get the request again with each reply of a follower."""
-    call = Call(World(leader=A).routing, Kind.ONCE, DEADLINE_MS)
+    call = RoutedCall(World(leader=A).routing, Kind.ONCE, DEADLINE_MS)
     for now_ms, endpoint in ((0, A), (100, B), (300, C)):
         assert endpoint_of(call.next_step(now_ms)) == endpoint
         call.settle(now_ms + 100, NoAnswer(), endpoint)
@@ -83,7 +83,7 @@ def test_a_late_hint_matters_if_it_names_a_new_leader():
 
 def test_reply_to_an_earlier_attempt_settles_the_call():
     world = World(leader=A)
-    call = Call(world.routing, Kind.ONCE, DEADLINE_MS)
+    call = RoutedCall(world.routing, Kind.ONCE, DEADLINE_MS)
     call.next_step(0)
     call.settle(100, NoAnswer(), A)
     call.next_step(100)
@@ -173,7 +173,7 @@ def test_random_failures_end_by_the_deadline_with_the_right_definiteness(seed):
 
 def test_any_node_read_is_not_routed_to_the_leader():
     world = World(leader=C)
-    call = Call(world.routing, Kind.READ, DEADLINE_MS, any_node=True)
+    call = RoutedCall(world.routing, Kind.READ, DEADLINE_MS, any_node=True)
 
     step = call.next_step(0)
 
@@ -185,7 +185,7 @@ def test_any_node_read_is_not_routed_to_the_leader():
 
 
 def test_attempt_timeout_follows_response_times_within_bounds():
-    times = ResponseTimes(Options())
+    times = ResponseTimes(RoutingLimits())
 
     assert times.silence_ms == 100
     for _ in range(50):
@@ -200,7 +200,7 @@ def test_attempt_timeout_follows_response_times_within_bounds():
 
 
 def test_a_busy_cluster_is_given_time_after_its_first_slow_answer():
-    times = ResponseTimes(Options())
+    times = ResponseTimes(RoutingLimits())
 
     times.learn(200)
 
@@ -213,7 +213,7 @@ def test_retried_request_does_not_update_the_response_time_estimate():
 
     world.run(Kind.READ)
 
-    assert world.routing.response_times.silence_ms == Options().silence_ms
+    assert world.routing.response_times.silence_ms == RoutingLimits().silence_ms
 
 
 def test_endpoints_are_all_tried_in_turn():
@@ -227,7 +227,7 @@ def test_endpoints_are_all_tried_in_turn():
 def test_refusal_of_every_attempt_makes_the_error_definite():
     """Refusing a large batch may take so long that the client asks another node meanwhile."""
     world = World(leader=A)
-    call = Call(world.routing, Kind.ONCE, DEADLINE_MS)
+    call = RoutedCall(world.routing, Kind.ONCE, DEADLINE_MS)
     for endpoint in (A, B):
         step = call.next_step(world.now_ms)
         assert isinstance(step, Send)
@@ -254,8 +254,8 @@ def test_refusal_of_one_attempt_does_not_resolve_a_lost_attempt():
 # Slow leaders
 
 
-def call_of(world: World, fields: dict[str, Any] | None = None) -> Call:
-    call = Call(world.routing, Kind.ONCE, DEADLINE_MS)
+def call_of(world: World, fields: dict[str, Any] | None = None) -> RoutedCall:
+    call = RoutedCall(world.routing, Kind.ONCE, DEADLINE_MS)
     call.begin(fields or {"key": b"k", "value": b"v"})
     return call
 
@@ -264,14 +264,14 @@ def batch_of(count: int, value_bytes: int = 100) -> dict[str, Any]:
     return {"ops": [{"op": "set", "key": b"k", "value": b"v" * value_bytes}] * count}
 
 
-def wait_of(call: Call, now_ms: float = 0) -> float:
+def wait_of(call: RoutedCall, now_ms: float = 0) -> float:
     step = call.next_step(now_ms)
     assert isinstance(step, Send)
     return step.answer_by_ms - now_ms
 
 
 def test_attempt_timeout_grows_with_request_size_and_requests_in_flight():
-    usual = Options().silence_ms
+    usual = RoutingLimits().silence_ms
 
     assert wait_of(call_of(World(leader=A))) == pytest.approx(usual, abs=0.01)
     assert wait_of(call_of(World(leader=A), batch_of(1_000))) > usual + 200
@@ -291,7 +291,7 @@ def test_large_requests_do_not_raise_the_timeout_of_small_ones():
         call.settle(150, OkReply(A), A)
         call.end()
 
-    assert wait_of(call_of(world)) == pytest.approx(Options().silence_ms_min, abs=0.01)
+    assert wait_of(call_of(world)) == pytest.approx(RoutingLimits().silence_ms_min, abs=0.01)
 
 
 def endpoint_of(step: Action) -> str:
@@ -299,7 +299,7 @@ def endpoint_of(step: Action) -> str:
     return step.endpoint
 
 
-def silent(world: World, now_ms: float) -> Call:
+def silent(world: World, now_ms: float) -> RoutedCall:
     """Return a call that was sent to another node because the leader did not answer in time."""
     call = call_of(world)
     call.next_step(now_ms)
@@ -339,7 +339,7 @@ def test_silent_leader_is_avoided():
     silent(world, 0)
 
     assert next_endpoint(world, 101) != A
-    assert next_endpoint(world, 100 + Options().rest_ms) != A, "nobody is known to lead"
+    assert next_endpoint(world, 100 + RoutingLimits().rest_ms) != A, "nobody is known to lead"
 
 
 def test_leader_that_only_others_reach_is_avoided_after_several_timeouts():
@@ -349,7 +349,7 @@ def test_leader_that_only_others_reach_is_avoided_after_several_timeouts():
         silent(world, 1_000 * turn).settle(1_000 * turn + 110, OkReply(A), B)
 
     assert next_endpoint(world, 2_111) != A
-    assert next_endpoint(world, 2_100 + Options().rest_ms) == A
+    assert next_endpoint(world, 2_100 + RoutingLimits().rest_ms) == A
 
 
 def test_leader_that_only_others_reach_is_avoided_by_concurrent_calls():
@@ -385,7 +385,7 @@ def test_failover_wait_does_not_raise_the_attempt_timeout():
     call.next_step(101)
     call.settle(300, OkReply(asked), asked)
 
-    assert wait_of(call_of(world), 300) == pytest.approx(Options().silence_ms, abs=0.01)
+    assert wait_of(call_of(world), 300) == pytest.approx(RoutingLimits().silence_ms, abs=0.01)
 
 
 def test_several_attempts_at_the_only_node_end_in_any_order():

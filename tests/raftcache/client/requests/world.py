@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from raftcache.client.requests.routing import (
-    Call,
     ConnectionLost,
     ErrorReply,
     Kind,
@@ -15,6 +14,7 @@ from raftcache.client.requests.routing import (
     OkReply,
     Outcome,
     Pause,
+    RoutedCall,
     Routing,
     Send,
 )
@@ -45,7 +45,7 @@ class World:
     def run(self, kind: Kind, pinned: str | None = None) -> str:
         """Run one call to its end; return who answered."""
         self.deadline_ms = self.now_ms + DEADLINE_MS
-        call = Call(self.routing, kind, self.deadline_ms, pinned)
+        call = RoutedCall(self.routing, kind, self.deadline_ms, pinned)
         while True:
             step = call.next_step(self.now_ms)
             if isinstance(step, Pause):
