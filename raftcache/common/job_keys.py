@@ -11,9 +11,9 @@ After the prefix of the queue:
 
 The store removes the claim and the error of a job whose data is deleted.
 
-Workers of earlier releases read a state with ``int()``, and delete no keys but the data, the state
-and the claim. So the end of a delay is a part of the state, in the form of white space. It is there
-even without a delay, so that a full cache has room for one.
+Compatibility with 0.1.0: its workers read a state with ``int()``, and delete no keys but the data,
+the state and the claim. So the end of a delay is a part of the state, in the form of white space.
+It is there even without a delay, so that a full cache has room for one.
 """
 
 import re

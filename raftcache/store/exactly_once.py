@@ -74,7 +74,7 @@ def execute_once(context: ExecutionContext, command: IdempotentCommand) -> Any:
     if saved is not None:
         charged = _charged(context, saved)
         if type(saved) is Failure and saved == other_operation(seq):
-            # A leader of 0.2.0 has saved the digest of all fields, also of those that it added.
+            # Compatibility with 0.2.0: its leader also digests the fields that it has added.
             return sessions.look_up(session, seq, command.ack, command_digest(command.op))
         return charged
     result: Result = context.handlers[type(command.op)](context, command.op)

@@ -64,6 +64,7 @@ def _state(keyspace: Keyspace, queue: bytes, job_id: int) -> tuple[bytes, Record
 def next_job(context: ExecutionContext, query: NextJob) -> SingleResult:
     """Read when a job is free. A worker that has this result can send claims."""
     keyspace = context.keyspace
+    # Compatibility with 0.1.0: its nodes can't read claims, so workers must not send any.
     if keyspace.command_version < ClaimJob.since:
         return Failure(
             "unsupported",
@@ -76,8 +77,8 @@ def next_job(context: ExecutionContext, query: NextJob) -> SingleResult:
 def end_entry(keyspace: Keyspace) -> None:
     """Update the index, and remove the errors and claims of the jobs whose data an entry removed.
 
-    Clients of earlier releases would leave an error behind. A claim that ``DeleteUnbound`` has
-    spared would let its worker acknowledge the next job with that ID.
+    A claim that ``DeleteUnbound`` has spared would let its worker acknowledge the next job with
+    that ID. Compatibility with 0.1.0: its clients would leave an error behind.
     """
     index = keyspace.jobs
     if index.changed:

@@ -78,7 +78,8 @@ class WatchStream:
                 self._on_failure(poll, error)
                 time.sleep(RETRY_SECONDS)
             else:
-                self._require_same_cluster(reply.get("cluster_id"))  # older releases send none
+                # Compatibility with f8340bf: its nodes send no `cluster_id`.
+                self._require_same_cluster(reply.get("cluster_id"))
                 self._on_reply()
                 yield from poll.read(reply)
 

@@ -141,7 +141,8 @@ async def _list(context: Context, prefix: bytes, after: bytes) -> tuple[list[Fol
     while True:
         values = budget > 0
         is_folder = folder_of(prefix, after)
-        # A folder is skipped up to the last key that it can have, first in older releases.
+        # A folder is skipped up to the last key that it can have.
+        # Compatibility with 0.1.0: its nodes refuse long keys, so a short one is tried first.
         for length in (SHORT_KEY_BYTES_MAX, KEY_BYTES_MAX):
             last = after.ljust(length, b"\xff") if is_folder else after
             page = await read_page(context, prefix, last, ROWS + 1, values=values)

@@ -51,7 +51,7 @@ def judge(events: Sequence[Event]) -> list[Event]:
     }
     if len(names) > NODES_MAX:
         raise ValueError(f"they name more than {NODES_MAX} nodes")
-    if members:  # saved by the page of an earlier release
+    if members:  # saved by the page of 855975b
         tracker = HealthTracker()
         return [derived for event in events for derived in tracker.add(event)]
     narrator = Narrator()

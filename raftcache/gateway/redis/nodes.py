@@ -19,7 +19,7 @@ GRACE_SECONDS: Final = 0.4
 
 
 class Nodes:
-    """Sends a request to every node. Those that fail or are of an earlier release do no harm.
+    """Sends a request to every node. Those that fail do no harm.
 
     It has its own client, because a node that is cut off would mislead that of the commands about
     the leader. It also asks the seeds, which may be the only addresses that the gateway reaches.
@@ -88,6 +88,7 @@ class Nodes:
             found = await self._client._perform(spec, self.backend.seconds)  # noqa: SLF001
             reply = dict(found)
         except (Forbidden, *PARTIAL_REFUSALS) as refusal:
+            # Compatibility with 0.1.0: its nodes refuse to share cursors and scripts.
             reply = refusal
         except RequestError as error:
             return error

@@ -1,6 +1,6 @@
 """Decides on whose promises a leader relies for its read lease (``raft/lease.py``).
 
-Each frame names the clock of its sender. Releases that make no promises name none.
+Each frame names the clock of its sender.
 """
 
 from collections.abc import Callable
@@ -15,7 +15,7 @@ from ...settings import ReadLease
 from ..context import NodeContext
 
 NO_CLOCK = 0
-"""The clock id in the frames of a release without read leases."""
+"""Compatibility with 855975b: its nodes have no read leases, and their frames name no clock."""
 
 
 class LeaseSetup(NamedTuple):
@@ -49,7 +49,7 @@ class LeasePolicy:
     def on_clock(self, source: ServerId, clock_id: int) -> None:
         """Record the clock in a frame, before Raft gets its messages.
 
-        A node may return on another host, or with an older release.
+        A node may return on another host, or without a clock.
         """
         if self._clocks.get(source) != clock_id:
             self._clocks[source] = clock_id
