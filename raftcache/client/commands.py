@@ -151,54 +151,12 @@ def _entries(page: Page[Any], *, as_str: bool, keys_only: bool) -> Iterable[Any]
     return (item.key for item in items) if keys_only else items
 
 
-class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[bytes], Iterator[str]]):
-    """The commands of a client. Durations are seconds or a ``timedelta``.
-
-    A ``timeout`` of None stands for the client's own timeout.
-    """
+class WriteCommands(Generic[V]):
+    """The commands that change given keys. A near cache has them too."""
 
     _requests: RequestBuilder[V]
-    _prefix: bytes
     _seconds: Callable[..., float]
     _set_later: Callable[..., Steps[int]]
-    _flush: Callable[..., Steps[None]]
-
-    @overload
-    def get(
-        self, key: Text, *, local: bool = False, timeout: Seconds | None = None
-    ) -> V | None: ...
-    @overload
-    def get(
-        self, key: Text, default: D, *, local: bool = False, timeout: Seconds | None = None
-    ) -> V | D: ...
-    def get(
-        self,
-        key: Text,
-        default: object = None,
-        *,
-        local: bool = False,
-        timeout: Seconds | None = None,
-    ) -> object:
-        """Return the value of a key, or ``default`` if the key does not exist.
-
-        With ``local``, any node answers from its own state without asking the leader. This is
-        faster, but the value may be outdated.
-        """
-        read = (
-            wire_format.value_of
-            if default is None
-            else partial(wire_format.value_of, default=default)
-        )
-        return self._perform(self._requests.get(key, read, local=local), timeout)
-
-    def get_record(
-        self, key: Text, *, local: bool = False, timeout: Seconds | None = None
-    ) -> Record[V] | None:
-        """Return the value, revisions and TTL of a key, or None if the key does not exist.
-
-        ``local`` has the same meaning as in :meth:`get`.
-        """
-        return self._perform(self._requests.get(key, wire_format.record_of, local=local), timeout)
 
     def set(  # noqa: PLR0913 - a set has as many fields on the wire
         self,
@@ -418,13 +376,6 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
         """
         return self._run(comparisons.batch(self._requests, operations), timeout)
 
-    def pipeline(self, *, timeout: Seconds | None = None) -> Pipeline[V]:
-        """Return a pipeline: it collects commands in a ``with`` block and then sends them.
-
-        ``timeout`` applies to each batch that the pipeline sends: up to 1,000 commands or 1 MiB.
-        """
-        return Pipeline(self._requests.codec, partial(self.batch, timeout=timeout))
-
     def txn(
         self,
         compare: Sequence[Compare] = (),
@@ -444,6 +395,146 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
         """
         steps = comparisons.txn(self._requests, compare, then, otherwise, fence)
         return self._run(steps, timeout)
+
+    def add(
+        self,
+        key: Text,
+        value: V | Text,
+        *,
+        ttl: Seconds | None = None,
+        sliding: bool = False,
+        bind: bool = False,
+        fence: Fence | None = None,
+        timeout: Seconds | None = None,
+    ) -> bool:
+        """Write a key unless it exists; return whether it was written. Options: see :meth:`set`."""
+        operation = Set(key, value, 0, None, ttl, sliding, bind, fence)
+        spec = self._requests.write(operation, wire_format.mod_rev_of)
+        return self._run(single_keys.add(spec), timeout)
+
+    def update(
+        self,
+        key: Text,
+        function: Callable[[Any], V | Text],
+        default: object = None,
+        *,
+        ttl: Seconds | None = None,
+        fence: Fence | None = None,
+        timeout: Seconds | None = None,
+    ) -> V:
+        """Replace the value of a key by ``function(value)`` atomically; return the new value.
+
+        If the key does not exist, the function gets ``default``. If another client changes the key
+        meanwhile, the function is called again, so it should have no side effects. With an
+        ``AsyncClient``, it may be a coroutine function. Without ``ttl``, the key keeps its TTL.
+
+        Raises:
+            Conflict: Every attempt within ``timeout`` met a change. Nothing was written.
+        """
+        write = Set(key, default, ttl=ttl, fence=fence)
+        seconds = self._seconds(timeout)
+        return self._run(single_keys.update(self._requests, write, function, seconds))
+
+    def set_many(
+        self,
+        values: Mapping[K, V | Text] | Iterable[tuple[K, V | Text]],
+        *,
+        ttl: Seconds | None = None,
+        fence: Fence | None = None,
+        timeout: Seconds | None = None,
+    ) -> None:
+        """Write any number of keys, from a dict or from pairs of key and value.
+
+        Up to 1,000 keys with up to 1 MiB are written atomically, if ``limits.request`` allows that.
+        More are written in order, in several such transactions, and ``timeout`` applies to each.
+
+        Raises:
+            DefiniteError: No key was written.
+            IndefiniteError: Some keys may have been written. The call can be repeated.
+        """
+        seconds = self._seconds(timeout)
+        return self._run(many_keys.store(self._requests, values, ttl, fence, seconds))
+
+    def delete_many(
+        self, keys: Iterable[Text], *, fence: Fence | None = None, timeout: Seconds | None = None
+    ) -> int:
+        """Delete any number of keys, and return how many of them existed.
+
+        It is atomic within the limits of :meth:`set_many`, and raises the same errors.
+        """
+        return self._run(many_keys.delete(self._requests, keys, fence, self._seconds(timeout)))
+
+    def _write(
+        self, operation: Operation, read: Callable[[wire_format.Fields], T], timeout: Seconds | None
+    ) -> T:
+        if isinstance(operation, Set | Delete) and operation.if_value is not None:
+            return self._run(comparisons.write(self._requests, operation, read), timeout)
+        return self._perform(self._requests.write(operation, read), timeout)
+
+    def _perform(self, spec: RequestSpec[T], timeout: Seconds | None) -> T:
+        """Send one request and return the result of its method."""
+        raise NotImplementedError
+
+    def _run(self, steps: Steps[T], timeout: Seconds | None = None) -> T:
+        """Perform the steps of a call and return its result."""
+        raise NotImplementedError
+
+
+class Commands(
+    _Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[bytes], Iterator[str]],
+    WriteCommands[V],
+):
+    """The commands of a client. Durations are seconds or a ``timedelta``.
+
+    A ``timeout`` of None stands for the client's own timeout.
+    """
+
+    _prefix: bytes
+    _flush: Callable[..., Steps[None]]
+
+    @overload
+    def get(
+        self, key: Text, *, local: bool = False, timeout: Seconds | None = None
+    ) -> V | None: ...
+    @overload
+    def get(
+        self, key: Text, default: D, *, local: bool = False, timeout: Seconds | None = None
+    ) -> V | D: ...
+    def get(
+        self,
+        key: Text,
+        default: object = None,
+        *,
+        local: bool = False,
+        timeout: Seconds | None = None,
+    ) -> object:
+        """Return the value of a key, or ``default`` if the key does not exist.
+
+        With ``local``, any node answers from its own state without asking the leader. This is
+        faster, but the value may be outdated.
+        """
+        read = (
+            wire_format.value_of
+            if default is None
+            else partial(wire_format.value_of, default=default)
+        )
+        return self._perform(self._requests.get(key, read, local=local), timeout)
+
+    def get_record(
+        self, key: Text, *, local: bool = False, timeout: Seconds | None = None
+    ) -> Record[V] | None:
+        """Return the value, revisions and TTL of a key, or None if the key does not exist.
+
+        ``local`` has the same meaning as in :meth:`get`.
+        """
+        return self._perform(self._requests.get(key, wire_format.record_of, local=local), timeout)
+
+    def pipeline(self, *, timeout: Seconds | None = None) -> Pipeline[V]:
+        """Return a pipeline: it collects commands in a ``with`` block and then sends them.
+
+        ``timeout`` applies to each batch that the pipeline sends: up to 1,000 commands or 1 MiB.
+        """
+        return Pipeline(self._requests.codec, partial(self.batch, timeout=timeout))
 
     def range(  # noqa: PLR0913 - a range has as many fields on the wire
         self,
@@ -494,22 +585,6 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
         """
         return self._run(single_keys.ttl(key), timeout)
 
-    def add(
-        self,
-        key: Text,
-        value: V | Text,
-        *,
-        ttl: Seconds | None = None,
-        sliding: bool = False,
-        bind: bool = False,
-        fence: Fence | None = None,
-        timeout: Seconds | None = None,
-    ) -> bool:
-        """Write a key unless it exists; return whether it was written. Options: see :meth:`set`."""
-        operation = Set(key, value, 0, None, ttl, sliding, bind, fence)
-        spec = self._requests.write(operation, wire_format.mod_rev_of)
-        return self._run(single_keys.add(spec), timeout)
-
     def get_or_set(
         self,
         key: Text,
@@ -528,29 +603,6 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
         write = Set(key, default, ttl=ttl)
         return self._run(single_keys.get_or_set(self._requests, write, self._seconds(timeout)))
 
-    def update(
-        self,
-        key: Text,
-        function: Callable[[Any], V | Text],
-        default: object = None,
-        *,
-        ttl: Seconds | None = None,
-        fence: Fence | None = None,
-        timeout: Seconds | None = None,
-    ) -> V:
-        """Replace the value of a key by ``function(value)`` atomically; return the new value.
-
-        If the key does not exist, the function gets ``default``. If another client changes the key
-        meanwhile, the function is called again, so it should have no side effects. With an
-        ``AsyncClient``, it may be a coroutine function. Without ``ttl``, the key keeps its TTL.
-
-        Raises:
-            Conflict: Every attempt within ``timeout`` met a change. Nothing was written.
-        """
-        write = Set(key, default, ttl=ttl, fence=fence)
-        seconds = self._seconds(timeout)
-        return self._run(single_keys.update(self._requests, write, function, seconds))
-
     def get_many(self, keys: Iterable[K], *, timeout: Seconds | None = None) -> dict[K, V]:
         """Return the values of any number of keys, as a dict without the keys that do not exist.
 
@@ -558,35 +610,6 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
         several requests, and ``timeout`` applies to each.
         """
         return self._run(many_keys.get(self._requests, keys, self._seconds(timeout)))
-
-    def set_many(
-        self,
-        values: Mapping[K, V | Text] | Iterable[tuple[K, V | Text]],
-        *,
-        ttl: Seconds | None = None,
-        fence: Fence | None = None,
-        timeout: Seconds | None = None,
-    ) -> None:
-        """Write any number of keys, from a dict or from pairs of key and value.
-
-        Up to 1,000 keys with up to 1 MiB are written atomically, if ``limits.request`` allows that.
-        More are written in order, in several such transactions, and ``timeout`` applies to each.
-
-        Raises:
-            DefiniteError: No key was written.
-            IndefiniteError: Some keys may have been written. The call can be repeated.
-        """
-        seconds = self._seconds(timeout)
-        return self._run(many_keys.store(self._requests, values, ttl, fence, seconds))
-
-    def delete_many(
-        self, keys: Iterable[Text], *, fence: Fence | None = None, timeout: Seconds | None = None
-    ) -> int:
-        """Delete any number of keys, and return how many of them existed.
-
-        It is atomic within the limits of :meth:`set_many`, and raises the same errors.
-        """
-        return self._run(many_keys.delete(self._requests, keys, fence, self._seconds(timeout)))
 
     def clear(self, *, timeout: Seconds | None = None) -> int:
         """Delete all keys of this namespace, or of the cluster, and return their number.
@@ -648,25 +671,10 @@ class Commands(_Iteration[Iterator[Item[V]], Iterator[StrItem[V]], Iterator[byte
             yield from _entries(page, as_str=as_str, keys_only="keys_only" in options)
             spec = self._requests.next_page(prefix, page, snapshot=snapshot, **options)
 
-    def _write(
-        self, operation: Operation, read: Callable[[wire_format.Fields], T], timeout: Seconds | None
-    ) -> T:
-        if isinstance(operation, Set | Delete) and operation.if_value is not None:
-            return self._run(comparisons.write(self._requests, operation, read), timeout)
-        return self._perform(self._requests.write(operation, read), timeout)
-
-    def _perform(self, spec: RequestSpec[T], timeout: Seconds | None) -> T:
-        """Send one request and return the result of its method."""
-        raise NotImplementedError
-
-    def _run(self, steps: Steps[T], timeout: Seconds | None = None) -> T:
-        """Perform the steps of a call and return its result."""
-        raise NotImplementedError
-
 
 def as_coroutine(
     method: Callable[Concatenate[Commands[V], P], T],
-) -> Callable[Concatenate["AsyncCommands[V]", P], Coroutine[Any, Any, T]]:
+) -> Callable[Concatenate["AsyncWriteCommands[V]", P], Coroutine[Any, Any, T]]:
     """Return a method of :class:`Commands` as a coroutine function.
 
     The method returns the result of ``_perform`` or ``_run``, which is awaitable here. Pass it as
@@ -682,10 +690,60 @@ def as_coroutine(
     return command
 
 
+class AsyncWriteCommands(Generic[V]):
+    """The commands of :class:`WriteCommands` as coroutines."""
+
+    # These accept coroutine functions, or have a type variable of their own.
+    if TYPE_CHECKING:
+
+        async def update(
+            self,
+            key: Text,
+            function: Callable[[Any], V | Text | Awaitable[V | Text]],
+            default: object = None,
+            *,
+            ttl: Seconds | None = None,
+            fence: Fence | None = None,
+            timeout: Seconds | None = None,
+        ) -> V:
+            """Replace the value of a key by ``function(value)`` atomically; return the new one."""
+
+        async def set_many(
+            self,
+            values: Mapping[K, V | Text] | Iterable[tuple[K, V | Text]],
+            *,
+            ttl: Seconds | None = None,
+            fence: Fence | None = None,
+            timeout: Seconds | None = None,
+        ) -> None:
+            """Write any number of keys."""
+
+    else:
+        update = as_coroutine(Commands.update)
+        set_many = as_coroutine(Commands.set_many)
+
+    set = as_coroutine(Commands[V].set)
+    write = as_coroutine(Commands[V].write)
+    cas = as_coroutine(Commands[V].cas)
+    delete = as_coroutine(Commands[V].delete)
+    delete_range = as_coroutine(Commands[V].delete_range)
+    incr = as_coroutine(Commands[V].incr)
+    incr_float = as_coroutine(Commands[V].incr_float)
+    append = as_coroutine(Commands[V].append)
+    copy = as_coroutine(Commands[V].copy)
+    expire = as_coroutine(Commands[V].expire)
+    batch = as_coroutine(Commands[V].batch)
+    txn = as_coroutine(Commands[V].txn)
+    add = as_coroutine(Commands[V].add)
+    delete_many = as_coroutine(Commands[V].delete_many)
+    _write = Commands._write  # noqa: SLF001 - the same method
+
+
 class AsyncCommands(
     _Iteration[
         AsyncIterator[Item[V]], AsyncIterator[StrItem[V]], AsyncIterator[bytes], AsyncIterator[str]
-    ]
+    ],
+    AsyncWriteCommands[V],
 ):
     """The commands of :class:`Commands` as coroutines."""
 
@@ -723,65 +781,26 @@ class AsyncCommands(
         ) -> V:
             """Return the value of a key. If there is none, write ``default`` and return that."""
 
-        async def update(
-            self,
-            key: Text,
-            function: Callable[[Any], V | Text | Awaitable[V | Text]],
-            default: object = None,
-            *,
-            ttl: Seconds | None = None,
-            fence: Fence | None = None,
-            timeout: Seconds | None = None,
-        ) -> V:
-            """Replace the value of a key by ``function(value)`` atomically; return the new one."""
-
         async def get_many(
             self, keys: Iterable[K], *, timeout: Seconds | None = None
         ) -> dict[K, V]:
             """Return the values of those keys that exist."""
 
-        async def set_many(
-            self,
-            values: Mapping[K, V | Text] | Iterable[tuple[K, V | Text]],
-            *,
-            ttl: Seconds | None = None,
-            fence: Fence | None = None,
-            timeout: Seconds | None = None,
-        ) -> None:
-            """Write any number of keys."""
-
     else:
         get = as_coroutine(Commands.get)
         get_or_set = as_coroutine(Commands.get_or_set)
-        update = as_coroutine(Commands.update)
         get_many = as_coroutine(Commands.get_many)
-        set_many = as_coroutine(Commands.set_many)
 
     get_record = as_coroutine(Commands[V].get_record)
-    set = as_coroutine(Commands[V].set)
-    write = as_coroutine(Commands[V].write)
-    cas = as_coroutine(Commands[V].cas)
-    delete = as_coroutine(Commands[V].delete)
-    delete_range = as_coroutine(Commands[V].delete_range)
-    incr = as_coroutine(Commands[V].incr)
-    incr_float = as_coroutine(Commands[V].incr_float)
-    append = as_coroutine(Commands[V].append)
-    copy = as_coroutine(Commands[V].copy)
-    expire = as_coroutine(Commands[V].expire)
-    batch = as_coroutine(Commands[V].batch)
-    txn = as_coroutine(Commands[V].txn)
     range = as_coroutine(Commands[V].range)
     exists = as_coroutine(Commands[V].exists)
     ttl = as_coroutine(Commands[V].ttl)
-    add = as_coroutine(Commands[V].add)
-    delete_many = as_coroutine(Commands[V].delete_many)
     clear = as_coroutine(Commands[V].clear)
     flush = as_coroutine(Commands[V].flush)
     ping = as_coroutine(Commands[V].ping)
     status = as_coroutine(Commands[V].status)
     hash = as_coroutine(Commands[V].hash)
     members = as_coroutine(Commands[V].members)
-    _write = Commands._write  # noqa: SLF001 - the same method
 
     def pipeline(self, *, timeout: Seconds | None = None) -> AsyncPipeline[V]:
         """Return a pipeline: it collects commands in an ``async with`` block and then sends them.

@@ -6,12 +6,14 @@ from typing import NamedTuple, get_args, get_type_hints
 
 import msgspec
 import pytest
+from msgspec.structs import fields as fields_of
 
-from orchestrator.cli.registry import ENTRIES
 from orchestrator.verification.checker import history
 from raftcache import client, operations
 from raftcache.client import AsyncNearCache, NearCache
+from raftcache.client.requests.prefixes import keys_used, with_prefix
 from raftcache.client.requests.value_codecs import BYTES
+from raftcache.client.requests.wire_format import error_of
 from raftcache.gateway.api import operations as gateway
 from raftcache.operations import OPERATIONS, OperationType, Wire
 from raftcache.protocol.operations import OperationBuilder
@@ -24,7 +26,7 @@ from tests.support.protocol_page import examples
 SESSIONS = {"session_open", "session_keepalive", "session_close"}
 CLIENT_OPERATIONS = {kind.op: kind for kind in get_args(client.Operation)}
 GATEWAY_OPERATIONS = {kind.__struct_config__.tag for kind in get_args(gateway.AnyOperation)}
-EXAMPLES = {one.op: one for one in reversed(examples()) if one.reply["ok"]}
+EXAMPLES = {example.op: example for example in reversed(examples()) if example.reply["ok"]}
 
 
 class Layer(NamedTuple):
@@ -125,26 +127,6 @@ LAYERS = [
         NOT_IN_CLIENT_BATCHES,
     ),
     Layer(
-        "raftcache/client/near/cache.py",
-        lambda row: row.in_batch and row.writes,
-        lambda row: all(hasattr(near, row.name) for near in (NearCache, AsyncNearCache)),
-        PROTOCOL_ONLY,
-    ),
-    Layer(
-        "raftcache/gateway/api/operations.py",
-        in_batch,
-        lambda row: (
-            row.name in GATEWAY_OPERATIONS and row.result in {"", *gateway.Result.__struct_fields__}
-        ),
-        NOT_IN_CLIENT_BATCHES,
-    ),
-    Layer(
-        "orchestrator/cli/registry.py",
-        in_batch,
-        lambda row: row.name in ENTRIES,
-        NOT_IN_CLIENT_BATCHES | {"incr_float"},
-    ),
-    Layer(
         "orchestrator/verification/checker/history.py",
         lambda row: row.writes and row.role == "write",
         lambda row: row.name in get_args(get_type_hints(history.Operation)["op"]),
@@ -191,6 +173,42 @@ def test_every_class_of_requests_has_a_row():
     assert classes == {row.request for row in OPERATIONS.values()}
 
 
+@pytest.mark.parametrize("name", CLIENT_OPERATIONS)
+def test_http_and_near_caches_derive_each_operation_of_the_client(name):
+    assert name in GATEWAY_OPERATIONS
+    assert OPERATIONS[name].result in {"", *gateway.Result.__struct_fields__}
+    if OPERATIONS[name].writes:
+        for near in (NearCache, AsyncNearCache):
+            assert vars(near)[name].__wrapped__ is getattr(client.Client, name)
+
+
+@pytest.mark.parametrize("name", OPERATIONS)
+def test_namespaces_find_exactly_the_keys_of_a_request(name):
+    row = OPERATIONS[name]
+    texts = {field.name for field in fields_of(row.request) if field.type is operations.Text}
+    keys = texts - {"value", "if_value", "by", "token"}
+
+    moved = with_prefix(b"n/", dict.fromkeys(texts, b"k"))
+
+    assert {field for field in texts if moved[field] == b"n/k"} == keys, "see `more_keys`"
+    assert keys - {"key", *operations.RANGE_FIELDS} == {*row.more_keys}
+    assert all(keys_used({field: b"k"}, {b"k"}) for field in row.more_keys)
+
+
+@pytest.mark.parametrize("name", [name for name, row in OPERATIONS.items() if row.in_batch])
+def test_the_store_knows_which_operations_rewrite_values(name):
+    row = OPERATIONS[name]
+
+    assert commands.may_rewrite([command_of(row)]) == row.rewrites
+
+
+@pytest.mark.parametrize("name", OPERATIONS)
+def test_an_operation_on_keys_that_a_node_lacks_is_unsupported(name):
+    error = error_of({"error": "bad_request", "message": f"unknown `op` `{name}`"})
+
+    assert isinstance(error, client.Unsupported) == (OPERATIONS[name].scope == "keys")
+
+
 @pytest.mark.parametrize("kind", get_args(gateway.AnyOperation))
 def test_every_field_of_an_operation_over_http_reaches_the_protocol(kind):
     examples = {"key": "k", "value": "v", "if_value": "old", "if_mod_rev": 3, "by": 2, "ttl_ms": 7}
@@ -200,7 +218,7 @@ def test_every_field_of_an_operation_over_http_reaches_the_protocol(kind):
     sent = kind(**fields).for_client().fields(BYTES)
 
     assert sent.pop("op") == kind.__struct_config__.tag
-    if kind is gateway.IncrFloatKey:
+    if kind.__struct_config__.tag == "incr_float":
         fields["by"] = "2.0"
     assert sent == {name: one.encode() if type(one) is str else one for name, one in fields.items()}
 

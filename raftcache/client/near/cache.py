@@ -5,25 +5,15 @@
 
 import math
 import weakref
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import wraps
 from types import TracebackType
-from typing import (
-    TYPE_CHECKING,
-    Any,
-    Concatenate,
-    Final,
-    Generic,
-    ParamSpec,
-    Self,
-    TypeVar,
-    overload,
-)
+from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeVar, overload
 
 from ..blocking_client import Client
 from ..client_base import ClientBase, check_client
-from ..commands import Commands
+from ..commands import AsyncWriteCommands, WriteCommands
 from ..forks import RenewedAfterFork, process_lock
 from ..requests.steps import Steps
 from ..requests.value_codecs import BYTES, Codec, Seconds, Text, V, as_bytes, seconds_of
@@ -37,8 +27,6 @@ if TYPE_CHECKING:
     from ..async_client import AsyncClient  # noqa: F401 - the base class names it in quotes
 
 C = TypeVar("C", bound=ClientBase[Any])
-P = ParamSpec("P")
-T = TypeVar("T")
 D = TypeVar("D")
 
 MAX_AGE_S: Final = 0.25
@@ -194,35 +182,7 @@ def _check_limits(max_age: Seconds, **sizes: int) -> None:
             raise ValueError(f"{name} is {size}: it must be at least 1")
 
 
-def _write(
-    method: Callable[Concatenate[Commands[V], P], T],
-) -> Callable[Concatenate["NearCache[V]", P], T]:
-    """Return a write of the client as a method of :class:`NearCache`."""
-
-    @wraps(method)
-    def write(self: "NearCache[V]", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        with self._writing(self._key_of(method, args, kwargs)):
-            result: T = getattr(self.client, method.__name__)(*args, **kwargs)
-            return result
-
-    return write
-
-
-def _async_write(
-    method: Callable[Concatenate[Commands[V], P], T],
-) -> Callable[Concatenate["AsyncNearCache[V]", P], Coroutine[Any, Any, T]]:
-    """Return a write of the client as a method of :class:`AsyncNearCache`."""
-
-    @wraps(method)
-    async def write(self: "AsyncNearCache[V]", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        with self._writing(self._key_of(method, args, kwargs)):
-            result: T = await getattr(self.client, method.__name__)(*args, **kwargs)
-            return result
-
-    return write
-
-
-class NearCache(NearCacheBase[Client[V], V]):
+class NearCache(NearCacheBase[Client[V], V], WriteCommands[V]):
     """Answers repeated reads of the keys with a prefix from the memory of this process.
 
     A value is never more than ``max_age`` out of date, reads never go back in time, and writes
@@ -265,25 +225,8 @@ class NearCache(NearCacheBase[Client[V], V]):
         """Read all keys of the prefix, as many as fit. ``timeout`` applies to each request."""
         self._root._run(self._load(timeout))
 
-    set = _write(Commands[V].set)
-    write = _write(Commands[V].write)
-    cas = _write(Commands[V].cas)
-    delete = _write(Commands[V].delete)
-    delete_range = _write(Commands[V].delete_range)
-    incr = _write(Commands[V].incr)
-    incr_float = _write(Commands[V].incr_float)
-    append = _write(Commands[V].append)
-    copy = _write(Commands[V].copy)
-    expire = _write(Commands[V].expire)
-    batch = _write(Commands[V].batch)
-    txn = _write(Commands[V].txn)
-    add = _write(Commands[V].add)
-    update = _write(Commands[V].update)
-    set_many = _write(Commands[V].set_many)
-    delete_many = _write(Commands[V].delete_many)
 
-
-class AsyncNearCache(NearCacheBase["AsyncClient[V]", V]):
+class AsyncNearCache(NearCacheBase["AsyncClient[V]", V], AsyncWriteCommands[V]):
     """A :class:`NearCache` of an :class:`AsyncClient`. Its reads and writes are coroutines."""
 
     @overload
@@ -312,23 +255,6 @@ class AsyncNearCache(NearCacheBase["AsyncClient[V]", V]):
         """Read all keys of the prefix, as many as fit. ``timeout`` applies to each request."""
         await self._root._run(self._load(timeout))
 
-    set = _async_write(Commands[V].set)
-    write = _async_write(Commands[V].write)
-    cas = _async_write(Commands[V].cas)
-    delete = _async_write(Commands[V].delete)
-    delete_range = _async_write(Commands[V].delete_range)
-    incr = _async_write(Commands[V].incr)
-    incr_float = _async_write(Commands[V].incr_float)
-    append = _async_write(Commands[V].append)
-    copy = _async_write(Commands[V].copy)
-    expire = _async_write(Commands[V].expire)
-    batch = _async_write(Commands[V].batch)
-    txn = _async_write(Commands[V].txn)
-    add = _async_write(Commands[V].add)
-    update = _async_write(Commands[V].update)
-    set_many = _async_write(Commands[V].set_many)
-    delete_many = _async_write(Commands[V].delete_many)
-
     async def __aenter__(self) -> Self:
         """Return the near cache itself."""
         return self
@@ -341,3 +267,26 @@ class AsyncNearCache(NearCacheBase["AsyncClient[V]", V]):
     ) -> None:
         """Close it."""
         self.close()
+
+
+def _forward(method: Callable[..., Any]) -> None:
+    """Let both near caches pass a write on to their client, in place of the inherited method."""
+    name = method.__name__
+
+    @wraps(method)
+    def write(self: NearCache[Any], /, *args: Any, **kwargs: Any) -> Any:
+        with self._writing(self._key_of(method, args, kwargs)):
+            return getattr(self.client, name)(*args, **kwargs)
+
+    @wraps(method)
+    async def async_write(self: AsyncNearCache[Any], /, *args: Any, **kwargs: Any) -> Any:
+        with self._writing(self._key_of(method, args, kwargs)):
+            return await getattr(self.client, name)(*args, **kwargs)
+
+    setattr(NearCache, name, write)
+    setattr(AsyncNearCache, name, async_write)
+
+
+for _name, _method in vars(WriteCommands).items():
+    if not _name.startswith("_"):
+        _forward(_method)

@@ -1,16 +1,30 @@
 """The operations of batches and transactions in JSON, named as in docs/reference/protocol.md.
 
-Each class declares which fields HTTP offers, and is its schema in the OpenAPI description. The
-conversions for the client library and the results follow from the table of operations.
+HTTP offers the operations of the client's batches. Their classes, which are also their schemas in
+the OpenAPI description, and their results follow from the table of operations.
 """
 
 from collections.abc import Sequence
-from typing import Annotated, Any, Final, Literal, TypeAlias, get_args
+from functools import reduce
+from operator import or_
+from types import UnionType
+from typing import (
+    TYPE_CHECKING,
+    Annotated,
+    Any,
+    Final,
+    Literal,
+    TypeAlias,
+    Union,
+    get_args,
+    get_origin,
+)
 
 import msgspec
-from msgspec import UNSET, Meta, UnsetType
+from msgspec import UNSET, Meta, UnsetType, structs
 
-from ...client import Compare, Operation, Outcome, Record, RequestError
+from ... import operations as protocol
+from ...client import Client, Compare, Operation, Outcome, Record, RequestError
 from ...limits import INT64_MAX, INT64_MIN, TTL_MS_MAX
 from ...operations import OPERATIONS, OperationType
 from ..http.json_text import Binary, BinaryKey, Key, Text, bytes_of, text_of
@@ -22,11 +36,16 @@ TimeToLive: TypeAlias = Annotated[
 ]
 
 _CLIENT_CLASSES: Final[dict[str, type[Operation]]] = {kind.op: kind for kind in get_args(Operation)}
+_NOT_OFFERED: Final = {"fence", "sliding", "bind", "keep_ttl"}
+_TYPES: Final[dict[Any, Any]] = {protocol.Text: Text, protocol.TimeToLive: TimeToLive}
+"""For types of the protocol, those that HTTP has instead."""
+_OWN_TYPES: Final[dict[tuple[str, str], Any]] = {
+    ("set", "ttl_ms"): TimeToLive | Literal["keep"],
+    ("incr_float", "by"): float,
+}
 
 
 class _Operation(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="op"):
-    key: Key
-
     @property
     def row(self) -> OperationType:
         """Its row in the table of operations."""
@@ -44,67 +63,38 @@ class _Operation(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_fi
         return _CLIENT_CLASSES[self.row.name](**fields)
 
 
-class GetKey(_Operation, frozen=True, tag="get"):
-    """Read a key."""
+def _operation_class(name: str) -> type[msgspec.Struct]:
+    """Return the class of an operation, with the fields of its request that the client has too."""
+    request = OPERATIONS[name].request
+    client_class = _CLIENT_CLASSES[name]
+    offered = {"ttl_ms", *client_class.__struct_fields__} - _NOT_OFFERED
+    fields = [_field(name, field) for field in structs.fields(request) if field.name in offered]
+    description = (request.__doc__ or "").partition("\n")[0]
+    class_name = f"{client_class.__name__}Key"
+    return msgspec.defstruct(
+        class_name, fields, bases=(_Operation,), tag=name, namespace={"__doc__": description}
+    )
 
 
-class SetKey(_Operation, frozen=True, tag="set"):
-    """Write a key, if its present revision and value are the given ones."""
-
-    value: Text
-    ttl_ms: TimeToLive | Literal["keep"] | None = None
-    """keep: an existing key keeps its time to live."""
-    if_mod_rev: Revision | None = None
-    """0: the key must not exist."""
-    if_value: Text | None = None
-
-
-class DeleteKey(_Operation, frozen=True, tag="delete"):
-    """Delete a key, if its present revision and value are the given ones."""
-
-    if_mod_rev: Revision | None = None
-    if_value: Text | None = None
+def _field(op: str, field: structs.FieldInfo) -> tuple[str, Any, Any]:
+    """Return the name, type and default of a field over HTTP, where an optional one may be null."""
+    is_union = get_origin(field.type) in {Union, UnionType}
+    variants = get_args(field.type) if is_union else (field.type,)
+    kinds = [_TYPES.get(variant, variant) for variant in variants if variant is not UnsetType]
+    if field.name == "key" or field.name in OPERATIONS[op].more_keys:
+        kinds = [Key]
+    elif variants[0] == Revision:
+        kinds = [Revision]  # and no string of digits
+    kind = _OWN_TYPES.get((op, field.name)) or reduce(or_, kinds)
+    if field.default is UNSET:
+        return field.name, kind | None, None
+    return field.name, kind, field.default
 
 
-class IncrKey(_Operation, frozen=True, tag="incr"):
-    """Add ``by`` to an integer. A missing key counts as 0, and only then gets the time to live."""
-
-    by: Number = 1
-    ttl_ms: TimeToLive | None = None
-
-
-class ExpireKey(_Operation, frozen=True, tag="expire"):
-    """Set the time to live of a key. null: it does not expire."""
-
-    ttl_ms: TimeToLive | None
-
-
-class IncrFloatKey(_Operation, frozen=True, tag="incr_float"):
-    """Add ``by`` to a decimal number. A missing key counts as 0."""
-
-    by: float
-
-
-class AppendKey(_Operation, frozen=True, tag="append"):
-    """Write bytes at the end of a value, or at an offset. A missing key counts as empty."""
-
-    value: Text
-    offset: Annotated[int, Meta(ge=0, le=INT64_MAX)] | None = None
-
-
-class CopyKey(_Operation, frozen=True, tag="copy"):
-    """Give the target the value and the time to live of a key."""
-
-    target: Key
-    move: bool = False
-    """Delete the key afterwards."""
-    replace: bool = True
-    """false: only if the target does not exist."""
-
-
-AnyOperation: TypeAlias = (
-    GetKey | SetKey | DeleteKey | IncrKey | ExpireKey | IncrFloatKey | AppendKey | CopyKey
-)
+if TYPE_CHECKING:
+    AnyOperation: TypeAlias = _Operation
+else:
+    AnyOperation = reduce(or_, map(_operation_class, _CLIENT_CLASSES))
 
 
 class _Comparison(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="field"):
@@ -154,7 +144,7 @@ def comparison_for_client(comparison: AnyComparison) -> Compare:
     return Compare(bytes_of(comparison.key), field, comparison.cmp, _decoded(comparison.to))
 
 
-class Result(msgspec.Struct, frozen=True, omit_defaults=True):
+class _CommonResult(msgspec.Struct, frozen=True, omit_defaults=True):
     """The result of one operation. Its other fields depend on the operation."""
 
     ok: bool
@@ -180,6 +170,26 @@ class Result(msgspec.Struct, frozen=True, omit_defaults=True):
     message: str | UnsetType = UNSET
 
 
+def _other_results() -> list[tuple[str, Any, Any]]:
+    """Return the fields of results that are not declared above, with the client's types."""
+    return [
+        (result, getattr(Client, name).__annotations__["return"] | UnsetType, UNSET)
+        for name in _CLIENT_CLASSES
+        if (result := OPERATIONS[name].result) not in {"", *_CommonResult.__struct_fields__}
+    ]
+
+
+if TYPE_CHECKING:
+    Result: TypeAlias = _CommonResult
+else:
+    Result = msgspec.defstruct(
+        "Result",
+        _other_results(),
+        bases=(_CommonResult,),
+        namespace={"__doc__": _CommonResult.__doc__},
+    )
+
+
 def results_of(operations: Sequence[AnyOperation], outcomes: Sequence[Outcome]) -> list[Result]:
     """Return the results of operations from what the client library returned."""
     return [_result(*pair) for pair in zip(operations, outcomes, strict=True)]
@@ -189,7 +199,7 @@ def _result(operation: AnyOperation, outcome: Any) -> Result:
     if isinstance(outcome, RequestError):
         mod_rev = outcome.extra.get("mod_rev", UNSET)
         return Result(ok=False, error=outcome.code, message=outcome.message, mod_rev=mod_rev)
-    if isinstance(operation, GetKey):
+    if operation.row.name == "get":
         return _read(outcome)
     return Result(ok=True, **{operation.row.result: outcome})
 
