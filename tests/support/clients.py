@@ -104,7 +104,7 @@ class Blocking:
 def connected(kind, *nodes, **options):
     """Create a client that starts at the first of these nodes or endpoints.
 
-    ``kind`` is "sync" or "async". If the first is a fake node, the client is connected to it.
+    ``kind`` is "sync" or "async". If the first is a node, the client is connected to it.
     """
     endpoints = [getattr(node, "endpoint", node) for node in nodes]
     options = {"timeout": BOUND_S, **options}
@@ -119,10 +119,3 @@ def connected(kind, *nodes, **options):
             client.ping(endpoints[0], timeout=BOUND_S)
         client._routing._position = 0
         yield client
-
-
-@contextmanager
-def serving(store, count=1):
-    """Start ``count`` fake nodes that answer from one store."""
-    with ExitStack() as stack:
-        yield [stack.enter_context(FakeNode(store.script)) for _ in range(count)]

@@ -10,8 +10,8 @@ import pytest
 
 from raftcache.client.requests.response_times import RoutingLimits
 from tests.support.clients import connected
-from tests.support.fake_node import FakeNode
-from tests.support.fake_store import FakeStore
+from tests.support.memory_node import MemoryNode
+from tests.support.memory_store import MemoryStore
 
 
 @pytest.fixture(params=["sync", "async"])
@@ -27,13 +27,12 @@ def variant(request):
 
 @pytest.fixture
 def store():
-    return FakeStore()
+    return MemoryStore()
 
 
 @pytest.fixture
 def node(store):
-    """A scripted node. Modules that need the real server override this with a ``MemoryNode``."""
-    with FakeNode(store.script) as made:
+    with MemoryNode(store=store) as made:
         yield made
 
 

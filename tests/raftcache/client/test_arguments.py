@@ -22,7 +22,7 @@ from raftcache.client import (
     Undecodable,
     local_endpoints,
 )
-from tests.support.clients import serving
+from tests.support.memory_node import serving
 
 _NOWHERE = "tcp://127.0.0.1:1"
 
@@ -146,7 +146,7 @@ def test_key_argument_overrides_the_environment_variable(monkeypatch):
 
 def write_invalid_json(store):
     for key, value in ((b"a", b"1"), (b"b", b"{"), (b"c", b"3")):
-        store._put(key, value, {})
+        store.set(key, value)
 
 
 def test_decode_error_names_the_key(connect, kind, store):

@@ -35,17 +35,10 @@ from raftcache.client import (
 from raftcache.client.recipes import Election, Semaphore
 from raftcache.client.requests.wire_format import error_of
 from tests.support.clients import connected
-from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S, wait_until
 
 HOUR = timedelta(hours=1)
 OPTIONS = {"timeout": timedelta(seconds=BOUND_S), "session_ttl": HOUR, "codec": "json"}
-
-
-@pytest.fixture
-def node():
-    with MemoryNode() as made:
-        yield made
 
 
 @pytest.fixture

@@ -14,7 +14,8 @@ import pytest
 from raftcache.client import AsyncClient, Client, forks
 from raftcache.client.recipes import Lock, cached
 from raftcache.client.recipes.outages import outage_of
-from tests.support.clients import Blocking, connected, serving
+from tests.support.clients import Blocking, connected
+from tests.support.memory_node import serving
 
 from .forking import fork_in_c, in_child
 

@@ -1,16 +1,6 @@
 """Names of 2 KiB, also in namespaces and recipes."""
 
-import pytest
-
-from tests.support.memory_node import MemoryNode
-
 NAME = "n" * 2_048
-
-
-@pytest.fixture
-def node():
-    with MemoryNode() as made:
-        yield made
 
 
 def test_keys_are_written_read_listed_and_deleted(client):

@@ -12,15 +12,16 @@ from raftcache.client import State
 from raftcache.client.recipes import Held
 from tests.released.pickles import unpickled
 from tests.released.releases import RELEASES, recorded
-from tests.support.clients import connected, serving
-from tests.support.fake_store import FakeStore
+from tests.support.clients import connected
+from tests.support.memory_node import serving
+from tests.support.memory_store import MemoryStore
 
 HOW = pytest.mark.parametrize("how", [pickle.dumps, copy.copy, copy.deepcopy])
 
 
 @HOW
 def test_process_bound_objects_cannot_be_copied(kind, how):
-    store = FakeStore()
+    store = MemoryStore()
     with serving(store) as nodes, connected(kind, *nodes) as client:
         made = {name: client.recipe(name, "l") for name in ("Lock", "Election")}
         held = made["Lock"].acquire()

@@ -28,7 +28,7 @@ from raftcache.client.connections.blocking import write_queue
 from raftcache.client.requests.prefixes import keys_used
 from raftcache.operations import OPERATIONS
 from tests.support.clients import connected
-from tests.support.fake_node import FakeNode, refusal
+from tests.support.fake_node import refusal
 from tests.support.gate import Gate
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S, wait_until
@@ -432,13 +432,11 @@ def test_threads_fill_a_short_queue_while_others_read_ranges(node, monkeypatch):
         assert client.write_stats() == {"written": 800, "failed": 0}
 
 
-def test_writes_are_dropped_in_an_outage(kind, store, monkeypatch):
+def test_writes_are_dropped_in_an_outage(kind, node, monkeypatch):
     is_down = [True]
+    node.store.refuse = lambda _request: refusal("no_leader") if is_down else None
 
-    def script(node, request):
-        return refusal("no_leader") if is_down else store.script(node, request)
-
-    with FakeNode(script) as node, connected(kind, node) as client:
+    with connected(kind, node) as client:
         monkeypatch.setattr(write_queue, "SEND_MS", 900)
         client.set("k", "old", wait=False)
         client.flush()

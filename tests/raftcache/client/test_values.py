@@ -20,8 +20,9 @@ from raftcache.client import (
     connect,
     local_endpoints,
 )
-from tests.support.clients import connected, serving
-from tests.support.fake_store import FakeStore
+from tests.support.clients import connected
+from tests.support.memory_node import serving
+from tests.support.memory_store import MemoryStore
 from tests.support.paths import ROOT
 
 
@@ -49,7 +50,7 @@ POINTS = Codec(msgspec.json.encode, msgspec.json.Decoder(Point).decode)
     ],
 )
 def test_values_go_through_the_codec_and_back(kind, codec, value, stored):
-    store = FakeStore()
+    store = MemoryStore()
     with serving(store) as nodes, connected(kind, *nodes, codec=codec) as client:
         client.set("k", value)
         client.set("k", value, if_mod_rev=1)
@@ -71,7 +72,7 @@ def test_values_go_through_the_codec_and_back(kind, codec, value, stored):
     ],
 )
 def test_json_codec_refuses_values_it_cannot_round_trip(kind, value, message):
-    store = FakeStore()
+    store = MemoryStore()
     with serving(store) as nodes, connected(kind, *nodes, codec="json") as client:
         with pytest.raises(ValueError, match=message):
             client.set("k", value)
@@ -83,8 +84,9 @@ def test_json_codec_refuses_values_it_cannot_round_trip(kind, value, message):
     assert store.values == {b"k": b'{ "a": null }'}
 
 
-def test_a_record_tells_the_time_and_the_session_of_its_key(kind):
-    with serving(FakeStore()) as nodes, connected(kind, *nodes) as client:
+def test_a_record_tells_the_time_and_the_session_of_its_key(kind, store):
+    store.follows_real_time = False
+    with serving(store) as nodes, connected(kind, *nodes) as client:
         client.set("k", "v", ttl=1.5, bind=True)
         client.set("l", "v")
         bound, free = client.get_record("k"), client.get_record("l")

@@ -7,9 +7,10 @@ from typing import Any
 import pytest
 
 from raftcache.client import AsyncClient, Client, Compacted, Event, Undecodable
-from tests.support.clients import Blocking, connected, serving
-from tests.support.fake_node import FakeNode, Request
-from tests.support.fake_store import FakeStore
+from tests.support.clients import Blocking, connected
+from tests.support.fake_node import FakeNode, Fields, Request
+from tests.support.memory_node import serving
+from tests.support.memory_store import MemoryStore
 from tests.support.node_scripts import assert_nothing_is_left, what_is_open
 from tests.support.waiting import async_wait_until, wait_until
 
@@ -17,6 +18,10 @@ from tests.support.waiting import async_wait_until, wait_until
 def take(client: Blocking, watch: Any, count: int) -> list[Event[Any]]:
     """Return the next ``count`` events of a watch."""
     return [client.run(watch.next()) for _ in range(count)]
+
+
+def without(name: str, fields: Fields) -> Fields:
+    return {other: value for other, value in fields.items() if other != name}
 
 
 def test_watch_yields_every_change_in_order(client):
@@ -74,7 +79,9 @@ def test_node_failure_during_a_watch_loses_and_repeats_no_event(kind, store):
 
 
 def test_watch_from_a_compacted_revision_raises(client, store):
-    store.oldest = 5
+    for _ in range(4):
+        store.set(b"b", b"v")
+    store.compact()
     watch = client.watch("a", from_rev=4)
     with pytest.raises(Compacted) as caught:
         client.run(watch.next())
@@ -83,15 +90,16 @@ def test_watch_from_a_compacted_revision_raises(client, store):
     assert caught.value.extra["oldest"] == 5
 
 
-def test_a_new_cluster_at_the_same_address_ends_the_watch(client, store):
+def test_a_new_cluster_at_the_same_address_ends_the_watch(client, node):
     """Its revisions start again at 1, so the watch would silently miss changes."""
     watch = client.watch("a", from_rev=1)
     client.set("a", "v")
     take(client, watch, 1)
-    store.cluster_id = None  # a node of an older release
+    node.edit = lambda _request, reply: without("cluster_id", reply)  # as an older release
     client.set("a", "w")
     take(client, watch, 1)
-    store.cluster_id = "two"
+    node.edit = lambda _request, reply: reply | {"cluster_id": "two"}
+    client.set("a", "x")
 
     for _ in range(2):
         with pytest.raises(Compacted, match="new cluster"):
@@ -137,14 +145,16 @@ def test_a_watch_goes_through_the_clients_codec(connect):
     assert event.value == {"x": 1}
 
 
-def set_event(key: bytes, rev: int, value: bytes = b"1", **more: Any) -> dict[str, Any]:
-    return {"kind": "set", "key": key, "value": value, "rev": rev, **more}
+def set_together(store: MemoryStore, values: dict[bytes, bytes]) -> None:
+    """Set these keys in one revision."""
+    sets = [{"op": "set", "key": key, "value": value} for key, value in values.items()]
+    assert store.ask("txn", compare=[], then=sets)["succeeded"]
 
 
 @pytest.mark.parametrize("variant", ["plain"])
 def test_the_last_event_of_a_revision_is_marked_also_by_a_node_that_does_not_say_it(client, store):
-    store.events = [set_event(b"a", 1), set_event(b"b", 1), set_event(b"a", 2), set_event(b"b", 3)]
-    store.rev = 3
+    for values in ({b"a": b"1", b"b": b"1"}, {b"a": b"1"}, {b"b": b"1"}):
+        set_together(store, values)
     watch = client.watch(prefix="", from_rev=1)
     events = take(client, watch, 4)
     watch.close()
@@ -160,8 +170,8 @@ def test_the_last_event_of_a_revision_is_marked_also_by_a_node_that_does_not_say
 @pytest.mark.parametrize("variant", ["plain"])
 def test_a_consumer_that_stops_anywhere_resumes_without_a_gap(client, store):
     """It stores each complete revision, so only events of an incomplete one are repeated."""
-    store.events = [set_event(b"k%d" % number, 1 + number // 3) for number in range(9)]
-    store.rev = 3
+    for first in range(0, 9, 3):
+        set_together(store, {b"k%d" % number: b"1" for number in range(first, first + 3)})
     for stops_after in range(10):
         seen, stored = [], 0
         for count in (stops_after, 9 - stops_after // 3 * 3):
@@ -189,8 +199,8 @@ def test_watch_from_a_future_revision_yields_no_older_events(client):
 
 @pytest.mark.parametrize("variant", ["plain"])
 def test_undecodable_event_still_reports_its_revision(connect, store):
-    store.events = [set_event(b"a", 1, b"{"), set_event(b"b", 1), set_event(b"c", 2, b"{")]
-    store.rev = 2
+    set_together(store, {b"a": b"{", b"b": b"1"})
+    store.set(b"c", b"{")
     seen = []
     client = connect(codec="json")
     watch = client.watch(prefix="", from_rev=1)
@@ -221,7 +231,7 @@ def test_a_watch_that_is_dropped_leaves_nothing_open(store):
         assert_nothing_is_left(before)
 
 
-def quiet(store: FakeStore) -> None:
+def quiet(store: MemoryStore) -> None:
     """Leave the requests of watches unanswered."""
     store.trouble = lambda _node, request: request["op"] == "watch"
 

@@ -9,20 +9,22 @@ from raftcache.client.requests.listeners import Notifications, WatchOutage
 from raftcache.client.requests.routing import Routing
 from raftcache.client.requests.sessions import Session, SessionListener
 from tests.support.clients import connected
-from tests.support.fake_node import FakeNode, leader_at, refusal
-from tests.support.fake_store import FakeStore
+from tests.support.fake_node import leader_at, refusal
+from tests.support.memory_node import MemoryNode
 
 CONNECTED, SUSPENDED, LOST = State
 
 
-class Failing:
-    """The script of a node that gives the reply ``failure`` while ``is_down``."""
+class FailingNode(MemoryNode):
+    """A node that gives the reply ``failure`` while ``is_down``."""
 
     def __init__(self, failure):
-        self.store, self.failure, self.is_down = FakeStore(), failure, False
+        self.failure = failure
+        self.is_down = False
+        super().__init__()
 
-    def __call__(self, node, request):
-        return self.failure if self.is_down else self.store.script(node, request)
+    def _serve(self, request):
+        return self.failure if self.is_down else super()._serve(request)
 
 
 def poll_until(client, watch, condition):
@@ -35,36 +37,36 @@ def poll_until(client, watch, condition):
 
 @pytest.mark.parametrize("failure", [None, refusal("no_leader") | leader_at(None)])
 def test_a_watch_without_a_node_is_reported_and_continues(kind, failure):
-    script, seen = Failing(failure), []
+    seen = []
     with (
-        FakeNode(script) as node,
+        FailingNode(failure) as node,
         connected(kind, node, timeout=0.2, exactly_once=False) as client,
     ):
         client.add_listener(seen.append)
         watch = client.watch("k", from_rev=client.set("k", "v", timeout=60))
-        script.is_down = True
+        node.is_down = True
         poll_until(client, watch, lambda: seen)
 
-        script.is_down = False
+        node.is_down = False
         assert client.run(watch.next(60)).value == b"v"
         client.until(lambda: len(seen) > 1)
         assert seen == [SUSPENDED, CONNECTED]
 
 
 def test_an_outage_puts_no_lock_at_risk_and_ends_with_any_answer(kind):
-    script, seen, risks = Failing(None), [], []
-    with FakeNode(script) as node, connected(kind, node, timeout=60, session_ttl=600) as client:
+    seen, risks = [], []
+    with FailingNode(None) as node, connected(kind, node, timeout=60, session_ttl=600) as client:
         client.add_listener(seen.append)
         lock = (Lock if kind == "sync" else AsyncLock)(client.inner, "l", on_risk=risks.append)
         held = client.run(lock.acquire())
         client.until(lambda: seen)
         client.inner._routing.nodes.watch_outage.timeout_ms = 100
         watch = client.watch("k", from_rev=1)
-        script.is_down = True
+        node.is_down = True
         poll_until(client, watch, lambda: len(seen) > 1)
         watch.close()
 
-        script.is_down = False
+        node.is_down = False
         client.get("k")
         client.until(lambda: len(seen) > 2)
         assert seen == [CONNECTED, SUSPENDED, CONNECTED]

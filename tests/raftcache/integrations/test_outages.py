@@ -9,43 +9,40 @@ from raftcache.client.fixture_client import fixture
 from raftcache.client.recipes import outages
 from raftcache.client.recipes.outages import outage_of
 from raftcache.integrations import bulk, connection
-from tests.support.clients import serving
 from tests.support.fake_node import refusal
-from tests.support.fake_store import FakeStore
+from tests.support.memory_node import MemoryNode
+from tests.support.memory_store import refusing
 from tests.support.waiting import wait_until
 
 DEFAULT_TIMEOUT_S = connection.TIMEOUT_S
 """Read before the fixtures raise it for a slow host."""
 
 
-class Cluster(FakeStore):
-    """A store that can stop answering, and can refuse writes."""
+class Cluster(MemoryNode):
+    """A node that can stop answering, and can refuse writes."""
 
     is_silent = False
     write_error = None
 
-    def script(self, node, request):
-        """Answer unless the cluster is silent."""
-        return None if self.is_silent else super().script(node, request)
+    def __init__(self):
+        super().__init__()
+        self.store.refuse = refusing(self.store, self._refuse_write)
 
-    def _apply(self, request):
-        if self.write_error and request["op"] != "get":
-            return refusal(self.write_error.code)
-        if request["op"] != "delete_range":
-            return super()._apply(request)
-        for key in [key for key in self.values if key.startswith(request["prefix"])]:
-            self._drop(key, "delete")
-        return {"deleted": 0}
+    def _serve(self, request):
+        if not self.is_silent:
+            super()._serve(request)
+
+    def _refuse_write(self, operation):
+        is_write = operation["op"] != "get" and not operation["op"].startswith("session_")
+        return refusal(self.write_error.code) if self.write_error and is_write else None
 
 
 @pytest.fixture
 def cluster(monkeypatch):
     monkeypatch.setattr(outages, "RETRY_S", 0.005)
     monkeypatch.setattr(outages, "ANSWER_MS", 100)
-    store = Cluster()
-    with serving(store) as [node]:
-        store.endpoint = node.endpoint
-        yield store
+    with Cluster() as node:
+        yield node
 
 
 @pytest.fixture

@@ -8,8 +8,8 @@ from raftcache.client import AsyncClient, Conflict, OutcomeUnknown, Timeout
 from raftcache.client.connections.asyncio import direct_calls as async_direct_calls
 from raftcache.client.connections.asyncio.connection import AsyncConnection
 from tests.raftcache.client.scripted import ask
-from tests.support.clients import serving
 from tests.support.fake_node import refusal
+from tests.support.memory_node import serving
 from tests.support.waiting import BOUND_S, async_wait_until
 
 
@@ -53,7 +53,7 @@ def once(store, action):
 def test_a_lone_call_is_sent_before_it_waits_and_needs_no_task(
     store, sent_now, monkeypatch, exactly_once
 ):
-    monkeypatch.setattr(async_direct_calls, "WAIT_MS", BOUND_S * 500)
+    monkeypatch.setattr(async_direct_calls, "DIRECT_WAIT_MS", BOUND_S * 500)
 
     async def main(client):
         await client.get("k")
@@ -113,7 +113,7 @@ def test_a_refusal_is_raised_or_leads_to_another_attempt(store, sent_now):
 
 
 def test_closing_ends_a_write_that_has_no_task(store, sent_now, monkeypatch):
-    monkeypatch.setattr(async_direct_calls, "WAIT_MS", BOUND_S * 500)
+    monkeypatch.setattr(async_direct_calls, "DIRECT_WAIT_MS", BOUND_S * 500)
     once(store, lambda _: None)
 
     async def main(client):
@@ -128,7 +128,7 @@ def test_closing_ends_a_write_that_has_no_task(store, sent_now, monkeypatch):
 
 
 def test_a_write_that_outlives_its_loop_does_not_block_the_sequence_numbers(store, monkeypatch):
-    monkeypatch.setattr(async_direct_calls, "WAIT_MS", BOUND_S * 500)
+    monkeypatch.setattr(async_direct_calls, "DIRECT_WAIT_MS", BOUND_S * 500)
     once(store, lambda _: None)
 
     async def leave():

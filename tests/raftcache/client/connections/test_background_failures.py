@@ -148,8 +148,7 @@ def test_a_failing_listener_and_the_others_get_every_state(client, store, error)
     client.add_listener(other.append)
     client.set("k", "v")
     client.until(lambda: other)
-    with store.lock:
-        store.sessions.clear()
+    store.expire(*store.sessions)
     client.set("k", "v")
 
     client.until(lambda: failing == other == [State.CONNECTED, State.LOST, State.CONNECTED])

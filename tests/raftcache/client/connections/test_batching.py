@@ -18,9 +18,9 @@ from raftcache.client import (
 )
 from raftcache.client.requests.specs import OPERATIONS_MAX
 from tests.raftcache.client.scripted import ask
-from tests.support.clients import serving
 from tests.support.fake_node import FakeNode, Fields, Request, found, refusal
-from tests.support.fake_store import FakeStore
+from tests.support.memory_node import serving
+from tests.support.memory_store import MemoryStore
 from tests.support.waiting import async_wait_until
 
 
@@ -30,7 +30,7 @@ def together(store, what, **options):
         return ask(*nodes, what=what, coalesce=True, **options)
 
 
-def sizes(store: FakeStore) -> list[int]:
+def sizes(store: MemoryStore) -> list[int]:
     """Return how many operations each request had."""
     return [len(request.get("ops", "1")) for request in store.requests]
 

@@ -6,9 +6,9 @@ import time
 from raftcache.client import Client, Delete
 from raftcache.client.connections.blocking import driver_pool
 from raftcache.client.requests.steps import REQUESTS
-from tests.support.clients import serving
 from tests.support.fake_node import refusal
-from tests.support.fake_store import FakeStore
+from tests.support.memory_node import serving
+from tests.support.memory_store import MemoryStore, refusing
 from tests.support.waiting import wait_until
 
 
@@ -24,7 +24,7 @@ def batches(store):
 
 def test_deletions_that_wait_are_sent_in_one_batch():
     """One by one, a busy cluster would delete them more slowly than they are abandoned."""
-    store, keys = FakeStore(), [b"%d" % number for number in range(200)]
+    store, keys = MemoryStore(), [b"%d" % number for number in range(200)]
     is_asked, may_answer = threading.Event(), threading.Event()
 
     def hold(_node, request):
@@ -46,7 +46,7 @@ def test_deletions_that_wait_are_sent_in_one_batch():
 
 
 def test_deletions_continue_although_each_write_is_slow():
-    store = FakeStore()
+    store = MemoryStore()
     with serving(store) as nodes, Client(nodes[0].endpoint, timeout=60, session_ttl=600) as client:
         client.set("a", "v")
         client.set("b", "v")
@@ -63,16 +63,13 @@ def test_deletions_continue_although_each_write_is_slow():
             wait_until(lambda key=key: key not in store.values)
 
 
-def test_failed_deletion_is_repeated_and_delays_no_other(monkeypatch):
-    store, refused = FakeStore(), {b"b"}
-    apply = store._apply
+def test_failed_deletion_is_repeated_and_delays_no_other():
+    store, refused = MemoryStore(), {b"b"}
     with serving(store) as nodes, Client(nodes[0].endpoint, timeout=60, session_ttl=600) as client:
         for key in "abc":
             client.set(key, "v")
-        monkeypatch.setattr(
-            store,
-            "_apply",
-            lambda one: refusal("no_space") if one["key"] in refused else apply(one),
+        store.refuse = refusing(
+            store, lambda op: refusal("no_space") if op.get("key") in refused else None
         )
         for key in "abc":
             abandon(client, Delete("mark", if_value=key), Delete(key))
@@ -83,7 +80,7 @@ def test_failed_deletion_is_repeated_and_delays_no_other(monkeypatch):
 
 def test_call_does_not_wait_for_an_unanswered_deletion(monkeypatch):
     monkeypatch.setattr(driver_pool, "_CLEANUP_MS", 1e9)
-    store, is_asked = FakeStore(), threading.Event()
+    store, is_asked = MemoryStore(), threading.Event()
     store.trouble = lambda _node, request: request["op"] == "batch" and not is_asked.set()
     with serving(store) as nodes, Client(nodes[0].endpoint, timeout=60, session_ttl=600) as client:
         abandon(client, Delete("k"))

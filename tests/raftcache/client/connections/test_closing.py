@@ -5,8 +5,8 @@ import threading
 import pytest
 
 from raftcache.client import Client, OutcomeUnknown
-from tests.support.clients import serving
 from tests.support.fake_node import FakeNode, Fields, Request, found
+from tests.support.memory_node import serving
 
 from .signals import on_signal
 

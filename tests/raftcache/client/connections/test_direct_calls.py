@@ -22,8 +22,8 @@ from raftcache.client.connections.shared.connection import Connection
 from raftcache.client.requests import members
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.sessions import WINDOW, AllocatedNumbers
-from tests.support.clients import serving
 from tests.support.fake_node import FakeNode, found, leader_at, refusal
+from tests.support.memory_node import serving
 from tests.support.node_scripts import assert_nothing_is_left, ends_with, what_is_open
 from tests.support.waiting import wait_until
 
@@ -37,7 +37,7 @@ READ_AND_WRITE = pytest.mark.parametrize("call", CALLS.values(), ids=list(CALLS)
 @pytest.fixture(autouse=True)
 def _caller_waits(monkeypatch):
     """On a slow host, the worker would otherwise continue some of the calls."""
-    monkeypatch.setattr(direct_calls, "WAIT_MS", PATIENCE_S * 1_000)
+    monkeypatch.setattr(direct_calls, "DIRECT_WAIT_MS", PATIENCE_S * 1_000)
     monkeypatch.setattr(session_manager, "_CLOSE_MS", PATIENCE_S * 1_000)
 
 
@@ -45,7 +45,7 @@ def _caller_waits(monkeypatch):
 def waiter(request, monkeypatch):
     """Who waits for the reply to the first request."""
     if request.param == "worker":
-        monkeypatch.setattr(direct_calls, "WAIT_MS", 0)
+        monkeypatch.setattr(direct_calls, "DIRECT_WAIT_MS", 0)
 
 
 def set_silence(client, ms):
@@ -90,6 +90,8 @@ def increments(store):
 @pytest.mark.parametrize("exactly_once", [True, False])
 @pytest.mark.parametrize("main", [True, False])
 def test_common_calls_need_no_worker(store, main, exactly_once):
+    store.follows_real_time = False
+
     def work():
         client.get("k")
         with without_worker():
@@ -220,7 +222,7 @@ def test_write_without_a_number_avoids_a_connection_that_ended_while_it_was_idle
 
 @READ_AND_WRITE
 def test_another_node_is_asked_if_the_leader_is_silent(store, call, monkeypatch):
-    monkeypatch.setattr(direct_calls, "WAIT_MS", 1)
+    monkeypatch.setattr(direct_calls, "DIRECT_WAIT_MS", 1)
     with serving(store, 2) as nodes, warm(*nodes) as client:
         set_silence(client, 75)
         store.trouble = lambda node, _request: node is nodes[0]
@@ -236,7 +238,7 @@ def test_reply_to_another_request_completes_no_call(store, waiter):
 
 @READ_AND_WRITE
 def test_sent_request_is_not_reported_as_unsent_if_the_worker_is_too_busy(store, call, monkeypatch):
-    monkeypatch.setattr(direct_calls, "WAIT_MS", 0)
+    monkeypatch.setattr(direct_calls, "DIRECT_WAIT_MS", 0)
     with serving(store) as nodes, warm(*nodes) as client:
         store.trouble = lambda _node, request: "key" in request
         now = now_ms()
@@ -318,7 +320,7 @@ def test_handler_may_close_the_client_at_any_line(store, waiter):
 
 
 def test_handler_may_wait_for_a_thread_that_closes_the_client(store, monkeypatch):
-    monkeypatch.setattr(direct_calls, "WAIT_MS", 200)
+    monkeypatch.setattr(direct_calls, "DIRECT_WAIT_MS", 200)
 
     def handler():
         with ThreadPoolExecutor(1) as pool:
@@ -333,7 +335,7 @@ def test_handler_may_wait_for_a_thread_that_closes_the_client(store, monkeypatch
 
 
 def test_frequent_signals_do_not_prolong_the_wait_for_a_silent_node(store, monkeypatch):
-    monkeypatch.setattr(direct_calls, "WAIT_MS", 50)
+    monkeypatch.setattr(direct_calls, "DIRECT_WAIT_MS", 50)
     is_over, main = threading.Event(), get_ident()
 
     def send():
@@ -378,7 +380,7 @@ def test_child_of_a_handler_leaves_the_call_to_its_parent(store):
     ("call", "error"), [(CALLS["get"], ValueError), (CALLS["incr"], OutcomeUnknown)]
 )
 def test_call_ends_when_another_thread_closes_the_client(store, call, error, monkeypatch):
-    monkeypatch.setattr(direct_calls, "WAIT_MS", 200)
+    monkeypatch.setattr(direct_calls, "DIRECT_WAIT_MS", 200)
     with serving(store) as nodes:
         before, asked = what_is_open(), threading.Event()
         with warm(*nodes) as client, ThreadPoolExecutor(1) as pool:

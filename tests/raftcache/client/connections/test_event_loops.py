@@ -7,8 +7,8 @@ import pytest
 
 from raftcache.client import AsyncClient, State
 from raftcache.client.recipes import AsyncLock
-from tests.support.clients import serving
 from tests.support.fake_node import Request, refusal
+from tests.support.memory_node import serving
 from tests.support.waiting import async_wait_until
 
 

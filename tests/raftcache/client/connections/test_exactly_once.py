@@ -20,8 +20,9 @@ from raftcache.client import (
     Unsupported,
 )
 from raftcache.client.requests import sessions
-from tests.support.clients import Blocking, connected, serving
+from tests.support.clients import Blocking, connected
 from tests.support.fake_node import FakeNode, Fields, Request, refusal
+from tests.support.memory_node import serving
 
 
 @pytest.fixture
@@ -59,7 +60,7 @@ def test_the_first_write_opens_a_session_and_the_end_closes_it(kind, store):
         (session, 2, 1),
         (session, 3, 2),
     ]
-    assert store.sessions == {}
+    assert store.sessions == []
 
 
 def test_a_client_leaves_a_session_that_another_one_uses(client, store):
@@ -124,13 +125,13 @@ def test_an_answer_that_comes_after_another_node_was_asked_is_taken(kind, store)
 
     def slow(node: FakeNode, request: Request) -> Fields | None:
         if request["op"] != "incr":
-            return store.script(node, request)
+            return store.ask(**request)
         other_was_asked.wait(60)
         return {"value": 41}
 
     def silent(node: FakeNode, request: Request) -> Fields | None:
         if request["op"] != "incr":
-            return store.script(node, request)
+            return store.ask(**request)
         other_was_asked.set()
         return None
 
@@ -144,7 +145,7 @@ def test_an_answer_that_comes_after_another_node_was_asked_is_taken(kind, store)
 
 def test_expired_session_is_replaced_transparently(client, store):
     client.incr("n")
-    store.sessions.clear()
+    store.expire(*store.sessions)
 
     assert client.incr("n") == 2
     assert client.state is State.CONNECTED
@@ -157,7 +158,7 @@ def test_a_write_in_doubt_when_its_session_ended_is_unknown(kind, store):
     def die_and_end_the_session(node: FakeNode, request: Request) -> bool:
         if not dies(node, request):
             return False
-        store.sessions.clear()
+        store.expire(*store.sessions)
         return True
 
     store.trouble = die_and_end_the_session
@@ -304,7 +305,7 @@ def test_a_transaction_is_one_write_with_one_number(client, store):
     del request["id"], request["timeout_ms"]
     assert request == {
         "op": "txn",
-        "session": 7,
+        "session": store.sessions[0],
         "seq": 1,
         "ack": 0,
         "compare": [
@@ -335,7 +336,7 @@ def test_a_session_is_kept_alive(connect, store):
 
 
 def test_unanswered_keepalives_suspend_then_lose_the_session(connect, store):
-    store.keepalives_answered = False
+    store.receives_keepalives = False
     client = connect(session_ttl=0.3)
     seen = listening(client)
     client.set("k", "v")
@@ -343,7 +344,7 @@ def test_unanswered_keepalives_suspend_then_lose_the_session(connect, store):
 
     # If the host stalls, the first states are skipped.
     assert seen == [State.CONNECTED, State.SUSPENDED, State.LOST][-len(seen) :]
-    store.keepalives_answered = True
+    store.receives_keepalives = True
     client.set("k", "w")
     client.until(lambda: seen[-1] is State.CONNECTED)
     assert store.ops().count("session_open") >= 2
@@ -354,8 +355,7 @@ def test_listener_is_notified_when_the_cluster_ends_the_session(connect, store):
     seen = listening(client)
     client.set("k", "v")
     client.until(lambda: bool(seen))
-    with store.lock:
-        store.sessions.clear()
+    store.expire(*store.sessions)
 
     client.until(lambda: State.LOST in seen)
 
@@ -380,7 +380,7 @@ def threads() -> set[threading.Thread]:
 def test_the_thread_that_keeps_a_session_ends_with_the_client(store):
     before = threads()
     with serving(store) as nodes:
-        store.keepalives_answered = False
+        store.receives_keepalives = False
         running = threads()
         with connected("sync", *nodes, session_ttl=600) as client:
             client.set("k", "v")

@@ -166,7 +166,7 @@ def test_key_that_a_failed_call_wrote_in_a_new_session_is_deleted(name, kind, st
 
     def execute_and_fail(request):
         if request["op"] == "set" and request["session"] in store.sessions:
-            store._once(request)
+            store.ask(**request)
             return refusal("internal", "unknown")
         return None
 

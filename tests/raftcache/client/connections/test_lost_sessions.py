@@ -8,8 +8,9 @@ import pytest
 from raftcache.client import State, Unreachable
 from raftcache.client.requests.listeners import SessionChanges
 from raftcache.client.requests.sessions import Session
-from tests.support.clients import connected, serving
+from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, Request
+from tests.support.memory_node import serving
 
 PATIENCE_S = 60.0
 
@@ -40,14 +41,14 @@ def test_listeners_are_notified_of_every_session_loss(connect, store):
     client.set("k", "v")
     for count in range(1, 4):
         client.until(lambda count=count: len(seen) == 2 * count - 1)
-        with store.lock:
-            store.expire(next(iter(store.sessions)))
+        store.expire(store.sessions[0])
         client.set("k", "v")
     client.until(lambda: len(seen) == 7)
     assert seen == [State.CONNECTED, *[State.LOST, State.CONNECTED] * 3]
 
 
 def test_a_listener_may_bind_a_key_again_after_every_loss(connect, kind, store):
+    store.follows_real_time = False
     client = connect(timeout=60.0, session_ttl=0.45)
     tasks = []
 
@@ -62,9 +63,8 @@ def test_a_listener_may_bind_a_key_again_after_every_loss(connect, kind, store):
     client.add_listener(register)
     for _ in range(3):
         client.until(lambda: b"me" in store.values)
-        with store.lock:
-            session = store.bound[b"me"]
-            store.expire(session)
+        session = store.bound[b"me"]
+        store.expire(session)
         client.until(lambda session=session: store.bound.get(b"me", session) != session)
 
 
@@ -80,8 +80,7 @@ def test_a_listener_that_the_cluster_could_not_serve_is_called_again(store):
     with serving(store) as nodes, connected("sync", *nodes, timeout=60.0) as client:
         client.add_listener(register)
         client.set("k", "v")
-        with store.lock:
-            store.expire(next(iter(store.sessions)))
+        store.expire(store.sessions[0])
         client.set("k", "v")
         client.until(lambda: len(calls) == 3)
 

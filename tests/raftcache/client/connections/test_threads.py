@@ -10,15 +10,15 @@ import pytest
 from raftcache.client import Client, OutcomeUnknown, Unreachable
 from raftcache.client.connections.blocking import driver_pool
 from raftcache.client.requests.sessions import WINDOW
-from tests.support.clients import serving
 from tests.support.fake_node import FakeNode, Request
-from tests.support.fake_store import FakeStore
+from tests.support.memory_node import serving
+from tests.support.memory_store import MemoryStore
 
 
 class Stall:
     """Leaves requests for the key ``slow`` without an answer."""
 
-    def __init__(self, store: FakeStore) -> None:
+    def __init__(self, store: MemoryStore) -> None:
         self.asked = threading.Event()
         store.trouble = self._strike
 

@@ -11,7 +11,7 @@ import zmq
 
 from raftcache.client import AsyncClient, Client
 from raftcache.client.connections.shared.zmq_context import ZmqContext
-from tests.support.clients import serving
+from tests.support.memory_node import serving
 from tests.support.node_scripts import assert_nothing_is_left, what_is_open
 
 

@@ -11,12 +11,12 @@ from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.steps import NeedSession, Steps, Within
 from tests.support.effort import scaled
 from tests.support.fake_node import Request
-from tests.support.fake_store import FakeStore
+from tests.support.memory_store import MemoryStore
 
 from ..recipes.actor import Actor
 
 
-def enter(store: FakeStore, queue: Queue, timeout: float | None = None) -> Actor:
+def enter(store: MemoryStore, queue: Queue, timeout: float | None = None) -> Actor:
     return Actor(store, lambda: acquire(queue, timeout))
 
 
@@ -117,8 +117,8 @@ def test_lock_passes_to_the_next_waiter_when_the_holders_session_expires(store):
 
     assert isinstance(second.run(), Held)
     with pytest.raises(Fenced):
-        raise wire_format.error_of(store._apply(_write("k", held)))
-    assert store._apply(_write("k", second.result))["mod_rev"] > 0
+        raise wire_format.error_of(store.ask(**_write("k", held)))
+    assert store.ask(**_write("k", second.result))["mod_rev"] > 0
 
 
 def _write(key: str, held: Held) -> Request:
@@ -257,7 +257,7 @@ def steps_of_a_crowd(store, places):
 
 @pytest.mark.parametrize("places", [2, 5, 20])
 def test_a_semaphore_needs_at_most_twice_the_requests_of_a_lock(places):
-    assert steps_of_a_crowd(FakeStore(), places) < 2 * steps_of_a_crowd(FakeStore(), 1)
+    assert steps_of_a_crowd(MemoryStore(), places) < 2 * steps_of_a_crowd(MemoryStore(), 1)
 
 
 @pytest.mark.parametrize("seed", range(scaled(30)))
@@ -309,7 +309,7 @@ def test_waiter_whose_key_is_deleted_during_acquire_queues_again(store):
     first.step()
     first.step()  # it has read the queue
     [key] = [key for key, session in store.bound.items() if session == first.session.id]
-    store._drop(key, "delete")
+    store.delete(key)
 
     assert first.run().fence.key != key
     assert key not in store.values

@@ -8,8 +8,9 @@ import pytest
 
 from raftcache.client import Client, RequestError, Timeout, recipes
 from raftcache.client.recipes import AsyncLock, Contenders, Lock
-from tests.support.clients import connected, serving
+from tests.support.clients import connected
 from tests.support.fake_node import Request, refusal
+from tests.support.memory_node import serving
 from tests.support.waiting import BOUND_S
 
 NAMES = pytest.mark.parametrize("name", ["Lock", "Semaphore", "Election"])

@@ -39,8 +39,9 @@ def test_election_returns_the_label_of_the_leader(client):
 @pytest.mark.parametrize("variant", ["plain"])
 def test_on_risk_is_called_when_keepalives_go_unanswered(connect, store):
     seen = []
+    store.follows_real_time = False
     client = connect(session_ttl=0.5)
-    store.keepalives_answered = False
+    store.receives_keepalives = False
     lock = client.recipe("Lock", "l", on_risk=seen.append)
     held = lock.acquire()
     client.until(lambda: held.lost and bool(seen))
@@ -49,7 +50,7 @@ def test_on_risk_is_called_when_keepalives_go_unanswered(connect, store):
     assert held.remaining == 0
     with pytest.raises(LeaseLost, match="another may hold it"):
         held.check()
-    store.keepalives_answered = True
+    store.receives_keepalives = True
 
 
 def test_unnoticed_lock_loss_raises_at_the_end_of_the_block(client):
@@ -100,8 +101,8 @@ def test_a_waiter_notices_that_the_cluster_was_replaced_by_an_empty_one(client, 
 
     def wipe(request: Request) -> None:
         if request["op"] == "watch":
-            store.values.clear()
-            store.bound.clear()
+            for key in store.values:
+                store.keyspace.table.remove(key)
 
     lock = client.recipe("Lock", "l")
     lock.acquire()

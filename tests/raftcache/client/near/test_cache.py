@@ -25,7 +25,6 @@ from raftcache.client import (
 from raftcache.client.near import background, reads
 from tests.raftcache.client.forking import fork_in_c, in_child
 from tests.support.fake_node import refusal
-from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S, wait_until
 
 BLOCKING = pytest.mark.parametrize(("kind", "variant"), [("sync", "namespace")])
@@ -36,12 +35,6 @@ NOWHERE = "tcp://127.0.0.1:1"
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch):
     monkeypatch.setattr(reads, "CATCH_UP_S", 60)
-
-
-@pytest.fixture
-def node():
-    with MemoryNode() as made:
-        yield made
 
 
 @pytest.fixture

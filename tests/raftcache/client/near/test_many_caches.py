@@ -6,17 +6,10 @@ from raftcache.client import AsyncNearCache, Client, NearCache
 from raftcache.client.near import reads
 from raftcache.client.near.memory import Memory
 from tests.support.fake_node import refusal
-from tests.support.memory_node import MemoryNode
 from tests.support.node_scripts import what_is_open
 from tests.support.waiting import BOUND_S
 
 NAMESPACE = pytest.mark.parametrize("variant", ["namespace"])
-
-
-@pytest.fixture
-def node():
-    with MemoryNode() as made:
-        yield made
 
 
 @pytest.fixture

@@ -9,8 +9,9 @@ from raftcache.client import Timeout, forks
 from raftcache.client.near import reads
 from raftcache.client.near.memory import ENTRY_BYTES, IDLE_S, ROUND_S, Memory
 from raftcache.client.requests import wire_format
+from raftcache.store.records import EVICT
 from tests.support.effort import scaled
-from tests.support.fake_store import FakeStore
+from tests.support.memory_store import MemoryStore
 
 ASKS = "asks the cluster"
 A, B = b"p/a", b"p/b"
@@ -21,23 +22,26 @@ class World:
 
     def __init__(self, max_age=0.25, max_entries=1_000, max_bytes=1 << 30):
         self.now = 100.0
-        self.store = FakeStore()
+        self.store = MemoryStore()
         self.memory = Memory(b"p/", max_age, max_entries, max_bytes, lambda: self.now)
         self.watched = None
         """The store of the node that serves the watch, if that is another one."""
+        self.cluster_id = "one"
+        """The ID that replies to a watch report. None: the node is of an older release."""
         self.ops = []
         self.wakes = 0
 
     def set(self, key, value, **fields):
-        self.store._put(key, value, fields)
+        self.store.set(key, value, **fields)
 
     def answer(self, step):
-        request = {"op": step.spec.op, **step.spec.fields}
         store = self.watched if self.watched and step.spec.op == "watch" else self.store
         self.ops.append(step.spec.op)
-        return {"ok": True, "store_rev": store.rev} | store._answer(
-            {"from_rev": store.rev + 1, **request}
-        )
+        if step.spec.op != "watch":
+            return store.ask(step.spec.op, **step.spec.fields)
+        reply = store.ask("watch", **step.spec.fields | {"wait_ms": 0})
+        reply.pop("cluster_id", None)
+        return reply | ({"cluster_id": self.cluster_id} if self.cluster_id else {})
 
     def slowly(self, steps):
         """Yield before each request and before each reply; return the result of the steps."""
@@ -83,8 +87,12 @@ class World:
         return ASKS if entry is None else entry.value
 
     def cut_off_the_watch(self):
-        self.watched = FakeStore()
-        self.watched.rev, self.watched.events = self.store.rev, [*self.store.events]
+        self.watched = MemoryStore()
+        for event in self.store.events:
+            if event["kind"] == "set":
+                self.watched.set(event["key"], event["value"])
+            else:
+                self.watched.delete(event["key"])
 
 
 def finish(generator):
@@ -137,7 +145,7 @@ def test_read_proves_nothing_while_the_watch_is_behind_it():
 def test_events_change_entries_without_a_read():
     world = filled()
     world.set(A, b"2")
-    world.store._drop(B, "evict")
+    world.store.keyspace.remove(B, world.store.keyspace.get(B), EVICT)
     world.poll()
     assert (world.recall(A), world.recall(B)) == (b"2", None)
 
@@ -168,7 +176,7 @@ def test_no_older_entry_is_read_after_the_cluster_has_shown_a_later_change(chang
     world.set(A, b"2")
     world.set(b"p/c", b"2")
     if change == "delete":
-        world.store._drop(b"p/c", "delete")
+        world.store.delete(b"p/c")
 
     world.ask(b"p/c")
 
@@ -217,7 +225,7 @@ def test_lost_history_removes_all_entries():
     world = filled()
     reading = world.answered(B)
     world.set(B, b"2")
-    world.store.oldest = world.store.rev + 1
+    world.store.compact()
 
     world.poll()
     finish(reading)
@@ -230,8 +238,8 @@ def test_lost_history_removes_all_entries():
 @pytest.mark.parametrize(("writes", "cluster_id"), [(1, None), (1, "two"), (2, "two"), (3, "two")])
 def test_new_cluster_removes_all_entries_whatever_its_revision(writes, cluster_id):
     world = filled()
-    world.store = FakeStore()
-    world.store.cluster_id = cluster_id
+    world.store = MemoryStore()
+    world.cluster_id = cluster_id
     for _ in range(writes):
         world.set(A, b"new")
     world.now += 1
@@ -349,10 +357,10 @@ def test_guarantees_hold_in_random_interleavings(seed):  # noqa: C901 - one bran
 
     def write(key):
         if key in world.store.values and chance.random() < 0.3:
-            world.store._drop(key, "delete")
+            world.store.delete(key)
         else:
             world.set(key, b"%d" % world.store.rev)
-        states.append((world.now, {**world.store.values}))
+        states.append((world.now, world.store.values))
 
     def get(key):
         nonlocal shown, hits
@@ -379,7 +387,7 @@ def test_guarantees_hold_in_random_interleavings(seed):  # noqa: C901 - one bran
             chance.choice([world.memory.doubt, lambda key=key: world.memory.drop(key)])()
             own[key] = world.store.rev
         elif dice < 0.062:
-            world.store.oldest = world.store.rev + 1
+            world.store.compact()
         elif dice < 0.07:
             chance.choice(
                 [world.cut_off_the_watch, *[lambda: setattr(world, "watched", None)] * 3]

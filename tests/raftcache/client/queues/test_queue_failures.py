@@ -470,7 +470,7 @@ def test_worker_changes_to_the_command_when_the_cluster_is_upgraded(start, node)
     assert worker.cache.count() == 3
 
     node.upgrade()
-    worker.cache.until(lambda: node._cluster.process("n1").server.store.command_version > 5)
+    worker.cache.until(lambda: node.store.server.store.command_version > 5)
     assert "claim_job" not in [request["op"] for request in node.requests]
 
     assert worker.get().attempt == 2

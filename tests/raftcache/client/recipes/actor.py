@@ -1,4 +1,4 @@
-"""Runs the steps of a recipe one at a time against a fake store."""
+"""Runs the steps of a recipe one at a time against the real server."""
 
 from collections.abc import Callable, Generator
 from typing import Any
@@ -10,19 +10,19 @@ from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.client.requests.steps import Changed, NeedSession, Pause, Step, Within
 from raftcache.errors import Compacted, RequestError
-from tests.support.fake_node import Request
-from tests.support.fake_store import FakeStore
+from tests.support.fake_node import Fields, Request
+from tests.support.memory_store import MemoryStore
 
 FOR_EVER_MS = 1e15
+SESSION_TTL_MS = 600_000
 
 
 class Actor:
     """A client that performs a step only when the test says so."""
 
-    def __init__(self, store: FakeStore, steps: Callable[[], Generator[Step, Any, Any]]) -> None:
+    def __init__(self, store: MemoryStore, steps: Callable[[], Generator[Step, Any, Any]]) -> None:
         self.store = store
-        opened = store._answer({"op": "session_open"})
-        assert opened is not None
+        opened = store.ask("session_open", ttl_ms=SESSION_TTL_MS)
         self.session = Session(opened["session"], FOR_EVER_MS, 0)
         self.result: Any = None
         self.error: BaseException | None = None
@@ -85,11 +85,10 @@ class Actor:
         return self.result
 
     def _ask(self, spec: RequestSpec[Any]) -> None:
-        request = {"op": spec.op, "session": self.session.id, "ack": 0, **spec.fields}
+        request = {"op": spec.op, **self._numbered(spec)}
         error = self.fails(request)
         if error is None:
-            reply = self.store._answer(request)
-            assert reply is not None
+            reply = self.store.refuse(request) or self.store.ask(**request)
             reply = {"ok": True, "store_rev": self.store.rev, **reply}
             if reply["ok"]:
                 self._advance(lambda: self._steps.send(spec.read(reply)))
@@ -97,6 +96,12 @@ class Actor:
             error = wire_format.error_of(reply)
         failed = error
         self._advance(lambda: self._steps.throw(failed))
+
+    def _numbered(self, spec: RequestSpec[Any]) -> Fields:
+        """Return the fields of a request, with the session where the server needs it."""
+        if not any(op.get("bind") for op in spec.fields.get("ops", [spec.fields])):
+            return spec.fields
+        return {**spec.fields, "session": self.session.id}
 
     def _advance(self, resume: Callable[[], Step]) -> None:
         try:

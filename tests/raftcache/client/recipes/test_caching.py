@@ -14,7 +14,7 @@ from raftcache.client.requests.specs import RequestSpec
 from raftcache.errors import NoSpace, OutcomeUnknown, OverQuota, TooLarge, Unreachable
 from tests.support.effort import scaled
 from tests.support.fake_node import refusal
-from tests.support.fake_store import FakeStore
+from tests.support.memory_store import MemoryStore, refusing
 
 from .actor import Actor
 
@@ -125,9 +125,8 @@ def test_no_waiter_waits_again_after_an_exception_or_a_refused_result(store, err
     cache = caching()
     worker, found = claimed(store, cache)
     first, *others = waiters(store, cache)
-    apply = store._apply
-    store._apply = lambda op: (
-        refusal(error.code) if (op["op"], op["key"]) == ("set", b"k") else apply(op)
+    store.refuse = refusing(
+        store, lambda op: refusal(error.code) if (op["op"], op["key"]) == ("set", b"k") else None
     )
 
     worker.begin_again(lambda: cache.end(found, b"k", error and b"5")).run()
@@ -154,7 +153,8 @@ def test_a_waiter_continues_its_watch_after_the_history_was_compacted(store):
     cache = caching()
     worker, found = claimed(store, cache)
     [waiter] = waiters(store, cache, 1)
-    store.rev = store.oldest = 100
+    store.set(b"other", b"v")
+    store.compact()
     waiter.step()
     assert waiter.run() is None
 
@@ -214,7 +214,7 @@ def test_a_call_whose_own_read_was_answered_still_notices_an_outage(store):
 @pytest.mark.parametrize("kept", [b"\xa3old", b"\xc1"])
 def test_cached_value_of_another_type_is_recomputed(kept, store):
     cache = caching()
-    store._apply({"op": "set", "key": b"k", "value": kept})
+    store.set(b"k", kept)
     actor = Actor(store, lambda: cache.look_up(b"k", []))
 
     found = actor.run()
@@ -271,17 +271,17 @@ def test_an_old_result_is_used_while_one_worker_computes_the_next(store):
     cache = caching(ttl=60, stale=30)
     worker, found = claimed(store, cache)
     worker.begin_again(lambda: cache.end(found, b"k", b"5")).run()
-    assert store.ttls_ms[b"k"] == 90_000
+    assert store.ask("get", key=b"k")["ttl_ms"] == 90_000
 
     def look_up() -> Found:
         found = worker.begin_again(lambda: cache.look_up(b"k", [])).run()
         assert isinstance(found, Found)
         return found
 
-    store.ttls_ms[b"k"] = 30_001
+    store.ask("expire", key=b"k", ttl_ms=30_001)
     assert look_up() == Found(b"5")
     assert not [key for key in store.values if key.endswith(b"!")]
-    store.ttls_ms[b"k"] = 30_000
+    store.ask("expire", key=b"k", ttl_ms=30_000)
     next_one = look_up()
     assert next_one.value is None
     assert next_one.claim is not None
@@ -320,7 +320,7 @@ def test_waiter_stops_waiting_when_an_outage_begins(store):
 
 @pytest.mark.parametrize("error", [TooLarge("as scripted"), Unreachable("as scripted")])
 def test_only_a_cluster_that_does_not_answer_is_an_outage(error):
-    store, cache = FakeStore(), caching()
+    store, cache = MemoryStore(), caching()
     actor = Actor(store, lambda: cache.look_up(b"k", []))
     actor.fails = lambda _request: error
 
@@ -328,7 +328,7 @@ def test_only_a_cluster_that_does_not_answer_is_an_outage(error):
     assert cache._outage.is_known == isinstance(error, Unreachable)
 
 
-def claimed(store: FakeStore, cache: Caching, key: bytes = b"k") -> tuple[Actor, Found]:
+def claimed(store: MemoryStore, cache: Caching, key: bytes = b"k") -> tuple[Actor, Found]:
     actor = Actor(store, lambda: cache.look_up(key, []))
     found = actor.run()
     assert found.claim is not None

@@ -9,18 +9,11 @@ from raftcache.client.recipes import LeaseLost
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.steps import Pause
 from tests.support.fake_node import refusal
-from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S
 
 from .actor import Actor
 
 PLAIN = pytest.mark.parametrize("variant", ["plain"])
-
-
-@pytest.fixture
-def node():
-    with MemoryNode() as made:
-        yield made
 
 
 @pytest.fixture(autouse=True)
@@ -99,12 +92,12 @@ def test_waiters_join_again_when_all_keys_are_deleted(client, places):
 
 
 def test_waiter_joins_again_if_its_key_is_deleted_during_the_delay(store):
-    store._put(b"lock-held/l", b"lock/l/1-1", {})
+    store.set(b"lock-held/l", b"lock/l/1-1")
     actor = Actor(store, lambda: Queue("lock", "l", delay=5).enter([], Limits(None, 5)))
     while not isinstance(actor._next, Pause):
         actor.step()
     [key] = store.bound
-    store._drop(key, "delete")
+    store.delete(key)
 
     assert [actor.run().fence.key] == [*store.bound] != [key]
 

@@ -5,9 +5,10 @@ import threading
 import pytest
 
 from raftcache.client.recipes import caching, outages
-from tests.support.clients import connected, serving
+from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, Request, found
-from tests.support.fake_store import FakeStore
+from tests.support.memory_node import serving
+from tests.support.memory_store import MemoryStore
 from tests.support.node_scripts import always
 from tests.support.waiting import wait_until
 
@@ -30,12 +31,12 @@ def silent(_node: FakeNode, _request: Request) -> bool:
     return True
 
 
-def asked(store: FakeStore) -> int:
+def asked(store: MemoryStore) -> int:
     """Return the number of requests of cached functions, without the probes of an outage."""
     return sum(b"cached/" in request.get("key", b"") for request in [*store.requests])
 
 
-def claims(store: FakeStore) -> list[bytes]:
+def claims(store: MemoryStore) -> list[bytes]:
     return [key for key in [*store.values] if key.endswith(b"!")]
 
 
@@ -116,7 +117,7 @@ def test_waiter_stops_waiting_when_the_cluster_is_unreachable(client, kind, stor
 
     def claims_first(request: Request) -> None:
         if request["op"] == "set" and request["key"] not in store.values:
-            store._apply({"op": "set", "key": request["key"], "value": b"another"})
+            store.set(request["key"], b"another")
 
     store.refuse = claims_first
     store.trouble = claim_of_another

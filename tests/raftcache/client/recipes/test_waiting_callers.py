@@ -10,19 +10,12 @@ import pytest
 from raftcache.client import AsyncClient, Client
 from raftcache.client.recipes import AsyncSemaphore, Semaphore, async_cached, cached, caching
 from tests.support.clients import connected
-from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S, async_wait_until, wait_until
 
 CALLERS = 4
 OPTIONS = {"timeout": 60, "codec": "json"}
 """The codec can't decode the values of claims and queues."""
 CACHING = {"ttl": 600, "wait": 600, "patience": 60, "key": lambda: ""}
-
-
-@pytest.fixture
-def node():
-    with MemoryNode() as made:
-        yield made
 
 
 @pytest.fixture

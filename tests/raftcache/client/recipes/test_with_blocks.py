@@ -8,8 +8,9 @@ import pytest
 
 from raftcache.client import AsyncClient, Client, RequestError
 from raftcache.client.recipes import AsyncLock, AsyncSemaphore, Lock, Semaphore
-from tests.support.clients import connected, serving
+from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, Request, refusal
+from tests.support.memory_node import serving
 
 
 def test_threads_sharing_a_semaphore_release_only_their_own_permits(store):

@@ -8,26 +8,26 @@ import pytest
 from raftcache.client import Codec, Compare, Conflict, Delete, Get, Incr, Set, TooLarge
 from raftcache.client.requests.comparisons import ATTEMPTS, is_same
 from raftcache.client.requests.value_codecs import JSON, MSGPACK
-from tests.support.fake_node import FakeNode, Request, refusal
-from tests.support.fake_store import FakeStore
+from tests.support.fake_node import Fields, Request, refusal
+from tests.support.memory_store import MemoryStore
 
 SPACED = b'{ "b": [1, 2],  "a": 1.0 }'
 
 
 @pytest.fixture
 def store(variant):
-    store = FakeStore()
+    store = MemoryStore()
     store.prefix = b"" if variant == "plain" else b"shop/"
     write(store, b"k", SPACED)
     return store
 
 
-def write(store: FakeStore, key: bytes, value: bytes) -> None:
+def write(store: MemoryStore, key: bytes, value: bytes) -> None:
     """Write as another program does."""
-    store._apply({"op": "set", "key": store.prefix + key, "value": value})
+    store.set(store.prefix + key, value)
 
 
-def rewriting(store: FakeStore, times: int, *values: bytes) -> None:
+def rewriting(store: MemoryStore, times: int, *values: bytes) -> None:
     """Write the key as another program, before each of the next ``times`` conditional writes."""
     left = [*range(times)]
 
@@ -159,14 +159,13 @@ def test_attempts_are_bounded(connect, store):
     assert store.values[store.prefix + b"k"].strip() == b"1"
 
 
-def test_value_omitted_from_a_conflict_is_read_separately(connect, store):
-    def omit(_node: FakeNode, request: Request) -> bool:
-        for recorded in store.sessions.values():
-            for reply in recorded.values():
-                reply.pop("value", None) if reply.get("error") == "conflict" else None
-        return request["op"] == "none"
+def test_value_omitted_from_a_conflict_is_read_separately(connect, node):
+    def omit(_request: Request, reply: Fields) -> Fields:
+        if reply.get("error") == "conflict":
+            del reply["value"]
+        return reply
 
-    store.trouble = omit
+    node.edit = omit
     client = connect(codec="json")
     assert client.cas("k", 2, if_value=client.get("k")) is not None
 

@@ -9,9 +9,10 @@ import pytest
 from raftcache.client.requests import members
 from raftcache.client.requests.members import REFRESH_MS, KnownNodes
 from raftcache.client.requests.routing import Kind, NotSent, OkReply, Pause, RoutedCall, Routing
-from tests.support.clients import connected, serving
+from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, found, leader_at, refusal
-from tests.support.fake_store import FakeStore
+from tests.support.memory_node import MemoryNode, serving
+from tests.support.memory_store import MemoryStore
 from tests.support.node_scripts import always
 
 GIVEN, NEW, OTHER = (f"tcp://127.0.0.1:{port}" for port in (1, 2, 3))
@@ -22,9 +23,9 @@ def listing(*endpoints, leader=GIVEN):
 
 
 def test_calls_and_watches_continue_at_a_member_when_the_given_node_is_gone(kind):
-    store = FakeStore()
+    store = MemoryStore()
     with serving(store) as (new,):
-        old = FakeNode(store.script)
+        old = MemoryNode(store=store)
         old.members = [old.endpoint, new.endpoint]
         with connected(kind, old, timeout=60) as client:
             with old:

@@ -98,7 +98,7 @@ def test_a_script_with_another_digest_is_not_run(node, connect):
 
 def test_sharing_writes_nothing_and_needs_only_the_role_read(node, connect):
     connect([node.endpoint]).mset(dict.fromkeys(NAMES, 1))
-    server = node._cluster.process("n1").server
+    server = node.store.server
     server.client_role, server._role_of = None, lambda *_: "read"
     first, second = (connect([node.endpoint]) for _ in range(2))
     with Client([node.endpoint], timeout=BOUND_S) as native:
