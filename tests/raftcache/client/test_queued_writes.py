@@ -515,7 +515,7 @@ def test_a_child_process_has_a_queue_of_its_own(node, fork):
 PROGRAM_START = """
 import asyncio, sys, threading
 from raftcache.client import *
-from raftcache.client.connections import write_queue
+from raftcache.client.connections.blocking import write_queue
 
 write_queue.COLLECT_MS = write_queue.SEND_MS = 600_000
 """
