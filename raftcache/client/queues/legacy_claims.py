@@ -1,5 +1,6 @@
-"""Chooses a job in the client, while the nodes of a cluster are not all upgraded. No I/O.
+"""Chooses a job in the client. No I/O.
 
+Compatibility with 0.1.0: a cluster with such a node has neither `next_job` nor `claim_job`.
 All workers try to claim the same job, and one of them succeeds. There are no delayed jobs yet.
 """
 
