@@ -1,11 +1,11 @@
 """Counters and histograms, for monitoring.
 
 ``status`` returns each counter below ``metrics``, and ``/metrics`` as ``raftcache_NAME_total``.
-Gauges are fields of ``node.status``, and ``node.monitoring.histograms`` measures durations.
+Gauges are fields of ``status.Status``, and ``node.monitoring.histograms`` measures durations.
 """
 
 from bisect import bisect_left
-from typing import Annotated, Any, Final, get_args
+from typing import Annotated, Final, get_args
 
 import msgspec
 
@@ -49,6 +49,13 @@ BOUNDS_SECONDS: Final = (
 """The upper bounds of the buckets. What is longer goes into one more bucket."""
 
 
+class Durations(msgspec.Struct, frozen=True):
+    """The number of durations in each bucket, and their sum."""
+
+    counts: list[int]
+    sum_seconds: float = 0.0
+
+
 class Histogram:
     """Counts durations in buckets. Only one thread may call :meth:`observe`."""
 
@@ -63,6 +70,6 @@ class Histogram:
         self.counts[bisect_left(BOUNDS_SECONDS, seconds)] += times
         self.sum_seconds += seconds * times
 
-    def fields(self) -> dict[str, Any]:
-        """Return the number of durations in each bucket, and their sum."""
-        return {"counts": [*self.counts], "sum_seconds": round(self.sum_seconds, 6)}
+    def durations(self) -> Durations:
+        """Return what has been counted so far."""
+        return Durations([*self.counts], round(self.sum_seconds, 6))

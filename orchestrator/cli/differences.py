@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable
 
+from raftcache.status import Status
+
 from ..admin.observe.view import ClusterView
 from ..hosting.config import FILE_NAME
 from ..hosting.config.spec import GATEWAY
@@ -40,8 +42,8 @@ def _describe(difference: Difference) -> Iterable[str]:
 def describe_disagreements(view: ClusterView) -> list[str]:
     """Return in what the nodes differ from each other. What their hosts have is not known here."""
     told = {
-        name: {"build": status["build"], **settings_as_text(status.get("settings", {}))}
-        for name, status in view.statuses.items()
+        name: {"build": status.build, **settings_as_text(status.settings)}
+        for name, status in view.reported.items()
     }
     lines = []
     for what in dict.fromkeys(what for values in told.values() for what in values):
@@ -54,14 +56,17 @@ def describe_disagreements(view: ClusterView) -> list[str]:
 
 def describe_excess(view: ClusterView) -> list[str]:
     """Return what becomes of the data above the limit of the leader, if there is any."""
-    sizes = view.statuses.get(view.leader or "", {}).get("sizes", {})
-    if "evictable_bytes" not in sizes or (excess := sizes["bytes"] - sizes["bytes_max"]) <= 0:
+    leader = view.reported.get(view.leader or "", Status())
+    evictable = leader.sizes.evictable_bytes
+    excess = (leader.sizes.bytes or 0) - (leader.sizes.bytes_max or 0)
+    if evictable is None or excess <= 0:
         return []
     above = f"the data is {format_size(excess)} above cache.max_bytes"
-    if sizes["evictable_bytes"] < excess:
-        few = f"too few keys may be evicted ({format_size(sizes['evictable_bytes'])})"
+    if evictable < excess:
+        few = f"too few keys may be evicted ({format_size(evictable)})"
         return [f"{above}, and {few}: delete keys, raise the limit, or change cache.eviction"]
-    is_evicting = "settings" in view.statuses[view.leader or ""]  # Old releases wait for writes.
+    # Compatibility with 0.1.0: its nodes report no settings, and evict only for writes.
+    is_evicting = bool(leader.settings)
     return [f"{above}: keys are evicted {'in the background' if is_evicting else 'by writes'}"]
 
 

@@ -67,7 +67,7 @@ def _with_memory_bytes(view: NodeView | GatewayView) -> dict[str, Any]:
 
 def key_count(view: ClusterView) -> int | None:
     """Return the number of keys; None if no node answers."""
-    return max((node.status["sizes"]["keys"] for node in view.nodes if node.status), default=None)
+    return max((status.sizes.keys or 0 for status in view.reported.values()), default=None)
 
 
 def cache_in_short(view: ClusterView) -> str:
@@ -75,18 +75,17 @@ def cache_in_short(view: ClusterView) -> str:
 
     Each node counts the reads that it has answered. Evictions are the same on all nodes.
     """
-    told = [node.status for node in view.nodes if node.status]
     keys = key_count(view)
     if keys is None:
         return ""
-    counts = [status["counts"] for status in told if "counts" in status]
-    hits, misses = (sum(count[name] for count in counts) for name in ("hits", "misses"))
-    expiries, evictions = (
-        max((count[name] for count in counts), default=0) for name in ("expiries", "evictions")
-    )
-    used, most = (
-        max(status["sizes"].get(name, 0) for status in told) for name in ("bytes", "bytes_max")
-    )
+    statuses = view.reported.values()
+    counts = [status.counts for status in statuses if status.counts]
+    hits = sum(count.hits for count in counts)
+    misses = sum(count.misses for count in counts)
+    expiries = max((count.expiries for count in counts), default=0)
+    evictions = max((count.evictions for count in counts), default=0)
+    used = max(status.sizes.bytes or 0 for status in statuses)
+    most = max(status.sizes.bytes_max or 0 for status in statuses)
     size = f"cache: {counted(keys, 'key')}, {format_size(used)}"
     if most:  # a node that asks to join does not know its limit
         size += f" of {format_size(most)}"

@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import closing
 
+from raftcache.alarms import Alarm, sentence_of
 from raftcache.common.program import PROGRAM
 
 from ..admin.cluster import endpoints
@@ -24,8 +25,6 @@ POLL_SHARE = 0.02
 OTHERS_SECONDS = 2.0
 """How long to wait for the other nodes, which may not have heard of a new leader yet."""
 LOG_LINES_SHOWN = 10
-DATA_IS_GONE = "data_is_gone: "
-"""How the alarm of a node begins when too many voters have lost their data."""
 
 
 def await_ready(
@@ -84,12 +83,12 @@ def await_ready(
 
 def _alarm_of_lost_data(view: ClusterView) -> str:
     """Return why a cluster can't continue because too many voters have lost their data."""
-    found = [alarm for _, alarm in view.alarms if alarm.startswith(DATA_IS_GONE)]
-    return found[0].removeprefix(DATA_IS_GONE) if found else ""
+    found = [alarm for _, alarm in view.alarms if Alarm.of(alarm) is Alarm.DATA_IS_GONE]
+    return sentence_of(found[0]) if found else ""
 
 
 def _nodes_with_data(view: ClusterView) -> list[str]:
-    return [node.name for node in view.nodes if (node.status or {}).get("last_index")]
+    return [node.name for node in view.nodes if node.reported.last_index]
 
 
 def _explain_lost_data(state: ClusterState, why: str, with_data: list[str]) -> TryAgain:

@@ -11,11 +11,12 @@ from dataclasses import InitVar, dataclass, field
 from typing import Any
 
 from ..metrics import Counters
-from ..protocol.replies import Leader, ReplyHeader
+from ..protocol.replies import ReplyHeader
 from ..raft.configuration import has_quorum, server_id_of
 from ..raft.core import Raft
 from ..raft.types import Role, ServerId
 from ..settings import Limits
+from ..status import Leader
 from ..store.machine import StateMachine
 from ..transport.fault_injection import LinkFaults
 from .interfaces import NodeInfo, Storage

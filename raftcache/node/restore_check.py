@@ -6,6 +6,7 @@ no reason for an alarm. Neither is data whose origin can't be known.
 
 import logging
 
+from ..alarms import not_restored
 from ..errors import RaftCacheError
 from ..storage.identity import Identity
 from ..storage.origin import EMPTY, RestoreSource, origin_of, read_source
@@ -35,12 +36,7 @@ class RestoreCheck:
         if self._is_done:
             return
         if self._has_other_data(node):
-            alarm = (
-                f"not_restored: {self._path} was not restored, and the node has other data. Keep "
-                "both. To restore it, stop all nodes and start them with empty folders; to keep "
-                "the present data, start the node without `restore` "
-                "(docs/operate/troubleshooting.md)"
-            )
+            alarm = not_restored(self._path)
             self.alarms.append(alarm)
             _log.warning("%s", alarm)
         self._is_done = bool(self.alarms) or node.store.last_applied > 0

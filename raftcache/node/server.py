@@ -63,7 +63,7 @@ from .settings_file import SettingsFile
 from .snapshots.coordinator import SnapshotCoordinator
 from .snapshots.setup import SnapshotSetup
 from .startup import log_start
-from .status import status_fields
+from .status import status_of
 from .turn_budget import Budget
 
 FORWARDED_BYTES_PER_TURN = 256 * 1024
@@ -227,7 +227,7 @@ class Server(NodeContext):
 
     def status(self) -> dict[str, Any]:
         """Return the fields of the reply to ``status``."""
-        return status_fields(
+        return status_of(
             self,
             router=self.router,
             peers=self.peers,
@@ -241,7 +241,7 @@ class Server(NodeContext):
                 *self._quota.alarms(),
                 *self._check_restore(),
             ],
-        )
+        ).fields()
 
     def on_client(self, socket: int, frames: list[bytes]) -> None:
         """Take one message from the clients' or the administrators' socket."""

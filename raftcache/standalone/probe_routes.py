@@ -2,9 +2,9 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from http import HTTPStatus
-from typing import Any, Final
+from typing import Final
 
 from aiohttp.web import Response
 
@@ -15,6 +15,7 @@ from ..gateway.api.routes import Route
 from ..gateway.http import responses
 from ..gateway.http.call import RouteCall
 from ..gateway.http.responses import HttpError
+from ..status import Status
 
 ANSWER_SECONDS: Final = 1.0
 """How long the node may take to tell its status."""
@@ -29,9 +30,9 @@ class NodeStatus:
         self._client = AsyncClient(endpoint, exactly_once=False, key="")
         self._endpoint = endpoint
         self._asked = 0.0
-        self._reply: asyncio.Task[Mapping[str, Any]] | None = None
+        self._reply: asyncio.Task[Status] | None = None
 
-    async def read(self) -> Mapping[str, Any]:
+    async def read(self) -> Status:
         """Return the status. Requests at the same time share one.
 
         Raises:
@@ -50,9 +51,9 @@ class NodeStatus:
             await asyncio.gather(self._reply, return_exceptions=True)
         await self._client.close()
 
-    async def _ask(self) -> Mapping[str, Any]:
+    async def _ask(self) -> Status:
         try:
-            return await self._client.status(self._endpoint, timeout=ANSWER_SECONDS)
+            return Status.of(await self._client.status(self._endpoint, timeout=ANSWER_SECONDS))
         except RequestError as error:
             raise _unavailable("the node does not answer") from error
 
@@ -63,7 +64,7 @@ class Probes:
     def __init__(self, node: NodeStatus, is_alive: Callable[[], bool]) -> None:
         self._node = node
         self._is_alive = is_alive
-        self._shown: tuple[Mapping[str, Any], bytes] | None = None
+        self._shown: tuple[Status, bytes] | None = None
         """The last metrics, with the status that they show."""
 
     async def live(self, _: RouteCall) -> Response:
@@ -82,7 +83,7 @@ class Probes:
         """Return what the node has counted, with the names of the gateway's metrics."""
         status = await self._node.read()
         if self._shown is None or self._shown[0] is not status:
-            self._shown = status, exposition({str(status["node"]): status})
+            self._shown = status, exposition({status.node: status})
         return responses.content(self._shown[1], CONTENT_TYPE)
 
 
@@ -97,19 +98,18 @@ ROUTES: Final = tuple(
 """Their context is an instance of :class:`Probes`."""
 
 
-def reason_not_ready(status: Mapping[str, Any]) -> str:
+def reason_not_ready(status: Status) -> str:
     """Return why a node with this status is not ready; empty if it is."""
-    role = status.get("role")
-    if role == "joining":
+    if status.role == "joining":
         return "the node has not joined the cluster yet"
-    if role == "removed":
+    if status.role == "removed":
         return "the node was removed from the cluster"
-    if status.get("leader") is None:
+    if status.leader is None:
         return "the node knows no leader"
-    if not status.get("caught_up"):
+    if not status.caught_up:
         return "the node has not caught up with the cluster yet"
     # Whoever restarts one node after the other counts a ready node for the majority.
-    return "the node does not vote yet" if status.get("joins") else ""
+    return "the node does not vote yet" if status.joins else ""
 
 
 def _unavailable(message: str) -> HttpError:

@@ -3,11 +3,12 @@
 import os
 import socket
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 from ..client import Client, RequestError
+from ..status import Status
 from .probe_routes import reason_not_ready
 
 START_SECONDS: Final = 0.2
@@ -49,15 +50,14 @@ class ServiceManager:
         interval = _watchdog_seconds()
         with Client(self._admin_endpoint, exactly_once=False, key="") as client:
             while not self._stopping.wait(interval if self._is_ready else START_SECONDS):
-                status: Mapping[str, Any] = {"role": "joining"}
+                status = Status(role="joining")
                 with suppress(RequestError):
-                    status = client.status(self._admin_endpoint, timeout=1)
+                    status = Status.of(client.status(self._admin_endpoint, timeout=1))
                 self._report(status)
 
-    def _report(self, status: Mapping[str, Any]) -> None:
-        joining = status.get("joining") or {}
-        obstacle = joining.get("message") or reason_not_ready(status)
-        lines = [f"STATUS={obstacle or status['role']}"]
+    def _report(self, status: Status) -> None:
+        obstacle = (status.joining and status.joining.message) or reason_not_ready(status)
+        lines = [f"STATUS={obstacle or status.role}"]
         if not obstacle and not self._is_ready:
             self._is_ready = True
             lines.append("READY=1")

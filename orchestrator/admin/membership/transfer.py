@@ -118,7 +118,7 @@ def transfer_leadership(
             f"{leader} still leads term {term}: {_reason(reply)}",
             hint=f"{PROGRAM} status   shows which node has not caught up",
         )
-    state.saw_leader(found["node"], found["term"])
+    state.saw_leader(found.node, found.term or 0)
     if cluster.is_remote:  # the times in the status are those of another host's clock
         after_ms = round(time.monotonic() * 1000 - began_ms, 1)
     else:
@@ -126,8 +126,8 @@ def transfer_leadership(
     return Transfer(
         old_leader=leader,
         old_term=term,
-        leader=found["node"],
-        term=found["term"],
+        leader=found.node,
+        term=found.term or 0,
         after_ms=after_ms,
     )
 

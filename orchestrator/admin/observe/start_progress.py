@@ -5,6 +5,8 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
+from raftcache.status import Status
+
 from ...progress import Deadline, ProgressNotes
 from ...units import format_size
 from .view import ClusterView, NodeView
@@ -82,16 +84,16 @@ class StartProgress:
 
 def _transfer(node: NodeView, view: ClusterView) -> _Phase | None:
     """Return how far a node is with the snapshot of its leader; None: it needs none."""
-    own = (node.status or {}).get("snapshot_progress")
-    if own and own["step"] in _DONE:
-        share = f"{100 * own['bytes'] // own['size_bytes']} %"
-        return _Phase(own["step"], own["bytes"], f"has {_DONE[own['step']]} {share} of a snapshot")
-    leader = next((shown.status or {} for shown in view.nodes if shown.name == view.leader), {})
-    written = leader.get("snapshot_progress")
-    states = {peer["state"] for peer in leader.get("peers", []) if peer["id"] == node.name}
+    own = node.reported.snapshot_progress
+    if own and own.size_bytes and own.step in _DONE:
+        share = f"{100 * own.bytes // own.size_bytes} %"
+        return _Phase(own.step, own.bytes, f"has {_DONE[own.step]} {share} of a snapshot")
+    leader = view.reported.get(view.leader or "", Status())
+    written = leader.snapshot_progress
+    states = {peer.state for peer in leader.peers if peer.id == node.name}
     if written and "snapshot" in states:
         words = f"waits for a snapshot, of which {view.leader} has written"
-        return _Phase("waiting", written["bytes"], f"{words} {format_size(written['bytes'])}")
+        return _Phase("waiting", written.bytes, f"{words} {format_size(written.bytes)}")
     return None
 
 

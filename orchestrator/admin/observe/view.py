@@ -20,6 +20,7 @@ from raftcache.monitoring.health.observations import (
     state_of,
 )
 from raftcache.monitoring.health.verdict import assess
+from raftcache.status import Status, statuses_of
 
 from ...errors import UsageError
 from ..cluster import ClusterInfo, NodeRecord
@@ -62,7 +63,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     supervisor: str | None
     """The state that supervisord reports."""
     status: dict[str, Any] | None
-    """The status reply of the node."""
+    """The reply of the node as it was sent, for JSON. Code reads :attr:`reported`."""
     voter: bool = True
     """False for a learner."""
 
@@ -72,9 +73,16 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
         return self.pid is not None
 
     @property
+    def reported(self) -> Status:
+        """Its status, with only defaults if it does not answer."""
+        return Status.of(self.status or {})
+
+    @property
     def observation(self) -> Observation:
         """The same for :mod:`raftcache.monitoring.health`."""
-        return Observation(self.name, self.state, self.status, self.voter)
+        return Observation(
+            self.name, self.state, None if self.status is None else self.reported, self.voter
+        )
 
 
 class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
@@ -139,14 +147,18 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def statuses(self) -> dict[str, Reply]:
-        """The status of each node that answers."""
+        """The reply of each node that answers, as it was sent."""
         return {node.name: node.status for node in self.nodes if node.status is not None}
+
+    @property
+    def reported(self) -> dict[str, Status]:
+        """The status of each node that answers."""
+        return statuses_of(self.statuses)
 
     @property
     def faults(self) -> dict[str, list[Any]]:
         """The fault rules of each node that has any."""
-        told = {node.name: (node.status or {}).get("faults") for node in self.nodes}
-        return {name: rules for name, rules in told.items() if rules}
+        return {name: status.faults for name, status in self.reported.items() if status.faults}
 
     @property
     def links(self) -> "LinkState":
@@ -201,21 +213,22 @@ def view_of(
     )
 
 
-def _node_view(node: NodeRecord, process: ProcessView, status: Reply | None) -> NodeView:
-    told = status or {}
-    role = told.get("role")
-    metrics = (told.get("metrics") or {}).get("process") or {}
+def _node_view(node: NodeRecord, process: ProcessView, reply: Reply | None) -> NodeView:
+    status = Status.of(reply or {})
+    role = status.role
     return NodeView(
         name=node.name,
-        state=process.state if status is None else state_of(status),
+        state=process.state if reply is None else state_of(status),
         role="learner" if role == "follower" and not node.voter else role,
-        term=told.get("term"),
-        commit=told.get("commit"),
-        applied=told.get("applied"),
+        term=status.term,
+        commit=status.commit,
+        applied=status.applied,
         client=node.client,
-        pid=process.pid or told.get("pid"),
-        resident_bytes=process.resident_bytes if process.pid else metrics.get("memory_bytes"),
+        pid=process.pid or status.pid,
+        resident_bytes=process.resident_bytes
+        if process.pid
+        else status.metrics.process.memory_bytes,
         supervisor=process.supervisor,
-        status=status,
+        status=reply,
         voter=node.voter and role != "removed",
     )

@@ -9,6 +9,7 @@ from raftcache.common.program import PROGRAM
 from raftcache.errors import KeyFileError
 from raftcache.monitoring.health.observations import UNREACHABLE
 from raftcache.monitoring.narration.event_times import EventTimes
+from raftcache.status import statuses_of
 
 from ...errors import BadConfiguration, NoQuorum
 from ..addresses import shown
@@ -115,16 +116,15 @@ class RemoteAccess:
         round trips.
         """
         names = [node.name for node in state.nodes]
-        statuses = prober.statuses(names, max(seconds, ANSWER_SECONDS))
+        replies = prober.statuses(names, max(seconds, ANSWER_SECONDS))
         own = {
-            name: status
-            for name, status in statuses.items()
+            name: replies[name]
+            for name, status in statuses_of(replies).items()
             # A node that looks for its cluster has no cluster id.
-            if status.get("cluster_id") in {None, "", state.cluster_id}
-            and status.get("node") == name
+            if status.cluster_id in {"", state.cluster_id} and status.node == name
         }
         processes = {
-            name: ProcessView(OTHER_CLUSTER if name in statuses else UNREACHABLE) for name in names
+            name: ProcessView(OTHER_CLUSTER if name in replies else UNREACHABLE) for name in names
         }
         return view_of(state, own, processes)
 

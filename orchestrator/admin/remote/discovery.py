@@ -12,6 +12,7 @@ import zmq
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.shared.connection import Connection
 from raftcache.common.names import in_order
+from raftcache.status import Status, statuses_of
 
 from ...errors import NoCluster, UsageError
 from ..addresses import parse_address, shown
@@ -41,7 +42,7 @@ def discover(endpoints: Sequence[str], prober: Prober) -> Found | None:
     Raises:
         UsageError: the nodes belong to different clusters.
     """
-    statuses = prober.query(endpoints, "status", ANSWER_SECONDS, OTHERS_SECONDS)
+    statuses = statuses_of(prober.query(endpoints, "status", ANSWER_SECONDS, OTHERS_SECONDS))
     if not statuses:
         return None
     _require_one_cluster(statuses)
@@ -51,16 +52,17 @@ def discover(endpoints: Sequence[str], prober: Prober) -> Found | None:
         key=lambda reply: int(reply["configuration_index"]),
         default={"members": []},
     )
-    working = {str(status["node"]): endpoint for endpoint, status in statuses.items()}
-    told = max(statuses.values(), key=lambda status: bool(status.get("cluster_id")))
+    working = {status.node: endpoint for endpoint, status in statuses.items()}
+    told = max(statuses.values(), key=lambda status: bool(status.cluster_id))
     state = ClusterInfo(
-        cluster=str(told.get("cluster")),
-        cluster_id=str(told.get("cluster_id")),
+        cluster=told.cluster,
+        cluster_id=told.cluster_id,
         nodes=_records(newest["members"], working) or _joining(statuses),
     )
-    for reply in (*statuses.values(), *members.values()):
-        if reply["leader"] is not None:
-            state.saw_leader(str(reply["leader"]["id"]), int(reply["term"]))
+    # Every reply begins with the same fields as a status.
+    for status in (*statuses.values(), *statuses_of(members).values()):
+        if status.leader is not None:
+            state.saw_leader(status.leader.id, status.term or 0)
     return Found(state, msgspec.convert(newest, Members))
 
 
@@ -81,12 +83,10 @@ def reasons(endpoints: Iterable[str], key: ClientKey | None) -> list[str]:
         return list(found)
 
 
-def _require_one_cluster(statuses: Mapping[str, Reply]) -> None:
+def _require_one_cluster(statuses: Mapping[str, Status]) -> None:
     # A node that looks for its cluster has no id.
     places = {
-        status["cluster_id"]: endpoint
-        for endpoint, status in statuses.items()
-        if status.get("cluster_id")
+        status.cluster_id: endpoint for endpoint, status in statuses.items() if status.cluster_id
     }
     if len(places) > 1:
         where = " and ".join(sorted(map(shown, places.values())))
@@ -109,10 +109,10 @@ def _records(members: Sequence[Mapping[str, Any]], working: Mapping[str, str]) -
     return [records[name] for name in in_order(records)]
 
 
-def _joining(statuses: Mapping[str, Reply]) -> list[NodeRecord]:
+def _joining(statuses: Mapping[str, Status]) -> list[NodeRecord]:
     """Return records of nodes that are not members of a cluster yet."""
     return [
-        _record(str(status["node"]), 0, endpoint, parse_address(endpoint).peer)
+        _record(status.node, 0, endpoint, parse_address(endpoint).peer)
         for endpoint, status in statuses.items()
     ]
 

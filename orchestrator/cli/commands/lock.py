@@ -15,6 +15,7 @@ from raftcache.client.client_key import KEY_VARIABLE
 from raftcache.client.recipes import Held, Lock
 from raftcache.common.environment import read_variable
 from raftcache.common.program import PROGRAM
+from raftcache.status import Status
 
 from ...admin.cluster import ClusterInfo
 from ...errors import NoCluster, TryAgain, UsageError
@@ -133,7 +134,7 @@ def run_lock(call: CommandCall) -> int:
 
 def _check_cluster(client: Client[bytes], state: ClusterInfo) -> None:
     """Check that this cluster answers: another one may use its ports while it is down."""
-    answered = client.status().get("cluster_id")
+    answered = Status.of(client.status()).cluster_id
     if answered != state.cluster_id:
         raise NoCluster(
             "another cluster answers at this one's ports",

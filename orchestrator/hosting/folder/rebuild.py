@@ -12,6 +12,8 @@ from typing import Any
 
 import msgspec
 
+from raftcache.status import Status
+
 from ...admin.cluster import NodeRecord
 from ...admin.observe.probe import Prober
 from ..config.spec import GATEWAY, PORT_BAND
@@ -80,11 +82,11 @@ def _from_nodes(run: Run) -> Fields | None:
     members = max(replies, key=lambda reply: reply["configuration_index"], default=None)
     if members is None:
         return None
-    status = next(iter(statuses.values()))
+    status = Status.of(next(iter(statuses.values())))
     return {
-        "cluster": status["cluster"],
-        "cluster_id": status["cluster_id"],
-        "durability": status["durability"],
+        "cluster": status.cluster,
+        "cluster_id": status.cluster_id,
+        "durability": status.durability,
         "nodes": [
             _record(
                 member["id"],

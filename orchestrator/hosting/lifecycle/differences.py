@@ -71,8 +71,8 @@ def compare(
         problem = f"{error.message}\n{error.hint}".strip()
     wanted = {} if spec is None else settings_as_text(shared_values(spec))
     found = [
-        _difference(name, told["build"], build, settings_as_text(told.get("settings", {})), wanted)
-        for name, told in view.statuses.items()
+        _difference(name, status.build, build, settings_as_text(status.settings), wanted)
+        for name, status in view.reported.items()
     ]
     needs_restart = any(
         difference.build or difference.settings.keys() - LIVE_SETTINGS.keys()

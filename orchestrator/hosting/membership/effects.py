@@ -4,6 +4,7 @@ import shutil
 from contextlib import closing
 
 from raftcache.common.program import PROGRAM
+from raftcache.status import Status
 
 from ...admin.cluster import UP
 from ...admin.membership.requests import MembershipRequests
@@ -108,7 +109,7 @@ class MembershipEffects(MembershipRequests):
         """Return whether all these nodes report that they have caught up."""
         with closing(self._cluster.prober(self._state)) as prober:
             statuses = prober.statuses(names, 0.2)
-        return all(statuses.get(name, {}).get("caught_up") for name in names)
+        return all(Status.of(statuses.get(name, {})).caught_up for name in names)
 
 
 def await_quiet(paths: Paths, state: ClusterState, seconds: float) -> None:

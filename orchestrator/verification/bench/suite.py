@@ -80,7 +80,7 @@ def _describe_site(cluster: Cluster, *, own: bool) -> Site:
     if leader is None or leader.status is None or leader.pid is None:
         raise NoQuorum("nobody leads, so nothing can be measured", hint=f"{PROGRAM} status")
     pids = [node.pid for node in view.nodes if node.pid is not None]
-    return Site(leader.client, pids, leader.pid, str(leader.status.get("durability")), own)
+    return Site(leader.client, pids, leader.pid, leader.reported.durability, own)
 
 
 def _clean(endpoint: str) -> None:

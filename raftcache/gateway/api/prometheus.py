@@ -5,8 +5,9 @@ with ``raftcache_up`` 0 and without other metrics, so that they become stale.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import accumulate
-from typing import Any, Final
+from typing import Final, TypeAlias, TypeVar
 
 from prometheus_client import CollectorRegistry, Info, ProcessCollector, generate_latest
 from prometheus_client.core import (
@@ -17,53 +18,87 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
-from ...metrics import BOUNDS_SECONDS, counter_descriptions
+from ...alarms import Alarm
+from ...metrics import BOUNDS_SECONDS, Durations, counter_descriptions
 from ...operations import WRITE_OPS
+from ...status import Status
+
+T = TypeVar("T")
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
-Status = Mapping[str, Any]
+Read: TypeAlias = Callable[[Status], T | None]
+"""Returns a value of a status; None if the node does not report it."""
 
-_GAUGES: Final[Sequence[tuple[str, str, tuple[str, ...]]]] = (
-    ("raftcache_term", "Raft term.", ("term",)),
-    ("raftcache_log_last_index", "Index of the last log entry.", ("last_index",)),
-    ("raftcache_commit_index", "Index of the last entry known to be committed.", ("commit",)),
-    ("raftcache_applied_index", "Index of the last entry that is applied.", ("applied",)),
-    ("raftcache_keys", "Keys.", ("sizes", "keys")),
+
+def _counter(name: str, status: Status) -> int | None:
+    return status.metrics.counters.get(name)
+
+
+_GAUGES: Final[Sequence[tuple[str, str, Read[float]]]] = (
+    (
+        "raftcache_has_leader",
+        "Whether the node knows a leader.",
+        lambda status: status.leader is not None,
+    ),
+    (
+        "raftcache_is_leader",
+        "Whether the node is the leader.",
+        lambda status: status.role == "leader",
+    ),
+    ("raftcache_alarms", "Alarms that the node reports.", lambda status: len(status.alarms)),
+    (
+        "raftcache_over_quota",
+        "Whether the cache refuses writes because it is full and too little may be evicted.",
+        lambda status: Alarm.OVER_QUOTA in map(Alarm.of, status.alarms),
+    ),
+    ("raftcache_term", "Raft term.", lambda status: status.term),
+    ("raftcache_log_last_index", "Index of the last log entry.", lambda status: status.last_index),
+    (
+        "raftcache_commit_index",
+        "Index of the last entry known to be committed.",
+        lambda status: status.commit,
+    ),
+    (
+        "raftcache_applied_index",
+        "Index of the last entry that is applied.",
+        lambda status: status.applied,
+    ),
+    ("raftcache_keys", "Keys.", lambda status: status.sizes.keys),
     (
         "raftcache_evictable_bytes",
         "Memory of the keys that may be evicted.",
-        ("sizes", "evictable_bytes"),
+        lambda status: status.sizes.evictable_bytes,
     ),
-    ("raftcache_data_bytes", "Memory for keys and values.", ("sizes", "bytes")),
-    ("raftcache_data_limit_bytes", "Limit of that memory.", ("sizes", "bytes_max")),
-    ("raftcache_sessions", "Sessions of clients.", ("sizes", "sessions")),
-    ("raftcache_log_disk_bytes", "Size of the log on disk.", ("sizes", "wal_bytes")),
-    ("raftcache_connections", "Connections of clients.", ("clients",)),
-    ("raftcache_watches", "Watches that wait for changes.", ("watches",)),
+    ("raftcache_data_bytes", "Memory for keys and values.", lambda status: status.sizes.bytes),
+    ("raftcache_data_limit_bytes", "Limit of that memory.", lambda status: status.sizes.bytes_max),
+    ("raftcache_sessions", "Sessions of clients.", lambda status: status.sizes.sessions),
+    ("raftcache_log_disk_bytes", "Size of the log on disk.", lambda status: status.sizes.wal_bytes),
+    ("raftcache_connections", "Connections of clients.", lambda status: status.clients),
+    ("raftcache_watches", "Watches that wait for changes.", lambda status: status.watches),
     (
         "raftcache_pending_proposals",
         "Writes that wait to be committed and applied.",
-        ("metrics", "pending", "writes"),
+        lambda status: status.metrics.pending.writes,
     ),
     (
         "raftcache_pending_reads",
         "Reads that wait for a confirmation of the leadership.",
-        ("metrics", "pending", "reads"),
+        lambda status: status.metrics.pending.reads,
     ),
     (
         "raftcache_process_resident_memory_bytes",
         "Memory of the process.",
-        ("metrics", "process", "memory_bytes"),
+        lambda status: status.metrics.process.memory_bytes,
     ),
     (
         "raftcache_process_open_fds",
         "Open file descriptors of the process.",
-        ("metrics", "process", "open_files"),
+        lambda status: status.metrics.process.open_files,
     ),
     (
         "raftcache_process_max_fds",
         "Limit of open file descriptors.",
-        ("metrics", "process", "open_files_max"),
+        lambda status: status.metrics.process.open_files_max,
     ),
 )
 """Name, description, and where ``status`` has the value."""
@@ -95,42 +130,58 @@ _REDIS: Final[Mapping[str, tuple[type[CounterMetricFamily | GaugeMetricFamily], 
     ),
 }
 
-_COUNTERS: Final = (
+_COUNTERS: Final[Sequence[tuple[str, str, Read[float]]]] = (
     (
         "raftcache_elections",
         "Elections that the node has started.",
-        ("metrics", "elections"),
+        lambda status: status.metrics.elections,
     ),
-    ("raftcache_hits", "Reads that found their key.", ("counts", "hits")),
-    ("raftcache_misses", "Reads that did not find their key.", ("counts", "misses")),
-    ("raftcache_expired_keys", "Keys removed after their time to live.", ("counts", "expiries")),
-    ("raftcache_evicted_keys", "Keys removed to free memory.", ("counts", "evictions")),
+    (
+        "raftcache_hits",
+        "Reads that found their key.",
+        lambda status: status.counts.hits if status.counts else None,
+    ),
+    (
+        "raftcache_misses",
+        "Reads that did not find their key.",
+        lambda status: status.counts.misses if status.counts else None,
+    ),
+    (
+        "raftcache_expired_keys",
+        "Keys removed after their time to live.",
+        lambda status: status.counts.expiries if status.counts else None,
+    ),
+    (
+        "raftcache_evicted_keys",
+        "Keys removed to free memory.",
+        lambda status: status.counts.evictions if status.counts else None,
+    ),
     *(
-        (f"raftcache_{name}", text, ("metrics", name))
+        (f"raftcache_{name}", text, partial(_counter, name))
         for name, text in counter_descriptions().items()
     ),
     (
         "raftcache_process_cpu_seconds",
         "CPU time of the process.",
-        ("metrics", "process", "cpu_seconds"),
+        lambda status: status.metrics.process.cpu_seconds,
     ),
 )
 
-_HISTOGRAMS: Final = (
+_HISTOGRAMS: Final[Sequence[tuple[str, str, Read[Durations]]]] = (
     (
         "raftcache_request_duration_seconds",
         "From the arrival of a request to its reply, without watches.",
-        ("metrics", "latency"),
+        lambda status: status.metrics.latency,
     ),
     (
         "raftcache_append_duration_seconds",
         "From an AppendEntries message to the reply of a follower, including its write to disk.",
-        ("metrics", "append"),
+        lambda status: status.metrics.append,
     ),
     (
         "raftcache_fsync_duration_seconds",
         "How long it took to make log entries durable.",
-        ("metrics", "sync"),
+        lambda status: status.metrics.sync,
     ),
 )
 
@@ -152,43 +203,21 @@ class _Collector(Collector):
         for name, status in self._nodes.items():
             up.add_metric([name], status is not None)
         yield up
-        yield self._gauge(
-            "raftcache_has_leader",
-            "Whether the node knows a leader.",
-            lambda status: status.get("leader") is not None,
-        )
-        yield self._gauge(
-            "raftcache_is_leader",
-            "Whether the node is the leader.",
-            lambda status: status.get("role") == "leader",
-        )
-        yield self._gauge(
-            "raftcache_alarms",
-            "Alarms that the node reports.",
-            lambda status: len(status.get("alarms", ())),
-        )
-        yield self._gauge(
-            "raftcache_over_quota",
-            "Whether the cache refuses writes because it is full and too little may be evicted.",
-            lambda status: any(
-                alarm.startswith("over_quota:") for alarm in status.get("alarms", ())
-            ),
-        )
         for kind, rows in ((GaugeMetricFamily, _GAUGES), (CounterMetricFamily, _COUNTERS)):
-            for name, text, path in rows:
+            for name, text, read in rows:
                 metric = kind(name, text, labels=["node"])
-                for node, value in self._values(path):
+                for node, value in self._values(read):
                     metric.add_metric([node], value)
                 yield metric
-        for name, text, path in _HISTOGRAMS:
+        for name, text, read_durations in _HISTOGRAMS:
             histogram = HistogramMetricFamily(name, text, labels=["node"])
-            for node, value in self._values(path):
-                histogram.add_metric([node], _buckets(value["counts"]), value["sum_seconds"])
+            for node, durations in self._values(read_durations):
+                histogram.add_metric([node], _buckets(durations.counts), durations.sum_seconds)
             yield histogram
         policy = GaugeMetricFamily(
             "raftcache_eviction_policy", "The policy in force has 1.", labels=["node", "policy"]
         )
-        for node, name in self._values(("eviction",)):
+        for node, name in self._values(lambda status: status.eviction):
             policy.add_metric([node, name], 1)
         yield policy
         yield from self._requests()
@@ -197,19 +226,10 @@ class _Collector(Collector):
             family, name, text = _REDIS[field]
             yield family(name, text, value=count)
 
-    def _gauge(self, name: str, text: str, read: Callable[[Status], float]) -> GaugeMetricFamily:
-        gauge = GaugeMetricFamily(name, text, labels=["node"])
-        for node, status in self._up.items():
-            gauge.add_metric([node], read(status))
-        return gauge
-
-    def _values(self, path: Sequence[str]) -> Iterator[tuple[str, Any]]:
+    def _values(self, read: Read[T]) -> Iterator[tuple[str, T]]:
         """Yield a field of the status of each node that reports it."""
         for node, status in self._up.items():
-            value: Any = status
-            for name in path:
-                value = value.get(name) if isinstance(value, Mapping) else None
-            if value is not None:
+            if (value := read(status)) is not None:
                 yield node, value
 
     def _requests(self) -> Iterable[Metric]:
@@ -224,7 +244,7 @@ class _Collector(Collector):
             "Writes that were refused, or whose outcome is unknown.",
             labels=["node"],
         )
-        for node, counts in self._values(("metrics", "requests")):
+        for node, counts in self._values(lambda status: status.metrics.requests):
             failures = 0
             for operation, result, count in counts:
                 requests.add_metric([node, operation, result], count)
@@ -245,11 +265,10 @@ class _Collector(Collector):
             "Time since the leader has heard from a follower.",
             labels=["node", "follower"],
         )
-        for node, peers in self._values(("peers",)):
+        for node, peers in self._values(lambda status: status.peers):
             for peer in peers:
-                lag.add_metric([node, peer["id"]], peer["lag"])
-                if "contact_ms" in peer:
-                    contact.add_metric([node, peer["id"]], peer["contact_ms"] / 1_000)
+                lag.add_metric([node, peer.id], peer.lag)
+                contact.add_metric([node, peer.id], peer.contact_ms / 1_000)
         return lag, contact
 
 

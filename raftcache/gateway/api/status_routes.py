@@ -8,11 +8,13 @@ import importlib
 from collections.abc import Mapping
 from typing import Any
 
+import msgspec
 from aiohttp.web import Response
 
 from ...client import RequestError
 from ...common.build import running_build
 from ...common.names import natural_key
+from ...status import Status
 from ..http import responses
 from ..http.call import RouteCall
 from ..http.responses import HttpError, error_of
@@ -41,11 +43,13 @@ async def cluster(context: Context, _: RouteCall) -> dict[str, Any]:
 async def metrics(context: Context, _: RouteCall) -> Response:
     """Return what the nodes have counted, in the text format of Prometheus."""
     asked = context.nodes  # They may be replaced meanwhile.
-    statuses = await asyncio.gather(*map(context.status_of, asked))
+    replies = await asyncio.gather(*map(context.status_of, asked))
     # Loading the library takes 0.1 s, which only users of Prometheus should pay for.
     module = await asyncio.to_thread(importlib.import_module, "raftcache.gateway.api.prometheus")
-    names = [node.id for node in asked]
-    nodes = dict(zip(names, statuses, strict=True))
+    nodes = {
+        node.id: None if reply is None else Status.of(reply)
+        for node, reply in zip(asked, replies, strict=True)
+    }
     body = module.exposition(nodes, is_gateway=True, redis=context.redis_metrics())
     return responses.content(body, module.CONTENT_TYPE)
 
@@ -53,14 +57,24 @@ async def metrics(context: Context, _: RouteCall) -> Response:
 async def _node(context: Context, node: NodeAddress) -> Mapping[str, Any]:
     about: dict[str, Any] = {"id": node.id, "client": node.client}
     try:
-        status = await context.client.status(node.client, timeout=context.settings.ready_seconds)
+        reply = await context.client.status(node.client, timeout=context.settings.ready_seconds)
     except RequestError as error:
         return about | {"answers": False, "message": error.message}
-    context.cluster = context.cluster or str(status.get("cluster", ""))
-    shown = ("role", "term", "commit", "applied", "store_rev", "caught_up", "alarms", "build")
-    about |= {"answers": True, **{name: status.get(name) for name in shown}}
-    if progress := status.get("snapshot_progress"):
-        about["snapshot_progress"] = progress
+    status = Status.of(reply)
+    context.cluster = context.cluster or status.cluster
+    about |= {
+        "answers": True,
+        "role": status.role,
+        "term": status.term,
+        "commit": status.commit,
+        "applied": status.applied,
+        "store_rev": status.store_rev,
+        "caught_up": status.caught_up,
+        "alarms": status.alarms,
+        "build": status.build,
+    }
+    if status.snapshot_progress:
+        about["snapshot_progress"] = msgspec.to_builtins(status.snapshot_progress)
     return about
 
 

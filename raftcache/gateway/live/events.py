@@ -18,6 +18,7 @@ from ...client.connections.shared.event_subscription import EventSubscription
 from ...monitoring.health.tracker import HealthTracker
 from ...monitoring.narration.event_times import EventTimes, now_us
 from ...monitoring.narration.stream import Narrator, order_of, time_of
+from ...status import Status
 from ..api.context import Context
 from ..settings import NodeAddress
 from .logs import LogFollower
@@ -208,12 +209,13 @@ class _Collector:
             return
         for _ in range(1 if times is None or times.knows(node.id) else FIRST_REQUESTS):
             asked_us = now_us()
-            status = await self._context.status_of(node)
-            if status is None:
+            reply = await self._context.status_of(node)
+            if reply is None:
                 return
+            status = Status.of(reply)
             # Use the reply of a node, unless its events tell the same.
-            if self._is_quiet(node.id) and status.get("node") == node.id:
-                self._tracker.on_reply(node.id, status, time.monotonic() * 1_000)
+            if self._is_quiet(node.id) and status.node == node.id:
+                self._tracker.on_reply(node.id, reply, time.monotonic() * 1_000)
             if times is not None:
                 times.on_reply(node.id, asked_us, status)
 

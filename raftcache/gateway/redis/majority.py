@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from ...errors import RequestError
+from ...status import Status
 from .backend import Backend
 from .replies import ReplyError
 
@@ -66,7 +67,7 @@ class Majority:
             if not self.cluster and not self._has_failed:
                 with contextlib.suppress(RequestError):
                     status = await self._backend.client.status(timeout=self._seconds)
-                    self.cluster = status["cluster"]
+                    self.cluster = Status.of(status).cluster
             is_known.set()
             if self._has_failed:
                 self._on_failure()

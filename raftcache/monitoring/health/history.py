@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from ...alarms import code_of
 from ...common.names import in_order, join_names
 from .links import Pair, cuts_of, describe_cuts, partition_of
 from .model import Health, Link, NodeHealth
@@ -110,7 +111,7 @@ class _NodeHistory:
 
     def _alarm_changes(self, node: NodeHealth) -> Iterator[_Change]:
         before = self._alarms
-        self._alarms = {alarm.partition(":")[0]: alarm for alarm in node.alarms}
+        self._alarms = {code_of(alarm): alarm for alarm in node.alarms}
         for word, alarm in self._alarms.items():
             if word not in before:
                 yield _Change("alarm", f"reports {alarm}", f"report {alarm}")

@@ -17,7 +17,7 @@ def links_of(nodes: Sequence[Observation]) -> tuple[Link, ...]:
     """Return the links between these nodes for which a node that answers has a rule."""
     rules: dict[Pair, list[Mapping[str, Any]]] = {}
     for node in nodes:
-        for rule in node.get("faults") or ():
+        for rule in node.reported.faults:
             ends = (node.id, rule["peer"])
             rules.setdefault(ends if rule["direction"] == "out" else ends[::-1], []).append(rule)
     pairs = permutations([node.id for node in nodes], 2) if rules else ()
@@ -32,7 +32,7 @@ def _link(pair: Pair, rules: Sequence[Mapping[str, Any]]) -> Link:
 
 def client_faults_of(node: Observation) -> str:
     """Describe the faults between a node and its clients."""
-    rules = [rule for rule in node.get("faults") or () if rule["peer"] == CLIENTS]
+    rules = [rule for rule in node.reported.faults if rule["peer"] == CLIENTS]
     directions: dict[str, set[str]] = {}
     for rule in rules:
         directions.setdefault(describe_rule(rule), set()).add(rule["direction"])

@@ -1,15 +1,15 @@
 """Computes operations per second and latencies from successive replies to ``status``."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import msgspec
+from msgspec.structs import asdict
 
 from ...metrics import BOUNDS_SECONDS
 from ...operations import BACKGROUND_OPS, OPERATIONS
+from ...status import Metrics, Status
 from .model import Health
-
-Status: TypeAlias = Mapping[str, Any]
 
 _EXECUTED: Final = frozenset({"ok", "conflict"})
 """The results of requests that this node has executed. It has refused or forwarded the others."""
@@ -80,8 +80,8 @@ class LoadMeter:
         nodes = {
             name: LoadStats(
                 **_rate_fields([] if rates is None else [rates]),
-                memory_bytes=status.get("metrics", {}).get("process", {}).get("memory_bytes"),
-                keys=status.get("sizes", {}).get("keys"),
+                memory_bytes=status.metrics.process.memory_bytes,
+                keys=status.sizes.keys,
                 lag=health.node(name).lag,
             )
             for name, (status, rates) in self._last.items()
@@ -100,24 +100,21 @@ class LoadMeter:
         """Return the figures that all nodes have in common, from the one that is least behind."""
         if not self._last:
             return {}
-        name = max(
-            self._last, key=lambda node: (node == leader, self._last[node][0].get("applied", 0))
-        )
+        name = max(self._last, key=lambda node: (node == leader, self._last[node][0].applied or 0))
         status, rates = self._last[name]
-        sizes = status.get("sizes", {})
         counts = {} if rates is None else rates.counts
         return {
-            "cache_bytes": sizes.get("bytes"),
-            "cache_bytes_max": sizes.get("bytes_max"),
+            "cache_bytes": status.sizes.bytes,
+            "cache_bytes_max": status.sizes.bytes_max,
             "evictions": counts.get("evictions"),
             "expiries": counts.get("expiries"),
         }
 
     def _rates(self, name: str, new: Status) -> _Rates | None:
-        old, rates = self._last.get(name, ({}, None))
-        if not old.get("metrics") or not new.get("metrics") or old["pid"] != new["pid"]:
+        old, rates = self._last.get(name, (None, None))
+        if old is None or not old.metrics.latency or not new.metrics.latency or old.pid != new.pid:
             return None
-        seconds = (new["uptime_ms"] - old["uptime_ms"]) / 1_000
+        seconds = (new.uptime_ms - old.uptime_ms) / 1_000
         if seconds == 0:
             return rates
         # In a container, a new process has the number of the previous one.
@@ -125,13 +122,16 @@ class LoadMeter:
 
 
 def _between(before: Status, after: Status, seconds: float) -> _Rates | None:
-    old, new = before["metrics"], after["metrics"]
-    uses = {name: after["counts"][name] - count for name, count in before.get("counts", {}).items()}
+    old, new = before.metrics, after.metrics
+    uses = {}
+    if before.counts and after.counts:
+        earlier = asdict(before.counts)
+        uses = {name: count - earlier[name] for name, count in asdict(after.counts).items()}
     counts = [late - early for late, early in zip(_counts(new), _counts(old), strict=True)]
     if min(*counts, *uses.values()) < 0:
         return None
     reads, writes, opaque, *durations = counts
-    cpu = new["process"].get("cpu_seconds", 0.0) - old["process"].get("cpu_seconds", 0.0)
+    cpu = (new.process.cpu_seconds or 0.0) - (old.process.cpu_seconds or 0.0)
     return _Rates(
         (reads + writes + opaque) / seconds,
         None if opaque else reads / seconds,
@@ -142,15 +142,15 @@ def _between(before: Status, after: Status, seconds: float) -> _Rates | None:
     )
 
 
-def _counts(metrics: Status) -> list[int]:
+def _counts(metrics: Metrics) -> list[int]:
     """Return reads, writes, batches with unknown contents, and the buckets of the latency.
 
     Nodes of earlier releases do not count the operations in batches.
     """
-    batched = metrics.get("batched")
-    reads, writes = (batched["reads"], batched["writes"]) if batched else (0, 0)
+    batched = metrics.batched
+    reads, writes = (batched.reads, batched.writes) if batched else (0, 0)
     opaque = 0
-    for name, result, count in metrics["requests"]:
+    for name, result, count in metrics.requests or ():
         if result not in _EXECUTED:
             continue
         if name in _COMPOUND:
@@ -159,7 +159,7 @@ def _counts(metrics: Status) -> list[int]:
             writes += count
         elif name in _ON_KEYS:
             reads += count
-    return [reads, writes, opaque, *metrics["latency"]["counts"]]
+    return [reads, writes, opaque, *(metrics.latency.counts if metrics.latency else ())]
 
 
 def _rate_fields(rates: Sequence[_Rates]) -> dict[str, Any]:

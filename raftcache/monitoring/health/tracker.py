@@ -5,6 +5,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from ...status import Status
 from ..narration.stream import order_of, time_of
 from .history import History
 from .load import LoadMeter
@@ -60,6 +61,11 @@ class _Node:
         self.silent_ms = float("-inf")
         """From when on it counts as silent."""
         self._pid: int | None = None
+
+    @property
+    def status(self) -> Status:
+        """What the events have said, as a status."""
+        return Status.of(self.fields)
 
     def set_process(self, state: str, at_ms: float, fault: int | None = None) -> None:
         """Record a state of the process: a word of `status`, or ``running``."""
@@ -162,11 +168,15 @@ class _Cluster:
         nodes = [
             Observation(name, node.process or unknown)
             if node.process or not node.fields or now_ms > node.silent_ms
-            else Observation(name, state_of(node.fields), node.fields)
+            else _answering(name, node.status)
             for name, node in self.nodes.items()
         ]
         leader = latest_leader(nodes, is_local=self._is_local)
         return assess(nodes, leader, is_local=self._is_local)
+
+
+def _answering(name: str, status: Status) -> Observation:
+    return Observation(name, state_of(status), status)
 
 
 def timeline(events: Sequence[Event], nodes: Sequence[str]) -> list[tuple[float, Health]]:
@@ -184,7 +194,7 @@ def timeline(events: Sequence[Event], nodes: Sequence[str]) -> list[tuple[float,
             health = cluster.judge()
             # Whatever its process does then, a node that has ceased to be a voter is removed.
             left = [node.id for node in health.nodes if node.id in voters and not node.voter]
-            are_reported = any(node.fields.get("voters") for node in cluster.nodes.values())
+            are_reported = any(node.status.voters for node in cluster.nodes.values())
             voters = {node.id for node in health.nodes if node.voter and are_reported}
             for name in left:
                 cluster.nodes[name].set_process("removed", time_of(event), fault=0)
@@ -236,10 +246,10 @@ class HealthTracker:
             _event(entry.t_ms, "history", entry) for entry in self._history.take(at_ms)
         ]
 
-    def on_reply(self, name: str, status: Event, at_ms: float) -> None:
+    def on_reply(self, name: str, reply: Event, at_ms: float) -> None:
         """Use the status of a node that publishes no state, such as one that asks to join."""
         if node := self._cluster.nodes.get(name):
-            node.add({**status, "kind": "status"})
+            node.add({**reply, "kind": "status"})
             node.silent_ms = at_ms + REPLY_MS
 
     def _on_members(self, event: Event, at_ms: float) -> None:
@@ -272,14 +282,16 @@ class HealthTracker:
             return False
         if self._health is not None or at_ms >= self._began_ms + 2 * SILENT_MS:
             return True
-        return all(node.process or "pid" in node.fields for node in self._cluster.nodes.values())
+        return all(
+            node.process or node.status.pid is not None for node in self._cluster.nodes.values()
+        )
 
     def _load(self, at_ms: float, health: Health) -> list[dict[str, Any]]:
         if at_ms < self._load_ms + 500:
             return []  # The members are also listed when a process changes.
         self._load_ms = at_ms
         answering = [node.id for node in health.nodes if node.role is not None]
-        statuses = {name: self._cluster.nodes[name].fields for name in answering}
+        statuses = {name: self._cluster.nodes[name].status for name in answering}
         return [_event(at_ms, "load", self._meter.measure(statuses, health))]
 
 

@@ -30,7 +30,7 @@ from ...common.inspect_replies import (
     recipe_name,
 )
 from ...errors import Unsupported
-from .steps import Collection, PageReader, ask_all
+from .steps import Collection, PageReader, ask_all, ask_statuses
 
 LARGEST_KEYS: Final = 10
 _SIZE: Final = attrgetter("size_bytes")
@@ -73,7 +73,7 @@ def memory(
 
     Each page is of the time at which it is read.
     """
-    statuses, _ = yield from ask_all({"op": "status"})
+    statuses, _ = yield from ask_statuses()
     reader = PageReader(statuses)
     report = Memory(prefix=prefix, total=Usage(prefix), other=Usage(prefix), direct=Usage(prefix))
     last: list[Usage] = []  # The next page may continue this folder.
@@ -118,7 +118,7 @@ def _rank(report: Memory, folders: list[Usage], limit: int) -> None:
 
 def queues() -> Collection[Queues]:
     """List the queues that have ever had a job."""
-    statuses, _ = yield from ask_all({"op": "status"})
+    statuses, _ = yield from ask_statuses()
     reader = PageReader(statuses)
     found = yield from reader.items("queues", "after", QueueInfo)
     return Queues(reader.node, found)
@@ -228,9 +228,9 @@ def slow() -> Collection[Slow]:
 def clients() -> Collection[Clients]:
     """List the sessions, and count the connections and watches of each node."""
     yield Pause(_CONNECT_SECONDS)
-    statuses, unknown = yield from ask_all({"op": "status"})
+    statuses, unknown = yield from ask_statuses()
     nodes = [
-        NodeClients(node, max(0, status.get("clients", 0) - 1), status.get("watches"))
+        NodeClients(node, max(0, (status.clients or 0) - 1), status.watches)
         for node, status in statuses.items()
     ]
     try:

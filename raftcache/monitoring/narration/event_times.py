@@ -4,6 +4,7 @@ import time
 from collections.abc import Hashable, Mapping
 from typing import Any, Final, TypeAlias
 
+from ...status import Status
 from .host_clocks import GATEWAY, HostClocks
 
 VOTES: Final = frozenset({"PreVote", "PreVoteResponse", "RequestVote", "RequestVoteResponse"})
@@ -57,11 +58,11 @@ class EventTimes:
         self._steps = _Causality(self._clocks)
         """The events of elections: nodes react to others only when they have heard of them."""
 
-    def on_reply(self, node: str, asked_us: float, status: Mapping[str, Any]) -> None:
+    def on_reply(self, node: str, asked_us: float, status: Status) -> None:
         """Use the reply of a node to a request that was sent at ``asked_us``."""
-        clock = status.get("clock_us")
+        clock = status.clock_us
         now = now_us()
-        if isinstance(clock, int | float):
+        if clock is not None:
             self._compared.add(node)
             self._clocks.observe(GATEWAY, asked_us, node, clock, now)
             self._clocks.observe(node, clock, GATEWAY, now, now)

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
+from ...status import Status
 from .elections import Election, Elections, explain, summarize
 from .sentences import narrate
 
@@ -49,7 +50,7 @@ class Narrator:
     def add(self, event: Mapping[str, Any]) -> list[dict[str, Any]]:
         """Return the event with its text, and the election that it completes, if any."""
         if event.get("kind") == "status":
-            return [dict(event), *self._past_election(event)]
+            return [dict(event), *self._past_election(Status.of(event))]
         line = narrate(dict(event))
         told = [{**event, "text": line.text} if line is not None else dict(event)]
         election = self._elections.add(event)
@@ -57,20 +58,20 @@ class Narrator:
             told.append(self._describe(election))
         return told
 
-    def _past_election(self, status: Mapping[str, Any]) -> list[dict[str, Any]]:
+    def _past_election(self, status: Status) -> list[dict[str, Any]]:
         """Return the election of the present leader, if it was before the first event."""
-        past = status.get("election")
-        if not isinstance(past, Mapping) or past["term"] <= self._last_term:
+        past = status.election
+        if past is None or past.term <= self._last_term:
             return []
-        leader = str(status["node"])
+        leader = status.node
         self._elections.leader = leader
         election = Election(
-            began_ms=past["started_ms"],
-            won_ms=past["won_ms"],
+            began_ms=past.started_ms,
+            won_ms=past.won_ms,
             leader=leader,
-            term=past["term"],
-            reason=past["reason"],
-            votes=past["votes"],
+            term=past.term,
+            reason=past.reason,
+            votes=past.votes,
         )
         return [self._describe(election)]
 

@@ -7,13 +7,13 @@ the reason why it waits. It never creates a cluster.
 
 from random import Random
 
+from ...alarms import data_is_gone, sentence_of
 from ...common.names import in_order, name_of
 from ...protocol.join import JoinAnswer, JoinRequest, encode_join_frame, is_join_frame
 from ...raft.configuration import server_id_of
 from ...raft.types import ServerId
 from ..membership.peers import (
     CALLERS_MAX,
-    data_is_gone,
     lost_voters,
     read_join_frame,
     recent_callers,
@@ -144,5 +144,5 @@ class Joiner(NodeWithoutState):
         elif 2 * len(without_state) > count:
             alarm = data_is_gone(in_order(without_state), count)
         if alarm and alarm != self._alarm:
-            self.events.publish("data_is_gone", 0, reason=alarm.partition(": ")[2])
+            self.events.publish("data_is_gone", 0, reason=sentence_of(alarm))
         self._alarm = alarm

@@ -13,6 +13,7 @@ from ...protocol.requests import decode_request, request_frame, split_envelope
 from ...raft.configuration import Configuration
 from ...raft.types import Index, ServerId
 from ...settings import shared_values
+from ...status import Joining, Sizes, Status
 from ..context import BaseNode
 from ..interfaces import Effects
 from ..messages.outbox import Outgoing
@@ -135,7 +136,7 @@ class NodeWithoutState(BaseNode):
         if request.op == "ping":
             self._replies.result(pending, ping_fields(self.info.build, self.info.cluster))
         elif request.op == "status":
-            self._replies.result(pending, self._status())
+            self._replies.result(pending, self._status().fields())
         else:
             self._replies.refuse(pending, "no_leader", self._reason())
 
@@ -156,32 +157,24 @@ class NodeWithoutState(BaseNode):
         reason = self._alarm or self._message or "no node has answered yet"
         return f"{self.info.node_id} has no state and asks to join: {reason}"
 
-    def _status(self) -> dict[str, object]:
-        return {
-            "cluster": self.info.cluster,
-            "cluster_id": self.info.cluster_id,
-            "incarnation": 0,
-            "role": "joining",
-            "joining": {"message": self._reason(), "why": self.target.why},
-            "commit": 0,
-            "applied": 0,
-            "last_index": 0,
-            "snapshot_index": 0,
-            "snapshot_progress": None,
-            "caught_up": False,
-            "peers": [],
-            "sizes": {"keys": 0, "bytes": 0, "sessions": 0, "wal_bytes": 0, "log_entries": 0},
-            "election": None,
-            "leader_contact_ms": self.now_ms - self.started_ms,
-            "clients": self.client_count,
-            "longest_turn_ms": round(self.longest_turn_ms, 1),
-            "uptime_ms": self.now_ms - self.started_ms,
-            "pid": self.info.pid,
-            "build": self.info.build,
-            "settings": shared_values(self.limits),
-            "durability": self.info.durability,
-            "trusted_keys": self.trusted_keys,
-            "alarms": [self._alarm] if self._alarm else [],
-            "faults": [],
-            "dropped": dict(sorted(self.dropped.items())),
-        }
+    def _status(self) -> Status:
+        return Status(
+            cluster=self.info.cluster,
+            cluster_id=self.info.cluster_id,
+            role="joining",
+            joining=Joining(self._reason(), self.target.why),
+            commit=0,
+            applied=0,
+            sizes=Sizes(keys=0, bytes=0, sessions=0, wal_bytes=0, log_entries=0),
+            leader_contact_ms=self.now_ms - self.started_ms,
+            clients=self.client_count,
+            longest_turn_ms=round(self.longest_turn_ms, 1),
+            uptime_ms=self.now_ms - self.started_ms,
+            pid=self.info.pid,
+            build=self.info.build,
+            settings=shared_values(self.limits),
+            durability=self.info.durability,
+            trusted_keys=self.trusted_keys,
+            alarms=[self._alarm] if self._alarm else [],
+            dropped=dict(sorted(self.dropped.items())),
+        )

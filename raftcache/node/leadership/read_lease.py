@@ -6,12 +6,13 @@ Each frame names the clock of its sender.
 from collections.abc import Callable
 from hashlib import blake2b
 from secrets import token_hex
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from ...common.names import name_of
 from ...raft import lease
 from ...raft.types import ServerId
 from ...settings import ReadLease
+from ...status import ReadLeaseUse
 from ..context import NodeContext
 
 NO_CLOCK = 0
@@ -56,7 +57,7 @@ class LeasePolicy:
             accepted = frozenset(server for server in self._clocks if not self._objection(server))
             self._raft.rely_on_promises(accepted)
 
-    def status(self) -> dict[str, Any] | None:
+    def status(self) -> ReadLeaseUse | None:
         """Return whether this leader uses read leases, and if not, why; None on other nodes."""
         if not self._raft.is_leader:
             return None
@@ -65,7 +66,7 @@ class LeasePolicy:
         reason = next(filter(None, map(self._objection, voters)), "")
         if not reason and state.lease.is_given_up:
             reason = "this leader has begun a transfer of its leadership in this term"
-        return {"enabled": lease.is_allowed(state), "reason": reason}
+        return ReadLeaseUse(lease.is_allowed(state), reason)
 
     def _objection(self, server: ServerId) -> str:
         """Return why the promises of a server are not relied on; empty if they are."""

@@ -20,6 +20,7 @@ from collections.abc import Iterable
 from operator import itemgetter
 from typing import NamedTuple
 
+from ...alarms import data_is_gone, removed
 from ...common.names import in_order
 from ...errors import MalformedFrames, WrongDirectory
 from ...protocol.join import (
@@ -280,7 +281,7 @@ class PeerRegistry:
         """
         state = self._node.raft.state
         if self.is_removed:
-            return [f"removed: {self.removed_message}"]
+            return [removed(self.removed_message)]
         if state.leader_id is not None:
             return []
         lost = lost_voters(state.configuration, self._without_state)
@@ -444,16 +445,6 @@ def lost_voters(configuration: Configuration, without_state: Iterable[str]) -> l
     }
     lost = in_order(voters & {*without_state})
     return lost if len(voters) - len(lost) <= len(voters) // 2 else []
-
-
-def data_is_gone(lost: list[str], voters: int) -> str:
-    """Return the alarm for a cluster that has lost its data."""
-    return (
-        f"data_is_gone: {', '.join(lost)} lost their state, too many of {voters} voters: nobody "
-        "can tell what was committed. Put their directories back and start them. If that is "
-        "impossible, create a new cluster from what another node has "
-        "(docs/operate/troubleshooting.md)"
-    )
 
 
 def _has_lost(configuration: Configuration, server_id: ServerId) -> bool:

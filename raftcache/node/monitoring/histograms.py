@@ -6,14 +6,16 @@ Everything counts from the start of the process. Nothing here affects what the n
 import resource
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from copy import copy
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from ...common.inspect_replies import SLOW_MS
 from ...metrics import Histogram
 from ...operations import BACKGROUND_OPS, OPERATIONS
 from ...raft.messages import AppendEntries, AppendEntriesResponse, Message
 from ...raft.types import ServerId
+from ...status import Batched, Metrics, Resources
 from ...store.results import GetResult, RangeResult, SingleResult, StatResult
 
 OK = "ok"
@@ -41,8 +43,7 @@ class NodeMetrics:
         self._clock = clock
         self.requests: Counter[tuple[str, str]] = Counter()
         """Answered requests by operation and result: ``ok`` or the error code."""
-        self.batched = {"reads": 0, "writes": 0}
-        """The operations in batches and transactions, each of which is one request."""
+        self.batched = Batched()
         self.latency = Histogram()
         """From the arrival of a request for data to its reply; without watches."""
         self.append = Histogram()
@@ -75,8 +76,8 @@ class NodeMetrics:
         if is_mutation:
             kinds = [*map(type, results)]
             reads = sum(map(kinds.count, (GetResult, RangeResult, StatResult)))
-        self.batched["reads"] += reads
-        self.batched["writes"] += len(results) - reads
+        self.batched.reads += reads
+        self.batched.writes += len(results) - reads
 
     def on_sent(self, messages: Iterable[Message]) -> None:
         """Start to measure the time of one message to each follower."""
@@ -94,27 +95,27 @@ class NodeMetrics:
             if message.prev_log_index == sent[0]:
                 self.append.observe(self._clock() - sent[1])
 
-    def fields(self) -> dict[str, Any]:
+    def measured(self) -> Metrics:
         """Return everything as it is shown in ``status``."""
-        return {
-            "requests": [[*kind, count] for kind, count in sorted(self.requests.items())],
-            "batched": {**self.batched},
-            "latency": self.latency.fields(),
-            "append": self.append.fields(),
-            "sync": self.sync.fields(),
-            "process": {} if self._clock is None else _process_fields(),
-        }
+        return Metrics(
+            requests=[(*kind, count) for kind, count in sorted(self.requests.items())],
+            batched=copy(self.batched),
+            latency=self.latency.durations(),
+            append=self.append.durations(),
+            sync=self.sync.durations(),
+            process=Resources() if self._clock is None else _resources(),
+        )
 
 
-def _process_fields() -> dict[str, Any]:
+def _resources() -> Resources:
     """Return the resources that this process uses."""
     used = resource.getrusage(resource.RUSAGE_SELF)
-    fields: dict[str, Any] = {"cpu_seconds": round(used.ru_utime + used.ru_stime, 2)}
+    found = Resources(cpu_seconds=round(used.ru_utime + used.ru_stime, 2))
     try:
         pages = int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1])
-        fields["memory_bytes"] = pages * resource.getpagesize()
-        fields["open_files"] = sum(1 for _ in Path("/proc/self/fd").iterdir())
+        found.memory_bytes = pages * resource.getpagesize()
+        found.open_files = sum(1 for _ in Path("/proc/self/fd").iterdir())
     except OSError:
         pass  # Only Linux has these files.
-    fields["open_files_max"] = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-    return fields
+    found.open_files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    return found

@@ -1,7 +1,7 @@
 """Where the snapshots of a node are stored, when they are taken, and how far that is."""
 
 from collections.abc import Callable
-from typing import Literal, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 import msgspec
 
@@ -51,12 +51,3 @@ class SnapshotSetup(msgspec.Struct, frozen=True):
     """Returns freed memory to the system, where the jobs run; None: that is not necessary."""
     wall_clock: Callable[[], float] | None = None
     """Returns the seconds since 1970; None: snapshots do not record when they were taken."""
-
-
-class SnapshotProgress(msgspec.Struct, frozen=True):
-    """A snapshot that a node writes, receives from its leader, or loads into memory."""
-
-    step: Literal["writing", "receiving", "loading"]
-    bytes: int
-    size_bytes: int | None = None
-    """The length of the file; None while it is written."""

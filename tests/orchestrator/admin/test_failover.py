@@ -177,9 +177,19 @@ def test_election_before_the_fault_gives_no_negative_failover_time() -> None:
         ("up", Child("n1", "BACKOFF", 0, 1), None, "crashed"),
         ("up", Child("n1", "STARTING", 5, 0), None, "starting"),
         ("up", Child("n1", "RUNNING", 5, 0), None, "silent"),
-        ("killed", Child("n1", "RUNNING", 5, 0), {"caught_up": True, "leader": "n1"}, "ready"),
+        (
+            "killed",
+            Child("n1", "RUNNING", 5, 0),
+            {"caught_up": True, "leader": {"id": "n1"}},
+            "ready",
+        ),
         ("up", Child("n1", "RUNNING", 5, 0), {"caught_up": True, "leader": None}, "behind"),
-        ("up", Child("n1", "RUNNING", 5, 0), {"caught_up": False, "leader": "n1"}, "behind"),
+        (
+            "up",
+            Child("n1", "RUNNING", 5, 0),
+            {"caught_up": False, "leader": {"id": "n1"}},
+            "behind",
+        ),
     ],
 )
 def test_node_state_comes_from_observation_then_from_the_wanted_state(

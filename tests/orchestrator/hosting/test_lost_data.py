@@ -10,7 +10,7 @@ from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import new_state
 from tests.support.views import node, view_of
 
-LOST = {"alarms": [readiness.DATA_IS_GONE + "n1, n3 lost their state"], "last_index": 0}
+LOST = {"alarms": ["data_is_gone: n1, n3 lost their state"], "last_index": 0}
 HAS_DATA = {"alarms": [], "last_index": 5}
 
 

@@ -6,16 +6,10 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.protocol.replies import (
-    _FIELDS,
-    Leader,
-    ReplyHeader,
-    _encode,
-    encode_reply,
-    plain_results,
-)
+from raftcache.protocol.replies import _FIELDS, ReplyHeader, _encode, encode_reply, plain_results
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
+from raftcache.status import Leader
 from raftcache.store.results import BatchResult, DeleteResult, Failure, GetResult, SetResult
 
 HEADER = ReplyHeader("n1", 3, Leader("n2", "tcp://127.0.0.1:7402"), 7)

@@ -5,9 +5,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftcache.protocol.replies import Leader, ReplyHeader, encode_reply
+from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import Request, decode_request
 from raftcache.settings import Limits
+from raftcache.status import Leader
 from raftcache.store.results import (
     BatchResult,
     DeleteResult,

@@ -8,7 +8,6 @@ import pytest
 from raftcache.operations import ADMIN_OPS
 from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import (
-    Leader,
     ReplyHeader,
     encode_error,
     encode_refused,
@@ -18,6 +17,7 @@ from raftcache.protocol.replies import (
 )
 from raftcache.protocol.requests import decode_request, request_frame, split_envelope
 from raftcache.settings import Limits
+from raftcache.status import Leader
 from raftcache.store.commands import COMMAND_VERSION, Get, RaiseVersion, Range, encode_commands
 from raftcache.store.machine import StateMachine
 

@@ -7,9 +7,10 @@ import msgspec
 import pytest
 
 from raftcache.protocol.refusals import Refused
-from raftcache.protocol.replies import Leader, ReplyHeader, encode_reply
+from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import Request, decode_request
 from raftcache.settings import Limits
+from raftcache.status import Leader
 from raftcache.store.commands import (
     Batch,
     CloseSession,

@@ -4,6 +4,7 @@ import pytest
 
 from raftcache.gateway.api.prometheus import exposition
 from raftcache.metrics import counter_descriptions
+from raftcache.status import Status
 from tests.support.paths import ROOT
 from tests.support.simulated_nodes import ready
 
@@ -17,7 +18,7 @@ def test_every_counter_is_exported_with_its_own_value_and_description():
         for name, value in values.items():
             setattr(process.server.counters, name, value)
 
-    text = exposition({"n1": cluster.ask(leader, "status")}).decode()
+    text = exposition({"n1": Status.of(cluster.ask(leader, "status"))}).decode()
 
     for name, description in counter_descriptions().items():
         assert f'raftcache_{name}_total{{node="n1"}} {values[name]}.0\n' in text

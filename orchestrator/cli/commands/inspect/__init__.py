@@ -17,7 +17,7 @@ from raftcache.monitoring.inspection.steps import (
     Ask,
     Collection,
     as_json,
-    ask_all,
+    ask_statuses,
 )
 
 from ....errors import TryAgain, UsageError
@@ -121,18 +121,17 @@ def _settings() -> Collection[dict[str, Any]]:
     """Collect the settings of each node. Nodes of earlier releases report only two of them."""
     from ....hosting.config.table import settings_as_text  # It needs the extra `cluster`.
 
-    statuses, unknown = yield from ask_all({"op": "status"})
+    statuses, unknown = yield from ask_statuses()
     nodes = {}
     for node, status in statuses.items():
+        # Compatibility with 0.1.0: its nodes report only these settings.
         earlier = {
-            "cache_bytes": status["sizes"].get("bytes_max"),
-            "durability": status["durability"],
+            "cache_bytes": status.sizes.bytes_max,
+            "durability": status.durability,
         }
-        values = status.get("settings") or {
-            field: value for field, value in earlier.items() if value
-        }
-        nodes[node] = {"build": status["build"], **settings_as_text(values)}
-        if "settings" not in status:
+        values = status.settings or {field: value for field, value in earlier.items() if value}
+        nodes[node] = {"build": status.build, **settings_as_text(values)}
+        if not status.settings:
             unknown[node] = EARLIER_RELEASE
     return {"nodes": nodes, "unknown": unknown}
 

@@ -102,7 +102,7 @@ class Monitor:
             self._events.append((line.t_ms, line.text))
             if line.t_ms > self._done_ms:
                 self.screen.message = ""
-        return health, self._meter.measure(view.statuses, health)
+        return health, self._meter.measure(view.reported, health)
 
     def move(self, by: int) -> None:
         """Choose another node."""

@@ -6,6 +6,7 @@ from ....client.requests.routing import Kind
 from ....client.requests.specs import RequestSpec
 from ....client.requests.wire_format import Fields
 from ....errors import RequestError
+from ....status import Counts, Status
 from ..commands.databases import PREFIXES
 from ..commands.error_replies import reply_of
 from ..nodes import Nodes, SharedRefresh
@@ -22,9 +23,9 @@ class Statistics:
         self._refresh = SharedRefresh(self._ask)
         self._error: RequestError | None = None
         self._keys: list[int] = []
-        self._newest: Fields = {}
+        self._newest = Status()
         """The most complete and recent status."""
-        self._counts: dict[str, Fields] = {}
+        self._counts: dict[str, Counts] = {}
         """By node. Those of a node that stops answering stay, so that the sums do not fall."""
 
     async def update(self) -> None:
@@ -47,17 +48,18 @@ class Statistics:
         self._error = None
         self._keys = [result["count"] for result in reply["results"]]
         replies = await self._nodes.try_to_ask("status", {}, of_all=True) or []
-        statuses = [status for status in replies if "counts" in status]
-        self._counts |= {status["node"]: status["counts"] for status in statuses}
+        statuses = [status for status in map(Status.of, replies) if status.counts]
+        self._counts |= {status.node: status.counts for status in statuses if status.counts}
         self._newest = max(statuses, key=_rank, default=self._newest)
 
     def memory(self) -> dict[str, object]:
         """Return the section ``Memory``. Nodes of earlier releases do not tell their policy."""
         fields: dict[str, object] = {}
-        for name, own in (("used_memory", "bytes"), ("maxmemory", "bytes_max")):
-            if (size := self._newest.get("sizes", {}).get(own)) is not None:
+        sizes = self._newest.sizes
+        for name, size in (("used_memory", sizes.bytes), ("maxmemory", sizes.bytes_max)):
+            if size is not None:
                 fields |= {name: size, f"{name}_human": _readable(size)}
-        if policy := self._newest.get("eviction"):
+        if policy := self._newest.eviction:
             fields["maxmemory_policy"] = "noeviction" if policy == "none" else policy
         return fields
 
@@ -65,15 +67,15 @@ class Statistics:
         """Return fields of ``Stats``. One node counts a read, and all count a removed key."""
         counts = self._counts.values()
         return {
-            "expired_keys": max((counters["expiries"] for counters in counts), default=0),
-            "evicted_keys": max((counters["evictions"] for counters in counts), default=0),
-            "keyspace_hits": sum(counters["hits"] for counters in counts),
-            "keyspace_misses": sum(counters["misses"] for counters in counts),
+            "expired_keys": max((counters.expiries for counters in counts), default=0),
+            "evicted_keys": max((counters.evictions for counters in counts), default=0),
+            "keyspace_hits": sum(counters.hits for counters in counts),
+            "keyspace_misses": sum(counters.misses for counters in counts),
         }
 
     def keyspace(self) -> dict[str, object]:
         """Return the section ``Keyspace``, with the databases that have keys."""
-        expiring = {number: rest for number, *rest in self._newest.get("redis_expiring", [])}
+        expiring = {number: rest for number, *rest in self._newest.redis_expiring}
         fields: dict[str, object] = {}
         for number, keys in enumerate(self._keys):
             count, ttl_ms = expiring.get(number, (0, 0))
@@ -82,9 +84,9 @@ class Statistics:
         return fields
 
 
-def _rank(status: Fields) -> tuple[bool, int]:
+def _rank(status: Status) -> tuple[bool, int]:
     """Prefer upgraded nodes, which report more, and then those that have applied most entries."""
-    return "eviction" in status, status["applied"]
+    return status.eviction is not None, status.applied or 0
 
 
 def _readable(size: int) -> str:

@@ -2,6 +2,7 @@
 
 from raftcache.monitoring.health.observations import Observation, latest_leader, state_of
 from raftcache.monitoring.health.verdict import assess
+from raftcache.status import Status
 
 
 def names(count):
@@ -38,7 +39,8 @@ def observed(count, leader="n1", cuts=(), everyone=None, **changes):
             **(everyone or {}),
             **change,
         }
-        nodes.append(Observation(name, state_of(status), status))
+        reported = Status.of(status)
+        nodes.append(Observation(name, state_of(reported), reported))
     return nodes
 
 

@@ -4,6 +4,7 @@ import pytest
 
 from raftcache.metrics import BOUNDS_SECONDS
 from raftcache.monitoring.health.load import LoadMeter, LoadStats, quantile_ms
+from raftcache.status import statuses_of
 
 from .clusters import judged
 
@@ -22,7 +23,7 @@ def status(seconds, *requests, pid=1, **more):
 
 def measured(*statuses):
     meter = LoadMeter()
-    return [meter.measure(one, judged(3)) for one in statuses][-1]
+    return [meter.measure(statuses_of(one), judged(3)) for one in statuses][-1]
 
 
 def test_only_executed_operations_on_keys_count():

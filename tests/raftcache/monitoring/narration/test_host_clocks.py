@@ -6,6 +6,7 @@ import pytest
 
 from raftcache.monitoring.narration.event_times import EventTimes, now_us
 from raftcache.monitoring.narration.host_clocks import GATEWAY, HostClocks
+from raftcache.status import Status
 from tests.support.effort import scaled
 
 NODES = ["n1", "n2", "n3"]
@@ -79,7 +80,7 @@ def test_a_vote_is_shown_after_its_request():
     ahead = {"n1": 5e9, "n2": 9e9}
     for name, offset in ahead.items():
         slow = 40_000 if name == "n2" else 0
-        times.on_reply(name, here - 41_000, {"clock_us": here + offset - 40_500 + slow})
+        times.on_reply(name, here - 41_000, Status(clock_us=here + offset - 40_500 + slow))
     asked, voted = here - 20_000, here - 19_900
     request, vote = ("RequestVote", 7, 1, 1), ("RequestVoteResponse", 7, True)
 
@@ -136,7 +137,7 @@ def test_election_events_are_ordered_without_other_clock_samples(order):
 
 def test_the_time_of_an_election_in_the_status_is_converted():
     times, here = EventTimes(), now_us()
-    times.on_reply("n1", here, {"clock_us": here + 5e9})
+    times.on_reply("n1", here, Status(clock_us=here + 5e9))
     election = {"term": 1, "started_ms": here / 1_000 + 5e6, "won_ms": here / 1_000 + 5e6 + 3}
 
     found = times.convert(

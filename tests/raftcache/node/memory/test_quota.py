@@ -10,6 +10,7 @@ from raftcache.node.memory import evictor, quota
 from raftcache.node.requests import log_entries
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
+from raftcache.status import Status
 from raftcache.store.commands import Evict, decode_commands, may_rewrite
 from tests.support.simulated_nodes import ready
 
@@ -55,7 +56,7 @@ def together(cluster: SimulatedCluster, node: str, *requests: dict[str, Any]) ->
 def has_alarm(cluster: SimulatedCluster, node: str) -> bool:
     status = cluster.ask(node, "status")
     raised = any(alarm.startswith("over_quota:") for alarm in status["alarms"])
-    assert b'raftcache_over_quota{node="n"} %d.0' % raised in exposition({"n": status})
+    assert b'raftcache_over_quota{node="n"} %d.0' % raised in exposition({"n": Status.of(status)})
     return raised
 
 

@@ -1,0 +1,138 @@
+"""The alarms of nodes: their kinds and all their sentences.
+
+On the wire, an alarm is ``CODE: SENTENCE``. Programs decide by :meth:`Alarm.of`; the sentence is
+only for people.
+"""
+
+from collections.abc import Sequence
+from enum import StrEnum
+from typing import Final, Self
+
+from .common.program import PROGRAM
+
+_SEPARATOR: Final = ": "
+
+
+class Alarm(StrEnum):
+    """The kinds of alarms. The value is the code."""
+
+    DATA_IS_GONE = "data_is_gone"
+    DIVERGED = "diverged"
+    LOST_ENTRIES = "lost_entries"
+    NO_SPACE = "no_space"
+    NOT_RESTORED = "not_restored"
+    OVER_QUOTA = "over_quota"
+    REMOVED = "removed"
+    SLOW_DISK = "slow_disk"
+    SNAPSHOT_LOST = "snapshot_lost"
+    TRUSTED_KEYS_DIFFER = "trusted_keys_differ"
+    """No node reports this: it follows from the statuses of several."""
+
+    @classmethod
+    def of(cls, alarm: str) -> Self | None:
+        """Return the kind of an alarm; None for one of a newer release."""
+        code = code_of(alarm)
+        return next((kind for kind in cls if kind == code), None)
+
+
+def code_of(alarm: str) -> str:
+    """Return the code of an alarm, also of one that this release does not know."""
+    return alarm.partition(_SEPARATOR)[0]
+
+
+def sentence_of(alarm: str) -> str:
+    """Return an alarm without its code."""
+    return alarm.partition(_SEPARATOR)[2]
+
+
+def _alarm(kind: Alarm, sentence: str) -> str:
+    return f"{kind}{_SEPARATOR}{sentence}"
+
+
+DISK_FULL: Final = _alarm(Alarm.NO_SPACE, "the disk is full, or file descriptors have run out")
+DISK_SHORT: Final = _alarm(Alarm.NO_SPACE, "the disk has no room for the next snapshot")
+SNAPSHOT_STALLED: Final = _alarm(
+    Alarm.SLOW_DISK, "writes wait for a snapshot that does not advance: see the log"
+)
+
+
+def slow_write(limit_ms: int) -> str:
+    """Return the alarm for a disk that is too slow for a leader."""
+    return _alarm(
+        Alarm.SLOW_DISK,
+        f"a write took longer than {limit_ms} ms: this node does not lead while another could",
+    )
+
+
+def snapshot_lost(index: int) -> str:
+    """Return the alarm for a node that lacks the state before the beginning of its log."""
+    return _alarm(
+        Alarm.SNAPSHOT_LOST,
+        f"no sound snapshot reaches entry {index}, where the log begins; "
+        "votes and stores, and waits for the leader's",
+    )
+
+
+def lost_entries(follower: str) -> str:
+    """Return the alarm for a follower that has lost entries."""
+    return _alarm(
+        Alarm.LOST_ENTRIES,
+        f"{follower} lacks entries that it had confirmed: its directory is an old one, or a copy "
+        "of it is in use elsewhere. Stop the node, delete its directory, and start it again",
+    )
+
+
+def data_is_gone(lost: Sequence[str], voters: int) -> str:
+    """Return the alarm for a cluster that has lost its data."""
+    return _alarm(
+        Alarm.DATA_IS_GONE,
+        f"{', '.join(lost)} lost their state, too many of {voters} voters: nobody can tell what "
+        "was committed. Put their directories back and start them. If that is impossible, create "
+        "a new cluster from what another node has (docs/operate/troubleshooting.md)",
+    )
+
+
+def node_diverged(name: str, index: int) -> str:
+    """Return the alarm for a node whose state differs from that of the majority."""
+    return _alarm(
+        Alarm.DIVERGED,
+        f"{name} has another state than most after entry {index}: "
+        f"replace it with an empty directory, or with `{PROGRAM} replace {name}`",
+    )
+
+
+def all_diverged(index: int) -> str:
+    """Return the alarm for a cluster in which no majority has the same state."""
+    return _alarm(
+        Alarm.DIVERGED,
+        f"after entry {index} the nodes' states differ, and no majority agrees: "
+        "stop writing, and restore a snapshot",
+    )
+
+
+def not_restored(path: str) -> str:
+    """Return the alarm for a node that was told to restore something, but has other data."""
+    return _alarm(
+        Alarm.NOT_RESTORED,
+        f"{path} was not restored, and the node has other data. Keep both. To restore it, stop all "
+        "nodes and start them with empty folders; to keep the present data, start the node "
+        "without `restore` (docs/operate/troubleshooting.md)",
+    )
+
+
+def over_quota(reason: str) -> str:
+    """Return the alarm for a full cache. ``reason`` is the one that refused writes are given."""
+    return _alarm(Alarm.OVER_QUOTA, f"writes are refused, because {reason}")
+
+
+def removed(message: str) -> str:
+    """Return the alarm for a removed node. ``message`` is the one that requests are given."""
+    return _alarm(Alarm.REMOVED, message)
+
+
+def trusted_keys_differ(others: Sequence[str]) -> str:
+    """Return the alarm for a node that trusts other credentials than these nodes."""
+    return _alarm(
+        Alarm.TRUSTED_KEYS_DIFFER,
+        f"they are not those of {', '.join(others)}. Copy the newest trusted.json to all nodes",
+    )
