@@ -79,3 +79,7 @@ class BadConfiguration(OrchestratorError):  # noqa: N818 - named for the fact
 
     code = "bad_configuration"
     exit_code = EXIT_CONFIGURATION
+
+
+class PortInUse(BadConfiguration):
+    """Another program listens at a port of the cluster."""

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Iterable
 from contextlib import closing
+from typing import NamedTuple
 
 from raftcache.alarms import Alarm, sentence_of
 from raftcache.common.program import PROGRAM
@@ -11,7 +12,7 @@ from ..admin.cluster import endpoints
 from ..admin.observe.probe import Prober
 from ..admin.observe.start_progress import StartProgress
 from ..admin.observe.view import ClusterView
-from ..errors import BadConfiguration, OrchestratorError, TryAgain
+from ..errors import EXIT_CONFIGURATION, BadConfiguration, OrchestratorError, TryAgain
 from ..progress import Deadline
 from .access import LocalAccess, observe
 from .folder.logs import last_lines
@@ -25,6 +26,13 @@ POLL_SHARE = 0.02
 OTHERS_SECONDS = 2.0
 """How long to wait for the other nodes, which may not have heard of a new leader yet."""
 LOG_LINES_SHOWN = 10
+
+
+class StartFailure(NamedTuple):
+    """Why another start can't help a node."""
+
+    words: str
+    exit_code: int | None = None
 
 
 def await_ready(
@@ -52,7 +60,7 @@ def await_ready(
     began = time.monotonic()
     wanted = set(names)
     supervisor = Supervisor(paths)
-    failed: dict[str, str] = {}
+    failed: dict[str, StartFailure] = {}
     ready_s: float | None = None
     with closing(Prober(endpoints(state))) as prober:
         while True:
@@ -105,7 +113,9 @@ def asks_for_replacement(paths: Paths, name: str) -> bool:
     return any(f"{PROGRAM} replace {name}" in line for line in last_lines(paths.log(name), 1))
 
 
-def find_unrecoverable(supervisor: Supervisor, names: list[str], failed: dict[str, str]) -> None:
+def find_unrecoverable(
+    supervisor: Supervisor, names: list[str], failed: dict[str, StartFailure]
+) -> None:
     """Add nodes that another start can't help to ``failed``, with the reason, and stop them."""
     children = supervisor.children()
     for name in names:
@@ -118,9 +128,9 @@ def find_unrecoverable(supervisor: Supervisor, names: list[str], failed: dict[st
             supervisor.stop_program(name)  # supervisord would try again and again
 
 
-def _reason(supervisor: Supervisor, child: Child) -> str:
+def _reason(supervisor: Supervisor, child: Child) -> StartFailure | None:
     if child.state not in {"BACKOFF", "EXITED", "FATAL"}:
-        return ""
+        return None
     code = supervisor.last_exit(child.name) if child.state != "EXITED" else child.exit_status
     if code in NEVER_RESTARTED:
         why = {
@@ -129,22 +139,26 @@ def _reason(supervisor: Supervisor, child: Child) -> str:
             74: "its disk failed",
             78: "it refused to start",
         }
-        return f"{why[code]} (exit code {code})"
-    return "it crashed again and again" if child.state == "FATAL" else ""
+        return StartFailure(f"{why[code]} (exit code {code})", code)
+    return StartFailure("it crashed again and again") if child.state == "FATAL" else None
 
 
 def _explain(
     paths: Paths,
     view: ClusterView,
     not_ready: list[str],
-    failed: dict[str, str],
+    failed: dict[str, StartFailure],
     seconds: float,
 ) -> OrchestratorError:
     if not view.supervisor_running:
         return TryAgain("the cluster was taken down meanwhile", hint=f"{PROGRAM} up")
     lines = []
     for name in not_ready or [node.name for node in view.nodes]:
-        why = failed.get(name) or f"{view.node(name).state} after {seconds:.0f} s"
+        why = (
+            failed[name].words
+            if name in failed
+            else f"{view.node(name).state} after {seconds:.0f} s"
+        )
         alarms = [alarm for concerned, alarm in view.alarms if concerned == name]
         lines.append(f"{name} is not ready: {'; '.join([why, *alarms])}")
         # A node that refuses to start prints the reason as its last line.
@@ -154,7 +168,7 @@ def _explain(
         lines.append(f"faults between the nodes are in force:  {PROGRAM} heal   ends them")
     if view.leader is not None:
         lines.append(f"{view.leader} leads, and what runs is left running")
-    refused = any("exit code 78" in reason for reason in failed.values())
+    refused = any(failure.exit_code == EXIT_CONFIGURATION for failure in failed.values())
     kind = BadConfiguration if refused else TryAgain
     hints = [f"{PROGRAM} logs {','.join(not_ready)} -n 100   shows more"] if not_ready else []
     damaged = [name for name in failed if asks_for_replacement(paths, name)]

@@ -6,6 +6,7 @@ At most ``IDLE_MAX`` clusters are kept while no test uses them: the most recentl
 import difflib
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +14,7 @@ import msgspec
 
 from raftcache.client import RequestError
 
-from ..errors import BadConfiguration, OrchestratorError, UsageError
+from ..errors import OrchestratorError, PortInUse, UsageError
 from ..hosting.temporary import TemporaryCluster
 from .cluster import RaftCluster
 from .current import Current
@@ -141,11 +142,8 @@ class Pool:
             OrchestratorError: it could not be started. Nothing is left of it.
         """
         for _ in range(ATTEMPTS - 1):
-            try:
+            with suppress(PortInUse):
                 return self._make(shape)
-            except BadConfiguration as error:
-                if "in use" not in error.message:
-                    raise
         return self._make(shape)
 
     def _make(self, shape: Shape) -> RaftCluster:

@@ -10,7 +10,8 @@ class Refused(Exception):  # noqa: N818 - the protocol's word, and no error of o
     """A request was refused before it had any effect. :mod:`.replies` encodes the reply.
 
     ``code`` and ``message`` are fields of the reply. ``id`` is the id of the request, or None if it
-    cannot be read. ``json`` is the encoding of the reply.
+    cannot be read. ``json`` is the encoding of the reply. ``in_operation``: the cause is one
+    operation of a transaction.
     """
 
     def __init__(
@@ -21,6 +22,7 @@ class Refused(Exception):  # noqa: N818 - the protocol's word, and no error of o
         request_id: Any = None,
         json: bool = False,
         b64: bool = False,
+        in_operation: bool = False,
     ) -> None:
         super().__init__(message)
         self.code = code
@@ -28,15 +30,17 @@ class Refused(Exception):  # noqa: N818 - the protocol's word, and no error of o
         self.id = request_id
         self.json = json
         self.b64 = b64
+        self.in_operation = in_operation
 
 
 class FieldError(Exception):
     """A field is invalid. The caller converts this to :class:`Refused` for the request."""
 
-    def __init__(self, code: str, message: str) -> None:
+    def __init__(self, code: str, message: str, *, in_operation: bool = False) -> None:
         super().__init__(message)
         self.code = code
         self.message = message
+        self.in_operation = in_operation
 
 
 def shown(text: object) -> str:

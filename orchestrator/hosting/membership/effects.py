@@ -15,7 +15,7 @@ from ..access import LocalAccess, observe_once
 from ..folder.node_settings import extend_settings
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, save
-from ..readiness import find_unrecoverable
+from ..readiness import StartFailure, find_unrecoverable
 from ..supervision import gateway
 from ..supervision.supervisor import Supervisor
 
@@ -31,7 +31,7 @@ class MembershipEffects(MembershipRequests):
         super().__init__(LocalAccess(paths), state)
         self._paths = paths
         self._supervisor = Supervisor(paths)
-        self._failed: dict[str, str] = {}
+        self._failed: dict[str, StartFailure] = {}
 
     def save(self) -> None:
         """Save the state."""
@@ -93,7 +93,7 @@ class MembershipEffects(MembershipRequests):
         """Return the nodes that can't start, with the reasons."""
         find_unrecoverable(self._supervisor, names, self._failed)
         return {
-            name: "\n  | ".join([why, *self.last_log_lines(name)])
+            name: "\n  | ".join([why.words, *self.last_log_lines(name)])
             for name, why in self._failed.items()
         }
 

@@ -7,6 +7,7 @@ export class Access {
   constructor() {
     this.token = sessionStorage.getItem(NAME);
     this.isAllowed = false;
+    this.isReadOnly = false; // the gateway has answered, and allows no changes
     this.commands = null; // the names of those that the gateway offers, once it has told them
     this.reason = "Connecting to the gateway.";
     this.isUnanswered = false;
@@ -49,14 +50,14 @@ export class Access {
   }
 
   async ask() {
-    const refused = (reason) => ({ isAllowed: false, commands: null, reason });
+    const refused = (reason) => ({ isAllowed: false, isReadOnly: true, commands: null, reason });
     try {
       const response = await this.request("GET", COMMANDS);
-      if (response.ok) return { isAllowed: true, commands: (await response.json()).commands, reason: "" };
+      if (response.ok) return { isAllowed: true, isReadOnly: false, commands: (await response.json()).commands, reason: "" };
       if (response.status !== 401) return refused(`Read-only: ${await messageOf(response)}`);
       return refused(`Read-only: ${this.token ? "the gateway does not accept the token. Enter another one" : "enter a token"} to make changes.`);
     } catch {
-      return { ...refused("The gateway does not answer."), isUnanswered: true };
+      return { ...refused("The gateway does not answer."), isReadOnly: false, isUnanswered: true };
     }
   }
 

@@ -16,7 +16,7 @@ export function drawHeader(page, view) {
   const [tone, text] = CONNECTION[page.isPast && !page.isRecording ? "past" : page.connectionState];
   write(set(byId("connection"), { class: `badge ${tone}` }), text);
   write(byId("name"), page.recording.cluster);
-  const needsToken = page.connectionState === "refused" || page.access.reason.startsWith("Read-only");
+  const needsToken = page.connectionState === "refused" || page.access.isReadOnly;
   set(byId("token-button"), { class: needsToken ? "primary" : null });
   drawVerdict(view, sentenceOf(page, view));
 }
