@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.released.releases import RELEASES, VERSIONS
 from tests.support.paths import MACHINE_TRACES, ROOT
 
 FUNCTION_LINES_MAX = 70
@@ -217,3 +218,85 @@ def test_messages_take_the_name_of_the_command_from_one_constant() -> None:
         "orchestrator/cli/commands/completion.py",
         "orchestrator/cli/dispatch.py",
     }, "insert raftcache.common.program.PROGRAM: an installed package has another name"
+
+
+MARK = re.compile(r"Compatibility with (\S+): \S")
+ABOUT_OLDER_NODES = re.compile(
+    r"\b(earlier|older|old|previous|first|oldest) releases?\b"
+    r"|\b(earlier|older) (node|client|gateway|supervisor|cluster|leader|worker)s?\b"
+    r"|\b(not|until)( \w+){0,3} upgraded\b",
+    re.IGNORECASE,
+)
+REMARK = re.compile(
+    r'""".*?"""|/\*.*?\*/|(?:(?<!\S)(?:#|//) [^\n]*\s*)+',
+    re.DOTALL,
+)
+"""A docstring, or a comment with all its lines, in Python or JavaScript."""
+ABOUT_STORED_DATA = {
+    "raftcache/client/former_modules.py",
+    "raftcache/client/requests/sessions.py",
+    "raftcache/node/restore_check.py",
+    "raftcache/storage/origin.py",
+}
+"""Pickles and the ids of clusters must be understood for ever, so that code has no mark."""
+
+
+def shipped_sources() -> Iterator[tuple[str, str]]:
+    for path in tracked():
+        name = str(path.relative_to(ROOT))
+        if name.startswith(("raftcache/", "orchestrator/")) and path.suffix in {".py", ".js"}:
+            yield name, path.read_text()
+
+
+def unmarked_remarks(source: str) -> Iterator[str]:
+    """Yield the phrases about older nodes in comments and docstrings that have no mark."""
+    for remark in REMARK.findall(source):
+        description = remark.partition("Raises:")[0]  # The errors are listed for users.
+        words = " ".join(word for word in description.split() if word not in {"#", "//"})
+        if not MARK.search(remark) and (phrase := ABOUT_OLDER_NODES.search(words)):
+            yield phrase[0]
+
+
+def test_every_mark_of_compatibility_names_a_release() -> None:
+    names = {VERSIONS.get(release, release) for release in RELEASES}
+    lines = [
+        (name, line.strip())
+        for name, source in shipped_sources()
+        for line in source.splitlines()
+        if re.search(r"compatibility( with|$)", line, re.IGNORECASE)
+    ]
+
+    wrong = [
+        f"{name}: {line}"
+        for name, line in lines
+        if not (mark := MARK.search(line)) or mark[1] not in names
+    ]
+
+    assert lines
+    assert wrong == []
+
+
+def test_remarks_about_older_nodes_have_a_mark() -> None:
+    found = [
+        f"{name}: {phrase}"
+        for name, source in shipped_sources()
+        if name not in ABOUT_STORED_DATA
+        for phrase in unmarked_remarks(source)
+    ]
+
+    assert found == [], "write `Compatibility with RELEASE:`, as docs/CONTRIBUTING.md describes"
+
+
+@pytest.mark.parametrize(
+    ("source", "phrases"),
+    [
+        ("name = None  # Older nodes send none.", ["Older nodes"]),
+        ("# Nodes of an earlier\n# release refuse it.", ["earlier release"]),
+        ('"""Wait until all nodes are upgraded."""', ["until all nodes are upgraded"]),
+        ("/* for old releases */ run(); // an older gateway", ["old releases", "older gateway"]),
+        ("# Compatibility with 0.1.0: it is refused\n# until all nodes are upgraded.", []),
+        ('say("the nodes run an earlier release")', []),
+    ],
+)
+def test_the_search_for_remarks_without_a_mark_finds_them(source: str, phrases: list[str]) -> None:
+    assert list(unmarked_remarks(source)) == phrases

@@ -12,7 +12,9 @@ import pytest
 
 HERE = Path(__file__).parent
 RELEASES = ["f8340bf", "855975b", "e65ea89", "bffc3938"]
-"""Oldest first. The last two are 0.1.0 and 0.2.0."""
+"""Oldest first."""
+VERSIONS = {"e65ea89": "0.1.0", "bffc3938": "0.2.0"}
+"""The numbers of the releases that have one."""
 PACKAGES = ("raftcache", "orchestrator")
 
 

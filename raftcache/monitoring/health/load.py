@@ -145,7 +145,7 @@ def _between(before: Status, after: Status, seconds: float) -> _Rates | None:
 def _counts(metrics: Metrics) -> list[int]:
     """Return reads, writes, batches with unknown contents, and the buckets of the latency.
 
-    Nodes of earlier releases do not count the operations in batches.
+    Compatibility with 855975b: its nodes do not count the operations in batches.
     """
     batched = metrics.batched
     reads, writes = (batched.reads, batched.writes) if batched else (0, 0)

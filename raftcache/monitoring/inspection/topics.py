@@ -178,7 +178,7 @@ class NodeClients(msgspec.Struct, frozen=True):
 
 
 class Clients(msgspec.Struct, frozen=True):
-    """Who is connected. ``sessions`` is None if all nodes run an earlier release."""
+    """Who is connected. ``sessions`` is None if no node can list them."""
 
     sessions: list[ClientSession] | None
     nodes: list[NodeClients]
@@ -236,6 +236,7 @@ def clients() -> Collection[Clients]:
     try:
         sessions = yield from PageReader(statuses).items("sessions", "after_session", SessionInfo)
     except Unsupported:
+        # Compatibility with 0.1.0: its nodes lack `inspect`.
         return Clients(None, nodes, unknown)
     return Clients(_with_locks(sessions), nodes, unknown)
 

@@ -1,7 +1,7 @@
 """Derives elections from the events of the nodes, and explains them in sentences.
 
 An election consists of all events since the last one was won. A sentence says only what these
-events tell: a node may break the rules, and one of an earlier release reports less.
+events tell: a node may break the rules.
 """
 
 import re
@@ -127,6 +127,7 @@ class Elections:
             logs={
                 name: LogEnd(answer["last_log_term"], answer["last_log_index"])
                 for name, answer in answers.items()
+                # Compatibility with 0.1.0: its votes do not tell the end of the log.
                 if "last_log_term" in answer and not answer.get("pre_vote")
             },
         )

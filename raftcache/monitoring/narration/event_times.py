@@ -185,4 +185,5 @@ def now_us() -> float:
 
 def _time_of(event: Mapping[str, Any]) -> float:
     """Return the time of an event by the clock of its node."""
+    # Compatibility with f8340bf: its events have no `t_us`.
     return float(event.get("t_us", event["t_ms"] * 1_000))

@@ -118,7 +118,7 @@ def _steps(call: CommandCall) -> Any:
 
 
 def _settings() -> Collection[dict[str, Any]]:
-    """Collect the settings of each node. Nodes of earlier releases report only two of them."""
+    """Collect the settings of each node."""
     from ....hosting.config.table import settings_as_text  # It needs the extra `cluster`.
 
     statuses, unknown = yield from ask_statuses()

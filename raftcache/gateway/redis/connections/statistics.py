@@ -53,7 +53,7 @@ class Statistics:
         self._newest = max(statuses, key=_rank, default=self._newest)
 
     def memory(self) -> dict[str, object]:
-        """Return the section ``Memory``. Nodes of earlier releases do not tell their policy."""
+        """Return the section ``Memory``. Compatibility with 0.1.0: its nodes tell no policy."""
         fields: dict[str, object] = {}
         sizes = self._newest.sizes
         for name, size in (("used_memory", sizes.bytes), ("maxmemory", sizes.bytes_max)):
@@ -85,7 +85,7 @@ class Statistics:
 
 
 def _rank(status: Status) -> tuple[bool, int]:
-    """Prefer upgraded nodes, which report more, and then those that have applied most entries."""
+    """Prefer nodes that are up to date. Compatibility with 0.1.0: its nodes report less."""
     return status.eviction is not None, status.applied or 0
 
 
