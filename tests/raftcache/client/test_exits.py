@@ -17,7 +17,7 @@ from concurrent.futures import ProcessPoolExecutor
 
 def connect(kind="Client"):
     import raftcache.client
-    from raftcache.client.connections import write_queue
+    from raftcache.client.connections.blocking import write_queue
     write_queue.COLLECT_MS = write_queue.SEND_MS = 600_000
     return getattr(raftcache.client, kind)(sys.argv[1])
 
