@@ -83,3 +83,7 @@ class BadConfiguration(OrchestratorError):  # noqa: N818 - named for the fact
 
 class PortInUse(BadConfiguration):
     """Another program listens at a port of the cluster."""
+
+
+class RefusedToStart(BadConfiguration):
+    """A node or the gateway ended at its start, for example because its port was just taken."""

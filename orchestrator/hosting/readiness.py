@@ -12,7 +12,7 @@ from ..admin.cluster import endpoints
 from ..admin.observe.probe import Prober
 from ..admin.observe.start_progress import StartProgress
 from ..admin.observe.view import ClusterView
-from ..errors import EXIT_CONFIGURATION, BadConfiguration, OrchestratorError, TryAgain
+from ..errors import EXIT_CONFIGURATION, OrchestratorError, RefusedToStart, TryAgain
 from ..progress import Deadline
 from .access import LocalAccess, observe
 from .folder.logs import last_lines
@@ -53,7 +53,7 @@ def await_ready(
 
     Raises:
         TryAgain: some node was not ready, and made no progress.
-        BadConfiguration: a node refused to start; the message has the end of its log.
+        RefusedToStart: a node refused to start; the message has the end of its log.
     """
     deadline = Deadline(None, seconds)
     progress = StartProgress(deadline, notify, LocalAccess(paths).last_log_lines)
@@ -169,7 +169,7 @@ def _explain(
     if view.leader is not None:
         lines.append(f"{view.leader} leads, and what runs is left running")
     refused = any(failure.exit_code == EXIT_CONFIGURATION for failure in failed.values())
-    kind = BadConfiguration if refused else TryAgain
+    kind = RefusedToStart if refused else TryAgain
     hints = [f"{PROGRAM} logs {','.join(not_ready)} -n 100   shows more"] if not_ready else []
     damaged = [name for name in failed if asks_for_replacement(paths, name)]
     if damaged and view.leader is not None:

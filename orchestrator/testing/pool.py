@@ -14,7 +14,7 @@ import msgspec
 
 from raftcache.client import RequestError
 
-from ..errors import OrchestratorError, PortInUse, UsageError
+from ..errors import OrchestratorError, PortInUse, RefusedToStart, UsageError
 from ..hosting.temporary import TemporaryCluster
 from .cluster import RaftCluster
 from .current import Current
@@ -142,7 +142,7 @@ class Pool:
             OrchestratorError: it could not be started. Nothing is left of it.
         """
         for _ in range(ATTEMPTS - 1):
-            with suppress(PortInUse):
+            with suppress(PortInUse, RefusedToStart):
                 return self._make(shape)
         return self._make(shape)
 
