@@ -31,7 +31,6 @@ UNEXPLAINED_MS_MIN = 250.0
 """Gaps without a fault near them must be this long: a busy host causes shorter ones, too."""
 GAPS_PER_WINDOW = 10
 """Gaps are only reported if they are this many times longer than the median gap."""
-_DURING = "during: "
 _CAUSE_BEFORE_MS = 1_000.0
 """A fault this long before the last acknowledgement may still be the cause of a gap."""
 _ANSWERS = frozenset({"conflict", "fenced", "aborted", "wrong_type"})
@@ -91,8 +90,7 @@ def find_windows(
     for before, after in gaps:
         if after - before < least_ms:
             continue
-        fault, moment_ms, cause = _cause(faults, before, after)
-        explained = fault is not None and not cause.startswith(_DURING)
+        fault, moment_ms, cause, explained = _cause(faults, before, after)
         if not explained and after - before < UNEXPLAINED_MS_MIN:
             continue
         since_ms = max(before, moment_ms)
@@ -116,8 +114,8 @@ def find_windows(
 
 def _cause(
     faults: Sequence[Fault], begin_ms: float, end_ms: float
-) -> tuple[Fault | None, float, str]:
-    """Return the fault that caused a gap, its time, and its description.
+) -> tuple[Fault | None, float, str, bool]:
+    """Return the fault of a gap, its time, its description, and whether it began or ended then.
 
     That is the fault injected nearest to the start of the gap, else the one undone nearest to it,
     else one that disturbed the links or changed the members during the gap.
@@ -130,7 +128,7 @@ def _cause(
         if fault.undone_ms is not None
     ]
     lasting = [
-        (begin_ms, fault, f"{_DURING}{describe(fault)}")
+        (begin_ms, fault, f"during: {describe(fault)}")
         for fault in injected
         if (fault.action in LINK_FAULTS or fault.done_ms)
         and fault.at_ms < begin_ms < (fault.undone_ms or fault.done_ms or float("inf"))
@@ -143,8 +141,8 @@ def _cause(
         ]
         if near:
             _, _, at_ms, fault, words = min(near, key=lambda item: item[:2])
-            return fault, at_ms, words
-    return None, begin_ms, ""
+            return fault, at_ms, words, moments is not lasting
+    return None, begin_ms, "", False
 
 
 def describe(fault: Fault) -> str:

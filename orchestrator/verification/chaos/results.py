@@ -48,6 +48,8 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
     """Duration of the load; all other times count from its start."""
     began_ms: float
     judgement: Judgement
+    contradictions: int
+    """How many of the judgement's violations show answers that are not linearizable."""
     writes: Writes
     longest_gap_ms: float
     """The longest time without an acknowledged write."""

@@ -219,6 +219,7 @@ class _Run:
             judgement=judge(
                 verified, states, heal_failure=heal_failure, near=self._near, jobs=self._jobs
             ),
+            contradictions=len(verified.violations),
             writes=verified.summary.writes,
             longest_gap_ms=gap_ms,
             windows=find_windows(

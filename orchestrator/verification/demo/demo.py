@@ -142,9 +142,7 @@ def as_json(results: Results) -> dict[str, Any]:
         "unknown_applied": writes.unknown_applied,
         "refused": writes.refused,
         "twice": writes.twice,
-        "wrong": sum(
-            violation.startswith("not linearizable") for violation in judgement.violations
-        ),
+        "wrong": results.contradictions,
         "unavailable_ms": results.longest_gap_ms,
         "elected_ms": round(elected[0].won_ms - kill.at_ms, 1) if elected else None,
         "killed": ", ".join(kill.targets),
