@@ -75,7 +75,7 @@ class Film:
         self._shots: list[tuple[float, bytes]] = []
 
     def record(self, seconds: float, after: str = "body") -> None:
-        """Take screenshots until so many seconds after an element has appeared."""
+        """Take screenshots until this many seconds after an element has appeared."""
         while not self._page.locator(after).count():
             self._shoot()
         end = time.monotonic() + seconds
@@ -95,7 +95,9 @@ class Film:
         for number, frame in enumerate(frames[::5]):
             sample.paste(frame, (0, number * height))
         palette = palette_of(sample)
-        first, *rest = (one.quantize(palette=palette, dither=Image.Dither.NONE) for one in frames)
+        first, *rest = (
+            frame.quantize(palette=palette, dither=Image.Dither.NONE) for frame in frames
+        )
         lengths = [round(1_000 * (b[0] - a[0])) for a, b in pairwise(self._shots)]
         first.save(path, save_all=True, append_images=rest, duration=[*lengths, 1_500], loop=0)
         if path.stat().st_size >= ANIMATION_BYTES_MAX:

@@ -80,7 +80,7 @@ class HotPanel {
     const sentence = `${counted(reads, "read")} and ${counted(writes, "write")} in ${count(seconds)} s.`;
     if (!reads && !writes) return [sentence, nothing("No use of a key was counted.")];
     const list = (title, keys, all) => grid([[title, "name"], ["Share", "number"]],
-      keys.slice(0, HOT_SHOWN).map((one) => [bar(element("span", { class: "mono" }, keyText(one.key)), one.count, all), share(one.count, all)]));
+      keys.slice(0, HOT_SHOWN).map((hot) => [bar(element("span", { class: "mono" }, keyText(hot.key)), hot.count, all), share(hot.count, all)]));
     return [sentence, element("div", { class: "pair" }, list("Most read", most_read, reads), list("Most written", most_written, writes))];
   }
 }
@@ -92,9 +92,9 @@ function describeSlow({ threshold_ms, slowest }) {
   const request = ({ op, key, within, operations, result }) => element("span", {},
     element("b", {}, op), " ", element("span", { class: "mono" }, key === null ? "" : keyText(key)),
     element("span", { class: "hint" }, `${within ? ` in a ${within} of ${count(operations)}` : ""}${["ok", "forwarded"].includes(result) ? "" : ` (${result})`}`));
-  const client = (one) => element("span", { title: `${one.client ?? "unknown"}, at ${one.node}` }, one.client ?? UNKNOWN);
+  const client = (slow) => element("span", { title: `${slow.client ?? "unknown"}, at ${slow.node}` }, slow.client ?? UNKNOWN);
   return [sentence, grid([["Request", "name"], ["Took", "number"], ["Size", "number"], ["Client", "client extra"], ["Time", "number extra"]],
-    slowest.slice(0, SLOW_SHOWN).map((one) => [request(one), elapsed(one.duration_ms), bytes(one.bytes), client(one), timeOfDay(one.unix_ms, 0)]))];
+    slowest.slice(0, SLOW_SHOWN).map((slow) => [request(slow), elapsed(slow.duration_ms), bytes(slow.bytes), client(slow), timeOfDay(slow.unix_ms, 0)]))];
 }
 
 function describeQueues({ queues }) {
@@ -104,7 +104,7 @@ function describeQueues({ queues }) {
   const failed = (queue) => element("span", { class: queue.failed > 0 && "badge bad" }, count(queue.failed));
   const reason = (queue, text) => element("span", {}, element("span", { class: "mono" }, nameOf(queue)), ` ${text}`);
   const reasons = shown.flatMap((queue) => [
-    ...queue.reasons.map((one) => [reason(queue, one.error ?? "(not recorded)"), count(one.failed), count(one.retried)]),
+    ...queue.reasons.map((failure) => [reason(queue, failure.error ?? "(not recorded)"), count(failure.failed), count(failure.retried)]),
     ...(queue.has_more_reasons ? [[reason(queue, "(not all errors are counted)"), "", ""]] : []),
   ]);
   return [

@@ -93,15 +93,15 @@ export class MemoryPanel {
   tables({ total, folders, other, other_folders, direct, largest }) {
     const name = (prefix) => button(escaped(prefix.subarray(this.prefix.length)), () => this.enter(prefix), { class: "quiet mono" });
     const rest = (text) => element("span", { class: "hint" }, text);
-    const parts = [...folders.map((one) => [name(fromJson(one.prefix)), one]), [rest(counted(other_folders, "smaller folder")), other], [rest(`keys in no ${this.prefix.length ? "subfolder" : "folder"}`), direct]];
+    const parts = [...folders.map((subfolder) => [name(fromJson(subfolder.prefix)), subfolder]), [rest(counted(other_folders, "smaller folder")), other], [rest(`keys in no ${this.prefix.length ? "subfolder" : "folder"}`), direct]];
     const tile = (size, text) => element("div", { class: "tile" }, element("b", {}, bytes(size)), element("span", {}, text));
     return [
       element("div", { class: "tiles" }, tile(total.expiring_bytes, "expires"), tile(total.evictable_bytes, "may be evicted"), tile(total.pinned_bytes, "is pinned")),
       grid([["Prefix", "name"], ["Size", "number"], ["Share", "number extra"], ["Keys", "number"]],
-        parts.filter(([, one]) => one.keys).sort((a, b) => b[1].bytes - a[1].bytes)
-          .map(([label, one]) => [bar(label, one.bytes, total.bytes), bytes(one.bytes), share(one.bytes, total.bytes), count(one.keys)])),
+        parts.filter(([, part]) => part.keys).sort((a, b) => b[1].bytes - a[1].bytes)
+          .map(([label, part]) => [bar(label, part.bytes, total.bytes), bytes(part.bytes), share(part.bytes, total.bytes), count(part.keys)])),
       grid([["Largest keys", "name mono"], ["Size", "number"], ["TTL", "number"]],
-        largest.slice(0, LARGEST_SHOWN).map((one) => [keyText(one.key), bytes(one.bytes), one.ttl_ms === null ? "none" : duration(one.ttl_ms)])),
+        largest.slice(0, LARGEST_SHOWN).map((item) => [keyText(item.key), bytes(item.bytes), item.ttl_ms === null ? "none" : duration(item.ttl_ms)])),
     ];
   }
 }

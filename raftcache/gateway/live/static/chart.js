@@ -38,7 +38,7 @@ export class Chart {
   draw(data) {
     this.data = data;
     const { points, series, from, to, marks, gaps, latest } = data;
-    const named = series.filter((one) => one.colour);
+    const named = series.filter((curve) => curve.colour);
     write(this.latest, latest ? this.headline(latest) : "");
     this.list(this.legend, named, latest, series.length - named.length);
     set(this.canvas, { "aria-label": `${this.title}: ${this.legend.textContent}` });
@@ -57,7 +57,7 @@ export class Chart {
     drawTimeTicks(frame, data);
     pen.fillStyle = colour("bad");
     for (const mark of marks) drawMark(pen, x(mark), TOP - 1);
-    for (const one of [...series.filter((other) => !other.colour), ...named]) drawLine(frame, points, one);
+    for (const curve of [...series.filter((other) => !other.colour), ...named]) drawLine(frame, points, curve);
     this.drawPointer(frame, data);
   }
 
@@ -73,25 +73,25 @@ export class Chart {
 
   drawPointer({ pen, colour, width, height, x, y }, { points, series, from, to, recording }) {
     const distance = (point) => Math.abs(point.t_ms - from - this.pointer * (to - from));
-    const point = this.pointer === null ? null : points.reduce((best, one) => (distance(one) < distance(best) ? one : best), points[0]);
+    const point = this.pointer === null ? null : points.reduce((best, candidate) => (distance(candidate) < distance(best) ? candidate : best), points[0]);
     this.tooltip.hidden = !point;
     if (!point) return;
     const at = x(point.t_ms);
     pen.fillStyle = colour("edge");
     pen.fillRect(Math.round(at), TOP, 1, height - BOTTOM - TOP);
     const shown = [...series].sort((a, b) => (b.of(point) ?? -1) - (a.of(point) ?? -1)).slice(0, TOOLTIP_LINES);
-    for (const one of shown.filter(({ of }) => of(point) !== null)) {
-      pen.fillStyle = colour(one.colour ?? "edge");
-      pen.fill(new Path2D(`M${at - 3.5} ${y(one.of(point))}a3.5 3.5 0 1 0 0 -.01z`));
+    for (const curve of shown.filter(({ of }) => of(point) !== null)) {
+      pen.fillStyle = colour(curve.colour ?? "edge");
+      pen.fill(new Path2D(`M${at - 3.5} ${y(curve.of(point))}a3.5 3.5 0 1 0 0 -.01z`));
     }
-    this.tooltip.replaceChildren(element("b", {}, recording.clock(point.t_ms, 0)), ...shown.map((one) => this.fill(entry(), one, point)));
+    this.tooltip.replaceChildren(element("b", {}, recording.clock(point.t_ms, 0)), ...shown.map((curve) => this.fill(entry(), curve, point)));
     this.tooltip.style.left = `${at > width / 2 ? at - this.tooltip.offsetWidth : at + 24}px`;
   }
 
   list(place, series, point, others) {
-    const wanted = new Map(series.map((one) => [one.name, one]));
+    const wanted = new Map(series.map((curve) => [curve.name, curve]));
     if (others) wanted.set(null, { name: `${others} more` });
-    reconcile(place, wanted, entry, (item, one) => this.fill(item, one, point));
+    reconcile(place, wanted, entry, (item, curve) => this.fill(item, curve, point));
   }
 
   fill(item, { name, colour, of }, point) {
@@ -116,7 +116,7 @@ export function roundTicks(highest, unit = 1) {
 }
 
 function drawTimeTicks({ pen, colour, width, height, x }, { from, to, recording }) {
-  const step = TIME_STEPS_MS.find((one) => x(from + one) - x(from) > 70) ?? TIME_STEPS_MS.at(-1);
+  const step = TIME_STEPS_MS.find((interval) => x(from + interval) - x(from) > 70) ?? TIME_STEPS_MS.at(-1);
   const offset = recording.wallOffset_ms ?? -recording.first_ms;
   pen.textAlign = "center";
   pen.fillStyle = colour("soft");
@@ -126,14 +126,14 @@ function drawTimeTicks({ pen, colour, width, height, x }, { from, to, recording 
   }
 }
 
-function drawLine({ pen, colour, x, y }, points, one) {
-  pen.strokeStyle = colour(one.colour ?? "edge");
-  pen.lineWidth = one.colour ? 2 : 0.7;
+function drawLine({ pen, colour, x, y }, points, curve) {
+  pen.strokeStyle = colour(curve.colour ?? "edge");
+  pen.lineWidth = curve.colour ? 2 : 0.7;
   pen.lineJoin = pen.lineCap = "round";
   pen.beginPath();
   let before = -Infinity;
   for (const point of points) {
-    const value = one.of(point);
+    const value = curve.of(point);
     if (value !== null && point.t_ms - before >= VALID_MS) pen.moveTo(x(point.t_ms) - 0.1, y(value));
     if (value !== null) pen.lineTo(x(point.t_ms), y(value));
     before = value === null ? -Infinity : point.t_ms;

@@ -8,7 +8,7 @@ import { KeyTable } from "./key_table.js";
 import { ask, Failure, Poll } from "./requests.js";
 import { button, counted, pathButtons, SEPARATORS } from "./widgets.js";
 
-const ROWS = 100; // a page of a search is full with so many
+const ROWS = 100; // a page of a search is full with this many
 const TYPING_MS = 200;
 const CHANGES = 30;
 const PREVIEW = 80;

@@ -69,9 +69,9 @@ function scriptOf(election, { events, messages }) {
   }
   const captions = [...first.values()];
   const seconds = STEP_SECONDS * (captions.length + 1);
-  const ballots = messages.all.filter((one) => one.sent_ms > from_ms && one.received_ms !== null && one.received_ms < to_ms);
+  const ballots = messages.all.filter((sent) => sent.sent_ms > from_ms && sent.received_ms !== null && sent.received_ms < to_ms);
   const stops = BALLOTS.flatMap(([type, end]) => {
-    const message = ballots.find((one) => one.type === type && one[end] === election.node);
+    const message = ballots.find((ballot) => ballot.type === type && ballot[end] === election.node);
     return message ? [message.sent_ms, message.received_ms] : [];
   });
   return { from_ms, to_ms, seconds, captions, stops, only: (message) => !isRoutine(message, election) };

@@ -107,7 +107,7 @@ export class KeyEditor {
     if (record) {
       write(this.title, key ? escaped(key) : "New key");
       this.naming.hidden = Boolean(key);
-      for (const one of [this.facts, ...this.existing]) one.hidden = !key;
+      for (const part of [this.facts, ...this.existing]) part.hidden = !key;
       this.ttl.value = "";
       this.ttl.placeholder = key ? "unchanged; or 30s, 5m, never" : "never; or 30s, 5m";
       this.drawFacts(record);
@@ -145,7 +145,7 @@ export class KeyEditor {
 
   drawButtons() {
     const refusal = this.page.refusal();
-    for (const one of [this.saver, this.remover]) set(one, { disabled: Boolean(refusal) || this.isBusy, title: refusal || null });
+    for (const control of [this.saver, this.remover]) set(control, { disabled: Boolean(refusal) || this.isBusy, title: refusal || null });
     if (this.view) this.view.area.readOnly = Boolean(refusal) || this.isBusy || this.record?.value.length > EDITED_BYTES_MAX;
     this.name.readOnly = this.ttl.readOnly = Boolean(refusal) || this.isBusy;
   }

@@ -81,7 +81,7 @@ export class KeyTable {
     }
   }
 
-  /* Reads a folder with so many requests at most. A click on an incomplete size reads all of it. */
+  /* Reads a folder with this many requests at most. A click on an incomplete size reads all of it. */
   async measureFolder(row, requests) {
     let size = 0;
     let next = "";

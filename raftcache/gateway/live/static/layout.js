@@ -16,7 +16,7 @@ export function layOut(groups, width, height) {
     return arrange(names.length, { ...area, y: area.y + top, height: area.height - top });
   });
   const places = new Map(groups.flatMap((names, index) => names.map((name, n) => [name, arranged[index].points[n]])));
-  return { radius: Math.min(...arranged.map((one) => one.radius)), places, areas };
+  return { radius: Math.min(...arranged.map((group) => group.radius)), places, areas };
 }
 
 /* Returns an area for each group: it halves the list, and divides the longer side between the halves. */
@@ -32,7 +32,7 @@ function divide(groups, area, gap) {
   ];
 }
 
-/* Returns the largest radius at which so many nodes fit into an area, and their centres. */
+/* Returns the largest radius at which this many nodes fit into an area, and their centres. */
 function arrange(count, area) {
   const largest = Math.max(RADIUS_OF_GRID, Math.min(RADIUS_MAX, Math.floor(Math.max(area.width, area.height) / 9) + 6));
   for (let radius = largest; radius >= RADIUS_OF_GRID; radius -= 1) {
@@ -64,7 +64,7 @@ function ring(count, rx, ry, area) {
 
 function grid(count, area) {
   const cell = (columns) => Math.min(area.width / columns, area.height / Math.ceil(count / columns));
-  const columns = Array.from({ length: count }, (_, n) => n + 1).reduce((best, one) => (cell(one) > cell(best) ? one : best));
+  const columns = Array.from({ length: count }, (_, n) => n + 1).reduce((best, candidate) => (cell(candidate) > cell(best) ? candidate : best));
   const rows = Math.ceil(count / columns);
   const points = Array.from({ length: count }, (_, n) => ({
     x: area.x + (((n % columns) + 0.5) * area.width) / columns,

@@ -41,8 +41,8 @@ export class LockList {
     try {
       for (let next = ""; next !== null && isCurrent() && this.shown;) {
         const found = await ask(this.page.access, "GET", "browser/namespaces", { query: { after: fromJson(next) } });
-        const added = found.namespaces.map(fromJson).filter((one) => one.length && !this.namespaces.has(escaped(one)));
-        for (const one of added) this.namespaces.set(escaped(one), one);
+        const added = found.namespaces.map(fromJson).filter((prefix) => prefix.length && !this.namespaces.has(escaped(prefix)));
+        for (const prefix of added) this.namespaces.set(escaped(prefix), prefix);
         if (added.length) this.poll.now();
         next = found.next;
       }
@@ -76,7 +76,7 @@ export class LockList {
   draw() {
     const wanted = this.filter.value.toLowerCase();
     const found = this.queues.filter(({ namespace, name, contenders }) =>
-      [namespace + name, ...contenders.map((one) => one.label)].some((text) => text.toLowerCase().includes(wanted)));
+      [namespace + name, ...contenders.map((contender) => contender.label)].some((text) => text.toLowerCase().includes(wanted)));
     const shown = found.slice(0, QUEUES_SHOWN);
     const state = JSON.stringify(shown);
     if (state !== this.drawn) this.body.replaceChildren(...shown.map(row));
@@ -94,14 +94,14 @@ export class LockList {
 }
 
 function readable({ kind, name, contenders }, namespace) {
-  const named = contenders.map((one) => ({ ...one, label: escaped(fromJson(one.label)) || "(no name)" }));
+  const named = contenders.map((contender) => ({ ...contender, label: escaped(fromJson(contender.label)) || "(no name)" }));
   return { kind, namespace, name: escaped(fromJson(name)), contenders: named };
 }
 
 function row({ kind, namespace, name, contenders: [holder, ...waiters] }) {
-  const badge = (one, style) => element("span", { class: `badge mono ${style}`, title: `session ${one.session}, asked at revision ${one.create_rev}` }, one.label);
+  const badge = (contender, style) => element("span", { class: `badge mono ${style}`, title: `session ${contender.session}, asked at revision ${contender.create_rev}` }, contender.label);
   const rest = waiters.length - WAITERS_SHOWN;
-  const queue = element("ol", {}, ...waiters.slice(0, WAITERS_SHOWN).map((one) => element("li", {}, badge(one, ""))));
+  const queue = element("ol", {}, ...waiters.slice(0, WAITERS_SHOWN).map((waiter) => element("li", {}, badge(waiter, ""))));
   const remarks = [rest > 0 && `and ${count(rest)} more`, !waiters.length && "none", kind === "semaphore" && waiters.length > 0 && "holding or waiting"];
   return element("tr", {},
     element("td", { class: "mono" }, element("span", { class: "hint" }, namespace), name),

@@ -73,8 +73,8 @@ export class Messages {
     if (!this.all.length || this.all[0].sent_ms > from) return null;
     return this.all
       .slice(countUntil(this.all, from, sentAt), countUntil(this.all, to, sentAt))
-      .filter((one) => one.to === node && one.type === type && one.details[0] && (one.received_ms ?? Infinity) <= to)
-      .map((one) => one.from);
+      .filter((message) => message.to === node && message.type === type && message.details[0] && (message.received_ms ?? Infinity) <= to)
+      .map((message) => message.from);
   }
 
   /* Returns the messages to draw at a time, each with the share of its way that it has covered.

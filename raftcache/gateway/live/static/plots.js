@@ -45,7 +45,7 @@ export class Plots {
     const points = loads.slice(countUntil(loads, to - SPAN_MS), countUntil(loads, to));
     const from = Math.min(points[0]?.t_ms ?? to, to - SPAN_MS_MIN);
     const marks = feed.filter((event) => event.is_fault && event.t_ms >= from && event.t_ms <= to).map((event) => event.t_ms);
-    const gaps = recording.periods().filter((one) => signOfVerdict(one.verdict).tone === "bad" && one.to > from && one.from < to);
+    const gaps = recording.periods().filter((period) => signOfVerdict(period.verdict).tone === "bad" && period.to > from && period.from < to);
     const latest = view.summary && to - points.at(-1)?.t_ms < VALID_MS ? points.at(-1) : null;
     for (const { kind, chart } of this.charts) chart.draw({ recording, points, from, to, marks, gaps, latest, series: this.seriesOf(kind, view) });
   }

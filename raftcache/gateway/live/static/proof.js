@@ -23,14 +23,14 @@ export class Proof {
     this.isReplaying = false;
     this.switch = element("input", { type: "checkbox", role: "switch", id: "send-writes" });
     this.switch.addEventListener("change", () => this.turn(this.switch.checked));
-    this.one = element("button", { type: "button" }, "Write one key");
-    this.one.addEventListener("click", () => this.writeOne());
+    this.writeButton = element("button", { type: "button" }, "Write one key");
+    this.writeButton.addEventListener("click", () => this.writeOne());
     this.tiles = Object.fromEntries(Object.entries(TILES).map(([name, [label, title]]) =>
       [name, element("div", { class: "tile", "data-counter": name, title }, element("b"), element("span", {}, label))]));
     this.note = element("p", { class: "hint note" });
     place.append(
       element("h2", {}, "Is any acknowledged write lost?"),
-      element("div", { class: "buttons" }, element("label", { class: "switch" }, this.switch, "Send writes"), this.one),
+      element("div", { class: "buttons" }, element("label", { class: "switch" }, this.switch, "Send writes"), this.writeButton),
       element("div", { class: "tiles" }, ...Object.values(this.tiles)),
       this.note,
     );
@@ -71,8 +71,8 @@ export class Proof {
     const refusal = this.page.refusal();
     this.switch.checked = isOn;
     this.switch.disabled = Boolean(refusal) && !isOn; // writes can always be stopped
-    this.one.disabled = Boolean(refusal) || this.isReplaying;
-    for (const control of [this.switch.parentNode, this.one]) set(control, { title: refusal || null });
+    this.writeButton.disabled = Boolean(refusal) || this.isReplaying;
+    for (const control of [this.switch.parentNode, this.writeButton]) set(control, { title: refusal || null });
     for (const name of ["acknowledged", "lost", "unknown"]) write(this.tiles[name].firstChild, count(ledger[name]));
     write(this.tiles.pause.firstChild, elapsed(ledger.pause(performance.now())));
     this.tiles.lost.classList.toggle("bad", ledger.lost > 0);

@@ -37,7 +37,7 @@ export class Recording {
     const { kind, t_ms } = event;
     if (typeof t_ms !== "number") return;
     // A gateway that has restarted tells the last election again.
-    if (kind === "election" && this.feed.some((one) => one.kind === kind && one.term === event.term && Math.abs(one.t_ms - t_ms) < 1000)) return;
+    if (kind === "election" && this.feed.some((earlier) => earlier.kind === kind && earlier.term === event.term && Math.abs(earlier.t_ms - t_ms) < 1000)) return;
     insert(this.events, event);
     if (kind === "log") insert(this.logs, event);
     if (kind === "messages") this.messages.add(event);
@@ -145,10 +145,10 @@ export class Recording {
   /* Returns since when there was no leader before an election; null if the loss of the last one was
      not recorded, or was noticed only when the election had begun. */
   leaderLost({ t_ms, began_ms }) {
-    const periods = this.periods().filter((one) => one.from < t_ms);
-    const last = periods.findLastIndex((one) => one.leader !== null);
+    const periods = this.periods().filter((period) => period.from < t_ms);
+    const last = periods.findLastIndex((period) => period.leader !== null);
     const without = periods.slice(last + 1);
-    const isKnown = last >= 0 && without.every((one, n) => one.verdict !== "unknown" && one.from === periods[last + n].to);
+    const isKnown = last >= 0 && without.every((period, n) => period.verdict !== "unknown" && period.from === periods[last + n].to);
     return isKnown && without[0]?.from <= began_ms + 1 ? without[0].from : null;
   }
 

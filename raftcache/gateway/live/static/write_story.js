@@ -12,27 +12,27 @@ const lastIndex = ({ details }) => details[0] + details[1];
 export function storyOf(written, messages, { nodes, quorum, joint }) {
   const voters = nodes.filter((node) => node.voter).map((node) => node.id);
   const { key, leader, term, sent_ms, answered_ms } = written;
-  const later = messages.filter((one) => one.term === term && one.sent_ms >= sent_ms);
-  const appends = later.filter((one) => one.type === "AppendEntries" && one.from === leader && !one.isHeartbeat);
-  const during = appends.filter((one) => one.sent_ms <= answered_ms);
+  const later = messages.filter((message) => message.term === term && message.sent_ms >= sent_ms);
+  const appends = later.filter((message) => message.type === "AppendEntries" && message.from === leader && !message.isHeartbeat);
+  const during = appends.filter((message) => message.sent_ms <= answered_ms);
   const indexes = new Set(during.map(lastIndex));
   const index = Math.min(...indexes);
-  const sent = firstOfEach(appends.filter((one) => one.details[0] < index && lastIndex(one) >= index), "to");
-  const stored = firstOfEach(later.filter((one) =>
-    one.type === "AppendEntriesResponse" && one.to === leader && one.details[0] && one.details[1] >= index), "from");
+  const sent = firstOfEach(appends.filter((message) => message.details[0] < index && lastIndex(message) >= index), "to");
+  const stored = firstOfEach(later.filter((message) =>
+    message.type === "AppendEntriesResponse" && message.to === leader && message.details[0] && message.details[1] >= index), "from");
   const confirmed = stored
-    .filter((one) => voters.includes(one.from) && (one.received_ms ?? Infinity) <= answered_ms)
+    .filter((message) => voters.includes(message.from) && (message.received_ms ?? Infinity) <= answered_ms)
     .sort((a, b) => a.received_ms - b.received_ms);
 
   // Replies do not name their entry, so it is known only if the leader has sent no other meanwhile.
-  const isCertain = indexes.size === 1 && during.every((one) => one.details[1] === 1);
+  const isCertain = indexes.size === 1 && during.every((message) => message.details[1] === 1);
   const entry = isCertain ? `entry ${index}` : "the entry";
   const isCounted = quorum !== null && !joint; // while the voters change, two majorities are needed
   const majority = isCertain && isCounted && confirmed.length >= quorum - 1 ? confirmed.slice(0, quorum - 1) : null;
   const took = answered_ms - sent_ms;
   const appended_ms = during[0]?.sent_ms ?? sent_ms + took / 3;
   const committed_ms = majority?.at(-1)?.received_ms ?? (appended_ms + answered_ms) / 2;
-  const who = majority && quorum <= 4 ? ` (${names.format([leader, ...majority.map((one) => one.from)])})` : "";
+  const who = majority && quorum <= 4 ? ` (${names.format([leader, ...majority.map((message) => message.from)])})` : "";
   const steps = [
     [sent_ms, `To the leader: the write of ${key} goes to ${leader}, which appends it to its log.`],
     [appended_ms, voters.length !== 1
@@ -44,7 +44,7 @@ export function storyOf(written, messages, { nodes, quorum, joint }) {
   const captions = steps.map(([t_ms, text], n) => ({ t_ms, text: `${n + 1} of 4. ${text}` }));
   // Each caption gets the same time. Otherwise the messages would pass quickly, and the disk take the rest.
   const decisive = majority?.at(-1);
-  const inner = decisive ? [sent.find((one) => one.to === decisive.from)?.received_ms, decisive.sent_ms] : [];
+  const inner = decisive ? [sent.find((message) => message.to === decisive.from)?.received_ms, decisive.sent_ms] : [];
   captions.splice(2, 0, ...inner.filter((t) => t > appended_ms && t < committed_ms).map((t_ms) => ({ ...captions[1], t_ms })));
   const own = new Set([...sent, ...stored].map(idOf));
   return {
@@ -55,8 +55,8 @@ export function storyOf(written, messages, { nodes, quorum, joint }) {
     only: isCertain ? (message) => own.has(idOf(message)) : null,
     progress: isCertain ? [
       { t_ms: appended_ms, id: leader },
-      ...stored.map((one) => ({ t_ms: one.sent_ms, id: one.from })),
-      ...stored.filter((one) => one.received_ms !== null).map((one) => ({ t_ms: one.received_ms, id: leader, confirmed: one.from })),
+      ...stored.map((message) => ({ t_ms: message.sent_ms, id: message.from })),
+      ...stored.filter((message) => message.received_ms !== null).map((message) => ({ t_ms: message.received_ms, id: leader, confirmed: message.from })),
       { t_ms: committed_ms, id: leader, isCommitted: true },
     ].map((step) => ({ ...step, index, term })) : [],
   };
@@ -79,5 +79,5 @@ const idOf = ({ from, to, sent_ms }) => `${from} ${to} ${sent_ms}`;
 
 /* Returns the first message for each value of a field. */
 function firstOfEach(messages, field) {
-  return [...new Map(messages.toReversed().map((one) => [one[field], one])).values()];
+  return [...new Map(messages.toReversed().map((message) => [message[field], message])).values()];
 }
