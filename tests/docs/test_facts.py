@@ -10,6 +10,7 @@ import pytest
 from orchestrator import errors
 from orchestrator.admin.selectors import WORDS
 from raftcache import limits
+from raftcache.alarms import Alarm
 from raftcache.node import main
 from raftcache.node.requests import router, watches
 from raftcache.store import context, sessions
@@ -45,15 +46,9 @@ def test_the_exit_codes_of_nodes_are_all_there() -> None:
 
 
 def test_every_alarm_is_explained() -> None:
-    paths = [
-        *(ROOT / "raftcache/node").rglob("*.py"),
-        ROOT / "raftcache/monitoring/health/observations.py",
-    ]
-    source = "".join(path.read_text() for path in paths)
-    alarms = {*re.findall(r"f?\"([a-z]+(?:_[a-z]+)*): ", source)} - {"usage"}
     section = TROUBLESHOOTING.partition("## Alarms")[2].partition("\n## ")[0]
 
-    assert alarms == {*re.findall(r"^\| `([a-z_]+)` \|", section, re.MULTILINE)}
+    assert set(Alarm) == {*re.findall(r"^\| `([a-z_]+)` \|", section, re.MULTILINE)}
 
 
 def messages() -> list[str]:
