@@ -214,6 +214,7 @@ def install(probe: Probe) -> None:
     for owner, name, replacement in (
         (time, "monotonic_ns", probe.now_ns),
         (time, "monotonic", lambda: probe.now_ns() / 1e9),
+        (time, "clock_gettime", lambda _clock: probe.now_ns() / 1e9),  # the client's
         (select, "poll", partial(_Poll, probe, select.poll)),
         (selectors.EpollSelector, "_selector_cls", lambda _: _Epoll(probe, select.epoll)),
         (zmq_polling, "zmq_poll", poll_sockets),
