@@ -9,10 +9,7 @@ which other threads can't allocate more than a few hundred bytes. So it is done 
 portions (``log_trim``), and in the worker thread, because ctypes releases the interpreter lock.
 """
 
-import ctypes
 import gc
-from collections.abc import Callable
-from functools import partial
 
 YOUNG_OBJECTS = 10_000
 """How many new objects justify a collection when the loop is idle."""
@@ -63,11 +60,3 @@ def control_garbage_collection() -> None:
     gc.disable()
     gc.collect()
     gc.freeze()
-
-
-def find_malloc_trim() -> Callable[[], None] | None:
-    """Return a function that returns freed memory to the system; None without glibc."""
-    try:
-        return partial(ctypes.CDLL(None).malloc_trim, 0)
-    except (OSError, AttributeError):
-        return None

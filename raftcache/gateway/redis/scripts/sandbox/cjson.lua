@@ -1,11 +1,17 @@
--- The library `cjson`, with the default settings of Redis.
+-- The library `cjson`, and a function that restores its default settings.
 local bad_argument, fail, readable = ...
 local char, concat, match = string.char, table.concat, string.match
 local abs, floor, huge, max = math.abs, math.floor, math.huge, math.max
 local next, rawget, select, type = next, rawget, select, type
-local tonumber, tostring = tonumber, tostring
+local modf, tonumber, tostring = math.modf, tonumber, tostring
 
-local DEPTH_MAX = 1000
+local DEFAULTS = {
+  encode_max_depth = 1000, decode_max_depth = 1000, encode_number_precision = 14,
+  encode_invalid_numbers = false, decode_invalid_numbers = true, encode_keep_buffer = true,
+  sparse_convert = false, sparse_ratio = 2, sparse_safe = 10,
+}
+local settings = DEFAULTS -- A change replaces it with a copy.
+
 local null = newproxy(true)
 getmetatable(null).__tostring = function() return "userdata: (nil)" end
 getmetatable(null).__metatable = false
@@ -24,18 +30,31 @@ local function length_of(value)
     if type(key) ~= "number" or key < 1 or key ~= floor(key) then return 0 end
     length, count = max(length, key), count + 1
   end
-  if length > max(10, 2 * count) then fail("Cannot serialise table: excessively sparse array") end
-  return length
+  local ratio = settings.sparse_ratio
+  if ratio == 0 or length <= max(settings.sparse_safe, ratio * count) then return length end
+  if not settings.sparse_convert then fail("Cannot serialise table: excessively sparse array") end
+  return 0
+end
+
+local function encode_number(value)
+  local digits = settings.encode_number_precision
+  if abs(value) < huge then return ("%." .. digits .. "g"):format(value) end
+  local allowed = settings.encode_invalid_numbers
+  if not allowed then fail("Cannot serialise number: must not be NaN or Inf") end
+  if allowed == "null" then return "null" end
+  return value == value and tostring(value) or "nan"
 end
 
 local function encode(value, depth)
   local kind = type(value)
   if kind == "string" then return '"' .. value:gsub('[%z\1-\31"/\\\127]', escaped) .. '"' end
   if value == nil or value == null then return "null" end
-  if kind == "boolean" or kind == "number" and abs(value) < huge then return tostring(value) end
-  if kind == "number" then fail("Cannot serialise number: must not be NaN or Inf") end
+  if kind == "boolean" then return tostring(value) end
+  if kind == "number" then return (encode_number(value)) end
   if kind ~= "table" then fail("Cannot serialise " .. kind .. ": type not supported") end
-  if depth > DEPTH_MAX then fail("Cannot serialise, excessive nesting (" .. depth .. ")") end
+  if depth > settings.encode_max_depth then
+    fail("Cannot serialise, excessive nesting (" .. depth .. ")")
+  end
   value = readable("encode", value)
   local parts = {}
   for n = 1, length_of(value) do parts[n] = encode(rawget(value, n), depth + 1) end
@@ -92,6 +111,11 @@ local MARKS = {
   [":"] = "T_COLON", [","] = "T_COMMA", [""] = "T_END", ["\0"] = "T_END",
 }
 
+-- Whether a word is one of the numbers that JSON lacks: +1, 01, 0x10, inf and nan.
+local function is_invalid_number(word)
+  return match(word, "^%+") or match(word, "^%-?0[%dxX]") or match(word, "^%-?[iInN]")
+end
+
 -- Also returns the name that Redis has for the token in errors, and its position.
 local function read_token(text, from)
   local at, first = match(text, "^[ \t\r\n]*()(.?)", from)
@@ -103,7 +127,8 @@ local function read_token(text, from)
   local word, after = match(text, "^([%w.+-]*)()", at)
   if word == "null" then return null, after, "T_NULL", at end
   if word == "true" or word == "false" then return word == "true", after, "T_BOOLEAN", at end
-  local number = first ~= "." and tonumber(word) -- As in Redis, also 0x10, +1, 01, inf and nan.
+  local number = first ~= "." and tonumber(word)
+  if not settings.decode_invalid_numbers and is_invalid_number(word) then number = nil end
   if number then return number, after, "T_NUMBER", at end
   return nil, at, match(first, "[%d+-]") and "invalid number" or "invalid token", at
 end
@@ -112,7 +137,7 @@ local function read_value(text, depth, value, after, token, at)
   if value ~= nil then return value, after end
   local is_array = token == "T_ARR_BEGIN"
   if not is_array and token ~= "T_OBJ_BEGIN" then refuse("value", token, at) end
-  if depth > DEPTH_MAX then
+  if depth > settings.decode_max_depth then
     fail(("Found too many nested data structures (%d) at character %d"):format(depth, at))
   end
   local result, last, key = {}, is_array and "T_ARR_END" or "T_OBJ_END", 0
@@ -154,4 +179,63 @@ function cjson.decode(...)
   return value
 end
 
-return cjson
+-- The functions that check a setting take the name of the caller and a value, and return the value.
+
+local function switch(name, value)
+  if value == true or value == "on" then return true end
+  if value ~= false and value ~= "off" then
+    fail("bad argument #1 to '" .. name .. "' (invalid option)")
+  end
+  return false
+end
+
+local function switch_or_null(name, value)
+  return value == "null" and value or switch(name, value)
+end
+
+local function integer(least, most)
+  return function(name, value)
+    local number = modf(tonumber(value) or bad_argument(name, 1, "number", value)) + 0
+    if number >= least and number <= most then return number end
+    fail(("bad argument #1 to '%s' (expected integer between %d and %d)"):format(name, least, most))
+  end
+end
+
+-- Changes a setting unless the value is nil, and returns the setting.
+local function configure(name, setting, check, value)
+  if value ~= nil then
+    local changed = {}
+    for key, item in next, settings do changed[key] = item end
+    changed[setting] = check(name, value)
+    settings = changed
+  end
+  return settings[setting]
+end
+
+local function limit_arguments(name, most, count)
+  if count > most then
+    fail(("bad argument #%d to '%s' (found too many arguments)"):format(most + 1, name))
+  end
+end
+
+local INT_MAX = 2^31 - 1
+for name, check in pairs({
+  encode_max_depth = integer(1, INT_MAX), decode_max_depth = integer(1, INT_MAX),
+  encode_number_precision = integer(1, 14), encode_keep_buffer = switch,
+  encode_invalid_numbers = switch_or_null, decode_invalid_numbers = switch,
+}) do
+  cjson[name] = function(...)
+    limit_arguments(name, 1, select("#", ...))
+    return (configure(name, name, check, (...)))
+  end
+end
+
+function cjson.encode_sparse_array(...)
+  local name, convert, ratio, safe = "encode_sparse_array", ...
+  limit_arguments(name, 3, select("#", ...))
+  return configure(name, "sparse_convert", switch, convert),
+    configure(name, "sparse_ratio", integer(0, INT_MAX), ratio),
+    configure(name, "sparse_safe", integer(0, INT_MAX), safe)
+end
+
+return cjson, function() settings = DEFAULTS end

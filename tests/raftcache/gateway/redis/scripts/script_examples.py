@@ -244,6 +244,58 @@ return {pcall(cjson.encode, type)}
 return {pcall(function() return cjson.encode(type) end)}
 """
 
+# Redis keeps the settings for later scripts, so each example restores them.
+JSON_SETTINGS = r"""
+return {cjson.encode_max_depth(), cjson.decode_max_depth(), cjson.encode_number_precision(),
+    cjson.encode_keep_buffer(), cjson.encode_invalid_numbers(), cjson.decode_invalid_numbers(),
+    cjson.encode_sparse_array()}
+return {cjson.encode_number_precision('3.9'), cjson.encode({math.pi, 12345, {[0.12345] = 1}}),
+    cjson.encode_number_precision(14)}
+return {cjson.encode_max_depth(2), cjson.encode({{}}), {pcall(cjson.encode, {{{}}})},
+    cjson.encode_max_depth(1000)}
+return {cjson.decode_max_depth(2), cjson.decode('[[1]]'), {pcall(cjson.decode, '[[[1]]]')},
+    cjson.decode_max_depth(1000)}
+local t = {} for _, mode in ipairs({true, 'null', 'on', 'off'}) do t[#t + 1] =
+    {cjson.encode_invalid_numbers(mode), pcall(cjson.encode, {1/0, -1/0, 0/0, -(0/0)})} end return t
+local t = {cjson.decode_invalid_numbers(false)} for word in
+    ('0x10 +1 01 -01 1. 0 -0.5 nan -inf Infinity 1e999 null'):gmatch('%S+') do t[#t + 1] =
+    {(pcall(cjson.decode, word))} end cjson.decode_invalid_numbers(true) return t
+local t = {} for _, s in ipairs({{true}, {false, 0}, {true, 1, 0}, {'off', 3, 2}, {false, 2, 10}})
+    do t[#t + 1] = {{cjson.encode_sparse_array(unpack(s))}, {pcall(cjson.encode, {[3] = 1})},
+    {pcall(cjson.encode, {[11] = 1})}} end return t
+return {cjson.encode_keep_buffer(false), cjson.encode({1}), cjson.encode_keep_buffer('on')}
+local t = {} for _, v in ipairs({0, 15, 'x', {}, true}) do t[#t + 1] =
+    {(pcall(cjson.encode_number_precision, v))} end return t
+return {(pcall(cjson.encode_max_depth, 1, 2)), (pcall(cjson.decode_invalid_numbers, 'null')),
+    (pcall(cjson.encode_keep_buffer, 1)), (pcall(cjson.encode_sparse_array, nil, -1))}
+"""
+
+STRUCT = r"""
+return {struct.pack('HH', 1, 2), struct.unpack('HH', '\1\0\2\0'), struct.size('HH')}
+local t = {} for f in ('b B h H i I l L T i1 i3 I3 i7 I8 f d'):gmatch('%S+') do
+    for _, v in ipairs({0, -1 / (1/0), 1, -1, 127, 128, -129, 2.9, -2.9, '0x10', 2^31, 2^53, -2^63,
+    2^63, 2^64 - 2^11}) do for order in ('<>'):gmatch('.') do local s = struct.pack(order .. f, v)
+    t[#t + 1] = s .. ('%.17g %d'):format(struct.unpack(order .. f, s)) end end end return t
+local t = {} for _, v in ipairs({0.1, 1e-45, 1e-320, 1e39, -1e39, 1/0, 0/0, -(0/0)}) do
+    local s = struct.pack('fd', v, v)
+    t[#t + 1] = s .. ('%.17g %.17g'):format(struct.unpack('fd', s)) end return t
+local t = {} for f in ('!bd !2bd !4bhbl b!8xi !bi3bi3 !bc3h !16bd >!bxxH'):gmatch('%S+') do
+    local s = struct.pack(f, 1, 2222, 3, 4) t[#t + 1] = {s, struct.size(f), struct.unpack(f, s)} end
+    return t
+return {struct.pack('s c2 c0 c s', 'a\0b', 'xyz', 'all', 12, 0.1), struct.pack(''), struct.size('')}
+return {struct.unpack('Bc0sx c2', '\3abcde\0-fgh')}
+return {struct.unpack('c1c0', '2abc')}
+return {{struct.unpack('b', 'abc', 3)}, {struct.unpack('!h', 'abcd', '2')}, {struct.unpack('', '')},
+    {struct.unpack('b', 12, nil)}, struct.pack('b\0b', 1)}
+local t = {} for _, a in ipairs({{}, {'b'}, {'b', 'x'}, {'b', {}}, {'s', true}, {'c3', 'ab'}, {'z'},
+    {'!3'}, {'!0'}, {'i33', 1}, {'b2', 1}}) do t[#t + 1] = {(pcall(struct.pack, unpack(a)))} end
+    return t
+local t = {} for _, a in ipairs({{'b'}, {'h', 'a'}, {'s', 'a'}, {'c0', 'a'}, {'bc0', '\2a'},
+    {'bc0', '\255a'}, {'b', 'a', 0}, {'b', 'a', 2}, {'x', ''}, {'s', 'a\0', 4}, {'b', 'a', {}}}) do
+    t[#t + 1] = {(pcall(struct.unpack, unpack(a)))} end return t
+return {(pcall(struct.size, 's')), (pcall(struct.size, 'c0')), (pcall(struct.size))}
+"""
+
 MESSAGEPACK = r"""
 return {pcall(cmsgpack.unpack, '\193')}
 return cmsgpack.pack({1, [true] = 2}, {[true] = 1}, {[2] = 1, [1] = 2}, 0/0, -1 / (1/0), 2^63,
@@ -281,6 +333,8 @@ EXAMPLES = [
             RANDOM,
             CONVERSIONS,
             JSON,
+            JSON_SETTINGS,
+            STRUCT,
             MESSAGEPACK,
         )
         for line in text.strip().replace("\n    ", " ").splitlines()

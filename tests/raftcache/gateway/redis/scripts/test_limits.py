@@ -50,7 +50,7 @@ def test_no_function_gives_a_script_an_object_of_python(wire):
             if type(value) == 'table' then for k, v in pairs(value) do check(k) check(v) end end
         end
         local functions = {redis.call, redis.pcall, redis.sha1hex, redis.log, bit.band, bit.tohex,
-            cjson.encode, cjson.decode, cmsgpack.pack, cmsgpack.unpack}
+            cjson.encode, cjson.decode, cmsgpack.pack, cmsgpack.unpack, struct.pack, struct.unpack}
         local values = {false, 0/0, 2^70, check, coroutine.create(check), cjson.null, {[{}] = 1},
             '\129\192\1', '\145\192', '\129\144\1', '\207' .. ('\255'):rep(8), '[null]', 'null',
             '"\\ud800"', ('['):rep(9000), ('\145'):rep(9000)}
@@ -263,6 +263,32 @@ def test_a_script_is_stopped_for_the_memory_that_it_holds(wire, form):
 def test_the_memory_of_a_script_does_not_count_for_the_next(wire):
     for _ in range(3):
         assert wire.ask("EVAL", HOLD.format(60) + "KEYS[1] = t return 1", 0) == b":1\r\n"
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        HOLD.format(50),
+        "local t = {} for n = 1, 3e5 do t[n] = {n} end",
+        "local t = {} for n = 1, 3e5 do t[n] = {n} end t = nil collectgarbage()",
+    ],
+)
+def test_an_idle_process_releases_the_memory_of_its_last_script(endpoints, script):
+    others = interpreters()
+    with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
+        wire.ask("EVAL", "return 1", 0)
+        [process] = set(interpreters()) - set(others)
+        before = process.memory_info().rss
+
+        assert wire.ask("EVAL", script + " return 1", 0) == b":1\r\n"
+
+        wait_until(lambda: process.memory_info().rss < before + (8 << 20))
+
+
+def test_the_settings_of_cjson_last_for_one_run(wire):
+    script = "return {cjson.encode(1.25), cjson.encode_number_precision(1)}"
+
+    assert wire.ask_all([["EVAL", script, 0]] * 2) == [b"*2\r\n$4\r\n1.25\r\n:1\r\n"] * 2
 
 
 def test_pcall_does_not_lift_the_limit_of_memory(wire):
