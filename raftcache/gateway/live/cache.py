@@ -6,8 +6,7 @@ from typing import Any, Final, TypeVar
 
 from aiohttp.web import StreamResponse
 
-from ...client.requests import specs
-from ...client.requests.steps import Pause, await_steps
+from ...client.raw import Pause, ask_node, await_steps
 from ...errors import RequestError
 from ...monitoring.inspection import topics
 from ...monitoring.inspection.steps import ANSWER_SECONDS, Ask, Collection, Reply, as_json
@@ -64,9 +63,10 @@ async def _collect(context: LiveContext, steps: Collection[T]) -> T:
     nodes = {node.id: node.client for node in context.nodes}
 
     async def ask(node: str, request: dict[str, Any]) -> Reply | None:
-        spec = specs.ask(request["op"], nodes[node], request)
         try:
-            return await context.client._perform(spec, ANSWER_SECONDS)  # noqa: SLF001 - no method
+            return await ask_node(
+                context.client, nodes[node], request["op"], request, ANSWER_SECONDS
+            )
         except RequestError as error:
             refusal = {"ok": False, "error": error.code, "message": error.message}
             return None if error.node is None else refusal

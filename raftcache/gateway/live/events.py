@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from ...client.connections.shared.event_subscription import EventSubscription
+from ...client.raw import EventSubscription
 from ...monitoring.health.tracker import HealthTracker
 from ...monitoring.narration.event_times import EventTimes, now_us
 from ...monitoring.narration.stream import Narrator, order_of, time_of

@@ -22,8 +22,7 @@ from dataclasses import dataclass, field
 from itertools import chain, groupby
 from typing import Any, Final, TypeAlias
 
-from ...client.requests.routing import Kind
-from ...client.requests.wire_format import Fields
+from ...client.raw import Fields, Kind
 from ...errors import RequestError, TooLarge, Unreachable
 from ...limits import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
 

@@ -7,8 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from ...client import AsyncClient
-from ...client.requests import specs
-from ...client.requests.wire_format import Fields
+from ...client.raw import Fields, ask_node
 from ...errors import Forbidden, RequestError
 from ..settings import NodeAddress, Settings
 from .backend import PARTIAL_REFUSALS, Backend
@@ -82,11 +81,9 @@ class Nodes:
         return [*replies.values()] if has_answer else None
 
     async def _ask_one(self, endpoint: str, op: str, fields: Fields) -> Fields | RequestError:
-        spec = specs.ask(op, endpoint, fields)
         reply: Fields | RequestError
         try:
-            found = await self._client._perform(spec, self.backend.seconds)  # noqa: SLF001
-            reply = dict(found)
+            reply = await ask_node(self._client, endpoint, op, fields, self.backend.seconds)
         except (Forbidden, *PARTIAL_REFUSALS) as refusal:
             # Compatibility with 0.1.0: its nodes refuse to share cursors and scripts.
             reply = refusal

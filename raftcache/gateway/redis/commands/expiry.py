@@ -2,7 +2,7 @@
 
 from typing import Final, NamedTuple
 
-from ....client.requests.wire_format import Fields
+from ....client.raw import Fields
 from ....limits import INT64_MAX, INT64_MIN
 from ..replies import Reply, ReplyError, shown
 from .databases import Database, unix_ms

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, TypeAlias
 
-from ....client.requests.wire_format import Fields
+from ....client.raw import Fields
 from ....errors import Compacted, DefiniteError, RequestError, TooLarge
 from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX
 from ..backend import OPERATIONS_MAX, Backend, is_cut_short

@@ -11,7 +11,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from ....client.requests.wire_format import Fields, error_of
+from ....client.raw import Fields, error_of
 from ....limits import INT64_MAX, INT64_MIN
 from ..backend import has_writes
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError

@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from typing import Final
 
-from ....client.requests.wire_format import Fields
+from ....client.raw import Fields
 from ....limits import INT64_MIN, TTL_MS_MAX
 from ..replies import Reply, ReplyError
 from .databases import Database

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from ....client.requests.wire_format import Fields
+from ....client.raw import Fields
 from ....errors import RequestError, TooLarge, Unreachable
 from ..backend import (
     BYTES_MAX,

@@ -2,9 +2,7 @@
 
 from typing import Final
 
-from ....client.requests.routing import Kind
-from ....client.requests.specs import RequestSpec
-from ....client.requests.wire_format import Fields
+from ....client.raw import Fields, Kind, request
 from ....errors import RequestError
 from ....status import Counts, Status
 from ..commands.databases import PREFIXES
@@ -12,7 +10,6 @@ from ..commands.error_replies import reply_of
 from ..nodes import Nodes, SharedRefresh
 
 _COUNTS: Final = [{"op": "range", "prefix": prefix, "count_only": True} for prefix in PREFIXES]
-_COUNT_KEYS: Final[RequestSpec[Fields]] = RequestSpec("batch", {"ops": _COUNTS}, Kind.READ, dict)
 
 
 class Statistics:
@@ -41,7 +38,9 @@ class Statistics:
     async def _ask(self) -> None:
         backend = self._nodes.backend
         try:  # Not `backend.request`: during a flush, that would list the keys to count them.
-            reply = await backend.client._perform(_COUNT_KEYS, backend.seconds)  # noqa: SLF001
+            reply = await request(
+                backend.client, "batch", {"ops": _COUNTS}, Kind.READ, backend.seconds
+            )
         except RequestError as error:
             self._error = error
             return

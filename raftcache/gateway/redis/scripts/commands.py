@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
-from ....client.requests.wire_format import Fields
+from ....client.raw import Fields
 from ...access.roles import Role
 from ..backend import Backend
 from ..commands.databases import Database, Shared

@@ -9,7 +9,7 @@ import asyncio
 import time
 from typing import Final
 
-from ....client.requests.wire_format import Fields
+from ....client.raw import Fields
 from ....common.redis_state import SCRIPTS_MAX, RecentValues
 from ..commands.databases import unix_ms
 from ..nodes import Nodes, SharedRefresh

@@ -9,7 +9,7 @@ import asyncio
 from collections import deque
 from typing import Any, Final, TypeAlias
 
-from ....client.requests.wire_format import Fields
+from ....client.raw import Fields
 from ....errors import OutcomeUnknown, RequestError, TooLarge
 from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX, TTL_MS_MAX
 from ..backend import OPERATIONS_MAX, Backend
