@@ -120,9 +120,12 @@ class RestoredSnapshot:
 def load_keyspace(reader: SnapshotReader, on_progress: Progress) -> Keyspace:
     """Read and check all data of a snapshot; raise ``RaftCacheError`` if it is damaged."""
     try:
-        return load_machine(reader, partial(on_progress, "reading the snapshot")).keyspace
+        keyspace = load_machine(reader, partial(on_progress, "reading the snapshot")).keyspace
     except CorruptSnapshot as error:
         raise StorageError(f"{reader.path} is damaged: {error}") from error
+    while keyspace.flushed.unfinished:
+        keyspace.free_flushed(KEYS_FREED_AT_ONCE)
+    return keyspace
 
 
 def load_machine(

@@ -14,7 +14,7 @@ empty. A test calls its ``_check``, which fails if a release changes them.
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
-from typing import Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, TypeVar
 from zlib import crc32
 
 from sortedcontainers import SortedList
@@ -76,6 +76,11 @@ class ShardedDict(Generic[_T]):
 
 class OrderedKeys(SortedList):  # type: ignore[misc]  # sortedcontainers has no types
     """Keys in bytewise order, or pairs that end in a key."""
+
+    if TYPE_CHECKING:
+
+        def __len__(self) -> int:
+            """Return the number of keys."""
 
     def append_sorted(self, keys: list[bytes]) -> None:
         """Append sorted, distinct ``keys`` that are greater than all present ones.
@@ -165,6 +170,23 @@ class OrderedKeys(SortedList):  # type: ignore[misc]  # sortedcontainers has no 
                 self._len -= 1
             else:
                 self.remove(key)
+
+    def replace(self, span: Span, keys: list[bytes]) -> None:
+        """Replace the keys in ``span``, which has some, by sorted ``keys`` of that span."""
+        lists, maxes = self._lists, self._maxes
+        first = bisect_left(maxes, span.start)
+        # One more list is rebuilt, so that none becomes too short.
+        stop = len(lists) if span.end is None else bisect_left(maxes, span.end) + 2
+        old = lists[first:stop]
+        left = old[0][: bisect_left(old[0], span.start)] + keys
+        if span.end is not None:
+            left += [key for part in old[-2:] for key in part if key >= span.end]
+        count = -(-len(left) // self._load)
+        new = [left[len(left) * at // count : len(left) * (at + 1) // count] for at in range(count)]
+        lists[first:stop] = new
+        maxes[first:stop] = [part[-1] for part in new]
+        self._len += len(left) - sum(map(len, old))
+        self._index.clear()
 
     def drop_greatest(self, count: int) -> None:
         """Remove ``count`` or some thousand more of the greatest keys."""

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 from ..common.progress import with_progress
-from . import transactions, writes
+from . import flushes, transactions, writes
 from .commands import (
     READS,
     Batch,
@@ -79,6 +79,7 @@ def _once(context: ExecutionContext, command: IdempotentCommand) -> None:
 _HANDLERS: Final[Mapping[type, Handler]] = {
     **writes.HANDLERS,
     **transactions.HANDLERS,
+    **flushes.HANDLERS,
     **dict.fromkeys([*READS, RejectedOperation, Mark], lambda _context, _op: None),
     Batch: _batch,
     IdempotentBatch: _batch,

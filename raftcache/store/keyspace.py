@@ -9,16 +9,19 @@
   is the same, bit for bit, as that of one call for each key; tests compare them.
 - Changes between :meth:`Keyspace.open_revision` and :meth:`Keyspace.close_revision` share one
   revision. The history is shortened by whole revisions, so no page and no watch sees a part of one.
+- A large flush (:meth:`Keyspace.flush`) leaves only one of its deletions in the history, so the
+  earlier states of its range can't be read. Freeing its keys is no change, and takes no revision.
 """
 
 from array import array
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import accumulate, islice
 from typing import Any, Final, Protocol, TypeGuard
 
 from ..common.progress import with_progress
 from .commands import Set, SetExpiring
+from .flushed_keys import LargeFlush
 from .history import ChangeBatch, ChangedKeys, History, RevisionTimes
 from .marks import Marks
 from .records import (
@@ -79,6 +82,7 @@ class Keyspace:
         self._ordered = self.table.ordered
         self.deadlines = self.table.deadlines
         self.jobs = self.table.jobs
+        self.flushed = self.table.flushed
         self.history = History(history_changes, history_bytes)
         self.changed_keys = ChangedKeys()
         self.compacted_rev = 0
@@ -93,9 +97,20 @@ class Keyspace:
         """Collects every change for watches; None: there are none."""
         self.on_keys_changed: Callable[[Sequence[bytes]], None] | None = None
         """Called with keys after they were written or removed, or got another deadline."""
-        self.get = self.table.get
         self.keys_in = self._ordered.keys_in
-        self.has = self.table.packed.__contains__
+        self.get: Callable[[bytes], Record | None]
+        self.has: Callable[[bytes], bool]
+        self._choose_lookups()
+
+    def _choose_lookups(self) -> None:
+        """Let :attr:`get` and :attr:`has` look for flushed keys only while there are some."""
+        table = self.table
+        if self.flushed.unfinished:
+            self.get = table.get_unflushed
+            self.has = lambda key: table.get_unflushed(key) is not None
+        else:
+            self.get = table.get
+            self.has = table.packed.__contains__
 
     def __len__(self) -> int:
         """Return the number of keys."""
@@ -104,7 +119,7 @@ class Keyspace:
     @property
     def data_bytes(self) -> int:
         """The memory of all records, by the formula of the cluster's version."""
-        overhead = self.table.costs.of(len(self._ordered), len(self.deadlines))
+        overhead = self.table.costs.of(len(self._ordered) + self.flushed.count, len(self.deadlines))
         return self.table.payload_bytes + overhead + self.sessions.keys_bytes
 
     def record_bytes(self, key: bytes, value_bytes: int, *, timed: bool) -> int:
@@ -138,7 +153,7 @@ class Keyspace:
     def digest(self) -> int:
         """Return 64 bits that are equal for equal states and, except by chance, only for these."""
         digest_sum = self.table.digest_sum + self.sessions.digest() + self.marks.digest()
-        digest_sum += version_digest(self.command_version)
+        digest_sum += version_digest(self.command_version) + self.flushed.digest
         return state_digest(digest_sum, self.store_rev, self.time_ms)
 
     def raise_version(self, version: int) -> None:
@@ -199,6 +214,8 @@ class Keyspace:
         The commands must be plain (:func:`are_plain`), and no revision may be open.
         """
         first_rev = self.store_rev + 1
+        if self.flushed.unfinished:
+            self._free_flushed_among([command.key for command in commands])
         replaced = self.table.put_all(commands, first_rev, self.time_ms)
         self._record_changes([command.key for command in commands], replaced, SET)
         created = [before is None for before in replaced.records]
@@ -206,6 +223,8 @@ class Keyspace:
 
     def place(self, key: bytes, record: Record, before: Record | None) -> None:
         """Store a record of the next revision under ``key``, whose record is ``before``."""
+        if before is None and self.flushed.unfinished:
+            self._free_flushed_among([key])
         self.table.put(key, record)
         self._record_change(record.mod_rev, key, before, SET)
 
@@ -221,6 +240,8 @@ class Keyspace:
     def expire(self, count_max: int) -> int:
         """Remove keys with a deadline up to ``time_ms``, the earliest first; return how many."""
         keys = self.deadlines.take_due(self.time_ms, count_max)
+        if self.flushed.unfinished:
+            keys = self._free_flushed_among(keys, has_entries=False)
         self._record_changes(keys, self.table.remove_all(keys, has_entries=False), EXPIRE)
         return len(keys)
 
@@ -230,6 +251,52 @@ class Keyspace:
         for key, before in with_progress(items):
             self.remove(key, before)
         self.close_revision()
+
+    def flush(
+        self, flush: LargeFlush, others: list[bytes], deleted: list[tuple[bytes, Record]]
+    ) -> None:
+        """Remove the keys of ``flush`` at the next revision, and leave their records in the table.
+
+        ``others`` are the remaining keys of its range, in order. Those in ``deleted`` go at once.
+        """
+        self._ordered.replace(flush.span, others)
+        self.add_flush(flush)
+        self.open_revision()
+        self.record_undone_change(flush.keys[0], DELETE)  # No revision is without a change.
+        for key, before in with_progress(deleted):
+            self.remove(key, before)
+        self.close_revision()
+        marked = [key for key in self.marks.numbers if key in flush.span]
+        self.marks.remove([key for key in marked if self.table.flush_of(key) is flush])
+        self.forget(self.flushed.forget_oldest())
+
+    def add_flush(self, flush: LargeFlush, *, is_finished: bool = False) -> None:
+        """Add a flush whose keys are not in the order of keys, or are not loaded yet."""
+        self.flushed.add(flush, is_finished=is_finished)
+        self._choose_lookups()
+
+    def free_flushed(self, count_max: int) -> None:
+        """Free the first keys of the oldest flush that still has some."""
+        flush = self.flushed.unfinished[0]
+        self._free(flush, [*islice(flush.keys, count_max)], has_entries=True)
+
+    def _free_flushed_among(
+        self, keys: Iterable[bytes], *, has_entries: bool = True
+    ) -> list[bytes]:
+        """Free those of ``keys`` that are flushed, and return the others."""
+        others = []
+        for key in keys:
+            if flush := self.table.flush_of(key):
+                self._free(flush, [key], has_entries=has_entries)
+            else:
+                others.append(key)
+        return others
+
+    def _free(self, flush: LargeFlush, keys: list[bytes], *, has_entries: bool) -> None:
+        self._report(keys, self.table.remove_records(keys, has_entries=has_entries))
+        self.flushed.remove(flush, keys)
+        if not flush.keys:
+            self._choose_lookups()
 
     def record_undone_change(self, key: bytes, kind: int) -> None:
         """Record a change of the next revision that was undone within it.
@@ -254,16 +321,19 @@ class Keyspace:
         if self.on_keys_changed is not None:
             self.on_keys_changed([key])
 
-    def _record_changes(self, keys: Sequence[bytes], replaced: Replaced, kind: int) -> None:
-        assert not self._open_rev, "each of these changes takes a revision"
-        if not keys:
-            return
+    def _report(self, keys: Sequence[bytes], replaced: Replaced) -> None:
         if self.observer is not None:
             for key, before in zip(keys, replaced.records, strict=True):
                 if before is not None:
                     self.observer.on_change(key, unpack(before))
         if self.on_keys_changed is not None:
             self.on_keys_changed(keys)
+
+    def _record_changes(self, keys: Sequence[bytes], replaced: Replaced, kind: int) -> None:
+        assert not self._open_rev, "each of these changes takes a revision"
+        if not keys:
+            return
+        self._report(keys, replaced)
         if self.marks.numbers:
             self.marks.remove(keys)
         first_rev = self.store_rev + 1
@@ -317,7 +387,7 @@ class Keyspace:
         """Return the number of keys in ``span``, with the differences of :meth:`undo` applied."""
         now = self._ordered.count_in(span)
         for key, record in differs.items():
-            now += (record is not None) - (key in self.table.packed)
+            now += (record is not None) - self.has(key)
         return now
 
     def scan(
@@ -333,7 +403,7 @@ class Keyspace:
             for key in keys:
                 yield key, unpack(records[key])
             return
-        gone_since = sorted((key for key in differs if key not in records), reverse=reverse)
+        gone_since = sorted((key for key in differs if not self.has(key)), reverse=reverse)
         for key in merge(keys, gone_since, reverse=reverse):
             record = differs[key] if key in differs else unpack(records[key])
             if record is not None:
@@ -342,13 +412,16 @@ class Keyspace:
     def read_after(self, cursor: bytes | None, count: int) -> tuple[list[bytes], list[Record]]:
         """Return the next ``count`` keys after ``cursor`` and their records; fewer at the end.
 
-        ``cursor`` None: from the first key.
+        ``cursor`` None: from the first key. Flushed keys are included until they are freed.
         """
         keys = self.keys_after(cursor, count)
+        for flush in self.flushed.unfinished:
+            flushed = islice(flush.keys.irange(cursor, None, (False, True)), count)
+            keys = sorted([*keys, *flushed])[:count]
         return keys, [unpack(self.table.packed[key]) for key in keys]
 
     def keys_after(self, cursor: bytes | None, count: int) -> list[bytes]:
-        """Like :meth:`read_after`, without the records."""
+        """Like :meth:`read_after`, without the records and without flushed keys."""
         return [*islice(self._ordered.irange(cursor, None, (False, True)), count)]
 
     def load_change(self, key: bytes, before: Record | None, rev: int, kind: int) -> None:

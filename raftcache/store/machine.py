@@ -16,7 +16,7 @@ from typing import Any, Final
 from ..common.progress import with_progress
 from ..errors import RaftCacheError
 from ..operations import PINNED_SUFFIX
-from . import exactly_once, job_claims, reads, transactions, writes
+from . import exactly_once, flushes, job_claims, reads, transactions, writes
 from .commands import (
     COMMAND_VERSION,
     READS,
@@ -45,6 +45,8 @@ from .watch_events import EventFeed
 
 EXPIRED_MAX: Final = 1_000
 """How many keys one entry expires, which bounds its duration; part of command version 2."""
+FREED_MAX: Final = 1_000
+"""How many flushed keys an entry without commands frees; part of command version 7."""
 
 _DONE: Final = ExpireResult(found=True)
 """The result of the servers' own commands, which nobody reads."""
@@ -128,8 +130,14 @@ class StateMachine:
 
     @property
     def has_overdue_keys(self) -> bool:
-        """Whether keys were due at the time of the last entry, and exceeded its maximum."""
-        return self.keyspace.deadlines.next_ms <= self.keyspace.time_ms
+        """Whether keys wait for an empty entry: flushed ones, or more than an entry expires."""
+        keyspace = self.keyspace
+        return keyspace.deadlines.next_ms <= keyspace.time_ms or keyspace.flushed.count > 0
+
+    @property
+    def has_flushed_keys(self) -> bool:
+        """Whether keys that a flush has removed still take memory."""
+        return self.keyspace.flushed.count > 0
 
     @property
     def command_version(self) -> int:
@@ -214,7 +222,10 @@ class StateMachine:
             # The results of reads within an entry must be the same on every server.
             context.now_ms = stamp_ms
         results: list[Result] = []
-        if commands and type(commands[0]) is Evict:
+        if not commands:
+            if keyspace.flushed.unfinished:
+                keyspace.free_flushed(FREED_MAX)
+        elif type(commands[0]) is Evict:
             evictions: list[Any] = [*takewhile(lambda op: type(op) is Evict, commands)]
             results += writes.evict_all(context, evictions)
             commands = commands[len(evictions) :]
@@ -353,6 +364,7 @@ _HANDLERS: Final[Mapping[type, Handler]] = {
     **writes.HANDLERS,
     **job_claims.HANDLERS,
     **transactions.HANDLERS,
+    **flushes.HANDLERS,
     **exactly_once.HANDLERS,
     RaiseVersion: _raise_version,
     Compact: _compact,

@@ -69,12 +69,16 @@ def get_range(context: ExecutionContext, query: Range, *, reverse: bool = False)
         return _too_large("this range")
     span = Span(query.start, query.end)
     at_rev = view.store_rev if query.at_rev is None else query.at_rev
-    if at_rev < view.oldest_rev and not _is_unchanged_before_history(context, span, at_rev):
+    flush_rev = 0 if query.at_rev is None else context.keyspace.flushed.last_rev_in(span, at_rev)
+    if flush_rev or (
+        at_rev < view.oldest_rev and not _is_unchanged_before_history(context, span, at_rev)
+    ):
+        oldest = max(view.oldest_rev, flush_rev)
         return Failure(
             "compacted",
-            f"revision {at_rev} is no longer kept, only {view.oldest_rev} and later: "
+            f"revision {at_rev} is no longer kept, only {oldest} and later: "
             "begin again, or continue without `at_rev` to see later changes",
-            oldest=view.oldest_rev,
+            oldest=oldest,
         )
     if at_rev > view.store_rev:
         return Failure(

@@ -184,6 +184,11 @@ class Span(msgspec.Struct, frozen=True, gc=False):
         """Return whether ``key`` is in the span."""
         return self.start <= key and (self.end is None or key < self.end)
 
+    def overlaps(self, other: "Span") -> bool:
+        """Return whether a key can be in both spans."""
+        first = max(self.start, other.start)
+        return first in self and first in other
+
 
 def state_digest(digest_sum: int, store_rev: int, time_ms: int = 0) -> int:
     """Return the digest of a state from the sum of its records and its version.

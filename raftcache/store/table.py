@@ -6,7 +6,7 @@ one key, and are written out for speed; tests compare them.
 
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
-from itertools import compress
+from itertools import compress, filterfalse
 from typing import Final, NamedTuple
 from zlib import crc32
 
@@ -14,6 +14,7 @@ from ..operations import PINNED_SUFFIX, REDIS_PREFIXES
 from .commands import Set, SetExpiring
 from .containers import BUCKET_MASK, SHARED, OrderedKeys, ShardedDict
 from .expiry import DeadlineIndex
+from .flushed_keys import FlushedKeys, LargeFlush
 from .job_index import JobIndex
 from .records import (
     COPIED_BYTES_MAX,
@@ -60,6 +61,8 @@ class RecordTable:
     def __init__(self, sessions: Sessions) -> None:
         self.packed: ShardedDict[Packed] = ShardedDict()
         self.ordered = OrderedKeys()
+        """The keys that exist. The others of ``packed`` are in ``flushed``."""
+        self.flushed = FlushedKeys()
         self.deadlines = DeadlineIndex(self.packed)
         self.jobs = JobIndex(self.packed)
         self.costs = memory_costs(1)
@@ -79,6 +82,25 @@ class RecordTable:
         """Return the record of ``key``, or None."""
         packed = self.packed.dicts[crc32(key[SHARED]) & BUCKET_MASK].get(key)
         return None if packed is None else unpack(packed)
+
+    def get_unflushed(self, key: bytes) -> Record | None:
+        """Like :meth:`get`, while there are flushed keys."""
+        record = self.get(key)
+        if record is None or self.flushed.flush_of(key, record.mod_rev, record.session):
+            return None
+        return record
+
+    def flush_of(self, key: bytes) -> LargeFlush | None:
+        """Return the flush that has removed ``key``; None: it exists, or has no record."""
+        record = self.get(key)
+        if record is None:
+            return None
+        return self.flushed.flush_of(key, record.mod_rev, record.session)
+
+    @property
+    def record_count(self) -> int:
+        """The number of records, with those of flushed keys."""
+        return len(self.ordered) + self.flushed.count
 
     @property
     def bound_bytes(self) -> int:
@@ -101,7 +123,7 @@ class RecordTable:
         """Return how many keys are neither bound nor pinned; if ``timed``, and also expire."""
         if timed:
             return len(self.deadlines) - self._bound_counts[True]
-        return len(self.ordered) - sum(self._bound_counts) - self._pinned_count
+        return self.record_count - sum(self._bound_counts) - self._pinned_count
 
     def summarize_unbound(self, keys: Iterable[bytes], *, timed: bool) -> list[KeySummary]:
         """Summarize those keys that exist and are not bound; if ``timed``, that also expire."""
@@ -109,6 +131,8 @@ class RecordTable:
         lasting = self.costs.of(1, 0)
         expiring = self.costs.of(1, 1)
         found = []
+        if self.flushed.unfinished:
+            keys = filterfalse(self.flush_of, keys)
         for key in keys:
             packed = dicts[crc32(key[SHARED]) & BUCKET_MASK].get(key)
             if packed is None:
@@ -227,6 +251,12 @@ class RecordTable:
 
     def remove_all(self, keys: Sequence[bytes], *, has_entries: bool = True) -> Replaced:
         """Remove distinct ``keys``, which exist; ``has_entries``: also from the deadlines."""
+        replaced = self.remove_records(keys, has_entries=has_entries)
+        self.ordered.remove_all(keys)
+        return replaced
+
+    def remove_records(self, keys: Sequence[bytes], *, has_entries: bool) -> Replaced:
+        """Like :meth:`remove_all`, but the order of keys is left to the caller."""
         dicts = self.packed.dicts
         befores, sizes = replaced = Replaced([], [])
         for key in keys:
@@ -236,7 +266,6 @@ class RecordTable:
                 self.deadlines.remove(entry_ms, key, run)
             befores.append(before)
             sizes.append(size)
-        self.ordered.remove_all(keys)
         return replaced
 
     def load(self, keys: list[bytes], columns: RecordColumns, digests: Sequence[int]) -> None:
@@ -251,7 +280,7 @@ class RecordTable:
             dicts[crc32(key[SHARED]) & BUCKET_MASK][key] = (
                 header + value if len(value) <= COPIED_BYTES_MAX else LargeRecord(header, value)
             )
-        self.ordered.append_sorted(keys)
+        self.ordered.append_sorted(self.flushed.load(keys, columns))
         self.digest_sum += sum(digests)
         all_keys = b"".join(keys)
         self.payload_bytes += len(all_keys) + sum(map(len, values))
@@ -280,8 +309,9 @@ class RecordTable:
         records_gone = self.packed.free(keys_max)
         deadlines_gone = self.deadlines.free(keys_max)
         jobs_gone = self.jobs.free(keys_max)
+        flushed_gone = self.flushed.free(keys_max)
         self.ordered.drop_greatest(keys_max)
-        return records_gone and deadlines_gone and jobs_gone and not len(self.ordered)
+        return records_gone and deadlines_gone and jobs_gone and flushed_gone and not self.ordered
 
     def _add(self, key: bytes, record: Record, digest: int | None = None) -> int:
         """Add a record to the totals; return its digest."""

@@ -85,15 +85,21 @@ class EventFeed:
 
     def past(self, from_rev: int) -> list[Change] | Failure:
         """Return all changes from ``from_rev`` on, or a failure if the history is shorter."""
-        oldest = self.oldest
-        if from_rev < oldest:
-            return Failure(
-                "compacted",
-                f"revision {from_rev} is no longer kept, only {oldest} and later: read what you "
-                "watch, and go on from its `at_rev` plus 1",
-                oldest=oldest,
-            )
+        if from_rev < self.oldest:
+            return _compacted(from_rev, self.oldest)
         return self._keyspace.history.changes_after(from_rev - 1)
+
+    def has_flushed_after(self, rev: int) -> bool:
+        """Return whether there was a large flush after a revision."""
+        flushes = self._keyspace.flushed.flushes
+        return bool(flushes) and flushes[-1].rev > rev
+
+    def flush_failure(self, watch: Watch, from_rev: int) -> Failure | None:
+        """Return a failure if a watch would miss the deletions of a large flush."""
+        if not self.has_flushed_after(from_rev - 1):
+            return None
+        rev = self._keyspace.flushed.last_rev_in(span_of(watch), from_rev - 1)
+        return _compacted(from_rev, max(rev + 1, self.oldest)) if rev else None
 
     def past_of(self, watch: Watch, from_rev: int) -> list[Change] | Failure:
         """Like :meth:`past`, for the keys of a watch, which may reach further back.
@@ -130,6 +136,15 @@ class EventFeed:
             after_of[key] = change.before
         found.reverse()
         return _cut(found, self.store_rev + 1, prev=watch.prev)
+
+
+def _compacted(from_rev: int, oldest: int) -> Failure:
+    return Failure(
+        "compacted",
+        f"revision {from_rev} is no longer kept, only {oldest} and later: read what you "
+        "watch, and go on from its `at_rev` plus 1",
+        oldest=oldest,
+    )
 
 
 def span_of(watch: Watch) -> Span:

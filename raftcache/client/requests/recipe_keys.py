@@ -15,20 +15,10 @@ _PATTERN: Final = re.compile(
     rb"|cached/[^/]+/[0-9a-f]{16}/"
 )
 """It may follow the prefix of any namespace."""
-DELAY_FOLDER: Final = b"lock-held/"
 JOB_COUNTER: Final = COUNTER
 IMPORT_PROGRESS: Final = b"state/import" + PINNED_SUFFIX
 """A queue has this key while `import` writes it, and after that was interrupted."""
 _QUEUE: Final = re.compile(rb"queue//?[^/]+/\Z")
-
-
-def is_delay_key(key: bytes, stored: bytes) -> bool:
-    """Return whether a whole key tells the next holder of a lock that it has to wait.
-
-    Its value is the key of the last holder, in the same namespace.
-    """
-    starts = [match.start() for match in re.finditer(DELAY_FOLDER, key)]
-    return any(stored.startswith(key[:start] + b"lock/") for start in starts)
 
 
 def queue_of(key: bytes) -> bytes:

@@ -1,7 +1,7 @@
 """Starts the expiry of keys and sessions while nobody writes.
 
 The store expires what is due whenever it applies an entry with a time stamp. If no write provides
-one, the leader proposes an empty entry.
+one, the leader proposes an empty entry. Such entries also free the keys of a large flush.
 """
 
 from ...raft.configuration import has_quorum
@@ -37,6 +37,8 @@ class Expiry:
         self._time.on_tick()
         if not self._is_active():
             return
+        if store.has_flushed_keys:
+            node.scheduler.wake_at_tick(Task.CLOCK)
         self._rest_ticks = max(0, self._rest_ticks - node.scheduler.take_ticks(Task.CLOCK))
         if self._must_expire_keys():
             self._expiry_index = self._time.propose([])
@@ -68,7 +70,7 @@ class Expiry:
         """
         store = self._node.store
         now_ms = self._time.now_ms
-        deadline_ms = store.next_deadline_ms
+        deadline_ms = store.time_ms if store.has_flushed_keys else store.next_deadline_ms
         if store.time_ms + STAMP_MS <= now_ms < deadline_ms and store.has_delayed_jobs:
             deadline_ms = now_ms
         if deadline_ms == NEVER or deadline_ms > now_ms or not self._node.raft.accepts_proposals:

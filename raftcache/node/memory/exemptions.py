@@ -17,6 +17,7 @@ from ...store.commands import (
     DeleteRange,
     DeleteUnbound,
     Fenced,
+    Flush,
     Group,
     IdempotentCommand,
     Set,
@@ -32,7 +33,7 @@ from .rewrites import Rewrites
 LOCK_VALUE_BYTES_MAX: Final = 1024
 """A bound key with a longer value is data, and no lock."""
 
-_DELETING: Final = frozenset({Delete, DeleteRange, DeleteUnbound})
+_DELETING: Final = frozenset({Delete, DeleteRange, DeleteUnbound, Flush})
 _ATOMIC: Final = frozenset({Txn, Group, Copy})
 
 

@@ -16,7 +16,7 @@ import msgspec
 
 from raftcache.raft.types import Entry, EntryKind
 from raftcache.store import commands as c
-from raftcache.store import machine
+from raftcache.store import flushes, machine
 from raftcache.store.machine import StateMachine
 from raftcache.store.records import Span
 from raftcache.store.sessions import Sessions
@@ -31,6 +31,11 @@ _NUMBER: Final = re.compile(rb"0|-?[1-9][0-9]*")
 JOBS_EXAMINED: Final = 20
 _JOB_DATA: Final = re.compile(rb"(.*queue/.*/)data/([0-9]{19})~pinned")
 _JOB_REST: Final = (b"errors/%b~pinned", b"state/claims/%b")
+_SPECIAL: Final = {
+    False: re.compile(rb"(last|queue/.*/(data|errors|state/jobs)/[0-9]{19})~pinned\Z"),
+    True: re.compile(rb"~pinned\Z|lock-held/"),
+}
+"""The keys that a flush frees at once, by whether it keeps recipes."""
 _SPACES: Final = b" \t\n\r"
 """The digits of the end of a job's delay, which follows its attempts."""
 _SIGNS: Final[dict[str, Callable[[Any, Any], bool]]] = {"=": eq, "!=": ne, "<": lt, ">": gt}
@@ -83,6 +88,11 @@ class ModelStore:
         self.events: list[Event] = []
         """All changes since the start, in order."""
         self.marks: dict[bytes, int] = {}
+        self.flushed: dict[bytes, ModelValue] = {}
+        """The keys that large flushes have removed, in the order in which they are freed."""
+        self.flush_revs: list[int] = []
+        """The revisions of these flushes."""
+        self._flush_of: dict[bytes, int] = {}
         self._last_mark = 0
         self._version = 1
         self._limits = Sessions().limits
@@ -114,6 +124,7 @@ class ModelStore:
             c.Touch: self._touch,
             c.Evict: self._evict,
             **dict.fromkeys((c.DeleteRange, c.DeleteUnbound), self._delete_range),
+            c.Flush: self._flush,
             c.Fenced: self._fenced,
             c.Batch: self._batch,
             c.Txn: self._txn,
@@ -146,6 +157,8 @@ class ModelStore:
         for key in sorted({*self.keys, *held}):
             mine, its = self.keys.get(key), held.get(key)
             assert mine == its, f"{where}: under {key!r} {mine}, not {its}"
+        unfreed = [key for flush in keyspace.flushed.unfinished for key in flush.keys]
+        assert [*self.flushed] == unfreed, f"{where}: flushed {[*self.flushed]}, not {unfreed}"
         marks = keyspace.marks.numbers
         assert [*self.marks.items()] == [*marks.items()], f"{where}: {self.marks}, not {marks}"
         mine_too, its_too = dict(self._session_states()), dict(_sessions_of(keyspace.sessions))
@@ -164,6 +177,8 @@ class ModelStore:
         if stamp_ms is not None:
             self.time_ms = stamp_ms
             self._expire_due()
+        if not commands:
+            self._free_flushed()
         going = {inner.key for inner in commands if isinstance(inner, c.Evict)}
         for command in commands:
             _check_not_evicted(command, going)
@@ -229,11 +244,12 @@ class ModelStore:
                 room -= 1 + self._end(number, "expire")
         due = sorted(
             (record.deadline_ms, key)
-            for key, record in self.keys.items()
+            for key, record in (self.keys | self.flushed).items()
             if record.deadline_ms and record.deadline_ms <= self.time_ms
         )
         for _, key in due[: max(0, room)]:
-            self._remove(key, "expire")
+            if self.flushed.pop(key, None) is None:
+                self._remove(key, "expire")
 
     def _end(self, session: int, kind: str) -> int:
         """End a session; return how many keys were bound to it."""
@@ -443,9 +459,43 @@ class ModelStore:
             for key in found:
                 self._remove(key)
 
+    def _flush(self, command: c.Flush) -> None:
+        start, end = command.start, command.end
+        found = sorted(key for key in self.keys if start <= key and (end is None or key < end))
+        removed = {key: self.keys[key] for key in found if not self._is_kept(key, command.keep)}
+        with self._one_revision():
+            for key in removed:
+                self._remove(key)
+        ordinary = {
+            key: record
+            for key, record in removed.items()
+            if not record.session and not _SPECIAL[command.keep == "recipes"].search(key)
+        }
+        if ordinary and len(removed) > flushes.LISTED_MAX:
+            self.flushed |= ordinary
+            self.flush_revs.append(self.rev)
+            self._flush_of |= dict.fromkeys(ordinary, self.rev)
+
+    def _is_kept(self, key: bytes, keep: c.FlushKeeps) -> bool:
+        record = self.keys[key]
+        namespace, folder, _ = key.partition(b"lock-held/")
+        is_delay = bool(folder) and record.value.startswith(namespace + b"lock/")
+        is_pinned = key.endswith(b"~pinned") and not record.deadline_ms
+        is_bound = record.session > 0
+        kept = {"nothing": False, "bound": is_bound, "recipes": is_bound or is_pinned or is_delay}
+        return kept[keep]
+
+    def _free_flushed(self) -> None:
+        """Free the first keys of the oldest flush."""
+        first = [*self.flushed][: machine.FREED_MAX]
+        for key in first:
+            if self._flush_of[key] == self._flush_of[first[0]]:
+                del self.flushed[key]
+
     def _txn(self, command: c.Txn) -> None:
         branch = command.then if all(map(self._holds, command.compares)) else command.otherwise
         saved = (self.rev, dict(self.keys), dict(self.marks), len(self.events))
+        flushed = dict(self.flushed)
         try:
             with self._one_revision():
                 for op in branch:
@@ -454,6 +504,8 @@ class ModelStore:
             self.rev, self.keys, self.marks, count = saved
             del self.events[count:]
             raise
+        finally:  # A key that it has written and deleted again was never stored.
+            self.flushed = {key: flushed[key] for key in flushed if key not in self.keys}
 
     def _holds(self, compare: c.Compare) -> bool:
         record = self.keys.get(compare.key)
@@ -472,6 +524,7 @@ class ModelStore:
         rev = self._next_rev()
         create_rev, version = (rev, 1) if before is None else (before[2], before[3] + 1)
         self.keys[key] = ModelValue(value, rev, create_rev, version, deadline_ms, ttl_ms, session)
+        self.flushed.pop(key, None)
         self._add_event("set", key, value, before)
 
     def _remove(self, key: bytes, kind: str = "delete") -> None:

@@ -49,6 +49,13 @@ PLAIN_KEYS: Final = {
     "incr_overflow": (),
 }
 """The kinds of requests of clients without a session, with the keys that are drawn for them."""
+_DELETIONS: Final[tuple[Fields, ...]] = (
+    {},
+    {"flush": True},
+    {"flush": True, "keep_bound": True},
+    {"flush": True, "keep_recipes": True},
+)
+"""The options of a ``delete_range``."""
 SESSION_KEYS: Final = {
     "incr": COUNTERS,
     "set": REGISTERS,
@@ -136,6 +143,8 @@ class SimulatedRequests(RequestGenerator):
         if kind == "delete_range":
             key = random.choice((key, "mixed-"))
         op, request = self.draw(kind, key, lambda: value)
+        if key == "mixed-":
+            request["flush"] = True
         if kind == "ttl":
             request["sliding"] = random.random() < 0.5
         return op, request
@@ -181,7 +190,8 @@ class SimulatedRequests(RequestGenerator):
         if number < 0.15:
             return "txn", self._untracked_txn()
         if number < 0.2:
-            return "delete_range", {"prefix": random.choice(("loose-", random.choice(UNTRACKED)))}
+            prefix = random.choice(("loose-", random.choice(UNTRACKED)))
+            return "delete_range", {"prefix": prefix, **_DELETIONS[int(number * 1_000) % 4]}
         op, request = self._untracked_write()
         if op == "set" and random.random() < 0.4:
             request["bind"] = True

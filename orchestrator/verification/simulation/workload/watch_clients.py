@@ -92,7 +92,8 @@ class WatchClient(SimulatedClient):
             self._take(self.cluster.ask(node, "watch", **self._watch(0)), floor_rev)
         for answer in self._early:
             self._compare(answer)
-        oldest = self._machine.feed.oldest
+        flush_rev = max(self.cluster.checks.model.flush_revs, default=0)
+        oldest = max(self._machine.feed.oldest, flush_rev + 1)
         assert self._oldest <= oldest, f"the oldest revision is {oldest}, not {self._oldest}"
 
     def _watch(self, wait_ms: int) -> dict[str, Any]:

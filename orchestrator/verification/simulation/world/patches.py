@@ -18,7 +18,7 @@ from unittest.mock import patch
 from raftcache.node.requests import log_entries, router, watches
 from raftcache.node.retransmissions import decoder
 from raftcache.settings import Limits
-from raftcache.store import machine, session_replies, sessions, watch_events
+from raftcache.store import flushes, machine, session_replies, sessions, watch_events
 from raftcache.store.context import StoreLimits
 from raftcache.store.sessions import SessionLimits
 from raftcache.store.snapshots import reader
@@ -28,6 +28,8 @@ from ..profile import Profile
 _SMALL_LIMITS: Final[tuple[tuple[Any, str, int | Callable[..., Any]], ...]] = (
     (sessions, "SessionLimits", partial(SessionLimits, sessions=3, answer_bytes=200, bound_keys=2)),
     (machine, "EXPIRED_MAX", 1),
+    (machine, "FREED_MAX", 1),
+    (flushes, "LISTED_MAX", 1),
     (watch_events, "EVENTS_BYTES_MAX", 300),
     (watches, "WATCHES_MAX", 3),
     (watches, "TURN_COST_MAX", 5),
