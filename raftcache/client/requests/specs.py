@@ -54,6 +54,8 @@ class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
     """The only endpoint that may answer. None: any."""
     joins: bool = False
     """Whether the request can be sent in a batch with others."""
+    reconnects: bool = True
+    """False: the call fails as soon as its connection is refused or lost."""
 
     @property
     def any_node(self) -> bool:

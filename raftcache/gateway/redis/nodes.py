@@ -4,17 +4,42 @@ import asyncio
 import math
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
 from typing import Final
 
 from ...client import AsyncClient
 from ...client.raw import Fields, ask_node
-from ...errors import Forbidden, RequestError
+from ...errors import Forbidden, RequestError, Unreachable
 from ..settings import NodeAddress, Settings
 from .backend import PARTIAL_REFUSALS, Backend
 from .replies import ReplyError
 
 GRACE_SECONDS: Final = 0.4
 """After one node has answered, others are awaited only until they have been silent that long."""
+SKIP_SECONDS: Final = 1.0
+"""After its connection has failed, a node is asked this long only if a majority needs it."""
+RETRY_SECONDS: Final = 0.1
+
+
+@dataclass(slots=True)
+class _Question:
+    """A request for several nodes, and their replies so far."""
+
+    op: str
+    fields: Fields
+    deadline: float
+    replies_wanted: float
+    replies: dict[str, Fields] = field(default_factory=dict)
+    """By node, because several endpoints may lead to one."""
+    has_answer: bool = False
+    """Whether a node has replied, or has refused the request."""
+
+    def add(self, reply: Fields | RequestError) -> None:
+        if isinstance(reply, dict):
+            self.replies[reply["node"]] = reply
+        elif isinstance(reply, Forbidden):
+            raise ReplyError(f"ERR the credential of the gateway is refused ({reply})")
+        self.has_answer |= isinstance(reply, (dict, *PARTIAL_REFUSALS))
 
 
 class Nodes:
@@ -28,13 +53,15 @@ class Nodes:
         self.backend = backend
         self._seeds = settings.seeds
         self.use(settings.nodes)
-        self._client = AsyncClient(self._endpoints, exactly_once=False, key=settings.key)
+        self._client = AsyncClient(self.endpoints, exactly_once=False, key=settings.key)
         self._silent_since: dict[str, float] = {}
+        self._failed_until: dict[str, float] = {}
 
     def use(self, nodes: Sequence[NodeAddress]) -> None:
         """Ask these nodes from now on."""
         self.count = len(nodes)
-        self._endpoints = [*dict.fromkeys([*(node.client for node in nodes), *self._seeds])]
+        self.majority = self.count // 2 + 1
+        self.endpoints = [*dict.fromkeys([*(node.client for node in nodes), *self._seeds])]
 
     async def close(self) -> None:
         """Close the connections."""
@@ -56,39 +83,52 @@ class Nodes:
         self, op: str, fields: Fields, *, of_all: bool = False, is_urgent: bool = False
     ) -> list[Fields] | None:
         """Like :meth:`ask`; None if no node answers in time, which ``is_urgent`` makes short."""
-        seconds = GRACE_SECONDS if is_urgent else self.backend.seconds
         now = time.monotonic()
-        replies = dict[str, Fields]()
+        deadline = now + (GRACE_SECONDS if is_urgent else self.backend.seconds)
+        question = _Question(op, fields, deadline, math.inf if of_all else self.majority)
+        failed = [name for name in self.endpoints if self._failed_until.get(name, 0) > now]
+        await self._collect(question, [name for name in self.endpoints if name not in failed])
+        if len(question.replies) < self.majority:  # One of them may be back.
+            await self._collect(question, failed)
+        while not question.has_answer and time.monotonic() + RETRY_SECONDS < deadline:
+            await asyncio.sleep(RETRY_SECONDS)
+            await self._collect(question, self.endpoints)
+        return [*question.replies.values()] if question.has_answer else None
+
+    async def _collect(self, question: _Question, endpoints: list[str]) -> None:
+        """Ask these endpoints once, and wait until the question has enough replies."""
+        now = time.monotonic()
         waiting = {
-            self.backend.start(self._ask_one(endpoint, op, fields)): (
+            self.backend.start(self.ask_one(endpoint, question.op, question.fields)): (
                 self._silent_since.setdefault(endpoint, now) + GRACE_SECONDS
             )
-            for endpoint in self._endpoints
+            for endpoint in endpoints
         }
-        has_answer = False
-        while waiting and (of_all or len(replies) <= self.count // 2):
-            left = (max(waiting.values()) if has_answer else now + seconds) - time.monotonic()
+        while waiting and len(question.replies) < question.replies_wanted:
+            end = max(waiting.values()) if question.has_answer else question.deadline
+            left = end - time.monotonic()
             done, _ = await asyncio.wait(waiting, timeout=left, return_when=asyncio.FIRST_COMPLETED)
             if not done:
                 break
             for task in done:
                 del waiting[task]
-                if isinstance(reply := task.result(), dict):
-                    replies[reply["node"]] = reply
-                elif isinstance(reply, Forbidden):
-                    raise ReplyError(f"ERR the credential of the gateway is refused ({reply})")
-                has_answer |= isinstance(reply, (dict, *PARTIAL_REFUSALS))
-        return [*replies.values()] if has_answer else None
+                question.add(task.result())
 
-    async def _ask_one(self, endpoint: str, op: str, fields: Fields) -> Fields | RequestError:
+    async def ask_one(self, endpoint: str, op: str, fields: Fields) -> Fields | RequestError:
+        """Return the reply of one node, or the error. A failed connection is not tried again."""
         reply: Fields | RequestError
         try:
-            reply = await ask_node(self._client, endpoint, op, fields, self.backend.seconds)
+            reply = await ask_node(
+                self._client, endpoint, op, fields, self.backend.seconds, reconnects=False
+            )
         except (Forbidden, *PARTIAL_REFUSALS) as refusal:
             # Compatibility with 0.1.0: its nodes refuse to share cursors and scripts.
             reply = refusal
         except RequestError as error:
+            if isinstance(error, Unreachable):
+                self._failed_until[endpoint] = time.monotonic() + SKIP_SECONDS
             return error
+        self._failed_until.pop(endpoint, None)
         self._silent_since.pop(endpoint, None)
         return reply
 

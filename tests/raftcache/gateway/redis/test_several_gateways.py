@@ -1,12 +1,15 @@
 """Gateways of one cluster behave like one server."""
 
 import hashlib
+import socket
 from itertools import cycle
 
 import pytest
 import redis
 
 from raftcache import Client
+from raftcache.client.requests.routing import RoutedCall
+from raftcache.gateway.redis import nodes as asking
 from raftcache.gateway.redis.scripts import sources
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Store
@@ -122,6 +125,34 @@ def test_with_nodes_of_an_earlier_release_each_gateway_has_its_own(connect):
         assert client.script_exists(client.script_load(SCRIPT)) == [True]
         assert client.script_flush()
         assert client.script_exists(DIGEST) == [False]
+
+
+@pytest.mark.parametrize(
+    "command", [("SCAN", 0, "COUNT", 1), ("SCRIPT", "LOAD", SCRIPT), ("INFO",)]
+)
+def test_a_dead_node_is_not_asked_again_for_each_command(connect, monkeypatch, command):
+    monkeypatch.setattr(asking, "SKIP_SECONDS", BOUND_S)
+    attempts = []
+    send_to = RoutedCall.send_to
+
+    def count(call, endpoint, now_ms):
+        attempts.append(call.pinned)
+        return send_to(call, endpoint, now_ms)
+
+    monkeypatch.setattr(RoutedCall, "send_to", count)
+    with MemoryNode() as living, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        dead = f"tcp://127.0.0.1:{closed.getsockname()[1]}"
+        client = connect([living.endpoint], seeds=(dead,))
+        client.mset(dict.fromkeys(NAMES, 1))
+        client.info()
+        attempts.clear()
+
+        for _ in range(20):
+            client.execute_command(*command)
+
+    assert attempts.count(living.endpoint) >= 20
+    assert dead not in attempts
 
 
 @pytest.mark.processes
