@@ -614,15 +614,15 @@ class Commands(
     def clear(self, *, timeout: Seconds | None = None) -> int:
         """Delete all keys of this namespace, or of the cluster, and return their number.
 
-        Bound and pinned keys stay, so locks and work queues are not affected. It is not atomic:
-        there are as many requests as needed, ``timeout`` applies to each, and keys that are written
-        meanwhile may stay.
+        Bound and pinned keys stay, so locks and work queues are not affected. The others vanish at
+        one revision. While a node runs an earlier release, they are deleted in parts, and
+        ``timeout`` applies to each.
 
         Raises:
             DefiniteError: No key was deleted.
             IndefiniteError: Some keys may have been deleted. The call can be repeated.
         """
-        return self._run(Clearing(self._prefix, self._seconds(timeout)).run())
+        return self._run(Clearing(b"", "recipes", self._seconds(timeout), self._prefix).run())
 
     def flush(self, *, timeout: Seconds | None = None) -> None:
         """Wait until each earlier write with ``wait=False`` is done or has failed."""

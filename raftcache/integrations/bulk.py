@@ -6,13 +6,11 @@ the others from being stored, and a cluster has no transactions until all its no
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from typing import Final
 
 from ..client import Client, Delete, Set
+from ..client.requests.clearing import Clearing
 from ..client.requests.steps import REQUESTS
-from ..errors import REFUSALS, DefiniteError, TooLarge
-
-_PAGE: Final = 10_000
+from ..errors import REFUSALS, DefiniteError
 
 
 def store(
@@ -63,14 +61,4 @@ def delete(client: Client[bytes], names: Iterable[bytes]) -> None:
 
 def delete_prefix(client: Client[bytes], prefix: bytes) -> None:
     """Delete all keys with a prefix."""
-    try:
-        client.delete_range(prefix)
-    except TooLarge:  # More than one request may delete.
-        names: list[bytes] = []
-        more = True
-        while more:
-            after = names[-1] if names else None
-            page = client.range(prefix, limit=_PAGE, keys_only=True, after=after)
-            names = [item.key for item in page.items]
-            more = page.more
-            delete(client, names)
+    client._run(Clearing(prefix, "nothing", client._seconds(None)).run())  # noqa: SLF001

@@ -17,7 +17,7 @@ from raftcache.limits import TTL_MS_MAX
 from ...admin.cluster import ClusterInfo
 from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient
 from ...display import counted
-from ...errors import EXIT_CHECK_FAILED, EXIT_OK, OrchestratorError, UsageError
+from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
 from ...units import parse_duration_ms
 from ..command import CommandCall, argument, command, exclusive, switch, to_seconds
 from ..console import Console, as_json_value, closed_streams, one_line, printable
@@ -197,7 +197,7 @@ def _stdin() -> bytes:
 def run_delete(call: CommandCall) -> int:
     """Delete a key, or all keys with a prefix.
 
-    More than 10,000 keys are deleted in several steps. Exit code 1 if there was none.
+    Exit code 1 if there was none.
 
     Examples:
         bin/cluster delete greeting
@@ -226,15 +226,12 @@ def _delete_prefix(call: CommandCall) -> int:
         raise UsageError("--if-rev is for a single key")
     if not options.prefix:
         raise UsageError("--prefix has at least 1 byte", hint=f"{PROGRAM} up --wipe   empties all")
-    deleted = 0
+
+    def on_interrupted(count: int) -> None:
+        call.console.note(f"{count:,} keys were deleted before the following error")
+
     with _client(call) as client:
-        try:
-            for count in client.delete_prefix(os.fsencode(options.prefix)):
-                deleted += count
-        except OrchestratorError:
-            if deleted:
-                call.console.note(f"{deleted:,} keys were deleted before the following error")
-            raise
+        deleted = client.delete_prefix(os.fsencode(options.prefix), on_interrupted)
     call.console.say(f"deleted {counted(deleted, 'key')}")
     call.console.document(deleted=deleted)
     return EXIT_OK if deleted else EXIT_CHECK_FAILED

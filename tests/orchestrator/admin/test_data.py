@@ -222,8 +222,6 @@ def test_keys_are_deleted_although_the_leader_changes_meanwhile(stack: ExitStack
     deletions: list[Request] = []
 
     def loses_the_first_answer(_node: FakeNode, request: Request) -> Fields:
-        if request["op"] == "range":
-            return {"count": 3}
         if request["op"] != "delete_range":
             return {"session": 7, "ttl_ms": 60_000}
         deletions.append(request)
@@ -231,7 +229,7 @@ def test_keys_are_deleted_although_the_leader_changes_meanwhile(stack: ExitStack
 
     client = client_of(stack, nodes_of(stack, loses_the_first_answer))
 
-    assert [*client.delete_prefix(b"a")] == [3]
+    assert client.delete_prefix(b"a", print) == 3
     assert [(request["session"], request["seq"]) for request in deletions] == [(7, 1), (7, 1)]
 
 
@@ -255,7 +253,7 @@ def test_the_outcome_of_a_deletion_by_prefix_is_unknown_if_the_cluster_stops(sta
         return node.die() if request["op"] == "delete_range" else {"session": 7, "count": 3}
 
     with pytest.raises(OutcomeUnknown, match="some keys may have been deleted"):
-        next(client_of(stack, nodes_of(stack, dies_while_deleting)).delete_prefix(b"a"))
+        client_of(stack, nodes_of(stack, dies_while_deleting)).delete_prefix(b"a", print)
 
 
 def test_a_refused_first_page_is_not_requested_again(stack):
@@ -340,24 +338,28 @@ def test_the_answer_to_a_request_that_was_given_up_is_not_that_of_the_next(
     assert client.get(b"second") == b"second"
 
 
-def test_many_keys_are_deleted_page_by_page(stack, monkeypatch):
-    monkeypatch.setattr("orchestrator.admin.data.client.DELETED_AT_ONCE", 9)
+@pytest.mark.parametrize("error", ["unsupported", "too_large"])
+def test_many_keys_are_deleted_page_by_page_if_a_flush_is_refused(stack, error):
     paged = PagedKeys()
+    last_seq = 99
 
     def answer(node: FakeNode, request: Request) -> Fields:
         if "limit" in request:
             return paged(node, request)
-        return {"session": 7, "count": 10, "deleted": 1}
+        if request["op"] == "delete_range":
+            return refusal(error if "flush" in request else "too_large")
+        if any(operation["seq"] > last_seq for operation in request.get("ops", ())):
+            return refusal("no_space")
+        return {"session": 7, "results": [{"ok": True, "deleted": 1}] * len(request.get("ops", ()))}
 
-    [node] = nodes_of(stack, answer)
+    client = client_of(stack, nodes_of(stack, answer))
+    counts: list[int] = []
 
-    assert len([*client_of(stack, [node]).delete_prefix(b"a")]) == 4
-    assert [(one["seq"], one["start"], one["end"]) for one in node.requests if "seq" in one] == [
-        (1, b"a0", b"a2\0"),
-        (2, b"a3", b"a5\0"),
-        (3, b"a6", b"a8\0"),
-        (4, b"a9", b"a9\0"),
-    ]
+    assert client.delete_prefix(b"a", counts.append) == 10
+    last_seq = 5
+    with pytest.raises(OutcomeUnknown):
+        client.delete_prefix(b"a", counts.append)
+    assert counts == [3]
 
 
 def test_the_commands_for_data_do_not_import_asyncio() -> None:

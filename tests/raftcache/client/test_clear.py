@@ -2,11 +2,12 @@
 
 import pytest
 
-from raftcache.client import Client, Forbidden, OutcomeUnknown
+from raftcache.client import Client, Forbidden, NearCache, OutcomeUnknown
 from raftcache.client.requests import clearing
+from raftcache.store import flushes
 from tests.support.fake_node import refusal
 from tests.support.memory_node import MemoryNode
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
 ONCE = pytest.mark.parametrize(("kind", "variant"), [("sync", "namespace")])
 
@@ -14,6 +15,7 @@ ONCE = pytest.mark.parametrize(("kind", "variant"), [("sync", "namespace")])
 class Node(MemoryNode):
     """``before`` is called with each request, and may return the reply instead."""
 
+    has_flushes = False
     is_old = False
     """Whether it answers like the first release, without ``keep_bound`` and lifetimes in pages."""
 
@@ -24,6 +26,8 @@ class Node(MemoryNode):
         self.edit = self._edit
 
     def _serve_as_release(self, request):
+        if "flush" in request and not self.has_flushes:
+            return refusal("unsupported")
         if self.is_old and any("keep_bound" in op for op in request.get("ops", ())):
             return {"results": [refusal("unsupported")] * len(request["ops"])}
         return self._serve(request)
@@ -40,9 +44,9 @@ def node():
         yield made
 
 
-@pytest.fixture(params=["new nodes", "old nodes"])
+@pytest.fixture(params=["without flushes", "first release"])
 def release(request, node):
-    node.is_old = request.param == "old nodes"
+    node.is_old = request.param == "first release"
 
 
 @pytest.fixture
@@ -56,7 +60,12 @@ def _small_pages(monkeypatch):
     monkeypatch.setattr(clearing, "PAGE_KEYS", 4)
 
 
-def test_only_bound_and_pinned_keys_and_those_of_delays_stay(client, release):
+@pytest.mark.parametrize("nodes", ["small flush", "large flush", "no flush", "first release"])
+def test_only_bound_and_pinned_keys_and_those_of_delays_stay(client, node, nodes, monkeypatch):
+    node.has_flushes = nodes in ("small flush", "large flush")
+    node.is_old = nodes == "first release"
+    if nodes == "large flush":
+        monkeypatch.setattr(flushes, "LISTED_MAX", 2)
     client.set("bound", "", bind=True)
     client.set("kept~pinned", "")
     client.recipe("WorkQueue", "mail").put_many(["job"] * 3)
@@ -75,11 +84,26 @@ def test_only_bound_and_pinned_keys_and_those_of_delays_stay(client, release):
 
 
 @ONCE
-def test_other_namespaces_stay_and_a_key_that_expires_is_not_pinned(client, other):
+@pytest.mark.parametrize("has_flushes", [True, False])
+def test_other_namespaces_stay_and_a_key_that_expires_is_not_pinned(
+    client, node, other, has_flushes
+):
+    node.has_flushes = has_flushes
     other.set_many({"shop": "", "shop0": ""})
     client.set("a~pinned", "", ttl=600)
     assert (client.clear(), client.clear()) == (1, 0)
     assert [*other.keys()] == [b"shop", b"shop0"]
+
+
+@ONCE
+def test_a_near_cache_forgets_the_keys_of_a_large_flush(client, node, other, monkeypatch):
+    node.has_flushes = True
+    monkeypatch.setattr(flushes, "LISTED_MAX", 2)
+    client.set_many(dict.fromkeys("abcdef", "old"))
+    with NearCache(other, "shop/", max_age=BOUND_S * 2) as near:
+        wait_until(lambda: near.get("shop/f") == b"old" and near.stats().hits)
+        assert client.clear() == 6
+        wait_until(lambda: near.get("shop/f") is None)
 
 
 @ONCE
@@ -92,7 +116,7 @@ def test_keys_that_are_written_after_the_listing(client, other, release, monkeyp
     ]
 
     def write_first(spec, timeout):
-        if spec.kind.value == "mutation":
+        if spec.op == "batch" and spec.kind.value == "mutation":
             writes.pop()() if writes else None
         return perform(spec, timeout)
 

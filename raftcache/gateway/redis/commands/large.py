@@ -8,7 +8,7 @@ from ....client.raw import Fields
 from ....errors import Compacted, DefiniteError, RequestError, TooLarge
 from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX
 from ..backend import OPERATIONS_MAX, Backend, is_cut_short
-from ..replies import OK, Reply, ReplyError
+from ..replies import Reply, ReplyError
 from .databases import Database
 from .listing import names_in
 from .patterns import Pattern
@@ -147,18 +147,7 @@ async def _all_keys(
         if not result["more"]:
             return found
         operation["after"] = result["items"][-1]["key"]
-        if "at_rev" in result:  # It is missing during a flush.
-            operation["at_rev"] = result["at_rev"]
-
-
-async def flush(backend: Backend, plan: Plan, _database: Database, _: Arguments) -> Reply:
-    """Execute ``FLUSHDB`` or ``FLUSHALL``."""
-    if error := await backend.flushes.flush(plan.operations):
-        raise ReplyError(
-            "UNCERTAIN the flush was interrupted. This gateway shows no old keys and goes on"
-            f" deleting them, but others still show some: repeat it to be sure ({error})"
-        )
-    return OK
+        operation["at_rev"] = result["at_rev"]
 
 
 def partly_done(what: str, error: RequestError) -> ReplyError:

@@ -5,7 +5,7 @@ and a script. Operations and results are the maps of docs/reference/protocol.md.
 """
 
 import re
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
@@ -137,3 +137,10 @@ def numbered(database: Database, argument: bytes) -> Database:
             f"ERR value is out of range, value must between {-(2**31)} and {2**31 - 1}"
         )
     return Database(number, database.shared)
+
+
+def keys_of(operations: Iterable[Fields]) -> Iterator[bytes]:
+    """Yield the keys of operations, and of the operations and conditions in them."""
+    for operation in operations:
+        yield from (operation[name] for name in ("key", "target") if name in operation)
+        yield from keys_of((*operation.get("compare", ()), *operation.get("do", ())))

@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from ..replies import ReplyError
-from . import expiry, keys, large, listing, strings
+from . import expiry, flush, keys, large, listing, strings
 from .plans import Arguments, Planner, wrong_arity
 from .unsupported import refusal
 
@@ -90,8 +90,8 @@ _TABLE: Final = (
     Command("pttl", 2, _READ, *_ONE, partial(expiry.ttl, b"PX")),
     Command("ttl", 2, _READ, *_ONE, partial(expiry.ttl, b"EX")),
     Command("dbsize", 1, _READ, *_NONE, listing.dbsize),
-    Command("flushall", -1, _WRITE, *_NONE, listing.flush, large.flush),
-    Command("flushdb", -1, _WRITE, *_NONE, listing.flush, large.flush),
+    Command("flushall", -1, _WRITE, *_NONE, listing.flush, flush.run),
+    Command("flushdb", -1, _WRITE, *_NONE, listing.flush, flush.run),
     Command("keys", 2, _READ, *_NONE, listing.keys, large.keys),
     Command("randomkey", 1, _READ, *_NONE, listing.randomkey),
     Command("scan", -2, _READ, *_NONE, listing.scan),

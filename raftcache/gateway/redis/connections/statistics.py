@@ -37,7 +37,7 @@ class Statistics:
 
     async def _ask(self) -> None:
         backend = self._nodes.backend
-        try:  # Not `backend.request`: during a flush, that would list the keys to count them.
+        try:
             reply = await request(
                 backend.client, "batch", {"ops": _COUNTS}, Kind.READ, backend.seconds
             )

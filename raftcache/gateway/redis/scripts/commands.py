@@ -12,10 +12,9 @@ from ...access.roles import Role
 from ..backend import Backend
 from ..commands.databases import Database, Shared
 from ..commands.large import SMALL_OPERATIONS
-from ..commands.plans import Arguments, Plan, constant, integer, name_of, numbered
+from ..commands.plans import Arguments, Plan, constant, integer, keys_of, name_of, numbered
 from ..commands.table import COMMANDS, command_of
 from ..commands.unsupported import refusal
-from ..flushes import keys_of
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
 from .commits import TOO_LATE, ScratchCommand, Transactions
 from .sandbox import digest_of

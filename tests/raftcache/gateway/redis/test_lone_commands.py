@@ -68,7 +68,6 @@ async def hold(backend):
     "later",
     [
         lambda backend: backend.execute([INCR]),
-        lambda backend: backend.flushes.flush([{"op": "delete_range", "prefix": b"a"}]),
         hold,
     ],
 )
