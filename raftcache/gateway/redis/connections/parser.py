@@ -22,7 +22,9 @@ _NUMBER: Final = re.compile(rb"0|-?[1-9][0-9]{0,17}")
 _BULK_HEADER: Final = re.compile(rb"\$(0|[1-9][0-9]{0,8})\r\n")
 _SHORT_BYTES: Final = 2_048
 _LINES: Final = {b"*%d" % count: 2 * count + 2 for count in range(1, 17)}
-_HEADERS: Final = [b"$%d" % length for length in range(_SHORT_BYTES)]
+_HEADERS: Final = {length: b"$%d" % length for length in range(_SHORT_BYTES)}
+_SPLIT_BYTES: Final = 32 * 1024
+"""This much of the input is split into lines at once."""
 _OTHER_PROTOCOL: Final = re.compile(rb"\x16\x03|(?i:post\s|host:)|\S++ (/|\*|\w+://)\S* HTTP/\d")
 _WORD: Final = re.compile(
     rb"""\s*+([^\s"']*+)(?:"((?:\\.|[^"\\])*+)"|'((?:\\'|[^'])*+)')?(?=\s|\Z)""", re.DOTALL
@@ -61,6 +63,22 @@ def short_command(data: bytes) -> list[bytes] | None:
     return arguments
 
 
+def _short_commands(data: bytes) -> tuple[list[list[bytes]], int]:
+    """Return the short arrays with which the input begins, and their length in bytes."""
+    lines = data.split(b"\r\n")
+    headers = [*map(_HEADERS.get, map(len, lines))]
+    commands = []
+    last = len(lines) - 1  # It is incomplete.
+    start = 0
+    while (count := _LINES.get(lines[start])) and (end := start + count - 1) <= last:
+        # An argument that contains CRLF is shorter than its header says.
+        if lines[start + 1 : end : 2] != headers[start + 2 : end : 2]:
+            break
+        commands.append(lines[start + 2 : end : 2])
+        start = end
+    return commands, sum(map(len, lines[:start])) + 2 * start
+
+
 class Parser:
     """The parser of one connection. Its ``limits`` can be changed between commands."""
 
@@ -82,16 +100,24 @@ class Parser:
         """If set, the error for every command, also for those that were already fed."""
         self._dropped = 0
         """How many commands were dropped, and not yet refused."""
+        self.ready: deque[list[bytes]] = deque()
+        """The next commands, if they are already parsed. Callers may take them from here."""
+        self._ready_bytes = 0
+        self._split_end = 0
+        """Up to where ``_data`` was split into lines. No part of it is split twice."""
+        self.parsed_bytes = 0
+        """About the length of all commands that were parsed."""
 
     @property
     def held_bytes(self) -> int:
         """The memory of the input that was not yet returned."""
-        return len(self._data) + self._chunk_bytes + self._size
+        ready = self._ready_bytes if self.ready else 0
+        return len(self._data) + self._chunk_bytes + self._size + ready
 
     @property
     def has_input(self) -> bool:
         """Whether a command, or a part of one, is left."""
-        return bool(self._data or self._chunks or self._missing or self._dropped)
+        return bool(self.ready or self._data or self._chunks or self._missing or self._dropped)
 
     def feed(self, data: bytes) -> None:
         """Add received bytes."""
@@ -132,14 +158,40 @@ class Parser:
         raise ReplyError(self.refusal)
 
     def _next(self) -> list[bytes] | None:
+        if self.ready:
+            return self.ready.popleft()
         while True:
-            command = self._parse() if self._data else None
+            command = (self._split() or self._parse()) if self._data else None
             if command is None and not self._extend():
                 return None
             if command:
                 if self._position == len(self._data):
-                    self._data, self._position = b"", 0
+                    self._go_on_with(b"")
                 return command
+
+    def _go_on_with(self, data: bytes) -> None:
+        self._split_end = max(0, self._split_end - self._position)
+        self._data = data
+        self._position = 0
+
+    def _split(self) -> list[bytes] | None:
+        """Parse many short commands at once; return the first, and keep the others in ``ready``.
+
+        This only saves time: :meth:`_parse` has the same result, and handles all other input.
+        """
+        start = self._position
+        if self._missing or start < self._split_end or min(self.limits) < 2 * _SPLIT_BYTES:
+            return None
+        data = self._data[start : start + _SPLIT_BYTES]
+        commands, length = _short_commands(data)
+        self._split_end = start + len(data)
+        if not commands:
+            return None
+        self._position += length
+        self.parsed_bytes += length
+        self._ready_bytes = length + ARGUMENT_OVERHEAD_BYTES * sum(map(len, commands))
+        self.ready.extend(commands)
+        return self.ready.popleft()
 
     def _extend(self) -> bool:
         """Drop what was parsed, and go on with the next chunks; False if these are too few."""
@@ -151,7 +203,7 @@ class Parser:
                 parts.append(self._chunks.popleft())
                 wanted -= len(parts[-1])
                 self._chunk_bytes -= len(parts[-1])
-        self._data, self._position = b"".join(parts), 0
+        self._go_on_with(b"".join(parts))
         return len(parts) > 1
 
     def _parse(self) -> list[bytes] | None:
@@ -174,6 +226,7 @@ class Parser:
             self._length = -1
         command = self._arguments or []
         self._arguments = []
+        self.parsed_bytes += self._size
         self._size = 0
         return command
 
@@ -268,6 +321,7 @@ class Parser:
                 raise ProtocolError("too big inline request")
             return None
         self._position = end + 1
+        self.parsed_bytes += end - start
         return _words(data[start:end].strip())
 
 

@@ -1,14 +1,15 @@
 """Executes the commands of one connection, so that they take effect in the order of their arrival.
 
-Consecutive reads share a request, and so do consecutive writes. A read never shares one with a
-later write, because it may have to be repeated. Scripts share a commit, also with the plain
-commands between them.
+Consecutive reads share a request, and so do consecutive writes. Writes with reads between them
+share a commit by the rules of ``mixed``. Scripts share one too, also with the plain commands
+between them.
 """
 
 import logging
 from collections import deque
 from collections.abc import Callable, Coroutine
 from itertools import islice
+from operator import methodcaller
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -16,7 +17,7 @@ import msgspec
 from ....client.raw import Fields
 from ....errors import RequestError, TooLarge, Unreachable
 from ..backend import (
-    BYTES_MAX,
+    COMMON_LANES,
     OPERATIONS_MAX,
     PARTIAL_REFUSALS,
     Backend,
@@ -30,12 +31,14 @@ from ..commands.plans import Plan
 from ..replies import Reply, ReplyError
 from ..scripts.commands import ScriptCommand, Scripts, can_follow
 from ..scripts.commits import GROUP_MAX
+from . import mixed
 
 Work: TypeAlias = Coroutine[Any, Any, Reply]
 QueuedCommand: TypeAlias = Plan | ScriptCommand | Work
 
 _SKIPPED: Final = Unreachable("it was not sent, because an earlier command got no answer")
 _DEFECT: Final = "ERR an error in the gateway: see its log; a write may have taken effect"
+_IS_OK: Final = methodcaller("get", "ok")
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 _log = logging.getLogger("raftcache.gateway")
@@ -57,124 +60,135 @@ class Pipeline:
         self,
         backend: Backend,
         scripts: Scripts,
-        reply: Callable[[Reply], None],
+        reply: Callable[[list[Reply]], None],
         resume: Callable[[], None],
     ) -> None:
-        self.steps: deque[tuple[QueuedCommand, Lane | None, int]] = deque()
-        """Each with its size in bytes. Only a plan with operations has a lane."""
-        self.held_bytes = 0
+        self.steps: deque[QueuedCommand] = deque()
         self.is_waiting = False
         self.is_failing = False
         """Whether no majority has answered. Then commands that have already arrived fail at once,
-        so that their timeouts do not add up."""
+        so that their timeouts do not add up. The connection receives no others meanwhile."""
         self._backend = backend
         self._scripts = scripts
         self._shared_max = GROUP_MAX
         """How many commands may try to share the commit of a script."""
         self._reply = reply
         self._resume = resume
-        self._sent = 0
+        self._sent: list[Plan] = []
+        self._lane = Lane.ALONE
         self._singly = 0
         """How many plans are sent one by one, because they were refused together."""
+        self._unmixed = 0
+        """How many plans do not try to share a commit with reads, because that has just failed."""
+        self._mixed_max = OPERATIONS_MAX
         self._outages = 0
-
-    def add(self, step: QueuedCommand) -> bool:
-        """Add a command; return whether the next one may begin before this one is answered."""
-        if isinstance(step, ScriptCommand):
-            lane = None
-            size = len(_encode(step.arguments))
-        elif isinstance(step, Plan) and step.operations:
-            lane = lane_of(step.operations)
-            size = len(_encode(step.operations))
-        else:
-            self.steps.append((step, None, 0))
-            return isinstance(step, Plan) and len(self.steps) < OPERATIONS_MAX
-        self.held_bytes += size
-        self.steps.append((step, lane, size))
-        return self.held_bytes < BYTES_MAX and len(self.steps) < OPERATIONS_MAX
 
     def run(self) -> None:
         """Answer the first command, or send it with those that can follow it at once."""
-        step, lane, size = self.steps[0]
+        step = self.steps[0]
         self._outages = self._backend.outages
         if not isinstance(step, Plan):
-            self.is_waiting = True
-            work = self._run_scripts(step) if isinstance(step, ScriptCommand) else step
-            self._backend.start(self._await(work))
-        elif lane is None:
-            self._answer(step, [])
+            self._start(step)
+        elif not step.operations:
+            self._answer([step], [])
         elif self.is_failing:
-            self._answer(step, _SKIPPED)
+            self._answer([step], _SKIPPED)
         else:
             self.is_waiting = True
-            self._sent = 1
-            operations = step.operations
-            if len(self.steps) > 1 and lane is not Lane.ALONE and not self._singly:
-                operations, size = self._with_following([*operations], lane, size)
-            self._backend.submit(operations, lane, size, self._on_outcome)
+            self._send(step)
 
     def adopt(self, plan: Plan, outcome: Outcome, outages: int) -> None:
         """Answer a plan that the connection has sent by itself, after this many outages."""
-        self.steps.append((plan, None, 0))
-        self._sent = 1
+        self.steps.append(plan)
+        self._sent = [plan]
         self._outages = outages
         self._on_outcome(outcome)
 
     def close(self) -> None:
         """Drop the commands that were not sent."""
-        for step, _, _ in islice(self.steps, int(self.is_waiting), None):
-            if not isinstance(step, Plan | ScriptCommand):
+        for step in islice(self.steps, int(self.is_waiting), None):
+            if isinstance(step, Coroutine):
                 step.close()
 
-    def _with_following(
-        self, operations: list[Fields], lane: Lane, size: int
-    ) -> tuple[list[Fields], int]:
-        for step, its_lane, its_size in islice(self.steps, 1, None):
-            if not isinstance(step, Plan) or its_lane not in {lane, None}:
+    def _start(self, step: ScriptCommand | Work) -> None:
+        work = self._run_scripts(step) if isinstance(step, ScriptCommand) else step
+        if self.is_failing:
+            work.close()
+            self._finish([reply_of(_SKIPPED, writes=True)])
+        else:
+            self.is_waiting = True
+            self._backend.start(self._await(work))
+
+    def _send(self, first: Plan) -> None:
+        lane = self._lane = lane_of(first.operations)
+        if lane is Lane.ALONE or self._singly:
+            self._sent, operations = [first], first.operations
+        else:
+            self._sent, operations = self._of_lane(lane)
+        has_room = len(self._sent) < len(self.steps) and len(operations) < OPERATIONS_MAX
+        if has_room and not (self._singly or self._unmixed):
+            plans = mixed.candidates(islice(self.steps, self._mixed_max)) if first.writes else []
+            if len(plans) > len(self._sent):
+                self._backend.start(self._send_mixed(plans))
+                return
+        self._backend.submit(operations, lane, len(_encode(operations)), self._on_outcome)
+
+    def _of_lane(self, lane: Lane) -> tuple[list[Plan], list[Fields]]:
+        """Return the first plans that can share a request in this lane, and their operations."""
+        plans: list[Plan] = []
+        operations: list[Fields] = []
+        room = self._backend.operations_max(lane)
+        for step in self.steps:
+            if type(step) is not Plan:
                 break
-            if len(operations) + len(step.operations) > OPERATIONS_MAX:
+            own = step.operations
+            count = len(own)
+            is_common = count == 1 and COMMON_LANES.get(own[0]["op"]) is lane
+            room -= count
+            if (own and not is_common and lane_of(own) is not lane) or (room < 0 and plans):
                 break
-            operations += step.operations
-            size += its_size
-            self._sent += 1
-        return operations, size
+            plans.append(step)
+            operations += own
+        while not plans[-1].operations:  # Such as HELLO, which changes how replies are encoded.
+            plans.pop()
+        return plans, operations
+
+    async def _send_mixed(self, plans: list[Plan]) -> None:
+        try:
+            count, outcome = await mixed.execute(self._backend, plans, len(self._sent))
+        except Exception:  # noqa: BLE001 - the connection must get its replies
+            self._finish([report_defect()] * len(plans))
+            self._go_on()
+            return
+        if count:
+            shared = self._mixed_max if count == len(plans) else count
+            self._mixed_max = min(OPERATIONS_MAX, 2 * shared)
+            self._sent = plans[:count]
+            self._on_outcome(outcome)
+        else:
+            self._unmixed = len(plans)
+            self._go_on()
 
     def _on_outcome(self, outcome: Outcome) -> None:
-        if isinstance(outcome, PARTIAL_REFUSALS) and self._sent > 1:
-            self._singly = self._sent
-        elif fallback := self._fallback_for(outcome):
-            self._backend.start(self._await(fallback))
+        plans = self._sent
+        self._sent = []
+        if isinstance(outcome, PARTIAL_REFUSALS) and len(plans) > 1:
+            self._singly = len(plans)
+        elif (fallback := plans[0].fallback) and _had_no_room(plans[0], outcome):
+            self._backend.start(self._await(fallback()))
             return
+        elif isinstance(outcome, RequestError):
+            self.is_failing = self._backend.outages != self._outages
+            self._answer(plans, outcome)
         else:
-            failed = isinstance(outcome, RequestError)
-            end = 0
-            self.is_failing = failed and self._backend.outages != self._outages
-            for _ in range(self._sent):
-                plan, lane, _ = self.steps[0]
-                assert isinstance(plan, Plan), "only plans are sent"
-                if isinstance(outcome, RequestError):
-                    self._answer(plan, outcome if plan.operations else [])
-                    continue
-                start, end = end, end + len(plan.operations)
-                results = outcome[start:end]
-                if start and lane is Lane.READS and is_cut_short(results):
-                    break
-                self._answer(plan, results)
-        self.is_waiting = False
-        self._resume()
-
-    def _fallback_for(self, outcome: Outcome) -> Work | None:
-        """Return what executes the first command, if it was too large for one request."""
-        plan = self.steps[0][0]
-        if not isinstance(plan, Plan) or plan.fallback is None:
-            return None
-        is_cut = isinstance(outcome, list) and is_cut_short(outcome[: len(plan.operations)])
-        return plan.fallback() if is_cut or isinstance(outcome, TooLarge) else None
+            is_cut = self._lane is Lane.READS and is_cut_short(outcome)
+            self._answer(_before_cut(plans, outcome) if is_cut else plans, outcome)
+        self._go_on()
 
     async def _run_scripts(self, first: ScriptCommand) -> Reply:
         """Answer a script and the commands that share its commit, but return the last reply."""
         others: list[Plan | ScriptCommand] = []
-        for step, _, _ in islice(self.steps, 1, self._shared_max):
+        for step in islice(self.steps, 1, self._shared_max):
             if not (
                 isinstance(step, ScriptCommand) or (isinstance(step, Plan) and can_follow(step))
             ):
@@ -185,41 +199,73 @@ class Pipeline:
         *replies, last = await self._scripts.run_some(first, others)
         shared = self._shared_max if len(replies) == len(others) else len(replies) + 1
         self._shared_max = min(GROUP_MAX, 2 * shared)
-        for reply in replies:
-            self.held_bytes -= self.steps.popleft()[2]
-            self._reply(reply)
+        self._finish(replies)
         return last
 
-    def _answer(self, plan: Plan, outcome: Outcome) -> None:
-        self.held_bytes -= self.steps.popleft()[2]
-        if self._singly:
-            self._singly -= 1
-        reply: Reply
-        try:
-            if isinstance(outcome, RequestError):
-                reply = reply_of(outcome, writes=plan.writes)
-            else:
-                reply = plan.answer(outcome)
-        except ReplyError as error:
-            reply = error
-        except Exception:  # noqa: BLE001 - other commands must not fail with it
-            reply = report_defect()
-        self._reply(reply)
+    def _answer(self, plans: list[Plan], outcome: Outcome) -> None:
+        replies: list[Reply] = []
+        results = outcome if isinstance(outcome, list) else []
+        is_ok = results is outcome and all(map(_IS_OK, results))
+        end = 0
+        for plan in plans:
+            start = end
+            end += len(plan.operations)
+            try:
+                if is_ok:
+                    replies.append(plan.reply(results[start:end]))
+                elif isinstance(outcome, RequestError) and plan.operations:
+                    replies.append(reply_of(outcome, writes=plan.writes))
+                else:
+                    replies.append(plan.answer(results[start:end]))
+            except ReplyError as error:
+                replies.append(ReplyError(error.text))
+            except Exception:  # noqa: BLE001 - other commands must not fail with it
+                replies.append(report_defect())
+        self._finish(replies)
+
+    def _finish(self, replies: list[Reply]) -> None:
+        """Remove the first commands, and pass on their replies."""
+        count = len(replies)
+        if count == len(self.steps):
+            self.steps.clear()
+        else:
+            for _ in replies:
+                self.steps.popleft()
+        if self._singly or self._unmixed:
+            self._singly = max(0, self._singly - count)
+            self._unmixed = max(0, self._unmixed - count)
+        self._reply(replies)
 
     async def _await(self, work: Work) -> None:
         reply: Reply
         try:
-            if self.is_failing:
-                work.close()
-                reply = reply_of(_SKIPPED, writes=True)
-            else:
-                reply = await work
+            reply = await work
         except ReplyError as error:
             reply = error
         except Exception:  # noqa: BLE001 - as above
             reply = report_defect()
-        self.is_failing |= isinstance(reply, ReplyError) and self._backend.outages != self._outages
-        self.held_bytes -= self.steps.popleft()[2]
-        self._reply(reply)
+        self.is_failing = isinstance(reply, ReplyError) and self._backend.outages != self._outages
+        self._finish([reply])
+        self._go_on()
+
+    def _go_on(self) -> None:
         self.is_waiting = False
         self._resume()
+
+
+def _had_no_room(plan: Plan, outcome: Outcome) -> bool:
+    """Return whether the first plan of a request was too large for it, or for its reply."""
+    if isinstance(outcome, list):
+        return is_cut_short(outcome[: len(plan.operations)])
+    return isinstance(outcome, TooLarge)
+
+
+def _before_cut(reads: list[Plan], results: list[Fields]) -> list[Plan]:
+    """Return the reads before the first that had no room behind others, which is repeated."""
+    end = 0
+    for position, plan in enumerate(reads):
+        start = end
+        end += len(plan.operations)
+        if start and is_cut_short(results[start:end]):
+            return reads[:position]
+    return reads

@@ -51,9 +51,8 @@ class Cluster(Backend):
 
     async def pipeline(self, *commands):
         replies, resumed = [], asyncio.Queue()
-        pipeline = Pipeline(self, None, replies.append, lambda: resumed.put_nowait(None))
-        for text in commands:
-            pipeline.add(plan(text))
+        pipeline = Pipeline(self, None, replies.extend, lambda: resumed.put_nowait(None))
+        pipeline.steps.extend(map(plan, commands))
         while pipeline.steps:
             pipeline.run()
             await resumed.get()

@@ -48,6 +48,18 @@ def parse(data, cuts=(1 << 30,), parser=None):
     return found
 
 
+@given(COMMANDS, st.lists(PIECES, max_size=12), COMMANDS, CUTS)
+def test_parsing_many_commands_at_once_changes_no_result(before, pieces, after, cuts):
+    parts = [*(command(*words) for words in before), *pieces, *(command(*words) for words in after)]
+    data, limits = b"".join(parts), Limits(1 << 20, 1 << 20)
+    singly = Parser(limits)
+    singly._split = lambda: None
+
+    expected = parse(data, parser=singly)
+
+    assert parse(data, parser=Parser(limits)) == parse(data, cuts, Parser(limits)) == expected
+
+
 @given(COMMANDS, CUTS)
 def test_commands_are_parsed_however_they_are_cut(commands, cuts):
     parser, encoded = Parser(LIMITS), [command(*one) for one in commands]

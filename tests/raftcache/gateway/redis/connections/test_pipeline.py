@@ -1,0 +1,108 @@
+"""The commands that wait on one connection share commits, and fail together only in an outage."""
+
+import asyncio
+import random
+
+import pytest
+
+from raftcache import errors
+from raftcache.gateway.redis.connections import connection, mixed, pipeline
+from tests.support.redis_gateway import Wire, command, intercept_requests
+
+MIB = 1024 * 1024
+
+
+@pytest.fixture
+def commits(wire, monkeypatch):
+    """Return the list of the gateway's writes."""
+    sent = []
+
+    async def note(request):
+        if request.writes:
+            sent.append(request)
+        return await request.send()
+
+    intercept_requests(monkeypatch, note)
+    return sent
+
+
+def random_commands(chance):
+    key, other = (f"key:{chance.randrange(8)}" for _ in range(2))
+    value = chance.randrange(100)
+    return chance.choice(
+        [
+            *([[name, key]] for name in ("GET", "INCR", "GETDEL", "EXISTS", "DEL", "STRLEN")),
+            *([["SET", key, value, *flags]] for flags in ([], ["NX"], ["GET"], ["EX", 999])),
+            *([["MGET", key, other]], [["EXPIRE", key, 999]], [["TYPE", key]], [["NOTHING"]]),
+            [["MULTI"], ["GET", key], ["SET", other, value, "XX"], ["EXEC"]],
+        ]
+    )
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_commands_of_any_kind_share_commits(wire, commits, real_redis, seed):
+    chance = random.Random(seed)
+    commands = [words for _ in range(200) for words in random_commands(chance)]
+
+    with Wire(real_redis) as real:
+        real.ask("FLUSHALL")
+        assert wire.ask_all(commands) == real.ask_all(commands)
+    assert len(commits) <= 3
+
+
+@pytest.mark.parametrize("grow", [["SET", "a", bytes(MIB)], ["SETRANGE", "a", MIB - 1, "\0"], None])
+def test_large_values_are_read_between_writes(wire, grow):
+    wire.ask("SET", "b", bytes(MIB))
+    commands = [grow or ["COPY", "b", "a"], *[["GET", "a"], ["INCR", "n"]] * 6, ["DEL", "a"]]
+
+    replies = wire.ask_all(commands)
+
+    assert replies[1:-1:2] == [b"$%d\r\n%b\r\n" % (MIB, bytes(MIB))] * 6
+    assert replies[2::2] == [b":%d\r\n" % count for count in range(1, 7)]
+
+
+def test_a_value_may_grow_after_it_was_measured(wire, monkeypatch):
+    commit = mixed._commit
+
+    async def grow_first(backend, *arguments):
+        await backend.execute([{"op": "set", "key": b"redis/0/a", "value": bytes(MIB)}])
+        return await commit(backend, *arguments)
+
+    monkeypatch.setattr(mixed, "_commit", grow_first)
+
+    replies = wire.ask_all([["INCR", "n"], ["GET", "a"]] * 7)
+
+    assert replies[::2] == [b":%d\r\n" % count for count in range(1, 8)]
+    assert replies[1::2] == [b"$%d\r\n%b\r\n" % (MIB, bytes(MIB))] * 7
+
+
+@pytest.mark.parametrize(
+    "words", [["INCR", "n"], ["EVAL", "return redis.call('incr', KEYS[1])", 1, "n"]]
+)
+def test_only_commands_that_have_arrived_fail_after_an_outage(wire, monkeypatch, words):
+    wire.ask(*words)
+    failures, later, finish = (
+        [errors.NoLeader("none")],
+        [command(*words)],
+        pipeline.Pipeline._finish,
+    )
+
+    async def fail_once(request):
+        if failures and request.op in ("batch", "group"):
+            await asyncio.sleep(0)
+            raise failures.pop()
+        return await request.send()
+
+    def send_at_the_first_reply(self, replies):
+        if later:
+            wire.send(later.pop())
+        finish(self, replies)
+
+    intercept_requests(monkeypatch, fail_once)
+    monkeypatch.setattr(connection, "OPERATIONS_MAX", 1)  # Each error takes a turn of the loop.
+    monkeypatch.setattr(pipeline.Pipeline, "_finish", send_at_the_first_reply)
+
+    replies = wire.ask_all([words, ["DBSIZE"]] * 50)
+
+    assert all(reply.startswith(b"-UNAVAILABLE") for reply in replies)
+    assert wire.read() == b":2\r\n"
