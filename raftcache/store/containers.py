@@ -171,21 +171,31 @@ class OrderedKeys(SortedList):  # type: ignore[misc]  # sortedcontainers has no 
             else:
                 self.remove(key)
 
-    def replace(self, span: Span, keys: list[bytes]) -> None:
-        """Replace the keys in ``span``, which has some, by sorted ``keys`` of that span."""
-        lists, maxes = self._lists, self._maxes
-        first = bisect_left(maxes, span.start)
+    def cut(self, span: Span) -> "OrderedKeys":
+        """Remove and return the keys in ``span``. Only the keys near its ends are read."""
+        lists = self._lists
+        first = bisect_left(self._maxes, span.start)
         # One more list is rebuilt, so that none becomes too short.
-        stop = len(lists) if span.end is None else bisect_left(maxes, span.end) + 2
-        old = lists[first:stop]
-        left = old[0][: bisect_left(old[0], span.start)] + keys
-        if span.end is not None:
-            left += [key for part in old[-2:] for key in part if key >= span.end]
+        stop = len(lists) if span.end is None else bisect_left(self._maxes, span.end) + 2
+        inside: list[list[bytes]] = []
+        left: list[bytes] = []
+        for part in lists[first:stop]:
+            if part[0] in span and part[-1] in span:
+                inside.append(part)
+            else:
+                inside.append([key for key in part if key in span])
+                left += [key for key in part if key not in span]
         count = -(-len(left) // self._load)
         new = [left[len(left) * at // count : len(left) * (at + 1) // count] for at in range(count)]
-        lists[first:stop] = new
-        maxes[first:stop] = [part[-1] for part in new]
-        self._len += len(left) - sum(map(len, old))
+        self._set_lists([*lists[:first], *new, *lists[stop:]])
+        taken = OrderedKeys()
+        taken._set_lists([*filter(None, inside)])
+        return taken
+
+    def _set_lists(self, lists: list[list[bytes]]) -> None:
+        self._lists[:] = lists
+        self._maxes[:] = [part[-1] for part in lists]
+        self._len = sum(map(len, lists))
         self._index.clear()
 
     def drop_greatest(self, count: int) -> None:

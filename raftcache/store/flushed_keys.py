@@ -4,8 +4,6 @@
   memory and the digest, and is in snapshots. The log decides when it is freed.
 - Whether a key is flushed follows from its name, its revision and its session, which only a write
   can change. So a snapshot needs no list of these keys.
-- Bound keys, and those that :func:`is_special` selects, are never flushed in this way. The flush
-  spares them or deletes them at once, so that sessions and the index of jobs stay right.
 """
 
 from bisect import bisect_left
@@ -13,7 +11,6 @@ from dataclasses import dataclass, field
 from typing import Final
 from zlib import crc32
 
-from ..common.job_keys import COUNTER, parse_key
 from ..common.lock_keys import DELAY_FOLDER
 from ..operations import PINNED_SUFFIX
 from .containers import OrderedKeys
@@ -24,19 +21,9 @@ FLUSHES_KEPT: Final = 64
 """How many large flushes are remembered. The history before an older one is compacted."""
 
 
-def is_special(key: bytes, *, keeps_recipes: bool) -> bool:
-    """Return whether a flush must examine the record of a key, because of its name."""
-    if keeps_recipes:
-        return key.endswith(PINNED_SUFFIX) or DELAY_FOLDER in key
-    return key.endswith(PINNED_SUFFIX) and (key.endswith(COUNTER) or parse_key(key) is not None)
-
-
-def special_keys(keys: list[bytes], *, keeps_recipes: bool) -> set[bytes]:
-    """Return the keys that :func:`is_special` selects. It is fast if there are none."""
-    names = b"".join(keys)
-    if PINNED_SUFFIX not in names and DELAY_FOLDER not in names:
-        return set()
-    return {key for key in keys if is_special(key, keeps_recipes=keeps_recipes)}
+def may_be_of_recipe(key: bytes) -> bool:
+    """Return whether a key has the name of a pinned key, or of the delay of a lock."""
+    return key.endswith(PINNED_SUFFIX) or DELAY_FOLDER in key
 
 
 @dataclass(slots=True)
@@ -55,7 +42,7 @@ class LargeFlush:
             mod_rev < self.rev
             and key in self.span
             and not session
-            and not is_special(key, keeps_recipes=self.keeps_recipes)
+            and not (self.keeps_recipes and may_be_of_recipe(key))
         )
 
 

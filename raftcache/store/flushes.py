@@ -1,20 +1,21 @@
 """Executes flushes, which remove any number of keys at one revision.
 
-A flush of few keys is an ordinary deletion. A large one reads only the names of its keys, and moves
-them out of the order of keys. Their records are freed later (``flushed_keys``).
+A flush of few keys is an ordinary deletion. A large one cuts its range out of the order of keys,
+and the records are freed later (``flushed_keys``). *Special* keys are spared or deleted at once:
+those that the flush may have to keep, and those that sessions and the index of jobs refer to.
 """
 
-from collections.abc import Mapping
-from itertools import chain, islice
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import filterfalse, islice
 from typing import Final
 
-from ..common.lock_keys import is_delay_key
+from ..common.job_keys import COUNTER, parse_key
+from ..common.lock_keys import DELAY_FOLDER, is_delay_key
 from ..common.progress import report_progress, with_progress
 from ..operations import PINNED_SUFFIX
 from .commands import Flush
-from .containers import OrderedKeys
 from .context import ExecutionContext, Handler
-from .flushed_keys import LargeFlush, special_keys
+from .flushed_keys import may_be_of_recipe
 from .keyspace import Keyspace
 from .records import Record, Span
 from .results import DeleteRangeResult, Failure, SingleResult
@@ -46,41 +47,50 @@ def flush(context: ExecutionContext, command: Flush) -> SingleResult:
 def _flush_many(context: ExecutionContext, command: Flush, span: Span) -> SingleResult:
     keyspace = context.keyspace
     keeps_recipes = command.keep == "recipes"
-    ordinary, special = _divide(keyspace, span, keeps_recipes=keeps_recipes)
+    special = _special_keys(keyspace, span, keeps_recipes=keeps_recipes)
     deleted: list[tuple[bytes, Record]] = []
-    for key in with_progress(special):
+    for key in with_progress([*special]):
         record = _record(keyspace, key)
         if not _stays(command, key, record):
             deleted.append((key, record))
             if len(deleted) > context.delete_budget:
                 return _TOO_MANY
-    count = len(deleted) + len(ordinary)
+    ordinary = keyspace.count(span, {}) - len(special)
+    count = len(deleted) + ordinary
     if not ordinary or count <= min(context.delete_budget, LISTED_MAX):
-        deleted += [(key, _record(keyspace, key)) for key in ordinary]
-        return _delete(context, sorted(deleted))
+        keys = islice(filterfalse(special.__contains__, keyspace.keys_in(span)), ordinary)
+        return _delete(context, sorted(deleted + [(key, _record(keyspace, key)) for key in keys]))
     context.delete_budget -= len(deleted)
-    large = LargeFlush(span, keyspace.store_rev + 1, keeps_recipes, ordinary)
-    keyspace.flush(large, special, deleted)
+    keyspace.flush(span, [*special], sorted(deleted), keeps_recipes=keeps_recipes)
     return DeleteRangeResult(count)
 
 
-def _divide(
-    keyspace: Keyspace, span: Span, *, keeps_recipes: bool
-) -> tuple[OrderedKeys, list[bytes]]:
-    """Return the ordinary keys of a range, and those that are bound or have special names."""
-    sessions = filter(None, map(keyspace.sessions.get, keyspace.sessions.ids()))
-    bound = {*chain.from_iterable(session.keys for session in sessions)}
-    ordinary = OrderedKeys()
-    special: list[bytes] = []
+def _special_keys(keyspace: Keyspace, span: Span, *, keeps_recipes: bool) -> dict[bytes, None]:
+    """Return the bound keys of a range, and those of recipes or else those of work queues."""
+    named: Iterable[bytes] = ()
+    if keeps_recipes:
+        named = _with_recipe_names(keyspace, span)
+    elif keyspace.table.pinned_bytes:
+        named = (key for key in _with_recipe_names(keyspace, span) if _is_of_queue(keyspace, key))
+    special = dict.fromkeys(named)
+    for session in filter(None, map(keyspace.sessions.get, with_progress(keyspace.sessions.ids()))):
+        special |= {key: None for key in with_progress([*session.keys]) if key in span}
+    return special
+
+
+def _with_recipe_names(keyspace: Keyspace, span: Span) -> Iterator[bytes]:
     keys = keyspace.keys_in(span)
     while part := [*islice(keys, _PART_KEYS)]:
-        found = special_keys(part, keeps_recipes=keeps_recipes)
-        if bound:
-            found |= bound.intersection(part)
-        special += sorted(found)
-        ordinary.append_sorted([key for key in part if key not in found] if found else part)
+        names = b"".join(part)
+        if PINNED_SUFFIX in names or DELAY_FOLDER in names:
+            yield from filter(may_be_of_recipe, part)
         report_progress()
-    return ordinary, special
+
+
+def _is_of_queue(keyspace: Keyspace, key: bytes) -> bool:
+    """Return whether a key is pinned, and a counter of jobs or a part of a job."""
+    is_named = key.endswith(PINNED_SUFFIX) and (key.endswith(COUNTER) or parse_key(key) is not None)
+    return is_named and not _record(keyspace, key).deadline_ms
 
 
 def _delete(context: ExecutionContext, items: list[tuple[bytes, Record]]) -> SingleResult:

@@ -19,7 +19,7 @@ from heapq import merge
 from itertools import accumulate, islice
 from typing import Any, Final, Protocol, TypeGuard
 
-from ..common.progress import with_progress
+from ..common.progress import report_progress, with_progress
 from .commands import Set, SetExpiring
 from .flushed_keys import LargeFlush
 from .history import ChangeBatch, ChangedKeys, History, RevisionTimes
@@ -49,6 +49,7 @@ CHANGE_KINDS_VERSION: Final = 3
 SEVERAL: Final = 4
 """From this number of plain sets on it is faster than setting keys one by one."""
 _SETS: Final = {Set, SetExpiring}
+_MOVED_KEYS: Final = 1_000
 
 
 class ChangeObserver(Protocol):
@@ -253,18 +254,27 @@ class Keyspace:
         self.close_revision()
 
     def flush(
-        self, flush: LargeFlush, others: list[bytes], deleted: list[tuple[bytes, Record]]
+        self,
+        span: Span,
+        special: list[bytes],
+        deleted: list[tuple[bytes, Record]],
+        *,
+        keeps_recipes: bool,
     ) -> None:
-        """Remove the keys of ``flush`` at the next revision, and leave their records in the table.
+        """Remove the keys of ``span`` at the next revision, and leave their records in the table.
 
-        ``others`` are the remaining keys of its range, in order. Those in ``deleted`` go at once.
+        The ``special`` ones, which are not all, stay. Those of them in ``deleted`` go at once.
         """
-        self._ordered.replace(flush.span, others)
-        self.add_flush(flush)
+        flush = LargeFlush(span, self.store_rev + 1, keeps_recipes, self._ordered.cut(span))
+        for start in range(0, len(special), _MOVED_KEYS):
+            flush.keys.remove_all(special[start : start + _MOVED_KEYS])
+            self._ordered.add_new(special[start : start + _MOVED_KEYS])
+            report_progress()
         self.open_revision()
-        self.record_undone_change(flush.keys[0], DELETE)  # No revision is without a change.
         for key, before in with_progress(deleted):
             self.remove(key, before)
+        self.add_flush(flush)
+        self.record_undone_change(flush.keys[0], DELETE)  # No revision is without a change.
         self.close_revision()
         marked = [key for key in self.marks.numbers if key in flush.span]
         self.marks.remove([key for key in marked if self.table.flush_of(key) is flush])

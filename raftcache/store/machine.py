@@ -45,7 +45,7 @@ from .watch_events import EventFeed
 
 EXPIRED_MAX: Final = 1_000
 """How many keys one entry expires, which bounds its duration; part of command version 2."""
-FREED_MAX: Final = 1_000
+FREED_MAX: Final = 500
 """How many flushed keys an entry without commands frees; part of command version 7."""
 
 _DONE: Final = ExpireResult(found=True)

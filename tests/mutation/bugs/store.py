@@ -108,8 +108,8 @@ STORE_BUGS = (
         ),
         Edit(
             "raftcache.store.snapshots.writer:SnapshotRun._record_slices",
-            "assert key_count == self.key_count",
-            "assert True or key_count == self.key_count",
+            "assert key_count == self._record_count",
+            "assert True or key_count == self._record_count",
         ),
         Edit(
             "raftcache.store.snapshots.writer:SnapshotRun._record_slices",

@@ -45,7 +45,7 @@ WATCH_BUGS = (
     bug(
         "passes over in silence what is no longer kept",
         "who can't be told of everything is told that",
-        Edit(f"{_FEED}:EventFeed.past", "if from_rev < oldest:", "if False:"),
+        Edit(f"{_FEED}:EventFeed.past", "if from_rev < self.oldest:", "if False:"),
     ),
     bug(
         "tells of a large entry only what the past has room for",

@@ -187,13 +187,15 @@ def test_only_the_flushed_range_loses_its_history():
 
 
 @pytest.mark.parametrize("seed", range(scaled(20)))
-def test_replacing_a_range_keeps_the_order_of_keys_valid(seed):
+def test_cutting_a_range_keeps_the_order_of_keys_valid(seed):
     random = Random(seed)
     names = [b"%05d" % number for number in range(random.randrange(1, 6_000))]
     ordered = OrderedKeys(names)
     start = random.randrange(len(names))
     stop = random.choice([start + 1, random.randrange(start, len(names)) + 1, len(names)])
-    kept = names[start : stop : random.choice([2, 700])][1:]
-    ordered.replace(Span(names[start], names[stop] if stop < len(names) else None), kept)
+    taken = ordered.cut(Span(names[start], names[stop] if stop < len(names) else None))
     ordered._check()
-    assert [*ordered] == names[:start] + kept + names[stop:]
+    assert [*ordered] == names[:start] + names[stop:]
+    assert [*taken] == names[start:stop]
+    taken.remove_all(random.sample(names[start:stop], stop - start))
+    assert not taken

@@ -31,11 +31,7 @@ _NUMBER: Final = re.compile(rb"0|-?[1-9][0-9]*")
 JOBS_EXAMINED: Final = 20
 _JOB_DATA: Final = re.compile(rb"(.*queue/.*/)data/([0-9]{19})~pinned")
 _JOB_REST: Final = (b"errors/%b~pinned", b"state/claims/%b")
-_SPECIAL: Final = {
-    False: re.compile(rb"(last|queue/.*/(data|errors|state/jobs)/[0-9]{19})~pinned\Z"),
-    True: re.compile(rb"~pinned\Z|lock-held/"),
-}
-"""The keys that a flush frees at once, by whether it keeps recipes."""
+_OF_QUEUE: Final = re.compile(rb"(last|queue/.*/(data|errors|state/jobs)/[0-9]{19})~pinned\Z")
 _SPACES: Final = b" \t\n\r"
 """The digits of the end of a job's delay, which follows its attempts."""
 _SIGNS: Final[dict[str, Callable[[Any, Any], bool]]] = {"=": eq, "!=": ne, "<": lt, ">": gt}
@@ -469,7 +465,7 @@ class ModelStore:
         ordinary = {
             key: record
             for key, record in removed.items()
-            if not record.session and not _SPECIAL[command.keep == "recipes"].search(key)
+            if not _is_freed_at_once(key, record, command.keep)
         }
         if ordinary and len(removed) > flushes.LISTED_MAX:
             self.flushed |= ordinary
@@ -559,6 +555,13 @@ class ModelStore:
             yield
         finally:
             self._changed = outer
+
+
+def _is_freed_at_once(key: bytes, record: ModelValue, keep: c.FlushKeeps) -> bool:
+    """Return whether a large flush frees a key that it removes in the same entry."""
+    if keep == "recipes":
+        return key.endswith(b"~pinned") or b"lock-held/" in key
+    return bool(record.session or (_OF_QUEUE.search(key) and not record.deadline_ms))
 
 
 def _check_not_evicted(command: Any, going: set[bytes]) -> None:
