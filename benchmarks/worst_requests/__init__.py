@@ -217,6 +217,12 @@ def _without_keys(size: int) -> Iterator[Case]:
         "a cursor": {"op": "redis_cursor", "name": "1", "value": b"k" * KEY_BYTES_MAX},
         "a long script": {"op": "redis_script", "name": "0" * 40, "value": b"-" * size},
         "all scripts": {"op": "redis_script_flush", "generation": 1},
+        "all cursors": {"op": "redis_list"},
+        "many cursors": {
+            "op": "redis_restore",
+            "entries": [["cursor", str(number), b"k"] for number in range(size)],
+            "generation": 0,
+        },
         "too many rules": {"op": "fault_set", "rules": [{"peer": "n9", "direction": "in"}] * size},
     }
     for title, request in requests.items():

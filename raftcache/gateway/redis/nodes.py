@@ -9,6 +9,7 @@ from typing import Final
 
 from ...client import AsyncClient
 from ...client.raw import Fields, ask_node
+from ...common.redis_state import RedisState
 from ...errors import Forbidden, RequestError, Unreachable
 from ..settings import NodeAddress, Settings
 from .backend import PARTIAL_REFUSALS, Backend
@@ -51,6 +52,8 @@ class Nodes:
 
     def __init__(self, backend: Backend, settings: Settings) -> None:
         self.backend = backend
+        self.state = RedisState()
+        """The gateway's own copy of the scripts and cursors."""
         self._seeds = settings.seeds
         self.use(settings.nodes)
         self._client = AsyncClient(self.endpoints, exactly_once=False, key=settings.key)

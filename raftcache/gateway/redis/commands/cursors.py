@@ -4,11 +4,11 @@ import asyncio
 import secrets
 from typing import Final
 
-from ....common.redis_state import CursorTable
+from ....common.redis_state import RedisState
 from ..nodes import GRACE_SECONDS, Nodes
 from ..replies import ReplyError
 
-_NUMBERS: Final = 2**53 - 1  # JavaScript represents them exactly
+_NUMBERS: Final = 10**14 - 1  # Lua prints 14 digits.
 
 
 class Cursors:
@@ -16,7 +16,7 @@ class Cursors:
 
     def __init__(self, nodes: Nodes | None = None) -> None:
         self._nodes = nodes
-        self._table = CursorTable()
+        self._table = (RedisState() if nodes is None else nodes.state).cursors
         self._sharing: asyncio.Task[object] | None = None
 
     def add(self, name: bytes, used: int = 0) -> int:

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from ....client.raw import Fields, Kind, request
+from ....client.raw import Kind, request
 from ....errors import RequestError
 from ....status import Counts, Status
 from ..commands.databases import PREFIXES

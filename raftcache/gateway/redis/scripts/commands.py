@@ -169,8 +169,9 @@ class Scripts:
                 raise ReplyError(TOO_LATE) from None
             if isinstance(error, ReplyError):
                 raise error
-        if is_new or name_of(command.arguments) == "script":
-            await self._sources.add(digest, source)
+        is_loaded = name_of(command.arguments) == "script"
+        if is_new or is_loaded:
+            await self._sources.add(digest, source, is_loaded=is_loaded)
         return digest.encode()
 
     async def manage(self, command: ScriptCommand) -> Reply:

@@ -10,7 +10,7 @@ import time
 from typing import Final
 
 from ....client.raw import Fields
-from ....common.redis_state import SCRIPTS_MAX, RecentValues
+from ....limits import SESSION_NUMBER_MAX
 from ..commands.databases import unix_ms
 from ..nodes import Nodes, SharedRefresh
 from .sandbox import digest_of
@@ -25,8 +25,7 @@ class Sources:
 
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
-        self._copies = RecentValues(SCRIPTS_MAX)
-        self._generation = 0
+        self._copies = nodes.state.scripts
         self._lease = SharedRefresh(self._ask_for_generation)
         self._renewed: set[str] = set()
         self._renewal_due = 0.0
@@ -40,7 +39,7 @@ class Sources:
         source = self._copies.get(digest)
         if source is not None and digest not in self._renewed:
             self._renewed.add(digest)
-            fields = {"name": digest, "value": source, "generation": self._generation}
+            fields = {"name": digest, "value": source, "generation": self._copies.generation}
             self._nodes.backend.start(self._nodes.try_to_ask("redis_script", fields))
         return source
 
@@ -51,10 +50,10 @@ class Sources:
         digest = argument.decode().lower()
         if (source := self.find_here(digest)) is not None:
             return source
-        before = self._generation
+        before = self._copies.generation
         replies = await self._nodes.ask("redis_script", {"name": digest}, of_all=True)
         newest = self._note_generation(replies)
-        if self._generation in (before, newest):  # Otherwise a flush has overtaken the replies.
+        if self._copies.generation in (before, newest):  # Otherwise a flush was faster.
             for reply in replies:
                 source = reply["value"] if reply["generation"] == newest else None
                 if source is not None and digest_of(source) == digest:
@@ -62,20 +61,33 @@ class Sources:
                     return bytes(source)
         return None
 
-    async def add(self, digest: str, source: bytes) -> None:
-        """Keep a script, for all gateways."""
-        fields = {"name": digest, "value": source}
-        self._note_generation(await self._nodes.ask("redis_script", fields))
-        self._copies.put(digest, source)
+    async def add(self, digest: str, source: bytes, *, is_loaded: bool) -> None:
+        """Keep a script, for all gateways. ``is_loaded``: it comes from ``SCRIPT LOAD``."""
+        fields: Fields = {"name": digest, "value": source}
+        replies = []
+        if is_loaded:
+            replies = await self._nodes.ask("redis_script", fields | {"loaded": True})
+        # Compatibility with 0.2.0: its nodes refuse `loaded`, so they are asked again without it.
+        if len(replies) < self._nodes.majority:
+            replies += await self._nodes.ask("redis_script", fields)
+        self._note_generation(replies)
+        self._copies.put(digest, source, is_loaded=is_loaded)
         self._renewed.add(digest)
 
     async def flush(self) -> None:
         """Forget all scripts, at all gateways."""
         # The time makes it a later generation also if all nodes have restarted.
-        fields = {"generation": max(self._generation + 1, unix_ms())}
-        self._note_generation(await self._nodes.ask("redis_script_flush", fields, of_all=True))
-        self._copies = RecentValues(SCRIPTS_MAX)
+        generation = max(self._copies.generation + 1, unix_ms())
+        replies = await self._flush_at_nodes(generation)
+        if generation > SESSION_NUMBER_MAX and len(replies) < self._nodes.count:
+            # A node may refuse such a high number. After a lower one, it counts on by itself.
+            replies += await self._flush_at_nodes(unix_ms())
+        self._note_generation(replies)
+        self._copies.clear()
         await asyncio.sleep(LEASE_SECONDS)
+
+    async def _flush_at_nodes(self, generation: int) -> list[Fields]:
+        return await self._nodes.ask("redis_script_flush", {"generation": generation}, of_all=True)
 
     async def _ask_for_generation(self) -> None:
         replies = await self._nodes.try_to_ask("redis_script", {"name": ""}, is_urgent=True)
@@ -87,7 +99,5 @@ class Sources:
     def _note_generation(self, replies: list[Fields]) -> int:
         """Return the newest generation in the replies. If it is a new one, forget the copies."""
         newest: int = max((reply["generation"] for reply in replies), default=0)
-        if newest > self._generation:
-            self._generation = newest
-            self._copies = RecentValues(SCRIPTS_MAX)
+        self._copies.advance(newest)
         return newest

@@ -9,7 +9,9 @@ import redis
 
 from raftcache import Client
 from raftcache.client.requests.routing import RoutedCall
+from raftcache.common import redis_state
 from raftcache.gateway.redis import nodes as asking
+from raftcache.gateway.redis import state_exchange
 from raftcache.gateway.redis.scripts import sources
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Store
@@ -61,7 +63,7 @@ def scan_in_turns(clients, step=plainly, cursor=0):
     for client in cycle(clients):
         cursor, names = step(client, cursor)
         found += names
-        assert 0 <= cursor < 2**53
+        assert 0 <= cursor < 10**14
         if not cursor:
             break
     return found
@@ -132,6 +134,7 @@ def test_with_nodes_of_an_earlier_release_each_gateway_has_its_own(connect):
 )
 def test_a_dead_node_is_not_asked_again_for_each_command(connect, monkeypatch, command):
     monkeypatch.setattr(asking, "SKIP_SECONDS", BOUND_S)
+    monkeypatch.setattr(state_exchange, "PAUSE_SECONDS", BOUND_S)
     attempts = []
     send_to = RoutedCall.send_to
 
@@ -153,6 +156,98 @@ def test_a_dead_node_is_not_asked_again_for_each_command(connect, monkeypatch, c
 
     assert attempts.count(living.endpoint) >= 20
     assert dead not in attempts
+
+
+def test_eval_displaces_no_loaded_script(node, connect, monkeypatch):
+    monkeypatch.setattr(redis_state, "BYTES_MAX", 100)
+    first = connect([node.endpoint])
+    first.eval(SCRIPT, 0)
+    first.script_load(SCRIPT)
+    first.eval(SCRIPT, 0)
+
+    assert [first.eval(f"return {number}", 0) for number in range(30)] == [*range(30)]
+
+    assert node.ask("redis_script", name=DIGEST)["value"] == SCRIPT.encode()
+    assert [client.evalsha(DIGEST, 0) for client in (first, connect([node.endpoint]))] == [7, 7]
+
+
+@pytest.mark.parametrize("generation", [2**53 - 2, 2**53 - 1, 2**63 - 1])
+def test_scripts_are_flushed_after_the_highest_generation(node, connect, generation):
+    node.ask("redis_script_flush", generation=generation)
+    client = connect([node.endpoint])
+
+    for _ in range(3):
+        assert client.evalsha(client.script_load(SCRIPT), 0) == 7
+        assert client.script_flush()
+        assert node.ask("redis_script", name=DIGEST)["value"] is None
+
+
+def test_a_node_that_refuses_the_field_loaded_gets_the_script_without_it(connect):
+    store = Store(lambda request: refusal("bad_request") if "loaded" in request else None)
+    with FakeNode(store) as old:
+        connect([old.endpoint]).script_load(SCRIPT)
+
+        assert connect([old.endpoint]).script_exists(DIGEST) == [True]
+
+
+def restart(node):
+    """Let a node forget its scripts and cursors."""
+    operations = node.store.server.operations
+    node.in_thread(lambda: setattr(operations, "_redis", redis_state.RedisState().operations))
+
+
+def names_at(node):
+    return {name for _, name, _ in node.ask("redis_list")["entries"]}
+
+
+def has_fetched(gateway, count):
+    return len(gateway._gateway._redis._state.nodes.state.entries()) == count
+
+
+@pytest.mark.parametrize("flushes", [0, 1])
+def test_unused_scripts_and_cursors_outlast_all_gateways_and_nodes(node, monkeypatch, flushes):
+    monkeypatch.setattr(state_exchange, "PAUSE_SECONDS", 0.02)
+    with RedisGateway([node.endpoint]) as gateway, redis.from_url(gateway.redis_url) as client:
+        client.mset(dict.fromkeys(NAMES, 1))
+        for _ in range(flushes):
+            client.script_load("return 'flushed'")
+            client.script_flush()
+        client.script_load(SCRIPT)
+        cursor, names = plainly(client, 0)
+    generation = node.ask("redis_list")["generation"]
+
+    for _ in range(2):
+        with RedisGateway([node.endpoint]) as gateway:
+            wait_until(lambda: has_fetched(gateway, 2))
+            restart(node)
+            wait_until(lambda: names_at(node) == {DIGEST, str(cursor)})
+
+    assert node.ask("redis_list")["generation"] == generation
+    with RedisGateway([node.endpoint]) as gateway, redis.from_url(gateway.redis_url) as client:
+        assert client.evalsha(DIGEST, 0) == 7
+        assert names + scan_in_turns([client], cursor=cursor) == NAMES
+
+
+def test_a_gateway_restores_a_new_node_before_it_stops(node, monkeypatch):
+    monkeypatch.setattr(state_exchange, "PAUSE_SECONDS", BOUND_S)
+    monkeypatch.setattr(state_exchange, "FINISH_SECONDS", BOUND_S)
+    with RedisGateway([node.endpoint]) as gateway, gateway.wire() as wire:
+        wire.ask("SCRIPT", "LOAD", SCRIPT)
+        restart(node)
+
+    assert names_at(node) == {DIGEST}
+
+
+def test_a_node_that_has_missed_a_flush_does_not_bring_its_scripts_back(node, connect):
+    with MemoryNode() as other:
+        node.ask("redis_script", name=DIGEST, value=SCRIPT.encode(), loaded=True)
+        other.ask("redis_script_flush", generation=5)
+
+        client = connect([node.endpoint], seeds=(other.endpoint,))
+
+        wait_until(lambda: node.ask("redis_list")["generation"] == 5)
+        assert client.script_exists(DIGEST) == [False]
+        assert names_at(node) == names_at(other) == set()
 
 
 @pytest.mark.processes
