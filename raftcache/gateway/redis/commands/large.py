@@ -2,6 +2,7 @@
 
 import contextlib
 from collections.abc import Callable, Coroutine
+from itertools import islice
 from typing import Any, Final, TypeAlias
 
 from ....client.raw import Fields
@@ -77,32 +78,55 @@ async def values(backend: Backend, plan: Plan, database: Database, arguments: Ar
 
 async def in_parts(backend: Backend, plan: Plan, _database: Database, _: Arguments) -> Reply:
     """Execute a plan with an independent operation for each key."""
+    if plan.writes:
+        return await _write_in_parts(backend, plan)
     results: Results = []
-    most = GROUP_OPS_MAX
-    if len(plan.operations) > most:  # It can't be atomic, and small parts delay other clients less.
-        most = OPERATIONS_MAX if _only_sets(plan.operations) else BATCH_OPS_MAX
+    most = _part_size(plan.operations)
     read_bytes = 0
-    writes = plan.writes  # It looks at all operations, which is too slow for each part.
     while part := plan.operations[len(results) : len(results) + most]:
         try:
-            done = await execute(backend, Plan(part, plan.reply))
-        except DefiniteError as error:
-            if isinstance(error, TooLarge) and len(part) > 1:
-                most = len(part) // 2
-                continue
-            if results and writes:
-                raise partly_done(f"the first {len(results)} keys", error) from error
-            raise
-        except RequestError as error:  # Even if this part was applied, later ones were not.
-            if writes and len(results) + len(part) < len(plan.operations):
-                raise partly_done(f"the first {len(results) + len(part)} keys", error) from error
-            raise
-        if not writes:
-            done = await _fitting(backend, part, done)
+            done = await _fitting(backend, part, await execute(backend, Plan(part, plan.reply)))
+        except TooLarge:
+            if len(part) == 1:
+                raise
+            most = len(part) // 2
+            continue
         results += done
         read_bytes += sum(len(result.get("value") or b"") for result in done)
         _check_size(read_bytes, "ask for fewer keys")
     return plan.answer(results)
+
+
+def _part_size(operations: list[Fields]) -> int:
+    if len(operations) <= GROUP_OPS_MAX:
+        return GROUP_OPS_MAX
+    # It can't be atomic, and small parts delay other clients less.
+    return OPERATIONS_MAX if _only_sets(operations) else BATCH_OPS_MAX
+
+
+async def _write_in_parts(backend: Backend, plan: Plan) -> Reply:
+    """Execute ``MSET`` or ``DEL``. For a key that is repeated, the last operation is enough."""
+    pending = {operation["key"]: operation for operation in plan.operations}
+    most = _part_size([*pending.values()])
+    sent: list[Fields] = []
+    results: Results = []
+    with backend.reservations.reserve(pending) as reservation:
+        while keys := [*islice(reservation.next_keys(), most)]:
+            part = [pending[key] for key in keys]
+            try:
+                results += await execute(backend, Plan(part, plan.reply))
+            except RequestError as error:
+                if isinstance(error, TooLarge) and len(part) > 1:
+                    most = len(part) // 2
+                    continue
+                count = len(sent) + (0 if isinstance(error, DefiniteError) else len(part))
+                if not 0 < count < len(sent) + len(pending):
+                    raise
+                what = f"the first {count} keys" if reservation.is_in_order else "some keys"
+                raise partly_done(what, error) from error
+            sent += part
+            reservation.release(keys)
+    return Plan(sent, plan.reply).answer(results)
 
 
 async def _fitting(backend: Backend, reads: list[Fields], results: Results) -> Results:

@@ -31,6 +31,10 @@ class Command(msgspec.Struct, frozen=True):
         """Whether it needs the role write."""
         return "write" in self.flags
 
+    def keys_in(self, arguments: Arguments) -> Arguments:
+        """Return the names of the keys, if it has a ``first_key``."""
+        return arguments[self.first_key : self.last_key + 1 or None : self.step]
+
     @property
     def is_for_scripts(self) -> bool:
         """Whether it runs or manages scripts."""

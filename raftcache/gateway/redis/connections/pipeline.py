@@ -256,7 +256,8 @@ class Pipeline:
 def _had_no_room(plan: Plan, outcome: Outcome) -> bool:
     """Return whether the first plan of a request was too large for it, or for its reply."""
     if isinstance(outcome, list):
-        return is_cut_short(outcome[: len(plan.operations)])
+        results = outcome[: len(plan.operations)]
+        return is_cut_short(results[0].get("results", results))
     return isinstance(outcome, TooLarge)
 
 

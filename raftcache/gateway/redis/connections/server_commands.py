@@ -238,7 +238,7 @@ def _keys_of(arguments: Arguments) -> Reply:
         return arguments[3 : 3 + max(integer(arguments[2]), 0)]
     if command is None or not command.first_key:
         raise ReplyError("ERR The command has no key arguments")
-    return arguments[command.first_key : command.last_key + 1 or None : command.step]
+    return command.keys_in(arguments)
 
 
 def _details(name: bytes) -> list[Reply]:

@@ -6,7 +6,8 @@ one key share a request: the replies stay the same, and no key is left without i
 """
 
 import asyncio
-from collections import deque
+import heapq
+from collections.abc import Iterable
 from typing import Any, Final, TypeAlias
 
 from ....client.raw import Fields
@@ -18,6 +19,7 @@ from ..commands.databases import unix_ms
 from ..commands.error_replies import reply_of
 from ..commands.plans import Plan, ok
 from ..replies import OK, Reply
+from ..reservations import Reservation
 
 PART_BYTES: Final = 1024 * 1024
 """A part with several keys has at most that many bytes, and ``OPERATIONS_MAX`` operations."""
@@ -57,28 +59,27 @@ class SplitTransaction:
                 return False
         return True
 
-    async def run(self, backend: Backend) -> Reply:
+    async def run(self, backend: Backend, reservation: Reservation) -> Reply:
         """Execute the commands, and return the reply of ``EXEC``. Each part has a full timeout."""
-        keys = deque(self._keys.values())
-        total = len(self._keys)
-        self._keys.clear()
+        keys = self._keys
+        total = len(keys)
         # If a key has too much for any request, that should show before anything is written.
-        if repeated := [key for key in keys if len(key) > 1]:
-            keys.remove(largest := max(repeated, key=_bytes_of))
-            keys.appendleft(largest)
+        repeated = (key for key, steps in keys.items() if len(steps) > 1)
+        reservation.replace(keys, heapq.nlargest(1, repeated, lambda key: _bytes_of(keys[key])))
         most = OPERATIONS_MAX
         while keys:
-            part = _take(keys, most)
+            part = _take(keys, reservation.next_keys(), most)
             try:
-                await self._send(backend, part)
+                await self._send(backend, [keys[key] for key in part])
             except RequestError as error:
                 if isinstance(error, TooLarge) and len(part) > 1:
-                    keys.extendleft(reversed(part))
                     most = len(part) // 2
-                elif len(keys) + len(part) == total and error.applied == "no":
+                elif len(keys) == total and error.applied == "no":
                     return reply_of(error, writes=True)
                 else:
                     return large.partly_done("some keys", error)
+            else:
+                reservation.release(part)
         for position, plan in self._without_operations.items():
             self._replies[position] = plan.answer([])
         return self._replies
@@ -119,15 +120,14 @@ def _bytes_of(key: _Key) -> int:
     return sum([len(operation["key"]) + len(operation.get("value", b"")) for _, operation in key])
 
 
-def _take(keys: deque[_Key], operations_max: int) -> list[_Key]:
-    """Remove the keys for one request; at least one."""
-    part = [keys.popleft()]
-    count = len(part[0])
-    size = _bytes_of(part[0])
-    while keys:
-        count += len(keys[0])
-        size += _bytes_of(keys[0])
-        if count > operations_max or size > PART_BYTES:
+def _take(keys: dict[bytes, _Key], order: Iterable[bytes], operations_max: int) -> list[bytes]:
+    """Return the keys for one request; at least one."""
+    part: list[bytes] = []
+    count = size = 0
+    for key in order:
+        count += len(keys[key])
+        size += _bytes_of(keys[key])
+        if part and (count > operations_max or size > PART_BYTES):
             break
-        part.append(keys.popleft())
+        part.append(key)
     return part

@@ -75,7 +75,8 @@ async def mset(backend, operations):
 async def split(backend, operations):
     transaction = SplitTransaction()
     await transaction.add(Plan(operations, ok))
-    await transaction.run(backend)
+    with backend.reservations.reserve({}) as reservation:
+        await transaction.run(backend, reservation)
 
 
 @pytest.mark.parametrize("bulk_call", [mset, split])

@@ -9,6 +9,7 @@ import pytest
 from raftcache import errors
 from raftcache.gateway.redis.commands import large
 from raftcache.gateway.redis.connections import connection
+from raftcache.gateway.redis.reservations import Reservation
 from raftcache.gateway.redis.transactions import multi_exec, split
 from raftcache.limits import GROUP_OPS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
@@ -268,3 +269,84 @@ def test_a_cache_that_becomes_full_interrupts_a_transaction(raft_cluster):
         assert wire.ask("MSET", *write[-2_000:]).startswith(b"-OOM ")
         assert wire.ask("DBSIZE") == b":%d\r\n" % written
         assert transact(wire, [["DEL", *names]]) == b"*1\r\n:%d\r\n" % written
+
+
+MSET = ["MSET", *(part for number in range(GROUP_OPS_MAX + 1) for part in (f"key:{number}", 1))]
+IN_PARTS = {
+    "transaction": [["MULTI"], MSET, ["EXEC"]],
+    "large transaction": [["MULTI"], *pages(10), MSET, ["EXEC"]],
+    "mset": [MSET],
+    "del": [["DEL", *MSET[1::2]]],
+}
+LAST = MSET[-2]
+LATER = {
+    "set": [["SET", LAST, 2]],
+    "transaction": [["MULTI"], ["GET", "a"], ["SET", LAST, 2], ["EXEC"]],
+    "script": [["EVAL", "return redis.call('set', KEYS[1], 2)", 1, LAST]],
+    "in parts": [[*MSET[:-1], 2]],
+    "flush": [["FLUSHDB"]],
+}
+
+
+@pytest.mark.parametrize(
+    ("earlier", "later"),
+    [*((name, "set") for name in IN_PARTS), *(("transaction", name) for name in [*LATER][1:])],
+)
+def test_parts_overwrite_no_later_write(splitting, batch, monkeypatch, earlier, later):
+    reservations = splitting._gateway._redis._state.backend.reservations
+    has_begun, is_awaited, wait = threading.Event(), threading.Event(), Reservation.wait
+
+    async def hold(request):
+        if request.writes and not has_begun.is_set():
+            has_begun.set()
+            await async_wait_until(is_awaited.is_set)
+        return await request.send()
+
+    async def note(*arguments):
+        is_awaited.set()
+        await wait(*arguments)
+
+    intercept_requests(monkeypatch, hold)
+    monkeypatch.setattr(Reservation, "wait", note)
+    with splitting.wire() as leaving:
+        leaving.ask_all(IN_PARTS[earlier][:-1])
+        leaving.send(command(*IN_PARTS[earlier][-1]))
+        assert has_begun.wait(BOUND_S)
+
+    assert not batch.ask_all(LATER[later])[-1].startswith(b"-")
+    wait_until(lambda: not reservations)
+    assert batch.ask("GET", LAST) == (b"$-1\r\n" if later == "flush" else b"$1\r\n2\r\n")
+
+
+def test_a_key_that_a_later_write_waits_for_is_in_the_next_part():
+    async def main():
+        reservation = Reservation(dict.fromkeys([b"a", b"b", b"c"]))
+        waiting = asyncio.create_task(reservation.wait({b"c", b"d"}, ()))
+        await asyncio.sleep(0)
+        order = [*reservation.next_keys()]
+        reservation.release([b"c"])
+        await waiting
+        return order
+
+    assert asyncio.run(main()) == [b"c", b"a", b"b"]
+
+
+@pytest.mark.parametrize(("count", "size"), [(6, MIB), (120, 50_000), (len(NAMES), 1)])
+def test_what_a_transaction_can_write_it_can_read(batch, count, size):
+    names = NAMES[:count]
+    transact(batch, [["SET", name, bytes(size)] for name in names])
+    reads = [[read, name] for name in names for read in ("GET", "TTL")]
+
+    replies = batch.ask_all([["MULTI"], *reads, ["EXEC"], ["SELECT", 1], ["PING"]])
+
+    pair = b"$%d\r\n%b\r\n:-1\r\n" % (size, bytes(size))
+    assert replies[-3] == b"*%d\r\n" % len(reads) + pair * count
+    assert batch.ask("DBSIZE") == b":0\r\n"
+
+
+def test_the_values_that_a_transaction_reads_in_parts_are_limited(batch, monkeypatch):
+    monkeypatch.setattr(multi_exec, "SPLIT_BYTES_MAX", 6 * MIB)
+    batch.ask("SET", "a", bytes(MIB))
+
+    assert transact(batch, [["GET", "a"]] * 6).startswith(b"*6\r\n")
+    assert transact(batch, [["GET", "a"]] * 7).startswith(b"-ERR the reply would exceed 6 MiB")
