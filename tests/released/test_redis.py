@@ -3,7 +3,6 @@
 import pytest
 
 from raftcache.gateway.redis.commands.table import COMMANDS
-from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from tests.support.redis_gateway import RedisGateway, single_node
 
 from .redis_replies import CONVERSATION, PROTOCOLS, is_compatible, replies_to
@@ -23,4 +22,4 @@ def test_replies_are_those_of_the_release(release, tmp_path):
 
 
 def test_the_next_release_records_every_command():
-    assert {*COMMANDS, *SERVER_COMMANDS} <= {*CONVERSATION.encode().translate(None, b"~;").split()}
+    assert {*COMMANDS} <= {*CONVERSATION.encode().translate(None, b"~;").split()}

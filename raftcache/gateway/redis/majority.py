@@ -19,7 +19,7 @@ _PREFIX: Final = b"\0ready"
 class Majority:
     """Reads from the cluster to see whether it answers within ``seconds``.
 
-    From the first call of :meth:`is_reached` on it reads twice a second, and calls ``on_failure``
+    From the first call of :meth:`watch` on it reads twice a second, and calls ``on_failure``
     whenever that fails. ``cluster`` is the name of the cluster; if it is empty, a node is asked.
     """
 
@@ -53,13 +53,17 @@ class Majority:
             self._backend.outages += 1
             raise ReplyError("UNAVAILABLE this gateway reaches no majority of the nodes")
 
-    async def is_reached(self) -> bool:
-        """Return whether the last read was answered."""
+    @property
+    def is_reached(self) -> bool:
+        """Whether the last read was answered."""
+        return not self._has_failed
+
+    async def watch(self) -> None:
+        """Read regularly from now on, and wait for the end of the first read."""
         if self._is_known is None:
             self._is_known = asyncio.Event()
             self._backend.start(self._watch(self._is_known))
         await self._is_known.wait()
-        return not self._has_failed
 
     async def _watch(self, is_known: asyncio.Event) -> None:
         while True:

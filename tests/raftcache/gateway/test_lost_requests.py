@@ -180,5 +180,7 @@ def test_a_node_whose_requests_are_lost_is_not_shown_as_working(node, prepared_g
 def test_every_command_and_route_has_a_case():
     names = {command.split()[0] for text in REDIS for command in text.split(";")}
 
-    assert {*names, *SCRIPTS, *COMMANDS_WITHOUT_REQUESTS} == {name.decode() for name in COMMANDS}
+    assert {*names, *SCRIPTS, *COMMANDS_WITHOUT_REQUESTS} == {
+        name.decode() for name, command in COMMANDS.items() if command.uses_data
+    }
     assert {*HTTP, *ROUTES_WITHOUT_KEYS} == {f"{route.method} {route.path}" for route in ROUTES}

@@ -1,45 +1,15 @@
-"""The table of the commands for data. docs/guides/redis.md lists the same ones."""
+"""The table of all commands. docs/guides/redis.md lists the same ones."""
 
+from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
-import msgspec
-
-from ..replies import ReplyError
-from . import expiry, flush, keys, large, listing, strings
-from .plans import Arguments, Planner, wrong_arity
+from ..replies import ReplyError, shown
+from . import expiry, flush, introspection, keys, large, listing, scans, strings
+from .command import Command, fits
+from .plans import Arguments, wrong_arity
+from .server import clients, health, information, sentinel
 from .unsupported import refusal
-
-
-class Command(msgspec.Struct, frozen=True):
-    """A row of the table. The fields before ``plan`` are those of Redis' ``COMMAND``."""
-
-    name: str
-    arity: int
-    """The number of arguments with the name. Negative: at least that many."""
-    flags: tuple[str, ...]
-    first_key: int
-    last_key: int
-    step: int
-    plan: Planner | None = None
-    """None: the session executes the command."""
-    run: large.Runner | None = None
-    """Executes the command outside a transaction, if its plan may be too large for a request."""
-
-    @property
-    def writes(self) -> bool:
-        """Whether it needs the role write."""
-        return "write" in self.flags
-
-    def keys_in(self, arguments: Arguments) -> Arguments:
-        """Return the names of the keys, if it has a ``first_key``."""
-        return arguments[self.first_key : self.last_key + 1 or None : self.step]
-
-    @property
-    def is_for_scripts(self) -> bool:
-        """Whether it runs or manages scripts."""
-        return self.flags is _SCRIPTS
-
 
 _READ: Final = ("readonly",)
 _WRITE: Final = ("write",)
@@ -51,6 +21,15 @@ _TWO: Final = (1, 2, 1)
 _ALL: Final = (1, -1, 1)
 _PAIRS: Final = (1, -1, 2)
 _DELETE: Final = partial(keys.count, "delete", "deleted")
+
+_NO_AUTH: Final = ("no_auth",)
+_SETUP: Final = ("no_auth", "no_multi")
+_CLIENT: Final = {b"GETNAME": 2, b"ID": 2, b"INFO": 2, b"LIST": -2, b"SETINFO": 4, b"SETNAME": 3}
+_COMMAND: Final = {b"COUNT": 2, b"DOCS": -2, b"GETKEYS": -4, b"INFO": -2, b"LIST": 2}
+_server: Final = partial(Command, uses_data=False)
+
+COMMANDS: Final[dict[bytes, Command]] = {}
+"""By their names in upper case."""
 
 _TABLE: Final = (
     Command("append", 3, _WRITE, *_ONE, strings.append),
@@ -98,22 +77,50 @@ _TABLE: Final = (
     Command("flushdb", -1, _WRITE, *_NONE, listing.flush, flush.run),
     Command("keys", 2, _READ, *_NONE, listing.keys, large.keys),
     Command("randomkey", 1, _READ, *_NONE, listing.randomkey),
-    Command("scan", -2, _READ, *_NONE, listing.scan),
+    Command("scan", -2, _READ, *_NONE, listing.scan, scans.run, needs=scans.needs_cursor),
     Command("select", 2, (), *_NONE),
-    Command("discard", 1, _SESSION, *_NONE),
-    Command("exec", 1, _SESSION, *_NONE),
-    Command("multi", 1, _SESSION, *_NONE),
+    Command("discard", 1, _SESSION, *_NONE, is_queued=False),
+    Command("exec", 1, _SESSION, *_NONE, is_queued=False),
+    Command("multi", 1, _SESSION, *_NONE, is_queued=False),
     Command("unwatch", 1, _SESSION, *_NONE),
-    Command("watch", -2, _SESSION, *_ALL),
+    Command("watch", -2, _SESSION, *_ALL, is_queued=False),
     Command("eval", -3, _SCRIPTS, *_NONE),
     Command("eval_ro", -3, _SCRIPTS, *_NONE),
     Command("evalsha", -3, _SCRIPTS, *_NONE),
     Command("evalsha_ro", -3, _SCRIPTS, *_NONE),
     Command("script", -2, _SCRIPTS, *_NONE),
+    _server("auth", -2, _SETUP, reply=clients.auth),
+    _server("hello", -1, _SETUP, reply=clients.hello),
+    _server("quit", -1, _NO_AUTH, reply=clients.quit_, is_queued=False),
+    _server("reset", 1, _NO_AUTH, reply=clients.reset, is_queued=False),
+    _server("ping", -1, plan=health.ping, needs=health.needs_majority),
+    _server("echo", 2, plan=health.echo),
+    _server("time", 1, plan=health.time_),
+    _server("info", -1, reply=information.info, needs=information.needs_for_info),
+    _server("role", 1, reply=health.role, needs=health.needs_majority),
+    _server("wait", 3, reply=health.wait),
+    _server("client", -2, reply=clients.client_, subcommands=_CLIENT),
+    _server(
+        "config",
+        -2,
+        reply=information.config,
+        needs=information.needs_for_config,
+        subcommands={b"GET": -3},
+    ),
+    _server("command", -1, reply=partial(introspection.describe, COMMANDS), subcommands=_COMMAND),
+    _server(
+        "sentinel",
+        -2,
+        ("no_multi",),
+        reply=sentinel.sentinel,
+        needs=sentinel.needs,
+        subcommands=sentinel.SENTINEL_ARITIES,
+    ),
+    _server("cluster", -2, reply=health.no_cluster),
+    _server("readonly", 1, reply=health.no_cluster),
+    _server("readwrite", 1, reply=health.no_cluster),
 )
-
-COMMANDS: Final = {command.name.upper().encode(): command for command in _TABLE}
-"""By their names in upper case."""
+COMMANDS.update({command.name.upper().encode(): command for command in _TABLE})
 
 
 def command_of(arguments: Arguments, *, may_write: bool) -> Command:
@@ -125,8 +132,19 @@ def command_of(arguments: Arguments, *, may_write: bool) -> Command:
     command = COMMANDS.get(arguments[0].upper())
     if command is None:
         raise refusal(arguments)
-    if len(arguments) != command.arity and not 0 < -command.arity <= len(arguments):
+    if len(arguments) != command.arity and not fits(command.arity, arguments):
         raise wrong_arity(arguments)
+    if command.subcommands and len(arguments) > 1:
+        _check_subcommand(command.subcommands, arguments)
     if not may_write and command.writes:
         raise ReplyError(f"NOPERM this user has no permissions to run the '{command.name}' command")
     return command
+
+
+def _check_subcommand(arities: Mapping[bytes, int], arguments: Arguments) -> None:
+    arity = arities.get(arguments[1].upper())
+    if arity is None:
+        known = b", ".join(arities).decode()
+        raise ReplyError(f"ERR unknown subcommand '{shown(arguments[1])}'. Try {known}.")
+    if not fits(arity, arguments):
+        raise wrong_arity([b"|".join(arguments[:2])])

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from itertools import islice
 from operator import methodcaller
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 import msgspec
 
@@ -26,6 +26,7 @@ from ..backend import (
     is_cut_short,
     lane_of,
 )
+from ..commands.dispatch import Waiting
 from ..commands.error_replies import reply_of
 from ..commands.plans import Plan
 from ..replies import Reply, ReplyError
@@ -33,8 +34,7 @@ from ..scripts.commands import ScriptCommand, Scripts, can_follow
 from ..scripts.commits import GROUP_MAX
 from . import mixed
 
-Work: TypeAlias = Coroutine[Any, Any, Reply]
-QueuedCommand: TypeAlias = Plan | ScriptCommand | Work
+QueuedCommand: TypeAlias = Plan | ScriptCommand | Waiting
 
 _SKIPPED: Final = Unreachable("it was not sent, because an earlier command got no answer")
 _DEFECT: Final = "ERR an error in the gateway: see its log; a write may have taken effect"
@@ -110,7 +110,7 @@ class Pipeline:
             if isinstance(step, Coroutine):
                 step.close()
 
-    def _start(self, step: ScriptCommand | Work) -> None:
+    def _start(self, step: ScriptCommand | Waiting) -> None:
         work = self._run_scripts(step) if isinstance(step, ScriptCommand) else step
         if self.is_failing:
             work.close()
@@ -149,8 +149,6 @@ class Pipeline:
                 break
             plans.append(step)
             operations += own
-        while not plans[-1].operations:  # Such as HELLO, which changes how replies are encoded.
-            plans.pop()
         return plans, operations
 
     async def _send_mixed(self, plans: list[Plan]) -> None:
@@ -189,9 +187,7 @@ class Pipeline:
         """Answer a script and the commands that share its commit, but return the last reply."""
         others: list[Plan | ScriptCommand] = []
         for step in islice(self.steps, 1, self._shared_max):
-            if not (
-                isinstance(step, ScriptCommand) or (isinstance(step, Plan) and can_follow(step))
-            ):
+            if not (isinstance(step, ScriptCommand) or (type(step) is Plan and can_follow(step))):
                 break
             others.append(step)
         while others and isinstance(others[-1], Plan):  # Without a copy, they cannot conflict.
@@ -236,7 +232,7 @@ class Pipeline:
             self._unmixed = max(0, self._unmixed - count)
         self._reply(replies)
 
-    async def _await(self, work: Work) -> None:
+    async def _await(self, work: Waiting) -> None:
         reply: Reply
         try:
             reply = await work

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import time
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
@@ -11,10 +10,9 @@ from ....client.raw import Fields
 from ...access.roles import Role
 from ..backend import Backend
 from ..commands.databases import Database, Shared
+from ..commands.dispatch import plan_in_script
 from ..commands.large import SMALL_OPERATIONS
 from ..commands.plans import Arguments, Plan, constant, integer, keys_of, name_of, numbered
-from ..commands.table import COMMANDS, command_of
-from ..commands.unsupported import refusal
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
 from .commits import TOO_LATE, ScratchCommand, Transactions
 from .sandbox import digest_of
@@ -284,35 +282,9 @@ class _Calls:
         return reply
 
     def _plan(self, arguments: Arguments) -> Plan:
-        match arguments[0].upper(), arguments[1:]:
-            case b"TIME", []:
-                return constant([b"%d" % part for part in divmod(time.time_ns() // 1_000, 10**6)])
-            case b"PING", []:
-                return constant(Status(b"PONG"))
-            case ((b"PING" | b"ECHO"), [text]):
-                return constant(text)
-            case b"SELECT", [number]:
-                self.database = numbered(self.database, number)
-                return constant(OK)
-            case _:
-                return self._data_plan(arguments)
-
-    def _data_plan(self, arguments: Arguments) -> Plan:
-        if arguments[0].upper() not in COMMANDS:
-            error = refusal(arguments)
-            if error.text.startswith(b"ERR unknown"):
-                raise ReplyError("ERR Unknown Redis command called from script")
-            raise error
-        try:
-            command = command_of(arguments, may_write=True)
-        except ReplyError:
-            raise ReplyError("ERR Wrong number of args calling Redis command from script") from None
-        if command.plan is None:
-            raise ReplyError("ERR This Redis command is not allowed from script")
-        if command.writes and not self.may_write:
-            raise ReplyError(
-                "ERR The user executing the script can't run this command or subcommand"
-            )
-        if command.writes and self.is_read_only:
-            raise ReplyError("ERR Write commands are not allowed from read-only scripts.")
-        return command.plan(self.database, arguments)
+        if len(arguments) == 2 and arguments[0].upper() == b"SELECT":
+            self.database = numbered(self.database, arguments[1])
+            return constant(OK)
+        return plan_in_script(
+            self.database, arguments, may_write=self.may_write, is_read_only=self.is_read_only
+        )

@@ -93,8 +93,9 @@ def test_random_commands_get_the_replies_of_redis(gateway, real_redis, seed, mix
 def test_the_random_commands_cover_the_table():
     names = {form.split()[0].encode() for form in FORMS} | {b"FLUSHDB", b"FLUSHALL"}
 
+    with_data = [name for name, command in COMMANDS.items() if command.uses_data]
     left_out = (b"EVAL", b"SCRIPT", b"MEMORY")
-    assert {name for name in COMMANDS if not name.startswith(left_out)} <= names
+    assert {name for name in with_data if not name.startswith(left_out)} <= names
 
 
 CHANGES = [

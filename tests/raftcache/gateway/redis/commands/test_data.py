@@ -10,7 +10,6 @@ import redis
 from raftcache import Client, errors
 from raftcache.gateway.redis.commands import large, plans
 from raftcache.gateway.redis.commands.table import COMMANDS
-from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from raftcache.limits import GROUP_OPS_MAX, TTL_MS_MAX
 from tests.support.paths import ROOT
 from tests.support.redis_gateway import intercept_requests
@@ -45,14 +44,14 @@ def test_the_docs_list_exactly_the_commands_of_the_gateway():
 
     listed = [name.encode() for name in re.findall(r"`([A-Z_]+)`", rows)]
 
-    assert sorted(listed) == sorted({*COMMANDS, *SERVER_COMMANDS} - only_errors)
+    assert sorted(listed) == sorted({*COMMANDS} - only_errors)
 
 
 def test_arities_and_key_positions_are_those_of_redis(real_redis):
     with redis.Redis("127.0.0.1", real_redis) as real:
         theirs = real.command()
 
-    for ours in COMMANDS.values():
+    for ours in (command for command in COMMANDS.values() if command.uses_data):
         row = theirs[ours.name]
         expected = row["arity"], row["first_key_pos"], row["last_key_pos"], row["step_count"]
         assert (ours.arity, ours.first_key, ours.last_key, ours.step) == expected, ours.name

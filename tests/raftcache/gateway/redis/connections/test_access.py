@@ -4,7 +4,6 @@ import pytest
 import redis
 
 from raftcache.gateway.redis.commands.table import COMMANDS
-from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from raftcache.gateway.settings import Address, Settings, SettingsError
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.certificates import make_certificate, trusting
@@ -50,7 +49,7 @@ def test_redis_py_connects_with_a_url(secured, certificate, protocol, user):
 
 
 def test_without_a_token_every_command_is_refused(secured):
-    names = {*COMMANDS, *SERVER_COMMANDS} - {b"AUTH", b"HELLO", b"QUIT", b"RESET"}
+    names = {*COMMANDS} - {b"AUTH", b"HELLO", b"QUIT", b"RESET"}
     with secured.wire() as wire:
         assert wire.ask("AUTH", "wrong").startswith(b"-WRONGPASS")
         assert wire.ask("HELLO", 3).startswith(b"-NOAUTH")

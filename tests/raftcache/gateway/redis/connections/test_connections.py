@@ -9,7 +9,6 @@ import pytest
 import redis
 
 from raftcache.gateway.redis.commands.table import COMMANDS
-from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from tests.support.redis_gateway import RedisGateway, Wire, command, require_program
 from tests.support.waiting import BOUND_S
 
@@ -125,7 +124,7 @@ def test_redis_py_understands_the_commands_about_the_server(gateway, protocol):
         assert "web" in [one["name"] for one in r.client_list()]
         assert r.role()[0] == b"master"
         assert time.time() - BOUND_S < r.time()[0] <= time.time()
-        assert r.command_count() == len(r.command()) == len(COMMANDS) + len(SERVER_COMMANDS)
+        assert r.command_count() == len(r.command()) == len(COMMANDS)
         assert r.command()["mset"]["step_count"] == 2
         with pytest.raises(redis.ResponseError, match=r"unknown subcommand 'SET'\. Try GET\."):
             r.config_set("maxmemory", 1)

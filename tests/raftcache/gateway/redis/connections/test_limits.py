@@ -10,7 +10,6 @@ import pytest
 from raftcache.gateway.redis import server
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.connections import connection
-from raftcache.gateway.redis.connections.server_commands import SERVER_COMMANDS
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.certificates import make_certificate, trusting
 from tests.support.redis_gateway import RedisGateway, command
@@ -178,9 +177,9 @@ def test_stalled_connections_are_closed_and_idle_ones_are_not(endpoints):
 @pytest.mark.slow
 def test_damaged_commands_cause_no_error_in_the_gateway(gateway, caplog):
     chance = random.Random(1)
-    names = sorted({*COMMANDS, *SERVER_COMMANDS})
+    names = sorted(COMMANDS)
     words = [b"", b"a", b"0", b"-1", b"3", b"9" * 30, b"\xff\0", b"[", b"*", b"AUTH", *names]
-    words += [name for row in SERVER_COMMANDS.values() for name in row.subcommands] * 5
+    words += [name for row in COMMANDS.values() for name in row.subcommands or ()] * 5
     for _ in range(150):
         commands = [
             command(chance.choice(names), *chance.choices(words, k=chance.randrange(5)))

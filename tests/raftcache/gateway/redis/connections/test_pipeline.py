@@ -33,7 +33,7 @@ def random_commands(chance):
         [
             *([[name, key]] for name in ("GET", "INCR", "GETDEL", "EXISTS", "DEL", "STRLEN")),
             *([["SET", key, value, *flags]] for flags in ([], ["NX"], ["GET"], ["EX", 999])),
-            *([["MGET", key, other]], [["EXPIRE", key, 999]], [["TYPE", key]], [["NOTHING"]]),
+            *([["MGET", key, other]], [["EXPIRE", key, 999]], [["ECHO", value]], [["NOTHING"]]),
             [["MULTI"], ["GET", key], ["SET", other, value, "XX"], ["EXEC"]],
         ]
     )

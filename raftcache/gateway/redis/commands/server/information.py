@@ -5,9 +5,9 @@ import time
 from fnmatch import fnmatchcase
 from typing import Final
 
-from ....version import __version__
-from ..commands.plans import Arguments
-from ..replies import Reply, Verbatim
+from .....version import __version__
+from ...replies import Reply, Verbatim
+from ..plans import Arguments
 from .state import ClientState, ServerState, Wait
 
 REDIS_VERSION: Final = b"7.0.15"

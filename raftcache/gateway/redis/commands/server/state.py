@@ -3,17 +3,17 @@
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import TypeAlias
+from typing import Protocol, TypeAlias
 
-from ...access.roles import Role
-from ...settings import Settings
-from ..backend import Backend
-from ..majority import Majority
-from ..nodes import Nodes
-from ..transactions.multi_exec import Data, Session
+from ....access.roles import Role
+from ....settings import Settings
+from ...backend import Backend
+from ...majority import Majority
+from ...nodes import Nodes
+from ..databases import Database
 from .statistics import Statistics
 
-Wait: TypeAlias = Callable[[], Awaitable[None]]
+Wait: TypeAlias = Callable[[], Awaitable[object]]
 """Fetches what a command needs from the cluster, or raises a ``ReplyError``."""
 
 
@@ -36,7 +36,6 @@ class ServerState:
     settings: Settings
     port: int
     backend: Backend
-    data: Data
     majority: Majority
     role_of: Callable[[bytes], Role] | None
     """Returns the role of a token, or raises a ``ReplyError``. None: no token is needed."""
@@ -47,19 +46,34 @@ class ServerState:
     started: float = field(default_factory=time.monotonic)
 
 
+class SessionState(Protocol):
+    """What commands can see and change of the transaction of their connection."""
+
+    database: Database
+    in_multi: bool
+    role: Role
+
+    def abort(self) -> None:
+        """Make the present transaction fail, if there is one."""
+
+    def reset(self) -> None:
+        """Return to the state of a new connection."""
+
+
 @dataclass(slots=True)
 class ClientState:
     """The state of one connection."""
 
     server: ServerState
     id: int
-    session: Session
+    session: SessionState
     address: tuple[str, int]
     local_address: tuple[str, int]
     protocol: int = 2
     token: bytes = b""
     role: Role = Role.NONE
     has_quit: bool = False
+    has_used_data: bool = False
     labels: dict[bytes, bytes] = field(default_factory=dict)
     """``name``, ``lib-name`` and ``lib-ver``."""
     started: float = field(default_factory=time.monotonic)

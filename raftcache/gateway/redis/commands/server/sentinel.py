@@ -6,9 +6,9 @@ other gateways: a client asks those of its own list.
 
 from typing import Final
 
-from ..commands.plans import Arguments
-from ..replies import NULL_ARRAY, Reply
-from .state import ClientState
+from ...replies import NULL_ARRAY, Reply
+from ..plans import Arguments
+from .state import ClientState, Wait
 
 USUAL_SERVICE: Final = b"mymaster"
 SENTINEL_ARITIES: Final = {
@@ -21,10 +21,15 @@ SENTINEL_ARITIES: Final = {
 }
 
 
-async def sentinel(client: ClientState, arguments: Arguments) -> Reply:
+def needs(client: ClientState, _arguments: Arguments) -> Wait:
+    """Wait until it is known whether the gateway reaches a majority."""
+    return client.server.majority.watch
+
+
+def sentinel(client: ClientState, arguments: Arguments) -> Reply:
     """Execute a subcommand. Any name of a service means this cluster."""
     majority = client.server.majority
-    is_up = await majority.is_reached()
+    is_up = majority.is_reached
     host, port = _advertised(client)
 
     def primary(name: bytes) -> dict[bytes, bytes]:

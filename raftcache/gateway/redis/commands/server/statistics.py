@@ -2,12 +2,12 @@
 
 from typing import Final
 
-from ....client.raw import Kind, request
-from ....errors import RequestError
-from ....status import Counts, Status
-from ..commands.databases import PREFIXES
-from ..commands.error_replies import reply_of
-from ..nodes import Nodes, SharedRefresh
+from .....client.raw import Kind, request
+from .....errors import RequestError
+from .....status import Counts, Status
+from ...nodes import Nodes, SharedRefresh
+from ..databases import PREFIXES
+from ..error_replies import reply_of
 
 _COUNTS: Final = [{"op": "range", "prefix": prefix, "count_only": True} for prefix in PREFIXES]
 

@@ -1,0 +1,58 @@
+"""A row of the table of commands: all that the dispatcher knows about one."""
+
+from collections.abc import Callable, Mapping
+
+import msgspec
+
+from ..replies import Reply
+from .large import Runner
+from .plans import Arguments, Planner
+from .server.state import ClientState, Wait
+
+
+class Command(msgspec.Struct, frozen=True):
+    """The fields before ``plan`` are those of Redis' ``COMMAND``.
+
+    A command has a ``plan`` or a ``reply``. With neither, the connection's session executes it.
+    """
+
+    name: str
+    arity: int
+    """The number of arguments with the name. Negative: at least that many."""
+    flags: tuple[str, ...] = ()
+    first_key: int = 0
+    last_key: int = 0
+    step: int = 0
+    plan: Planner | None = None
+    """For a command that needs only a database. Scripts can call it too."""
+    run: Runner | None = None
+    """Executes the plan outside a transaction, if one request may not be enough."""
+    reply: Callable[[ClientState, Arguments], Reply] | None = None
+    """For a command that reads or changes the state of its connection, or of the server."""
+    needs: Callable[[ClientState, Arguments], Wait | None] | None = None
+    """Returns what must be awaited first; in a transaction, before the command is queued."""
+    subcommands: Mapping[bytes, int] | None = None
+    """Their arities."""
+    is_queued: bool = True
+    """Whether it waits for ``EXEC`` in a transaction."""
+    uses_data: bool = True
+    """False for the commands with which clients check a server or set up a connection."""
+
+    @property
+    def writes(self) -> bool:
+        """Whether it needs the role write."""
+        return "write" in self.flags
+
+    @property
+    def is_for_scripts(self) -> bool:
+        """Whether it runs or manages scripts."""
+        return self.name.startswith(("eval", "script"))
+
+    def keys_in(self, arguments: Arguments) -> Arguments:
+        """Return the names of the keys, if it has a ``first_key``."""
+        return arguments[self.first_key : self.last_key + 1 or None : self.step]
+
+
+def fits(arity: int, arguments: Arguments) -> bool:
+    """Return whether a command has the right number of arguments."""
+    return len(arguments) == arity or 0 < -arity <= len(arguments)

@@ -1,0 +1,1 @@
+"""The commands about connections and the server. They do not touch keys."""
