@@ -615,8 +615,8 @@ class Commands(
         """Delete all keys of this namespace, or of the cluster, and return their number.
 
         Bound and pinned keys stay, so locks and work queues are not affected. The others vanish at
-        one revision. While a node runs an earlier release, they are deleted in parts, and
-        ``timeout`` applies to each.
+        one revision. A cluster that lacks flushes deletes them in parts, and ``timeout`` applies to
+        each.
 
         Raises:
             DefiniteError: No key was deleted.
