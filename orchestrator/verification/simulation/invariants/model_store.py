@@ -503,7 +503,12 @@ class ModelStore:
         finally:  # A key that it has written and deleted again was never stored.
             self.flushed = {key: flushed[key] for key in flushed if key not in self.keys}
 
-    def _holds(self, compare: c.Compare) -> bool:
+    def _holds(self, compare: c.Compare | c.CompareRange) -> bool:
+        if isinstance(compare, c.CompareRange):
+            keys = [key for key in self.keys if compare.start <= key < compare.end]
+            newest = math.inf if compare.max_create_rev is None else compare.max_create_rev
+            are_old = all(self.keys[key].create_rev <= newest for key in keys)
+            return are_old and _SIGNS[compare.sign](len(keys), compare.to)
         record = self.keys.get(compare.key)
         if compare.field == "mark":
             return _SIGNS[compare.sign](self.marks.get(compare.key, 0), compare.to)

@@ -293,8 +293,11 @@ def _group(random: Random, keys: Sequence[str], other: Callable[[], Request], de
     if depth > 1:
         steps.append(("group", _group(random, keys, other, depth - 1)))
     random.shuffle(steps)
-    field = random.choice(("mark", "deadline_ms", "mod_rev"))
+    field = random.choice(("mark", "deadline_ms", "mod_rev", "count"))
     compare = {"key": key, "field": field, "cmp": random.choice(("=", ">")), "to": 0}
+    if field == "count":
+        compare |= {"end": max(keys) + "~", "cmp": random.choice("=<"), "to": random.randrange(4)}
+        compare |= random.choice(({}, {"max_create_rev": random.randrange(200)}))
     return {"compare": [compare] * random.randrange(2), "do": [*map(_step, steps)]}
 
 

@@ -1,0 +1,141 @@
+"""Delays the writes to databases of the Redis gateway while a script runs again after a conflict.
+
+Only the leader knows the holds. They are not needed for safety, because the commit of a script has
+conditions. One is in force at a time, in the order of their arrival, and the writes that one has
+delayed enter the log before the next begins. So neither scripts nor other writers starve.
+"""
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Final
+
+from ...common.progress import with_progress
+from ...limits import HOLD_MS_MAX
+from ...operations import REDIS_PREFIXES
+from ...raft.types import Index
+from ...store.records import Span, prefix_end
+from ..context import NodeContext
+from ..messages.pending import Pending, take_expired
+from ..scheduler import Task
+
+HOLD_OP: Final = "redis_hold"
+HOLDS_MAX: Final = 1_000
+"""How many holds may wait for their turn."""
+
+
+@dataclass(slots=True)
+class _Hold:
+    """The hold that is in force."""
+
+    number: int
+    prefixes: tuple[bytes, ...]
+    end_ms: int
+    request: Pending | None
+    """None: it was answered."""
+    last_index: Index | None = None
+    """The end of the log with all earlier writes. None: some are not proposed yet."""
+
+
+class Holds:
+    """The holds of a leader, and the writes that they delay. ``resume`` takes such a write back."""
+
+    def __init__(self, node: NodeContext, resume: Callable[[Pending], None]) -> None:
+        self._node = node
+        self._resume = resume
+        self._waiting: deque[Pending] = deque()
+        self.current: _Hold | None = None
+        self.delayed: list[Pending] = []
+
+    def add(self, pending: Pending) -> None:
+        """Take a request for a hold. It replaces an earlier one with its number."""
+        arguments, replies = pending.request.arguments, self._node.replies
+        number = arguments["hold"]
+        for earlier in [*self._waiting]:
+            if earlier.request.arguments["hold"] == number:
+                self._waiting.remove(earlier)
+                self._refuse(earlier)
+        if self.current is not None and self.current.number == number:
+            self.end()
+        if not arguments["hold_ms"]:
+            replies.result(pending, {})
+        elif len(self._waiting) >= HOLDS_MAX:
+            self._refuse(pending)
+        else:
+            self._waiting.append(pending)
+            self._begin_next()
+
+    def is_commit(self, pending: Pending) -> bool:
+        """Return whether a write is that of the holder."""
+        hold = self.current
+        return hold is not None and pending.request.arguments.get("hold") == hold.number
+
+    def delays(self, pending: Pending) -> bool:
+        """Return whether a write must wait."""
+        hold = self.current
+        if hold is None or self.is_commit(pending):
+            return False
+        return _concerns(pending.request.command, hold.prefixes)
+
+    def confirm(self, *, is_all_proposed: bool) -> None:
+        """Answer the holder as soon as its reads will see all writes that were not delayed."""
+        node, hold = self._node, self.current
+        if hold is None or hold.request is None:
+            return
+        if hold.last_index is None and is_all_proposed:
+            hold.last_index = node.raft.state.log.last_index
+        if hold.last_index is not None and node.raft.state.commit_index >= hold.last_index:
+            hold.end_ms = min(hold.end_ms, node.now_ms + hold.request.request.arguments["hold_ms"])
+            node.refresh_header()
+            node.replies.result(hold.request, {})
+            hold.request = None
+
+    def expire(self, now_ms: int) -> None:
+        """End a hold whose time is over, and refuse the requests whose deadline has passed."""
+        waiting = [*self._waiting]
+        for pending in (*take_expired(waiting, now_ms), *take_expired(self.delayed, now_ms)):
+            self._refuse(pending)
+        self._waiting = deque(waiting)
+        if self.current is not None and self.current.end_ms <= now_ms:
+            self.end()
+
+    def end(self) -> None:
+        """End the hold that is in force, pass on its writes, and begin the next."""
+        hold, self.current = self.current, None
+        if hold is not None and hold.request is not None:
+            self._refuse(hold.request)
+        delayed, self.delayed = self.delayed, []
+        for pending in delayed:
+            self._resume(pending)
+        self._begin_next()
+
+    def end_all(self) -> None:
+        """End all holds, because this node no longer leads."""
+        while self._waiting:
+            self._refuse(self._waiting.popleft())
+        self.end()
+
+    def _begin_next(self) -> None:
+        if self.current is None and self._waiting:
+            pending = self._waiting.popleft()
+            arguments = pending.request.arguments
+            prefixes = tuple(REDIS_PREFIXES[number] for number in arguments["databases"])
+            end_ms = self._node.now_ms + HOLD_MS_MAX
+            self.current = _Hold(arguments["hold"], prefixes, end_ms, pending)
+            self._node.scheduler.wake(Task.REPLICATE)
+
+    def _refuse(self, pending: Pending) -> None:
+        self._node.replies.refuse_overloaded(pending, "holds writes back for a script")
+
+
+def _concerns(command: Any, prefixes: tuple[bytes, ...]) -> bool:
+    """Return whether a command names a key with one of the prefixes, or a range with such keys."""
+    if any(getattr(command, name, b"").startswith(prefixes) for name in ("key", "target")):
+        return True
+    if hasattr(command, "start"):
+        span = Span(command.start, command.end)
+    elif hasattr(command, "prefix"):
+        span = Span(command.prefix, prefix_end(command.prefix))
+    else:
+        return any(_concerns(part, prefixes) for part in with_progress(command.parts()))
+    return span.start.startswith(prefixes) or any(prefix in span for prefix in prefixes)
