@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, Final
 
 from ....client.raw import Fields
+from ....limits import COMPARED_KEYS_MAX
 from ...access.roles import Role
 from ..backend import Backend
 from ..commands.databases import Database, Shared
@@ -16,7 +17,7 @@ from ..commands.plans import Arguments, Plan, constant, integer, keys_of, name_o
 from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
 from .commits import TOO_LATE, ScratchCommand, Transactions
 from .sandbox import digest_of
-from .scratch import KEYS_MAX, FullError, Scratch, first_uses
+from .scratch import FullError, Scratch, first_uses
 from .sources import Sources
 from .workers import Workers
 
@@ -55,9 +56,11 @@ class ScriptCommand:
 class Scripts:
     """The scripts of one gateway."""
 
-    def __init__(self, backend: Backend, sources: Sources, shared: Shared) -> None:
+    def __init__(
+        self, backend: Backend, sources: Sources, shared: Shared, *, may_split: bool
+    ) -> None:
         self._seconds = backend.seconds
-        self._transactions = Transactions(backend, shared)
+        self._transactions = Transactions(backend, shared, may_split=may_split)
         self._pools = {(role, reads): Workers() for role in Role for reads in (False, True)}
         self._sources = sources
 
@@ -86,7 +89,7 @@ class Scripts:
                 commands.append((partial(_run_plan, command), keys))
             else:
                 commands.append((partial(self._run_later, command), _declared_keys(command)))
-        return await self._transactions.execute_some(commands)
+        return await self._transactions.execute_some(commands, may_hold=first.may_write)
 
     async def _run_later(self, command: ScriptCommand, scratch: Scratch) -> Reply:
         """Look a script up only in its turn, because the commands before it may load it."""
@@ -119,7 +122,12 @@ class Scripts:
                 step, own = _step_of(constant(error))
             steps.append(step)
             keys.update(own)
-        replies = await self._transactions.execute(steps, frozenset(keys), conditions)
+        may_hold = any(
+            isinstance(command, ScriptCommand) and command.may_write for command in commands
+        )
+        replies = await self._transactions.execute(
+            steps, frozenset(keys), conditions, may_hold=may_hold
+        )
         return NULL_ARRAY if replies is None else replies
 
     async def _evaluation(self, command: ScriptCommand) -> tuple[ScratchCommand, list[bytes]]:
@@ -145,7 +153,7 @@ class Scripts:
 
         async def step(scratch: Scratch) -> Reply:
             calls = _Calls(scratch, command.database, command.may_write, is_read_only)
-            before = len(scratch.writes), len(scratch.conditions)
+            before = len(scratch.writes), len(scratch.listings.pages)
             reply = await workers.run(source, rest[:number], rest[number:], calls.execute)
             # Keys of a cache expire all the time. A script that only clears what it has listed, and
             # reports nothing, leaves the same state if one of them is already gone.
@@ -265,7 +273,7 @@ class _Calls:
     may_write: bool
     is_read_only: bool
     listed: set[bytes] = field(default_factory=set)
-    """The keys that ``KEYS`` and ``SCAN`` have returned, up to about as many as it may use."""
+    """The keys that ``KEYS`` and ``SCAN`` have returned."""
 
     async def execute(self, arguments: Arguments) -> Reply:
         name = arguments[0].upper()
@@ -275,8 +283,10 @@ class _Calls:
             plan = self._plan(arguments)
         except ReplyError as error:
             return error
+        if name == b"KEYS":  # The copy is not limited to one page.
+            plan.operations[0]["limit"] = COMPARED_KEYS_MAX
         reply = await self.scratch.run(plan)
-        if name in (b"KEYS", b"SCAN") and isinstance(reply, list) and len(self.listed) <= KEYS_MAX:
+        if name in (b"KEYS", b"SCAN") and isinstance(reply, list):
             names: Any = reply if name == b"KEYS" else reply[1]
             self.listed.update(map(self.database.key, names))
         return reply

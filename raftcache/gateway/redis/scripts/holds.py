@@ -1,0 +1,50 @@
+"""Asks the leader to delay other writes while scripts run again (``node/requests/holds.py``)."""
+
+import contextlib
+import secrets
+from collections.abc import Collection
+from typing import Final
+
+from ....errors import RequestError
+from ....limits import HOLD_MS_MAX, SESSION_NUMBER_MAX
+from ..backend import Backend
+from ..commands.databases import PREFIXES
+
+MARGIN_SECONDS: Final = 0.1
+SLOWDOWN: Final = 3
+"""A hold allows for a run that is this much slower than the last one. Its commit ends it."""
+
+
+class Hold:
+    """One hold. ``number`` is None unless the leader has granted it and it was not ended."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self.number: int | None = None
+
+    async def acquire(self, keys: Collection[bytes], seconds: float) -> None:
+        """Wait for a hold on the databases of keys, for a run that last took ``seconds``.
+
+        Without one, as with the role read or with nodes of 0.2.0, the run may conflict again.
+        """
+        databases = [
+            number
+            for number, prefix in enumerate(PREFIXES)
+            if any(key.startswith(prefix) for key in keys)
+        ]
+        hold_ms = min(HOLD_MS_MAX, round(1_000 * (MARGIN_SECONDS + SLOWDOWN * seconds)))
+        number = secrets.randbelow(SESSION_NUMBER_MAX)
+        if await self._ask(hold=number, hold_ms=hold_ms, databases=databases):
+            self.number = number
+
+    def release(self) -> None:
+        """End the hold, unless a commit has done so."""
+        if self.number is not None:
+            self._backend.start(self._ask(hold=self.number, hold_ms=0))
+            self.number = None
+
+    async def _ask(self, **fields: object) -> bool:
+        with contextlib.suppress(RequestError):
+            await self._backend.request("redis_hold", fields, writes=False)
+            return True
+        return False

@@ -1,0 +1,89 @@
+"""The names of keys that scripts have listed, and the conditions that they are still the same."""
+
+from bisect import bisect_left
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from ....client.raw import Fields, error_of
+from ....limits import RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
+from ....store.records import Span
+from ..backend import Backend
+
+
+class Page(NamedTuple):
+    """All keys of a span, in order, and the revision at which the newest was created."""
+
+    span: Span
+    keys: list[bytes]
+    max_create_rev: int
+
+    def keys_in(self, start: bytes, end: bytes) -> Iterator[bytes]:
+        """Iterate over the keys from ``start`` up to, but not including, ``end``."""
+        positions = range(bisect_left(self.keys, start), bisect_left(self.keys, end))
+        return map(self.keys.__getitem__, positions)
+
+
+class Listings:
+    """Lists and counts the keys of the cluster. Each range is read once, in large pages."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self.pages: list[Page] = []
+        self.counts: dict[Span, int] = {}
+        self.revisions: dict[bytes, int] = {}
+        """The ``mod_rev`` of each listed key."""
+        self.key_count = 0
+        """The keys of all pages, which may overlap."""
+
+    async def first_page(self, span: Span, wanted: int) -> Page:
+        """Return a page that includes the start of a span, if possible with ``wanted`` keys.
+
+        Raises:
+            RequestError: The cluster could not be read.
+        """
+        for page in reversed(self.pages):
+            if span.start in page.span:
+                return page
+        limit = min(max(wanted, RANGE_LIMIT_DEFAULT), RANGE_LIMIT_MAX)
+        result = await self._read(span, keys_only=True, limit=limit)
+        items = result["items"]
+        if result["more"]:  # The next possible key after the last one may be too long for an end.
+            span = Span(span.start, items.pop()["key"])
+        self.revisions.update({item["key"]: item["mod_rev"] for item in items})
+        self.key_count += len(items)
+        newest = max([item["create_rev"] for item in items], default=0)
+        self.pages.append(page := Page(span, [item["key"] for item in items], newest))
+        return page
+
+    async def count(self, span: Span) -> int:
+        """Return the number of keys in a span.
+
+        Raises:
+            RequestError: The cluster could not be read.
+        """
+        if span not in self.counts:
+            self.counts[span] = (await self._read(span, count_only=True))["count"]
+        return self.counts[span]
+
+    def conditions(self, exact_pages: int | None) -> list[Fields]:
+        """Return the conditions. Pages after the first ``exact_pages`` may lose keys."""
+        conditions = [_counted(span, "=", count) for span, count in self.counts.items()]
+        for position, page in enumerate(self.pages):
+            if exact_pages is None or position < exact_pages:
+                counted = _counted(page.span, "=", len(page.keys))
+            else:
+                counted = _counted(page.span, "<", len(page.keys) + 1)
+            conditions.append({**counted, "max_create_rev": page.max_create_rev})
+        return conditions
+
+    async def _read(self, span: Span, **options: int) -> Fields:
+        operation = {"op": "range", "start": span.start, "end": span.end, **options}
+        [result] = await self._backend.execute([operation])
+        if not result["ok"]:
+            raise error_of(result)
+        return result
+
+
+def _counted(span: Span, sign: str, count: int) -> Fields:
+    # Compatibility with 0.2.0: with `end` first, it replies `unsupported` and not `bad_request`.
+    return {"end": span.end, "key": span.start, "field": "count", "cmp": sign, "to": count}
