@@ -223,6 +223,7 @@ def _without_keys(size: int) -> Iterator[Case]:
             "entries": [["cursor", str(number), b"k"] for number in range(size)],
             "generation": 0,
         },
+        "a hold": {"op": "redis_hold", "hold": 1, "hold_ms": 1, "databases": [*range(16)]},
         "too many rules": {"op": "fault_set", "rules": [{"peer": "n9", "direction": "in"}] * size},
     }
     for title, request in requests.items():

@@ -90,7 +90,7 @@ def in_batch(row):
 
 PROTOCOL_ONLY = {"set_deadline", "mark", "stat", "group"}
 PROTOCOL_ONLY |= {"redis_cursor", "redis_script", "redis_script_flush"}
-PROTOCOL_ONLY |= {"redis_list", "redis_restore"}
+PROTOCOL_ONLY |= {"redis_list", "redis_restore", "redis_hold"}
 """The Redis gateway sends these itself."""
 OF_QUEUES = {"claim_job", "next_job"}
 """Work queues send these."""

@@ -84,9 +84,12 @@ class Compare(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """One comparison of a ``txn`` or a ``group``."""
 
     key: Text
-    field: Literal["value", "mod_rev", "create_rev", "key_version", "exists", "deadline_ms", "mark"]
+    field: Literal["value", "mod_rev", "create_rev", "key_version", "exists", "deadline_ms", "mark", "count"]
     cmp: Literal["=", "!=", "<", ">"] = "="
     to: Text | int | bool
+    end: Text | None = None
+    """For ``count``: the first key after the range that starts with ``key``."""
+    max_create_rev: int | None = None
 
 
 class Arguments(

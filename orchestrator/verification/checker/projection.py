@@ -14,6 +14,7 @@ from .history import (
     COMPOUND,
     DERIVING,
     Arguments,
+    Compare,
     Operation,
     Result,
     Text,
@@ -102,6 +103,9 @@ def _add_parts(
     args = operation.args
     result = operation.result
     branch = args.then if succeeded else args.otherwise
+    if succeeded:
+        implied = [each for compare in args.compare for each in _implied(compare, found)]
+        args = msgspec.structs.replace(args, compare=(*args.compare, *implied))
     compared = {compare.key for compare in args.compare}
     for key in dict.fromkeys([*(part.key for part in branch), *sorted(compared, key=bytes_of)]):
         # If a comparison failed, and there are several keys, it may have been another key's.
@@ -122,6 +126,19 @@ def _add_parts(
         )
         answer = Result(succeeded=succeeded, results=results, mod_rev=revision)
         found[key].append(msgspec.structs.replace(projected, result=answer))
+
+
+def _implied(compare: Compare, keys: Iterable[Text]) -> list[Compare]:
+    """Return what a condition on a range that has held says about each of its keys."""
+    if compare.field != "count":
+        return []
+    span = Arguments(start=compare.key, end=compare.end)
+    within = [key for key in keys if is_within(key, span)]
+    if (compare.cmp, compare.to) in {("=", 0), ("<", 1)} or compare.max_create_rev == 0:
+        return [Compare(key=key, field="exists", to=False) for key in within]
+    if compare.cmp == "=" and compare.to == len(within):
+        return [Compare(key=key, field="exists", to=True) for key in within]
+    return []
 
 
 def _last_revision(part: Operation) -> int | None:

@@ -24,6 +24,7 @@ WRITING |= {
     "mark",
     "claim_job",
     "redis_script_flush",
+    "redis_hold",
 }
 SESSIONS = {"session_open", "session_keepalive", "session_close"}
 ALLOWED = {

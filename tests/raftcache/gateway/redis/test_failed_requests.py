@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import AsyncExitStack
 
+import msgspec
 import pytest
 
 from raftcache import errors
@@ -12,12 +13,31 @@ from raftcache.gateway.redis.commands.table import command_of
 from raftcache.gateway.redis.connections.pipeline import Pipeline
 from raftcache.gateway.redis.replies import ReplyError
 from raftcache.gateway.redis.scripts import commits, scratch
-from raftcache.gateway.redis.scripts.scratch import Scratch
 from raftcache.limits import GROUP_OPS_MAX
+from raftcache.protocol.replies import result_fields
+from raftcache.protocol.requests import decode_request
+from raftcache.settings import Limits
+from raftcache.store.commands import COMMAND_VERSION, RaiseVersion, encode_commands
+from raftcache.store.machine import StateMachine
 
 SHARED = Shared(value_bytes=100)
 SECONDS = 600
 TOO_LARGE = {"ok": False, "error": "too_large", "applied": "no", "message": "no room"}
+
+
+def empty_store():
+    """Return a function that executes a request in a new state machine."""
+    machine = StateMachine()
+    machine.apply(1, encode_commands([RaiseVersion(COMMAND_VERSION)], 1))
+
+    def execute(operation):
+        request = decode_request(msgspec.msgpack.encode(operation), Limits())
+        if request.query is not None:
+            return result_fields(machine.read(request.query))
+        entry = encode_commands([request.command], 1)
+        return result_fields(machine.apply(machine.last_applied + 1, entry)[0])
+
+    return execute
 
 
 class Cluster(Backend):
@@ -25,10 +45,12 @@ class Cluster(Backend):
 
     def __init__(self, before=None):
         super().__init__(None, SECONDS, SHARED.value_bytes)
-        self.before, self.store = before, Scratch(self, SHARED)._execute
+        self.before, self.store = before, empty_store()
         self.transactions = commits.Transactions(self, SHARED)
 
     async def request(self, _op, fields, *, writes, **_options):
+        if "hold_ms" in fields:
+            return {}
         operations = fields.get("ops") or fields["do"]
         if self.before and (results := await self.before(operations, writes)):
             return {"results": results}

@@ -59,22 +59,10 @@ def lone_write():
     return backend, ends[0], events
 
 
-async def hold(backend):
-    async with backend.holding_writes(600):
-        await backend.request("group", {"do": []}, writes=True)
-
-
-@pytest.mark.parametrize(
-    "later",
-    [
-        lambda backend: backend.execute([INCR]),
-        hold,
-    ],
-)
-def test_later_writes_wait_for_a_lone_one(later):
+def test_later_writes_wait_for_a_lone_one():
     async def main():
         backend, end, events = lone_write()
-        task = asyncio.create_task(later(backend))
+        task = asyncio.create_task(backend.execute([INCR]))
         for _ in range(10):
             await asyncio.sleep(0)
         assert not backend.send_now(INCR, Lane.WRITES, events.append)

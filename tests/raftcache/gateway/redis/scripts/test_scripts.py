@@ -10,7 +10,7 @@ import pytest
 
 from raftcache.errors import NoLeader, OutcomeUnknown, OverQuota
 from raftcache.gateway.redis.backend import Backend, Lane
-from raftcache.gateway.redis.scripts import commits, scratch
+from raftcache.gateway.redis.scripts import holds, scratch
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_gateway import RedisGateway, Wire, command
 from tests.support.waiting import wait_until
@@ -179,19 +179,22 @@ def test_a_transaction_runs_again_as_a_whole(wire, interfere):
     assert replies[-1] == b"*2\r\n:1\r\n:11\r\n"
 
 
-def test_plain_writes_wait_for_a_script_that_has_lost_three_times(wire, monkeypatch):
+def test_plain_writes_wait_for_a_script_that_has_lost_once(wire, monkeypatch):
     fetch = scratch.Scratch.fetch
 
     async def fetch_and_write(self, keys, **options):
         await fetch(self, keys, **options)
-        if keys:
-            self._backend.submit([{"op": "incr", "key": A}], Lane.WRITES, 0, lambda _: None)
+        written = self._backend.start(self._backend.execute([{"op": "incr", "key": A}]))
+        if not writes:
+            await written
+        writes.append(written)
 
+    writes = []
     monkeypatch.setattr(scratch.Scratch, "fetch", fetch_and_write)
-    monkeypatch.setattr(commits, "HOLD_SECONDS", 1_000)
+    monkeypatch.setattr(holds, "MARGIN_SECONDS", 1_000)
 
-    assert wire.ask("EVAL", "return redis.call('incrby', 'a', 100)", 1, "a") == b":103\r\n"
-    assert wire.ask("INCR", "a") == b":105\r\n"
+    assert wire.ask("EVAL", "return redis.call('incrby', 'a', 100)", 1, "a") == b":101\r\n"
+    assert wire.ask("INCR", "a") == b":103\r\n"
 
 
 def test_retries_end_at_the_timeout_without_a_change(endpoints, wire, interfere):
@@ -235,20 +238,6 @@ def count_on(wires, arguments, times):
 
     with ThreadPoolExecutor(len(wires)) as threads:
         return sorted(count for counts in threads.map(send, wires) for count in counts)
-
-
-def test_after_a_conflict_a_script_waits_its_turn_for_undeclared_keys(wire, interfere, monkeypatch):
-    queue_for, queues = commits.Transactions._queue_for, []
-
-    def record(self, keys, *, is_open):
-        queues.append(keys)
-        return queue_for(self, keys, is_open=is_open)
-
-    monkeypatch.setattr(commits.Transactions, "_queue_for", record)
-    interfere([{"op": "incr", "key": A}] * 3)
-
-    assert wire.ask("EVAL", "return redis.call('incr', 'a')", 1, "b") == b":4\r\n"
-    assert queues == [{B}, {A, B}]
 
 
 def test_50_connections_on_one_key_of_a_rate_limiter_never_conflict(gateway, wire, monkeypatch):

@@ -27,7 +27,6 @@ def requests(wire, monkeypatch):
 
     intercept_requests(monkeypatch, record)
     monkeypatch.setattr(commits, "GROUP_SECONDS", 1_000)
-    monkeypatch.setattr(commits, "CONTENDED_SECONDS", 0)
     return sent
 
 

@@ -1,0 +1,173 @@
+"""Scripts that list or count keys are atomic, and can delete many, also beside other writers."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from raftcache.errors import Unsupported
+from raftcache.gateway.redis.scripts import commits, scratch
+from tests.support.redis_gateway import RedisGateway, command, intercept_requests
+
+COUNTS = ["#redis.call('keys', 'k*')", "#redis.call('scan', 0)[2]", "redis.call('dbsize')"]
+BY_SCAN = """
+    local cursor, count = '0', 0
+    repeat
+        local page = redis.call('scan', cursor, 'match', 'k*')
+        for _, key in ipairs(page[2]) do count = count + redis.call('del', key) end
+        cursor = page[1]
+    until cursor == '0'
+    return count
+"""
+BY_KEYS = """
+    local keys, count = redis.call('keys', 'k*'), 0
+    for n = 1, #keys, 5000 do
+        count = count + redis.call('del', unpack(keys, n, math.min(n + 4999, #keys)))
+    end
+    return count
+"""
+
+
+def fill(wire, count):
+    wire.ask("MSET", *(part for number in range(count) for part in (f"k{number}", 1)))
+
+
+@pytest.fixture
+def before_commit(monkeypatch):
+    """Return a list of operations that are executed before the next commit."""
+    pending, commit = [], commits._commit
+
+    async def interfere(backend, *arguments):
+        if pending:
+            await backend.execute([*pending])
+            pending.clear()
+        return await commit(backend, *arguments)
+
+    monkeypatch.setattr(commits, "_commit", interfere)
+    return pending
+
+
+@pytest.mark.parametrize("count", COUNTS)
+def test_scripts_of_two_gateways_admit_no_more_than_their_limit(gateway, wire, count):
+    script = f"if {count} >= 3 then return 0 end redis.call('set', KEYS[1], 1) return 1"
+    with RedisGateway(gateway.endpoints, timeout_ms=60_000) as second:
+        wires = [running.wire() for running in (gateway, second) for _ in range(10)]
+        for number, connection in enumerate(wires):
+            connection.send(command("EVAL", script, 1, f"k{number}"))
+        replies = []
+        for connection in wires:
+            with connection:
+                replies.append(connection.read())
+
+    assert sorted(replies) == [b":0\r\n"] * 17 + [b":1\r\n"] * 3
+    assert wire.ask("DBSIZE") == b":3\r\n"
+
+
+@pytest.mark.parametrize("listing", ["redis.call('keys', '*')", "redis.call('scan', 0)[2]"])
+def test_a_script_runs_again_if_a_listed_key_is_replaced_by_another(wire, before_commit, listing):
+    fill(wire, 2)
+    before_commit.append({"op": "copy", "key": b"redis/0/k0", "target": b"redis/0/k5", "move": True})
+
+    wire.ask("EVAL", f"redis.call('set', 'names', table.concat({listing}))", 0)
+
+    assert wire.ask("GET", "names") == b"$4\r\nk1k5\r\n"
+
+
+def test_dbsize_checks_the_keys_that_the_script_has_overwritten(wire, before_commit):
+    fill(wire, 1)
+    before_commit.append({"op": "copy", "key": b"redis/0/k0", "target": b"redis/0/k5", "move": True})
+
+    assert wire.ask("EVAL", "redis.call('set', 'k0', 2) return redis.call('dbsize')", 0) == b":2\r\n"
+
+
+def test_a_script_that_only_clears_keys_notices_a_new_one(wire, before_commit):
+    fill(wire, 2)
+    before_commit.append({"op": "copy", "key": b"redis/0/k0", "target": b"redis/0/k5", "move": True})
+
+    wire.ask("EVAL", "redis.call('del', unpack(redis.call('keys', 'k*')))", 0)
+
+    assert wire.ask("DBSIZE") == b":0\r\n"
+
+
+@pytest.mark.parametrize("script", [BY_KEYS, pytest.param(BY_SCAN, marks=pytest.mark.slow)])
+def test_a_script_deletes_5000_keys_beside_a_new_one(endpoints, wire, before_commit, script):
+    fill(wire, 5_000)
+    before_commit.append({"op": "set", "key": b"redis/0/knew", "value": b"1"})
+
+    with RedisGateway(endpoints, timeout_ms=60_000) as patient, patient.wire() as other:
+        assert other.ask("EVAL", script, 0) == b":5001\r\n"
+    assert wire.ask("DBSIZE") == b":0\r\n"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("script", [BY_KEYS, BY_SCAN])
+def test_deletions_in_parts_spare_later_writes(endpoints, wire, before_commit, script):
+    fill(wire, 20_000)
+    before_commit += [{"op": "set", "key": b"redis/0/k%d" % n, "value": b"2"} for n in (0, 9_999)]
+    settings = {"timeout_ms": 60_000, "large_transactions": "split"}
+
+    with RedisGateway(endpoints, **settings) as own, own.wire() as other:
+        assert other.ask("EVAL", script, 0) == b":20000\r\n"
+    assert wire.ask("KEYS", "*") == b"*2\r\n$2\r\nk0\r\n$5\r\nk9999\r\n"
+
+
+@pytest.mark.parametrize(
+    ("setting", "first"), [({}, ""), ({"large_transactions": "split"}, "redis.call('set', 'a', 1)")]
+)
+def test_other_scripts_are_not_split(endpoints, wire, monkeypatch, setting, first):
+    monkeypatch.setattr(scratch, "GROUP_OPS_MAX", 5)
+    fill(wire, 6)
+
+    with RedisGateway(endpoints, **setting) as own, own.wire() as other:
+        reply = other.ask("EVAL", first + BY_SCAN, 0)
+
+    assert b"has changed nothing: it has more than 5 writes" in reply
+    assert wire.ask("DBSIZE") == b":6\r\n"
+
+
+def test_a_script_is_stopped_if_it_lists_more_than_a_commit_can_check(wire, monkeypatch):
+    monkeypatch.setattr(scratch, "COMPARED_KEYS_MAX", 3)
+    script = "return #redis.call('keys', '*')"
+
+    fill(wire, 3)
+    assert wire.ask("EVAL", script, 0) == b":3\r\n"
+    fill(wire, 4)
+    assert b"it lists more than 3 keys" in wire.ask("EVAL", script, 0)
+
+
+def test_with_nodes_that_lack_ranges_and_holds_the_used_keys_are_checked(
+    wire, monkeypatch, before_commit
+):
+    async def refuse_new(request):
+        if request.op == "redis_hold" or "max_create_rev" in repr(request.fields):
+            raise Unsupported("unknown", applied="no")
+        return await request.send()
+
+    fill(wire, 3)
+    intercept_requests(monkeypatch, refuse_new)
+    before_commit.append({"op": "delete", "key": b"redis/0/k0"})
+
+    assert wire.ask("EVAL", BY_KEYS, 0) == b":2\r\n"
+
+
+def test_every_script_succeeds_beside_the_writers_of_another_gateway(gateway, wire):
+    script = "local n = redis.call('getset', 'new', 0) return redis.call('incrby', 'sum', n or 0)"
+    stop = threading.Event()
+
+    def write(connection):
+        count = 0
+        with connection:
+            while not stop.is_set():
+                count += connection.ask("INCR", "new").startswith(b":")
+        return count
+
+    with RedisGateway(gateway.endpoints) as second, ThreadPoolExecutor(4) as threads:
+        counts = threads.map(write, [second.wire() for _ in range(4)])
+        try:
+            replies = [wire.ask("EVAL", script, 0) for _ in range(20)]
+        finally:
+            stop.set()
+        total = sum(counts)
+
+    assert {reply[:1] for reply in replies} == {b":"}
+    assert wire.ask("EVAL", script, 0) == b":%d\r\n" % total
