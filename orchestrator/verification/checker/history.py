@@ -84,7 +84,9 @@ class Compare(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """One comparison of a ``txn`` or a ``group``."""
 
     key: Text
-    field: Literal["value", "mod_rev", "create_rev", "key_version", "exists", "deadline_ms", "mark", "count"]
+    field: Literal[
+        "value", "mod_rev", "create_rev", "key_version", "exists", "deadline_ms", "mark", "count"
+    ]
     cmp: Literal["=", "!=", "<", ">"] = "="
     to: Text | int | bool
     end: Text | None = None

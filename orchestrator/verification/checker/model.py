@@ -248,7 +248,9 @@ class Comparison(msgspec.Struct, frozen=True):
         """Return whether it holds; None: the model doesn't know."""
         if self.field == "exists":
             return compared(value is not None, self.cmp, self.to)
-        if self.field in {"deadline_ms", "mark", "count"} or (self.field == "value" and value is UNKNOWN):
+        if self.field in {"deadline_ms", "mark", "count"} or (
+            self.field == "value" and value is UNKNOWN
+        ):
             return None
         if self.field == "value":
             if value is None:

@@ -48,13 +48,14 @@ class Holds:
         self.delayed: list[Pending] = []
 
     def add(self, pending: Pending) -> None:
-        """Take a request for a hold. It replaces an earlier one with its number."""
+        """Take a request for a hold. It takes the place of an earlier one with its number."""
         arguments, replies = pending.request.arguments, self._node.replies
         number = arguments["hold"]
-        for earlier in [*self._waiting]:
-            if earlier.request.arguments["hold"] == number:
-                self._waiting.remove(earlier)
-                self._refuse(earlier)
+        numbers = [waiting.request.arguments["hold"] for waiting in self._waiting]
+        position = numbers.index(number) if number in numbers else len(numbers)
+        if position < len(numbers):
+            self._refuse(self._waiting[position])
+            del self._waiting[position]
         if self.current is not None and self.current.number == number:
             self.end()
         if not arguments["hold_ms"]:
@@ -62,7 +63,7 @@ class Holds:
         elif len(self._waiting) >= HOLDS_MAX:
             self._refuse(pending)
         else:
-            self._waiting.append(pending)
+            self._waiting.insert(position, pending)
             self._begin_next()
 
     def is_commit(self, pending: Pending) -> bool:

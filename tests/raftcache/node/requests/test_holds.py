@@ -86,7 +86,7 @@ def test_a_hold_without_a_commit_ends(end):
         assert answered(cluster, hold(cluster, leader, 1, 0))["ok"]
         assert cluster.process(leader).server.router.holds.current is None
     elif end == "transfer":
-        cluster.request(leader, "leader_transfer", socket=1)
+        cluster.request(leader, "leader_transfer", admin=True)
 
     assert answered(cluster, write)["value"] == 1
 

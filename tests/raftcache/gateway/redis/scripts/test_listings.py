@@ -66,7 +66,9 @@ def test_scripts_of_two_gateways_admit_no_more_than_their_limit(gateway, wire, c
 @pytest.mark.parametrize("listing", ["redis.call('keys', '*')", "redis.call('scan', 0)[2]"])
 def test_a_script_runs_again_if_a_listed_key_is_replaced_by_another(wire, before_commit, listing):
     fill(wire, 2)
-    before_commit.append({"op": "copy", "key": b"redis/0/k0", "target": b"redis/0/k5", "move": True})
+    before_commit.append(
+        {"op": "copy", "key": b"redis/0/k0", "target": b"redis/0/k5", "move": True}
+    )
 
     wire.ask("EVAL", f"redis.call('set', 'names', table.concat({listing}))", 0)
 
@@ -75,14 +77,20 @@ def test_a_script_runs_again_if_a_listed_key_is_replaced_by_another(wire, before
 
 def test_dbsize_checks_the_keys_that_the_script_has_overwritten(wire, before_commit):
     fill(wire, 1)
-    before_commit.append({"op": "copy", "key": b"redis/0/k0", "target": b"redis/0/k5", "move": True})
+    before_commit.append(
+        {"op": "copy", "key": b"redis/0/k0", "target": b"redis/0/k5", "move": True}
+    )
 
-    assert wire.ask("EVAL", "redis.call('set', 'k0', 2) return redis.call('dbsize')", 0) == b":2\r\n"
+    assert (
+        wire.ask("EVAL", "redis.call('set', 'k0', 2) return redis.call('dbsize')", 0) == b":2\r\n"
+    )
 
 
 def test_a_script_that_only_clears_keys_notices_a_new_one(wire, before_commit):
     fill(wire, 2)
-    before_commit.append({"op": "copy", "key": b"redis/0/k0", "target": b"redis/0/k5", "move": True})
+    before_commit.append(
+        {"op": "copy", "key": b"redis/0/k0", "target": b"redis/0/k5", "move": True}
+    )
 
     wire.ask("EVAL", "redis.call('del', unpack(redis.call('keys', 'k*')))", 0)
 

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from raftcache.errors import NoLeader, OutcomeUnknown, OverQuota
-from raftcache.gateway.redis.backend import Backend, Lane
+from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.redis.scripts import holds, scratch
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_gateway import RedisGateway, Wire, command
