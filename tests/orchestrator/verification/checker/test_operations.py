@@ -44,6 +44,11 @@ def txn(field, cmp, to, *, held=True):
     return do("txn", key="", compare=compare, succeeded=held)
 
 
+def counted(start, end, count):
+    compare = (Compare(key=start, end=end, field="count", to=count),)
+    return do("group", key="", compare=compare, succeeded=True)
+
+
 def delete_range(**bounds):
     return do("delete_range", key="", **bounds)
 
@@ -67,6 +72,8 @@ CASES = [
     ([SET], delete_range(prefix="k", count=1), delete_range(prefix="k", count=0)),
     ([do("set 7", rev=3)], txn("mod_rev", "<", 4), txn("mod_rev", "<", 3)),
     ([do("set 7", rev=3)], txn("mod_rev", ">", 3, held=False), txn("mod_rev", ">", 2, held=False)),
+    ([SET], counted("a", "k", 0), counted("a", "l", 0)),
+    ([SET, OTHER, do("delete", key="t")], counted("k", "u", 1), counted("k", "u", 2)),
     ([SET], txn("value", "<", "8"), txn("value", "<", "6")),
     ([], txn("value", "!=", "7", held=False), txn("value", "!=", "7")),
     (

@@ -8,6 +8,7 @@ messages from its standard input and writes messages to its standard output: eac
     [source, keys, arguments]  ->                        without keys, it is only compiled
                                <-   ["call", arguments]  any number of times
     [reply]                    ->
+                               <-   ["delete", names]    keys that exist (``calls``)
                                <-   ["log", text]        a few times
                                <-   ["done", reply]
 

@@ -7,7 +7,7 @@ import pytest
 
 from raftcache.errors import Unsupported
 from raftcache.gateway.redis.scripts import commits, scratch
-from tests.support.redis_gateway import RedisGateway, command, intercept_requests
+from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
 
 COUNTS = ["#redis.call('keys', 'k*')", "#redis.call('scan', 0)[2]", "redis.call('dbsize')"]
 BY_SCAN = """
@@ -131,6 +131,38 @@ def test_other_scripts_are_not_split(endpoints, wire, monkeypatch, setting, firs
 
     assert b"has changed nothing: it has more than 5 writes" in reply
     assert wire.ask("DBSIZE") == b":6\r\n"
+
+
+@pytest.mark.parametrize("name", ["EVAL", "EVAL_RO"])
+@pytest.mark.parametrize(
+    "between",
+    [
+        "",
+        "redis.pcall('del', 'k2', 'k3')",
+        "redis.pcall('rename', 'k2', 'other')",
+        "redis.pcall('expire', 'k2', -1)",
+        "redis.call('select', 1)",
+        "redis.call('keys', 'k*')",
+        "error('stop')",
+    ],
+)
+def test_deletions_of_listed_keys_have_the_replies_of_redis(wire, real_redis, name, between):
+    script = f"""
+        local function delete(key) return tonumber(redis.pcall('del', key)) or -1 end
+        redis.call('keys', 'k*')
+        local first = {{delete('k0'), delete('k1')}}
+        {between}
+        return {{first, delete('k1'), delete('k2'), delete('k2'), redis.call('exists', 'k2')}}
+    """
+    sent = [
+        ["FLUSHALL"],
+        ["MSET", "k0", 1, "k1", 1, "k2", 1, "k3", 1],
+        [name, script, 0],
+        ["DBSIZE"],
+    ]
+
+    with Wire(real_redis) as real:
+        assert wire.ask_all(sent) == real.ask_all(sent)
 
 
 def test_a_script_is_stopped_if_it_lists_more_than_a_commit_can_check(wire, monkeypatch):
