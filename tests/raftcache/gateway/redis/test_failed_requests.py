@@ -246,6 +246,29 @@ def test_a_commit_checks_only_what_the_script_has_learned(command, change, reply
     assert (run(work)[0], len(runs)) == ([reply], attempts)
 
 
+@pytest.mark.parametrize(
+    ("commands", "values", "write_count"),
+    [
+        (["INCR a", "INCR b", "INCRBY a 5", "DECR a"], [b"5", b"1"], 2),
+        (["INCR a", "COPY a b", "INCR a", "INCR b"], [b"2", b"2"], 4),
+        (["INCR b", "INCR a", "RENAME a b", "INCR b"], [None, b"2"], 4),
+        (["INCR a", "APPEND a 0", "INCR a"], [b"11", None], 3),
+        ([f"SET a {-(2**62)}", *[f"INCRBY a {2**62}"] * 2], [b"%d" % 2**62, None], 3),
+    ],
+)
+def test_increments_of_a_key_are_committed_as_one(commands, values, write_count):
+    counts = []
+
+    async def before(operations, writes):
+        counts.extend([len(operations[0]["do"][0]["do"])] if writes else [])
+
+    async def work(cluster):
+        await cluster.script(*commands)
+        return await cluster.script("GET a", "GET b")
+
+    assert (run(work, before)[0], counts) == (values, [write_count])
+
+
 def test_a_script_counts_the_keys_that_it_has_overwritten_once():
     async def work(cluster):
         await cluster.pipeline("MSET a 1 b 1")
