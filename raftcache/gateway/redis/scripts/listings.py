@@ -6,14 +6,20 @@ from typing import NamedTuple
 
 from ....client.raw import Fields, error_of
 from ....limits import RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
-from ....store.records import Span
 from ..backend import Backend
+
+
+class Bounds(NamedTuple):
+    """The keys from ``start`` up to, but not including, ``end``."""
+
+    start: bytes
+    end: bytes
 
 
 class Page(NamedTuple):
     """All keys of a span, in order, and the revision at which the newest was created."""
 
-    span: Span
+    span: Bounds
     keys: list[bytes]
     max_create_rev: int
 
@@ -29,33 +35,33 @@ class Listings:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self.pages: list[Page] = []
-        self.counts: dict[Span, int] = {}
+        self.counts: dict[Bounds, int] = {}
         self.revisions: dict[bytes, int] = {}
         """The ``mod_rev`` of each listed key."""
         self.key_count = 0
         """The keys of all pages, which may overlap."""
 
-    async def first_page(self, span: Span, wanted: int) -> Page:
+    async def first_page(self, span: Bounds, wanted: int) -> Page:
         """Return a page that includes the start of a span, if possible with ``wanted`` keys.
 
         Raises:
             RequestError: The cluster could not be read.
         """
         for page in reversed(self.pages):
-            if span.start in page.span:
+            if page.span.start <= span.start < page.span.end:
                 return page
         limit = min(max(wanted, RANGE_LIMIT_DEFAULT), RANGE_LIMIT_MAX)
         result = await self._read(span, keys_only=True, limit=limit)
         items = result["items"]
         if result["more"]:  # The next possible key after the last one may be too long for an end.
-            span = Span(span.start, items.pop()["key"])
+            span = Bounds(span.start, items.pop()["key"])
         self.revisions.update({item["key"]: item["mod_rev"] for item in items})
         self.key_count += len(items)
         newest = max([item["create_rev"] for item in items], default=0)
         self.pages.append(page := Page(span, [item["key"] for item in items], newest))
         return page
 
-    async def count(self, span: Span) -> int:
+    async def count(self, span: Bounds) -> int:
         """Return the number of keys in a span.
 
         Raises:
@@ -76,7 +82,7 @@ class Listings:
             conditions.append({**counted, "max_create_rev": page.max_create_rev})
         return conditions
 
-    async def _read(self, span: Span, **options: int) -> Fields:
+    async def _read(self, span: Bounds, **options: int) -> Fields:
         operation = {"op": "range", "start": span.start, "end": span.end, **options}
         [result] = await self._backend.execute([operation])
         if not result["ok"]:
@@ -84,6 +90,6 @@ class Listings:
         return result
 
 
-def _counted(span: Span, sign: str, count: int) -> Fields:
+def _counted(span: Bounds, sign: str, count: int) -> Fields:
     # Compatibility with 0.2.0: with `end` first, it replies `unsupported` and not `bad_request`.
     return {"end": span.end, "key": span.start, "field": "count", "cmp": sign, "to": count}
