@@ -132,7 +132,7 @@ def command_of(arguments: Arguments, *, may_write: bool) -> Command:
     command = COMMANDS.get(arguments[0].upper())
     if command is None:
         raise refusal(arguments)
-    if len(arguments) != command.arity and not fits(command.arity, arguments):
+    if len(arguments) != command.arity and not 0 < -command.arity <= len(arguments):
         raise wrong_arity(arguments)
     if command.subcommands and len(arguments) > 1:
         _check_subcommand(command.subcommands, arguments)
