@@ -1,4 +1,4 @@
-"""The most disk space and memory that a node uses, in terms of its settings.
+"""The most disk space and memory that a node or a gateway uses, in terms of its settings.
 
 Nodes enforce these bounds, ``render`` requests them, and docs/operate/operations.md explains them.
 """
@@ -22,6 +22,18 @@ PEER_BYTES: Final = 16 * MIB
 """Entries on their way to a peer, and requests that it has forwarded."""
 CLIENT_BYTES: Final = 64 * KIB
 """A connection and its session, without large requests and replies in transit."""
+GATEWAY_CLIENT_BYTES: Final = 192 * KIB
+"""A TLS connection of a gateway whose buffers have grown, without its commands and replies."""
+GATEWAY_DATA_BYTES: Final = (256 + 3 * 256 + 4 * 16) * MIB
+"""Commands and replies, three copies of those that run in parts, and scripts and cursors."""
+GATEWAY_LUA_BYTES: Final = (40 * 36 + 8 * 64) * MIB
+"""The Lua processes of all roles, of which eight run a script that holds as much as it may."""
+
+
+def gateway_memory_bytes(connections: int) -> int:
+    """Return the memory of a gateway with this many connections."""
+    fixed = PROCESS_BYTES + GATEWAY_DATA_BYTES + GATEWAY_LUA_BYTES
+    return fixed + connections * GATEWAY_CLIENT_BYTES
 
 
 def usage_table_bytes(eviction: Eviction, cache_bytes: int) -> int:

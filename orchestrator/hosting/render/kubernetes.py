@@ -7,7 +7,7 @@ from raftcache import __version__
 from ..config.spec import Spec
 from . import commands
 from .commands import client_port, kubernetes_name, node_arguments, probes_port
-from .sizes import disk_gib, memory_mib, start_seconds
+from .sizes import disk_gib, gateway_memory_mib, memory_mib, start_seconds
 from .yaml_files import Document, write_documents
 
 FILE = "raftcache.yaml"
@@ -251,7 +251,10 @@ def _gateway_container(
         ],
         "readinessProbe": _probe("/readyz", seconds=2, failures=3, **https),
         "livenessProbe": _probe("/healthz", seconds=10, failures=3, **https),
-        "resources": {"requests": {"cpu": "250m", "memory": "512Mi"}, "limits": {"memory": "2Gi"}},
+        "resources": {
+            "requests": {"cpu": "250m", "memory": "512Mi"},
+            "limits": {"memory": f"{gateway_memory_mib(spec)}Mi"},
+        },
         "securityContext": _WITHOUT_PRIVILEGES,
         "volumeMounts": [{"name": "keys", "mountPath": _KEYS, "readOnly": True}],
     }

@@ -1,9 +1,10 @@
-"""Derives the resources of a node from cluster.yaml (formulas: docs/operate/operations.md)."""
+"""Derives the resources of processes from cluster.yaml (formulas: docs/operate/operations.md)."""
 
 import msgspec
 
+from raftcache.gateway.settings import HTTP_CONNECTIONS_MAX
 from raftcache.settings import GIB, MIB
-from raftcache.sizing import Sizing
+from raftcache.sizing import Sizing, gateway_memory_bytes
 
 from ..config.spec import Spec
 
@@ -25,6 +26,12 @@ def disk_bytes(spec: Spec) -> int:
 def memory_mib(spec: Spec) -> int:
     """Return the memory to request for a node, in MiB."""
     return -(-memory_bytes(spec) // MIB)
+
+
+def gateway_memory_mib(spec: Spec) -> int:
+    """Return the limit for the memory of a gateway, in MiB."""
+    connections = spec.clients + min(spec.clients, HTTP_CONNECTIONS_MAX)
+    return -(-gateway_memory_bytes(connections) // MIB)
 
 
 def disk_gib(spec: Spec) -> int:

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from ..settings import SettingsError, Tls
+from .tls_protocol import READ_BYTES, TlsProtocol
 
 _log = logging.getLogger("raftcache.gateway")
 
@@ -92,6 +93,7 @@ class TlsListener:
     _context: ssl.SSLContext
     _handshakes: dict[asyncio.Task[None], None] = field(default_factory=dict)
     """In the order in which they have begun."""
+    _read_buffer: memoryview = field(default_factory=lambda: memoryview(bytearray(READ_BYTES)))
 
     def start(self, backlog: int) -> None:
         """Begin to accept connections."""
@@ -126,10 +128,23 @@ class TlsListener:
             await asyncio.sleep(0)  # Accepting does not wait while there are connections.
 
     async def _shake_hands(self, connection: socket.socket) -> None:
+        loop = asyncio.get_running_loop()
+        handshake = loop.create_future()
+        protocol = TlsProtocol(
+            self._read_buffer,
+            loop,
+            self._server(),
+            self._context,
+            handshake,
+            server_side=True,
+            ssl_handshake_timeout=HANDSHAKE_SECONDS,
+        )
+        secured = protocol._app_transport  # noqa: SLF001
         with contextlib.suppress(OSError):  # The client is gone, or does not speak TLS.
-            await asyncio.get_running_loop().connect_accepted_socket(
-                self._server,
-                connection,
-                ssl=self._context,
-                ssl_handshake_timeout=HANDSHAKE_SECONDS,
-            )
+            try:
+                await loop.connect_accepted_socket(lambda: protocol, connection)
+                await handshake
+            except BaseException:
+                handshake.cancel()
+                secured.close()
+                raise

@@ -12,6 +12,10 @@ import yaml
 from orchestrator.cli.commands.render import TARGETS
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
+from raftcache import sizing
+from raftcache.common import redis_state
+from raftcache.gateway.redis.server import MEMORY_BYTES_MAX
+from raftcache.gateway.redis.transactions.multi_exec import RUNNING_BYTES_MAX
 from raftcache.gateway.settings import Address, Tls
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import Running, Store
@@ -64,6 +68,19 @@ def test_a_gateway_knows_all_nodes_and_needs_tls_and_tokens(target):
     assert (settings.connections, settings.large_transactions) == (SPEC.clients, "split")
     assert settings.tls
     assert settings.tokens_file
+
+
+@pytest.mark.parametrize(("clients", "connections"), [(100, 200), (50_000, 52_000)])
+def test_the_memory_limit_has_room_for_all_connections_and_their_commands(clients, connections):
+    text = b"limits: {clients: %d}\ngateway: {redis: auto}" % clients
+    rendered = TARGETS["kubernetes"](parse_spec(text).spec)["raftcache.yaml"]
+    *_, deployment = yaml.safe_load_all(rendered)
+    [container] = deployment["spec"]["template"]["spec"]["containers"]
+
+    limit = int(container["resources"]["limits"]["memory"].removesuffix("Mi")) << 20
+
+    data = MEMORY_BYTES_MAX + 3 * RUNNING_BYTES_MAX + 4 * redis_state.BYTES_MAX
+    assert limit > data + sizing.GATEWAY_LUA_BYTES + connections * sizing.GATEWAY_CLIENT_BYTES
 
 
 def test_each_gateway_names_an_address_that_its_clients_reach():

@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import os
 import shutil
 import socket
 import ssl
@@ -9,11 +10,14 @@ import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
+import psutil
 import pytest
 
+from raftcache.common.malloc import find_malloc_trim
 from raftcache.gateway.access import tls
 from raftcache.gateway.access.tls import Certificate, TlsListener
 from raftcache.gateway.settings import Settings, SettingsError, Tls
+from raftcache.sizing import GATEWAY_CLIENT_BYTES
 from tests.support.certificates import make_certificate, trusting
 from tests.support.waiting import BOUND_S
 
@@ -75,6 +79,47 @@ def test_only_unfinished_handshakes_count_and_the_oldest_is_ended(pairs, monkeyp
 
     with ExitStack() as opened:
         asyncio.run(serve())
+
+
+def test_a_connection_keeps_little_memory_after_much_data_in_both_directions(pairs):
+    data = os.urandom(1 << 19)
+    listening = socket.create_server(("127.0.0.1", 0))
+    listening.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 15)
+    trim = find_malloc_trim()
+
+    class Echo(asyncio.Protocol):
+        def connection_made(self, transport):
+            self.transport, self.received = transport, bytearray()
+
+        def data_received(self, part):
+            self.received += part
+            if len(self.received) == len(data):  # The later writes find the socket full.
+                for start in range(0, len(data), 1 << 17):
+                    self.transport.write(self.received[start : start + (1 << 17)])
+                self.received = bytearray()
+
+    def memory_after(count):
+        for _ in range(count):
+            plain = socket.create_connection(listening.getsockname(), timeout=BOUND_S)
+            opened.enter_context(plain.dup())  # It stays open without the client's buffers.
+            with context.wrap_socket(plain) as secured, secured.makefile("rb") as replies:
+                secured.sendall(data)
+                assert replies.read(len(data)) == data
+        trim()
+        return psutil.Process().memory_info().rss
+
+    async def serve():
+        listener = TlsListener(listening, Echo, Certificate(pairs[0]).context)
+        listener.start(10)
+        before = await asyncio.to_thread(memory_after, 2)
+        after = await asyncio.to_thread(memory_after, 60)
+        await asyncio.to_thread(opened.close)
+        await listener.close()
+        return (after - before) / 60
+
+    context = trusting(pairs[0])
+    with ExitStack() as opened:
+        assert asyncio.run(serve()) < GATEWAY_CLIENT_BYTES
 
 
 def serves(certificate, pair):
