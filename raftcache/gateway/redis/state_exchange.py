@@ -13,6 +13,7 @@ from ...client.raw import Fields
 from ...common.redis_state import pages_of
 from ...errors import Forbidden, RequestError, TooLarge
 from .nodes import Nodes
+from .scripts.sandbox import digest_of
 
 PAUSE_SECONDS: Final = 1.0
 FINISH_SECONDS: Final = 1.0
@@ -62,7 +63,7 @@ class StateExchange:
         return tasks
 
     async def _exchange(self, endpoint: str, progress: _Progress) -> None:
-        with contextlib.suppress(RequestError):  # The node is down, or of an earlier release.
+        with contextlib.suppress(RequestError):  # The node is down, or does not know `redis_list`.
             reply = await self._fetch(endpoint, progress)
             wanted = reply["instance"], self._nodes.state.scripts.generation
             is_new = progress.restored[0] != reply["instance"]
@@ -75,7 +76,12 @@ class StateExchange:
         """Learn the new entries of a node, and return its last reply."""
         while True:
             reply = await self._ask(endpoint, "redis_list", progress.listed)
-            self._nodes.state.learn(reply["entries"], reply["generation"])
+            entries = [  # Any reader can store a text under the digest of another.
+                (kind, name, value)
+                for kind, name, value in reply["entries"]
+                if kind != "script" or digest_of(value) == name
+            ]
+            self._nodes.state.learn(entries, reply["generation"])
             progress.listed = {"instance": reply["instance"], "after": reply["after"]}
             if not reply["more"]:
                 return reply

@@ -228,6 +228,16 @@ def test_unused_scripts_and_cursors_outlast_all_gateways_and_nodes(node, monkeyp
         assert names + scan_in_turns([client], cursor=cursor) == NAMES
 
 
+def test_a_listed_script_with_another_digest_is_not_kept(node):
+    node.ask("redis_script", name=DIGEST, value=b"return 666", loaded=True)
+    node.ask("redis_cursor", name="7", value=b"key")
+
+    with RedisGateway([node.endpoint]) as gateway, gateway.wire() as wire:
+        wait_until(lambda: has_fetched(gateway, 1))
+
+        assert wire.ask("EVALSHA", DIGEST, 0).startswith(b"-NOSCRIPT")
+
+
 def test_a_gateway_restores_a_new_node_before_it_stops(node, monkeypatch):
     monkeypatch.setattr(state_exchange, "PAUSE_SECONDS", BOUND_S)
     monkeypatch.setattr(state_exchange, "FINISH_SECONDS", BOUND_S)
