@@ -64,11 +64,14 @@ def compare(now: RaftCache, before: RaftCache, works: Sequence[Work], rounds: in
 
 def ratio(pairs: Sequence[tuple[Sample, Sample]], field: str) -> tuple[str, str]:
     """Return the median ratio of a field, with the lowest and highest; and both medians."""
-    values = [(getattr(new, field), getattr(old, field)) for new, old in pairs]
-    ratios = [new / old for new, old in values]
-    new, old = (median(side) for side in zip(*values, strict=True))
-    text = f"{median(ratios):.2f} [{min(ratios):.2f}-{max(ratios):.2f}]"
-    return text, f"{new:,.1f} and {old:,.1f}"
+    new, old = ([getattr(sample, field) for sample in side] for side in zip(*pairs, strict=True))
+    return spread_of(new, old), f"{median(new):,.1f} and {median(old):,.1f}"
+
+
+def spread_of(values: Sequence[float], references: Sequence[float]) -> str:
+    """Return the median ratio of each value to its reference, with the lowest and highest."""
+    ratios = [value / reference for value, reference in zip(values, references, strict=True)]
+    return f"{median(ratios):.2f} [{min(ratios):.2f}-{max(ratios):.2f}]"
 
 
 def main() -> None:

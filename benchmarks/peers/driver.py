@@ -252,12 +252,12 @@ def redis(target: str, work: Work) -> Sample:
     """Use redis-benchmark, which is written in C."""
     command = ["redis-benchmark", "-p", target, "-c", str(work.callers), "-d", str(len(VALUE))]
     command += ["-r", str(KEYS), "-t", work.mix, "--csv", "-n"]
-    probe = _redis_row([*command, str(2_000 * min(8, work.callers))])
+    probe = redis_row([*command, str(2_000 * min(8, work.callers))])
     requests = max(1_000, int(float(probe["rps"]) * work.seconds))
     say("begin")
     before = _children_seconds()
     began = time.perf_counter()
-    row = _redis_row([*command, str(requests)])
+    row = redis_row([*command, str(requests)])
     spent = _children_seconds() - before
     span = time.perf_counter() - began
     say("end")
@@ -270,7 +270,8 @@ def redis(target: str, work: Work) -> Sample:
     )
 
 
-def _redis_row(command: list[str]) -> dict[str, str]:
+def redis_row(command: list[str]) -> dict[str, str]:
+    """Run redis-benchmark with ``--csv``, and return its results by their names."""
     output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     head, row = (line.replace('"', "").split(",") for line in output.strip().splitlines()[-2:])
     return dict(zip(head, row, strict=True))

@@ -161,8 +161,8 @@ class RaftCache(System):
 class Gateway(RaftCache):
     """Such a cluster, which redis-py uses through the gateway. ``leader`` is its endpoint."""
 
-    def __init__(self, name: str, durability: str) -> None:
-        super().__init__(name, durability, "redis")
+    def __init__(self, name: str, durability: str, checkout: Path = ROOT) -> None:
+        super().__init__(name, durability, "redis", checkout)
 
     def missing(self) -> str:
         """Look for redis-py."""

@@ -5,6 +5,7 @@ import re
 import pytest
 
 from tests.support.paths import ROOT
+from tests.support.redis_gateway import require_program
 
 from .scripts import run_benchmark
 
@@ -20,6 +21,15 @@ def test_the_ratios_are_printed_with_their_spread():
     _, row = run_benchmark("against", "HEAD", "--mix", "set", *quick).stdout.splitlines()
 
     assert re.match(r"set, 2 +(\d+\.\d+ \[\d+\.\d+-\d+\.\d+\] +){2}", row)
+
+
+def test_scripts_and_pipelines_are_compared_with_a_commit_and_with_incr():
+    require_program("redis-benchmark")
+
+    done = run_benchmark("redis_speed", "HEAD", "--seconds", "0.1", "--rounds", "1")
+
+    ratios = [re.findall(r"\d\.\d+ \[", row) for row in done.stdout.splitlines()[1:]]
+    assert [*map(len, ratios)] == [2, 2, 2, 1, 1, 1]
 
 
 def test_a_commit_that_does_not_exist_is_named():
