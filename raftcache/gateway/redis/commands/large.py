@@ -2,6 +2,7 @@
 
 import contextlib
 from collections.abc import Callable, Coroutine
+from functools import partial
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
@@ -149,19 +150,29 @@ async def keys(backend: Backend, plan: Plan, database: Database, arguments: Argu
         return plan.answer([page])
     del page
     async with backend.large_read():
-        return await _all_keys(backend, dict(plan.operations[0]), database, Pattern(arguments[1]))
+        list_all = partial(_all_keys, backend, plan.operations[0], database, Pattern(arguments[1]))
+        with contextlib.suppress(Compacted):  # A flush may have removed the keys listed so far.
+            return await list_all(at_one_revision=True)
+        return await list_all(at_one_revision=False)
 
 
 async def _all_keys(
-    backend: Backend, operation: Fields, database: Database, pattern: Pattern
+    backend: Backend, first: Fields, database: Database, pattern: Pattern, *, at_one_revision: bool
 ) -> Reply:
-    """List all pages at the revision of the first, while the history has that."""
+    """List all pages at the revision of the first, while the history has that.
+
+    Raises:
+        Compacted: it no longer has, and ``at_one_revision`` is set.
+    """
+    operation = dict(first)
     found: list[bytes] = []
     size = 0
     while True:
         try:
             result = await _alone(backend, operation)
         except Compacted:
+            if at_one_revision:
+                raise
             del operation["at_rev"]
             continue
         names = [*filter(pattern.matches, names_in(database, result))]

@@ -9,6 +9,7 @@ import redis
 
 from raftcache import Client, errors
 from raftcache.client.requests import clearing
+from raftcache.gateway.redis.commands import listing
 from raftcache.store import machine
 from raftcache.store.commands import COMMAND_VERSION
 from tests.support.memory_node import MemoryNode
@@ -119,6 +120,21 @@ def test_a_flush_is_one_request_and_one_revision(control, native, r):
 
     page = native.range("")
     assert (requests, page.items, page.at_rev) == (["group"], (), before + 1)
+
+
+def test_keys_lists_no_part_of_a_database_that_is_flushed_meanwhile(
+    gateway, control, native, monkeypatch
+):
+    monkeypatch.setattr(listing, "RANGE_LIMIT_MAX", 4)
+    control.holds = lambda _op, fields: "after" in fields
+
+    with gateway.wire() as wire:
+        wire.send(command("KEYS", "*"))
+        assert control.held.wait(BOUND_S)
+        assert native.clear() == len(OLD)
+        native.set("new", b"")
+        control.release()
+        assert wire.read() == b"*1\r\n$3\r\nnew\r\n"
 
 
 def test_nodes_that_refuse_the_option_of_a_flush_get_deletions(node, native, monkeypatch):

@@ -89,7 +89,7 @@ def test_only_watches_of_the_flushed_range_get_compacted():
     assert events_of(other.reply) == [("set", rev + 1, b"b/1", b"new")]
 
 
-@pytest.mark.parametrize("eviction", ["none", "lru"])
+@pytest.mark.parametrize("eviction", ["none", "allkeys-lru"])
 def test_a_full_cache_takes_writes_at_once_and_evicts_nothing(eviction):
     cluster, leader, _ = ready()
     cluster.ask(leader, "set", key=b"other", value=b"")
