@@ -37,6 +37,8 @@ class Command(msgspec.Struct, frozen=True):
     """Whether it waits for ``EXEC`` in a transaction."""
     uses_data: bool = True
     """False for the commands with which clients check a server or set up a connection."""
+    replies_to_scripts: bool = False
+    """Whether scripts can call it although it has no ``plan``. It must change nothing."""
 
     @property
     def writes(self) -> bool:

@@ -90,9 +90,14 @@ def plan_at_exec(command: Command, database: Database, arguments: Arguments) -> 
 
 
 def plan_in_script(
-    database: Database, arguments: Arguments, *, may_write: bool, is_read_only: bool
-) -> Plan:
-    """Return the plan of a command that a script calls.
+    client: ClientState,
+    database: Database,
+    arguments: Arguments,
+    *,
+    may_write: bool,
+    is_read_only: bool,
+) -> Plan | Waiting:
+    """Return the plan of a command that a script calls, or the work of one about the server.
 
     Raises:
         ReplyError: The command is refused, in the words that Redis has for scripts.
@@ -106,12 +111,20 @@ def plan_in_script(
             raise ReplyError("ERR Unknown Redis command called from script") from None
         raise
     if command.plan is None:
+        if command.replies_to_scripts:
+            return _reply_to_script(client, command, arguments)
         raise ReplyError("ERR This Redis command is not allowed from script")
     if command.writes and not may_write:
         raise ReplyError("ERR The user executing the script can't run this command or subcommand")
     if command.writes and is_read_only:
         raise ReplyError("ERR Write commands are not allowed from read-only scripts.")
     return command.plan(database, arguments)
+
+
+async def _reply_to_script(client: ClientState, command: Command, arguments: Arguments) -> Reply:
+    if command.needs is not None and (wait := command.needs(client, arguments)):
+        await wait()
+    return _server_plan(client, command, arguments).answer([])
 
 
 def _with_runner(

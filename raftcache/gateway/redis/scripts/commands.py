@@ -11,15 +11,16 @@ from ....limits import COMPARED_KEYS_MAX
 from ...access.roles import Role
 from ..backend import Backend
 from ..commands.databases import Database, Shared
-from ..commands.dispatch import plan_in_script
+from ..commands.dispatch import Waiting, plan_in_script
 from ..commands.large import SMALL_OPERATIONS
 from ..commands.plans import Arguments, Plan, constant, integer, keys_of, name_of, numbered
-from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
+from ..commands.server.state import ClientState
+from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, Verbatim, shown
 from .commits import TOO_LATE, ScratchCommand, Transactions
 from .sandbox import digest_of
 from .scratch import FullError, Scratch, first_uses
 from .sources import Sources
-from .workers import Workers
+from .workers import StoppedError, Workers
 
 _NO_SCRIPT: Final = "NOSCRIPT No matching script. Please use EVAL."
 _OF_RANGES: Final = ("range", "delete_range")
@@ -43,6 +44,7 @@ _HELP: Final = (
 class ScriptCommand:
     """One of the commands for scripts, with the state of its connection."""
 
+    client: ClientState
     database: Database
     arguments: Arguments
     role: Role
@@ -152,7 +154,9 @@ class Scripts:
         workers = self._workers(command, source)
 
         async def step(scratch: Scratch) -> Reply:
-            calls = _Calls(scratch, command.database, command.may_write, is_read_only)
+            calls = _Calls(
+                scratch, command.client, command.database, command.may_write, is_read_only
+            )
             before = len(scratch.writes), len(scratch.listings.pages)
             reply = await workers.run(source, rest[:number], rest[number:], calls.execute)
             # Keys of a cache expire all the time. A script that only clears what it has listed, and
@@ -230,6 +234,15 @@ async def _run_plan(plan: Plan, scratch: Scratch) -> Reply:
     return reply
 
 
+async def _ask_server(name: bytes, work: Waiting) -> Reply:
+    """Stop the script if the cluster fails. After a mere error, half of it would be committed."""
+    try:
+        reply = await work
+    except ReplyError as error:
+        raise StoppedError(f"{shown(name)} has failed: {error.text.decode()}") from None
+    return bytes(reply) if isinstance(reply, Verbatim) else reply
+
+
 def _declared_keys(command: ScriptCommand) -> list[bytes]:
     """Return the keys of a script. An invalid one matters only if it is used."""
     keys = []
@@ -269,6 +282,7 @@ class _Calls:
     """Executes the commands of one run of a script."""
 
     scratch: Scratch
+    client: ClientState
     database: Database
     may_write: bool
     is_read_only: bool
@@ -283,6 +297,8 @@ class _Calls:
             plan = self._plan(arguments)
         except ReplyError as error:
             return error
+        if not isinstance(plan, Plan):
+            return await _ask_server(name, plan)
         if name == b"KEYS":  # The copy is not limited to one page.
             plan.operations[0]["limit"] = COMPARED_KEYS_MAX
         reply = await self.scratch.run(plan)
@@ -291,10 +307,14 @@ class _Calls:
             self.listed.update(map(self.database.key, names))
         return reply
 
-    def _plan(self, arguments: Arguments) -> Plan:
+    def _plan(self, arguments: Arguments) -> Plan | Waiting:
         if len(arguments) == 2 and arguments[0].upper() == b"SELECT":
             self.database = numbered(self.database, arguments[1])
             return constant(OK)
         return plan_in_script(
-            self.database, arguments, may_write=self.may_write, is_read_only=self.is_read_only
+            self.client,
+            self.database,
+            arguments,
+            may_write=self.may_write,
+            is_read_only=self.is_read_only,
         )

@@ -10,6 +10,8 @@ import pytest
 
 from raftcache.errors import NoLeader, OutcomeUnknown, OverQuota
 from raftcache.gateway.redis.backend import Backend
+from raftcache.gateway.redis.commands.server.statistics import Statistics
+from raftcache.gateway.redis.replies import ReplyError
 from raftcache.gateway.redis.scripts import holds, scratch
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_gateway import RedisGateway, Wire, command
@@ -375,3 +377,33 @@ def test_a_script_logs_at_most_ten_lines(wire, caplog):
     wire.ask("EVAL", script, 0)
 
     assert caplog.messages == [f"a script logs 'a\\n {n}'" for n in range(1, 11)]
+
+
+@pytest.mark.parametrize("name", ["EVAL", "EVAL_RO"])
+@pytest.mark.parametrize("section", ["", ", 'server'", ", 'keyspace'", ", 'none'"])
+def test_a_script_can_call_info(wire, real, name, section):
+    script = f"""
+        local text = redis.call('info'{section})
+        return {{text:match('redis_version:(%d)%.') and 1 or 0, text:match('db0:keys=%d+')}}
+    """
+    call = [name, script, 0]
+    sent = [["SET", "a", 1], call, ["MULTI"], call, ["EXEC"]]
+
+    assert wire.ask_all(sent) == real.ask_all(sent)
+
+
+@pytest.mark.parametrize("call", ["'role'", "'client', 'id'", "'reset'", "'config', 'get', 'a'"])
+def test_a_script_cannot_call_other_commands_of_the_server(wire, call):
+    assert b"not allowed from script" in wire.ask("EVAL", f"return redis.call({call})", 0)
+
+
+def test_a_script_changes_nothing_if_the_cluster_does_not_answer_its_info(wire, monkeypatch):
+    async def fail(_statistics):
+        raise ReplyError("UNAVAILABLE no majority")
+
+    monkeypatch.setattr(Statistics, "update", fail)
+
+    reply = wire.ask("EVAL", "redis.call('set', 'a', 1) redis.call('info')", 0)
+
+    assert b"has changed nothing: INFO has failed: UNAVAILABLE no majority" in reply
+    assert wire.ask("EXISTS", "a") == b":0\r\n"
