@@ -51,7 +51,6 @@ class SessionState(Protocol):
 
     database: Database
     in_multi: bool
-    role: Role
 
     def abort(self) -> None:
         """Make the present transaction fail, if there is one."""
@@ -90,6 +89,5 @@ class ClientState:
         try:
             self.role = Role.WRITE if role_of is None else role_of(self.token)
         finally:
-            self.session.role = self.role
             if self.role < before:
                 self.session.abort()  # It may have queued what it may no longer do.
