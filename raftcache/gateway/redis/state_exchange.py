@@ -63,7 +63,8 @@ class StateExchange:
         return tasks
 
     async def _exchange(self, endpoint: str, progress: _Progress) -> None:
-        with contextlib.suppress(RequestError):  # The node is down, or does not know `redis_list`.
+        # Compatibility with 0.2.0: its nodes refuse `redis_list`, and count as nodes that are down.
+        with contextlib.suppress(RequestError):
             reply = await self._fetch(endpoint, progress)
             wanted = reply["instance"], self._nodes.state.scripts.generation
             is_new = progress.restored[0] != reply["instance"]
