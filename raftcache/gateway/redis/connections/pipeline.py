@@ -81,6 +81,7 @@ class Pipeline:
         self._unmixed = 0
         """How many plans do not try to share a commit with reads, because that has just failed."""
         self._mixed_max = OPERATIONS_MAX
+        """How many plans may try to share a commit with reads."""
         self._outages = 0
 
     def run(self) -> None:
@@ -126,11 +127,12 @@ class Pipeline:
         else:
             self._sent, operations = self._of_lane(lane)
         has_room = len(self._sent) < len(self.steps) and len(operations) < OPERATIONS_MAX
-        if has_room and not (self._singly or self._unmixed):
-            plans = mixed.candidates(islice(self.steps, self._mixed_max)) if first.writes else []
+        if has_room and not (self._singly or self._unmixed) and first.writes:
+            plans = mixed.candidates(islice(self.steps, self._mixed_max))
             if len(plans) > len(self._sent):
                 self._backend.start(self._send_mixed(plans))
                 return
+            self._mixed_max = min(OPERATIONS_MAX, 2 * self._mixed_max)  # It may have been too low.
         self._backend.submit(operations, lane, len(_encode(operations)), self._on_outcome)
 
     def _of_lane(self, lane: Lane) -> tuple[list[Plan], list[Fields]]:

@@ -106,3 +106,34 @@ def test_only_commands_that_have_arrived_fail_after_an_outage(wire, monkeypatch,
 
     assert all(reply.startswith(b"-UNAVAILABLE") for reply in replies)
     assert wire.read() == b":2\r\n"
+
+
+def test_commands_share_commits_again_after_an_outage(wire, monkeypatch):
+    failures = [errors.NoLeader("none")]
+    writes = []
+
+    async def fail_once(request):
+        if failures and request.op in ("batch", "group"):
+            raise failures.pop()
+        if request.writes:
+            writes.append(request)
+        return await request.send()
+
+    intercept_requests(monkeypatch, fail_once)
+    commands = [["INCR", "n"], ["GET", "n"]] * 100
+    assert wire.ask_all(commands)[0].startswith(b"-UNAVAILABLE")
+    writes.clear()
+
+    assert wire.ask_all(commands)[-1] == b"$3\r\n100\r\n"
+    assert len(writes) <= 15
+
+
+def test_commands_share_commits_again_after_a_large_value(wire, commits):
+    wire.ask("SET", "large", bytes(mixed.RESULT_BYTES_MAX))
+    wire.ask_all([["INCR", "n"], ["GET", "n"], ["INCR", "n"], ["GET", "large"], ["INCR", "n"]])
+    commits.clear()
+
+    replies = wire.ask_all([["INCR", "n"], *[["GET", "n"]] * 9] * 50)
+
+    assert replies[-1] == b"$2\r\n53\r\n"
+    assert len(commits) <= 15
