@@ -129,6 +129,10 @@ class Site:
             (self.lost,) = steps("several-machines.md", "Two of three hosts lost their disks")
             self.stopping, self.starting = steps("several-machines.md", "Restore a backup")
 
+    def install(self, source):
+        for host in self.hosts:
+            host.source = source
+
     def restart(self, hosts):
         """Kill these nodes, and start them as after a boot."""
         for host in hosts:
@@ -157,9 +161,16 @@ class Site:
         self.observer.check_recovered()
 
 
+@pytest.fixture
+def source():
+    """The release with which the cluster begins."""
+    return ROOT
+
+
 @pytest.fixture(params=[Host, SystemdHost])
-def site(request, tmp_path):
+def site(request, tmp_path, source):
     made = Site(request.param, tmp_path)
+    made.install(source)
     try:
         made.restart(made.hosts)
         made.observer.fill()
@@ -197,21 +208,27 @@ def test_the_edit_of_the_settings_fails_if_the_folder_has_another_name(tmp_path,
     assert subprocess.run(["sh", "-c", edit], cwd=tmp_path, check=False).returncode == 1
 
 
-@pytest.mark.parametrize("site", [SystemdHost], indirect=True)
-def test_going_back_survives_a_restart_after_each_step_and_the_next_upgrade_is_quiet(
-    site, tmp_path
-):
-    check_out("bffc3938", tmp_path / "release")
-    site.save_backup()
-    for host in site.hosts:  # The test above restarts the nodes between these steps.
-        for line in site.stopping:
-            assert host.type(line), line
-        host.source = tmp_path / "release"
+class TestGoingBack:
+    @pytest.fixture
+    def source(self, tmp_path):
+        check_out("bffc3938", tmp_path / "release")
+        return tmp_path / "release"
 
-    site.follow(site.starting, site.hosts)
+    @pytest.mark.parametrize("site", [SystemdHost], indirect=True)
+    def test_it_survives_a_restart_after_each_step_and_the_next_upgrade_is_quiet(
+        self, site, source
+    ):
+        site.save_backup()
+        site.install(ROOT)
+        site.restart(site.hosts)
+        for host in site.hosts:  # The test of backups restarts the nodes between these steps.
+            for line in site.stopping:
+                assert host.type(line), line
+        site.install(source)
 
-    site.observer.check_recovered()
-    for host in site.hosts:
-        host.source = ROOT
-    site.restart(site.hosts)
-    site.observer.check_recovered()
+        site.follow(site.starting, site.hosts)
+
+        site.observer.check_recovered()
+        site.install(ROOT)
+        site.restart(site.hosts)
+        site.observer.check_recovered()
