@@ -215,15 +215,15 @@ def test_scripts_that_wait_for_each_other_keep_their_own_watches(
     gateway, real_redis, monkeypatch, first
 ):
     """In the gateway, the first script is held until the others wait behind it."""
-    fetch, queue_for, arrived = Scratch.fetch, Transactions._queue_for, []
+    fetch, outcome_of, arrived = Scratch.fetch, Transactions._outcome_of, []
 
     async def held_fetch(self, keys, **options):
         await async_wait_until(lambda: not arrived)
         await fetch(self, keys, **options)
 
-    def count(self, keys, **options):
-        arrived.append(keys)
-        return queue_for(self, keys, **options)
+    def count(self, transaction):
+        arrived.append(transaction)
+        return outcome_of(self, transaction)
 
     def has_arrived(_, number):
         wait_until(lambda: len(arrived) > number, pause_s=0.001)
@@ -232,7 +232,7 @@ def test_scripts_that_wait_for_each_other_keep_their_own_watches(
         wire.socket.recv(1, socket.MSG_PEEK)
 
     monkeypatch.setattr(Scratch, "fetch", held_fetch)
-    monkeypatch.setattr(Transactions, "_queue_for", count)
+    monkeypatch.setattr(Transactions, "_outcome_of", count)
     for watched in itertools.product([first], WATCHED_KEYS, WATCHED_KEYS):
         ours = replies_of_scripts(gateway.redis_port, watched, has_arrived, arrived.clear)
 

@@ -38,8 +38,7 @@ def numbered(count, prefix=b"key:"):
 
 def test_the_docs_list_exactly_the_commands_of_the_gateway():
     page = (ROOT / "docs/guides/redis.md").read_text()
-    section = page.partition("\n## Commands\n")[2].partition("\n## ")[0]
-    rows = "".join(line for line in section.splitlines() if line.startswith("|"))
+    rows = page.partition("| group | commands |\n")[2].partition("\n\n")[0]
     only_errors = {b"CLUSTER", b"READONLY", b"READWRITE"}
 
     listed = [name.encode() for name in re.findall(r"`([A-Z_]+)`", rows)]
