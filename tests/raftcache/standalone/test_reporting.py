@@ -10,8 +10,9 @@ import pytest
 from raftcache.standalone import main, service_manager
 from raftcache.standalone.main import JournalFormatter, Liveness, is_journal
 from raftcache.standalone.service_manager import ServiceManager
+from raftcache.status import Status
 
-READY = {"role": "follower", "leader": "n2", "caught_up": True}
+READY = {"role": "follower", "leader": {"id": "n2", "client": "tcp://n2:7400"}, "caught_up": True}
 
 
 def test_a_node_is_alive_until_its_loop_has_not_run_for_30_seconds(monkeypatch):
@@ -43,7 +44,7 @@ def test_readiness_is_reported_once_and_the_watchdog_only_while_alive(tmp_path, 
         systemd.setblocking(False)
 
         def report(status):
-            manager._report(status)
+            manager._report(Status.of(status))
             lines = systemd.recv(1_000).decode().splitlines()
             assert lines[0].startswith("STATUS=")
             return {*lines[1:]}

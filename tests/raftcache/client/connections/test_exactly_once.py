@@ -337,13 +337,17 @@ def test_a_session_is_kept_alive(connect, store):
 
 def test_unanswered_keepalives_suspend_then_lose_the_session(connect, store):
     store.receives_keepalives = False
-    client = connect(session_ttl=0.3)
-    seen = listening(client)
-    client.set("k", "v")
-    client.until(lambda: State.LOST in seen)
+    states = [State.CONNECTED, State.SUSPENDED, State.LOST]
+    for session_ttl in (0.3, 1.5, 6):  # A host that stalls skips states of a short session.
+        client = connect(session_ttl=session_ttl)
+        seen = listening(client)
+        client.set("k", "v")
+        client.until(lambda seen=seen: State.LOST in seen)
+        assert seen == [state for state in states if state in seen]
+        if seen == states:
+            break
 
-    # If the host stalls, the first states are skipped.
-    assert seen == [State.CONNECTED, State.SUSPENDED, State.LOST][-len(seen) :]
+    assert seen == states
     store.receives_keepalives = True
     client.set("k", "w")
     client.until(lambda: seen[-1] is State.CONNECTED)

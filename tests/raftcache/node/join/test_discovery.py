@@ -130,7 +130,7 @@ def test_no_cluster_is_created_while_an_expected_node_is_unreachable():
     network.run(60_000)
 
     assert first.found is None
-    assert "answer from c:7500, to be sent to a:7500" in first._status()["joining"]["message"]
+    assert "answer from c:7500, to be sent to a:7500" in first._status().joining.message
 
 
 def test_a_node_that_lost_its_disk_joins_the_others():
@@ -166,7 +166,7 @@ def test_nodes_with_different_lists_create_no_second_cluster():
     first = network.start("a", ["a", "b"])
     network.start("b", ["b", "c"])
     network.run(1_000)
-    assert "b must see the same nodes" in first._status()["joining"]["message"]
+    assert "b must see the same nodes" in first._status().joining.message
 
     network.start("c", ["b", "c"])
     network.run(1_000)
@@ -182,7 +182,7 @@ def test_discovery_reports_a_node_of_another_cluster():
 
     network.run(1_000)
 
-    assert "b:7500 is for the cluster `other`" in first._status()["joining"]["message"]
+    assert "b:7500 is for the cluster `other`" in first._status().joining.message
 
 
 def test_discovery_reports_duplicate_node_names():
@@ -197,7 +197,7 @@ def test_discovery_reports_duplicate_node_names():
     network.run(1_000)
 
     for node in (first, second, twin):
-        assert "several nodes are called b" in node._status()["joining"]["message"]
+        assert "several nodes are called b" in node._status().joining.message
 
 
 @pytest.mark.parametrize(("expect", "created"), [(2, ["cluster of a"]), (3, [])])
@@ -210,7 +210,7 @@ def test_a_node_with_two_addresses_counts_once(aliased, expect, created):
     network.run(1_000)
 
     assert network.created == created
-    assert created or "belong to only 2" in first._status()["joining"]["message"]
+    assert created or "belong to only 2" in first._status().joining.message
 
 
 def test_the_node_with_a_snapshot_creates_the_cluster_alone():
