@@ -10,6 +10,7 @@ from raftcache.transport import client_socket
 from raftcache.transport.client_socket import ClientSocket
 from raftcache.transport.socket_options import NOBLOCK, NOBLOCK_MORE, Socket
 from tests.support.effort import scaled
+from tests.support.waiting import wait_until
 
 REPLY = b"r" * 64 * 1024
 
@@ -48,10 +49,13 @@ def test_backlog_arrives_in_order_once_the_client_reads(
         server.send(envelope, count.to_bytes(4, "big") + REPLY)
         count += 1
 
+    def has_reply():
+        server.flush()  # As a node does in each turn: libzmq learns late that there is room again.
+        return client.poll(1)
+
     received: list[int] = []
     while len(received) < count:
-        server.flush()
-        assert client.poll(30_000), "what was held back arrives"
+        wait_until(has_reply, "what was held back arrives")
         received.append(int.from_bytes(client.recv_multipart()[1][:4], "big"))
 
     assert received == list(range(count))
