@@ -6,6 +6,7 @@
 
 import enum
 from dataclasses import dataclass
+from itertools import chain
 from typing import Any, Final, TypeAlias
 
 
@@ -34,6 +35,12 @@ class Verbatim(bytes):
 
 class Members(list[Any]):
     """A set, in the order in which it is sent."""
+
+    __slots__ = ()
+
+
+class Pairs(list[Any]):
+    """Pairs, such as members with scores: an array of arrays, but one flat array in RESP2."""
 
     __slots__ = ()
 
@@ -88,7 +95,9 @@ def encode(reply: Reply, protocol: int) -> bytes:
 
 
 def _encode_aggregate(reply: list[Any] | dict[Any, Any], protocol: int) -> bytes:
-    items = [part for pair in reply.items() for part in pair] if isinstance(reply, dict) else reply
+    if type(reply) is Pairs:
+        reply = [*chain.from_iterable(reply)] if protocol == 2 else [*map(list, reply)]
+    items = [*chain.from_iterable(reply.items())] if isinstance(reply, dict) else reply
     if protocol == 2 or type(reply) is list:
         head = b"*%d\r\n" % len(items)
     else:

@@ -1,13 +1,21 @@
 """A row of the table of commands: all that the dispatcher knows about one."""
 
 from collections.abc import Callable, Mapping
+from typing import Final
 
 import msgspec
 
 from ..replies import Reply
 from .large import Runner
-from .plans import Arguments, Planner
+from .plans import Arguments, Planner, integer
 from .server.state import ClientState, Wait
+
+READ: Final = ("readonly",)
+WRITE: Final = ("write",)
+NO_KEYS: Final = (0, 0, 0)
+ONE_KEY: Final = (1, 1, 1)
+TWO_KEYS: Final = (1, 2, 1)
+ALL_KEYS: Final = (1, -1, 1)
 
 
 class Command(msgspec.Struct, frozen=True):
@@ -33,6 +41,8 @@ class Command(msgspec.Struct, frozen=True):
     """Returns what must be awaited first; in a transaction, before the command is queued."""
     subcommands: Mapping[bytes, int] | None = None
     """Their arities."""
+    key_count_at: int = 0
+    """The position of an argument that says how many keys follow it; 0: there is none."""
     is_queued: bool = True
     """Whether it waits for ``EXEC`` in a transaction."""
     uses_data: bool = True
@@ -51,8 +61,18 @@ class Command(msgspec.Struct, frozen=True):
         return self.name.startswith(("eval", "script"))
 
     def keys_in(self, arguments: Arguments) -> Arguments:
-        """Return the names of the keys, if it has a ``first_key``."""
-        return arguments[self.first_key : self.last_key + 1 or None : self.step]
+        """Return the names of the keys.
+
+        Raises:
+            ReplyError: The number of keys is no integer.
+        """
+        names = []
+        if self.first_key:
+            names = arguments[self.first_key : self.last_key + 1 or None : self.step]
+        if self.key_count_at:
+            count = max(integer(arguments[self.key_count_at]), 0)
+            names += arguments[self.key_count_at + 1 :][:count]
+        return names
 
 
 def fits(arity: int, arguments: Arguments) -> bool:

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from ..replies import Members, Reply, ReplyError, Status
 from .command import Command, fits
-from .plans import Arguments, integer
+from .plans import Arguments
 from .server.state import ClientState
 
 
@@ -30,9 +30,7 @@ def _keys_of(command: Command | None, arguments: Arguments) -> Reply:
         raise ReplyError("ERR Invalid command specified")
     if command.uses_data and not fits(command.arity, arguments):
         raise ReplyError("ERR Invalid number of arguments specified for command")
-    if command.name.startswith("eval"):
-        return arguments[3 : 3 + max(integer(arguments[2]), 0)]
-    if not command.first_key:
+    if not (command.first_key or command.key_count_at):
         raise ReplyError("ERR The command has no key arguments")
     return command.keys_in(arguments)
 

@@ -1,4 +1,4 @@
-"""The table of all commands. docs/guides/redis.md lists the same ones."""
+"""The table of all commands. The modules for collections have their own rows."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -6,19 +6,14 @@ from typing import Final
 
 from ..replies import ReplyError, shown
 from . import expiry, flush, introspection, keys, large, listing, scans, strings
-from .command import Command, fits
+from .collections import hashes, lists, sets, sorted_sets
+from .command import ALL_KEYS, NO_KEYS, ONE_KEY, READ, TWO_KEYS, WRITE, Command, fits
 from .plans import Arguments, wrong_arity
 from .server import clients, health, information, sentinel
 from .unsupported import refusal
 
-_READ: Final = ("readonly",)
-_WRITE: Final = ("write",)
 _SESSION: Final = ("noscript",)
 _SCRIPTS: Final = ("noscript", "movablekeys")
-_NONE: Final = (0, 0, 0)
-_ONE: Final = (1, 1, 1)
-_TWO: Final = (1, 2, 1)
-_ALL: Final = (1, -1, 1)
 _PAIRS: Final = (1, -1, 2)
 _DELETE: Final = partial(keys.count, "delete", "deleted")
 
@@ -32,63 +27,67 @@ COMMANDS: Final[dict[bytes, Command]] = {}
 """By their names in upper case."""
 
 _TABLE: Final = (
-    Command("append", 3, _WRITE, *_ONE, strings.append),
-    Command("decr", 2, _WRITE, *_ONE, partial(strings.incr, -1)),
-    Command("decrby", 3, _WRITE, *_ONE, partial(strings.incr, -1)),
-    Command("get", 2, _READ, *_ONE, strings.get),
-    Command("getdel", 2, _WRITE, *_ONE, strings.getdel),
-    Command("getex", -2, _WRITE, *_ONE, strings.getex),
-    Command("getrange", 4, _READ, *_ONE, strings.getrange),
-    Command("getset", 3, _WRITE, *_ONE, strings.getset),
-    Command("incr", 2, _WRITE, *_ONE, partial(strings.incr, 1)),
-    Command("incrby", 3, _WRITE, *_ONE, partial(strings.incr, 1)),
-    Command("incrbyfloat", 3, _WRITE, *_ONE, strings.incrbyfloat),
-    Command("mget", -2, _READ, *_ALL, strings.mget, large.values),
-    Command("mset", -3, _WRITE, *_PAIRS, strings.mset, large.in_parts),
-    Command("msetnx", -3, _WRITE, *_PAIRS, strings.msetnx, large.at_once),
-    Command("psetex", 4, _WRITE, *_ONE, partial(strings.setex, b"PX")),
-    Command("set", -3, _WRITE, *_ONE, strings.set_),
-    Command("setex", 4, _WRITE, *_ONE, partial(strings.setex, b"EX")),
-    Command("setnx", 3, _WRITE, *_ONE, strings.msetnx),
-    Command("setrange", 4, _WRITE, *_ONE, strings.setrange),
-    Command("strlen", 2, _READ, *_ONE, strings.strlen),
-    Command("substr", 4, _READ, *_ONE, strings.getrange),
-    Command("copy", -3, _WRITE, *_TWO, keys.copy),
-    Command("del", -2, _WRITE, *_ALL, _DELETE, large.in_parts),
-    Command("exists", -2, _READ, *_ALL, partial(keys.count, "stat", "found"), large.in_parts),
-    Command("memory", -2, _READ, *_NONE, keys.memory),
-    Command("move", 3, _WRITE, *_ONE, keys.move),
-    Command("rename", 3, _WRITE, *_TWO, partial(keys.rename, replace=True)),
-    Command("renamenx", 3, _WRITE, *_TWO, partial(keys.rename, replace=False)),
-    Command("touch", -2, _READ, *_ALL, partial(keys.count, "get", "found"), large.values),
-    Command("type", 2, _READ, *_ONE, keys.type_),
-    Command("unlink", -2, _WRITE, *_ALL, _DELETE, large.in_parts),
-    Command("expire", -3, _WRITE, *_ONE, partial(expiry.expire, b"EX")),
-    Command("expireat", -3, _WRITE, *_ONE, partial(expiry.expire, b"EXAT")),
-    Command("expiretime", 2, _READ, *_ONE, partial(expiry.ttl, b"EXAT")),
-    Command("persist", 2, _WRITE, *_ONE, expiry.persist),
-    Command("pexpire", -3, _WRITE, *_ONE, partial(expiry.expire, b"PX")),
-    Command("pexpireat", -3, _WRITE, *_ONE, partial(expiry.expire, b"PXAT")),
-    Command("pexpiretime", 2, _READ, *_ONE, partial(expiry.ttl, b"PXAT")),
-    Command("pttl", 2, _READ, *_ONE, partial(expiry.ttl, b"PX")),
-    Command("ttl", 2, _READ, *_ONE, partial(expiry.ttl, b"EX")),
-    Command("dbsize", 1, _READ, *_NONE, listing.dbsize),
-    Command("flushall", -1, _WRITE, *_NONE, listing.flush, flush.run),
-    Command("flushdb", -1, _WRITE, *_NONE, listing.flush, flush.run),
-    Command("keys", 2, _READ, *_NONE, listing.keys, large.keys),
-    Command("randomkey", 1, _READ, *_NONE, listing.randomkey),
-    Command("scan", -2, _READ, *_NONE, listing.scan, scans.run, needs=scans.needs_cursor),
-    Command("select", 2, (), *_NONE),
-    Command("discard", 1, _SESSION, *_NONE, is_queued=False),
-    Command("exec", 1, _SESSION, *_NONE, is_queued=False),
-    Command("multi", 1, _SESSION, *_NONE, is_queued=False),
-    Command("unwatch", 1, _SESSION, *_NONE),
-    Command("watch", -2, _SESSION, *_ALL, is_queued=False),
-    Command("eval", -3, _SCRIPTS, *_NONE),
-    Command("eval_ro", -3, _SCRIPTS, *_NONE),
-    Command("evalsha", -3, _SCRIPTS, *_NONE),
-    Command("evalsha_ro", -3, _SCRIPTS, *_NONE),
-    Command("script", -2, _SCRIPTS, *_NONE),
+    Command("append", 3, WRITE, *ONE_KEY, strings.append),
+    Command("decr", 2, WRITE, *ONE_KEY, partial(strings.incr, -1)),
+    Command("decrby", 3, WRITE, *ONE_KEY, partial(strings.incr, -1)),
+    Command("get", 2, READ, *ONE_KEY, strings.get),
+    Command("getdel", 2, WRITE, *ONE_KEY, strings.getdel),
+    Command("getex", -2, WRITE, *ONE_KEY, strings.getex),
+    Command("getrange", 4, READ, *ONE_KEY, strings.getrange),
+    Command("getset", 3, WRITE, *ONE_KEY, strings.getset),
+    Command("incr", 2, WRITE, *ONE_KEY, partial(strings.incr, 1)),
+    Command("incrby", 3, WRITE, *ONE_KEY, partial(strings.incr, 1)),
+    Command("incrbyfloat", 3, WRITE, *ONE_KEY, strings.incrbyfloat),
+    Command("mget", -2, READ, *ALL_KEYS, strings.mget, large.values),
+    Command("mset", -3, WRITE, *_PAIRS, strings.mset, large.in_parts),
+    Command("msetnx", -3, WRITE, *_PAIRS, strings.msetnx, large.at_once),
+    Command("psetex", 4, WRITE, *ONE_KEY, partial(strings.setex, b"PX")),
+    Command("set", -3, WRITE, *ONE_KEY, strings.set_),
+    Command("setex", 4, WRITE, *ONE_KEY, partial(strings.setex, b"EX")),
+    Command("setnx", 3, WRITE, *ONE_KEY, strings.msetnx),
+    Command("setrange", 4, WRITE, *ONE_KEY, strings.setrange),
+    Command("strlen", 2, READ, *ONE_KEY, strings.strlen),
+    Command("substr", 4, READ, *ONE_KEY, strings.getrange),
+    *lists.ROWS,
+    *hashes.ROWS,
+    *sets.ROWS,
+    *sorted_sets.ROWS,
+    Command("copy", -3, WRITE, *TWO_KEYS, keys.copy),
+    Command("del", -2, WRITE, *ALL_KEYS, _DELETE, large.in_parts),
+    Command("exists", -2, READ, *ALL_KEYS, partial(keys.count, "stat", "found"), large.in_parts),
+    Command("memory", -2, READ, *NO_KEYS, keys.memory),
+    Command("move", 3, WRITE, *ONE_KEY, keys.move),
+    Command("rename", 3, WRITE, *TWO_KEYS, partial(keys.rename, replace=True)),
+    Command("renamenx", 3, WRITE, *TWO_KEYS, partial(keys.rename, replace=False)),
+    Command("touch", -2, READ, *ALL_KEYS, partial(keys.count, "get", "found"), large.values),
+    Command("type", 2, READ, *ONE_KEY, keys.type_),
+    Command("unlink", -2, WRITE, *ALL_KEYS, _DELETE, large.in_parts),
+    Command("expire", -3, WRITE, *ONE_KEY, partial(expiry.expire, b"EX")),
+    Command("expireat", -3, WRITE, *ONE_KEY, partial(expiry.expire, b"EXAT")),
+    Command("expiretime", 2, READ, *ONE_KEY, partial(expiry.ttl, b"EXAT")),
+    Command("persist", 2, WRITE, *ONE_KEY, expiry.persist),
+    Command("pexpire", -3, WRITE, *ONE_KEY, partial(expiry.expire, b"PX")),
+    Command("pexpireat", -3, WRITE, *ONE_KEY, partial(expiry.expire, b"PXAT")),
+    Command("pexpiretime", 2, READ, *ONE_KEY, partial(expiry.ttl, b"PXAT")),
+    Command("pttl", 2, READ, *ONE_KEY, partial(expiry.ttl, b"PX")),
+    Command("ttl", 2, READ, *ONE_KEY, partial(expiry.ttl, b"EX")),
+    Command("dbsize", 1, READ, *NO_KEYS, listing.dbsize),
+    Command("flushall", -1, WRITE, *NO_KEYS, listing.flush, flush.run),
+    Command("flushdb", -1, WRITE, *NO_KEYS, listing.flush, flush.run),
+    Command("keys", 2, READ, *NO_KEYS, listing.keys, large.keys),
+    Command("randomkey", 1, READ, *NO_KEYS, listing.randomkey),
+    Command("scan", -2, READ, *NO_KEYS, listing.scan, scans.run, needs=scans.needs_cursor),
+    Command("select", 2, (), *NO_KEYS),
+    Command("discard", 1, _SESSION, *NO_KEYS, is_queued=False),
+    Command("exec", 1, _SESSION, *NO_KEYS, is_queued=False),
+    Command("multi", 1, _SESSION, *NO_KEYS, is_queued=False),
+    Command("unwatch", 1, _SESSION, *NO_KEYS),
+    Command("watch", -2, _SESSION, *ALL_KEYS, is_queued=False),
+    Command("eval", -3, _SCRIPTS, *NO_KEYS, key_count_at=2),
+    Command("eval_ro", -3, _SCRIPTS, *NO_KEYS, key_count_at=2),
+    Command("evalsha", -3, _SCRIPTS, *NO_KEYS, key_count_at=2),
+    Command("evalsha_ro", -3, _SCRIPTS, *NO_KEYS, key_count_at=2),
+    Command("script", -2, _SCRIPTS, *NO_KEYS),
     _server("auth", -2, _SETUP, reply=clients.auth),
     _server("hello", -1, _SETUP, reply=clients.hello),
     _server("quit", -1, _NO_AUTH, reply=clients.quit_, is_queued=False),
