@@ -7,7 +7,7 @@ import msgspec
 
 from ..replies import Reply
 from .large import Runner
-from .plans import Arguments, Planner, integer
+from .plans import Arguments, Computation, Planner, integer
 from .server.state import ClientState, Wait
 
 READ: Final = ("readonly",)
@@ -21,7 +21,7 @@ ALL_KEYS: Final = (1, -1, 1)
 class Command(msgspec.Struct, frozen=True):
     """The fields before ``plan`` are those of Redis' ``COMMAND``.
 
-    A command has a ``plan`` or a ``reply``. With neither, the connection's session executes it.
+    A command without a ``plan`` and a ``reply`` is executed by the connection's session.
     """
 
     name: str
@@ -35,6 +35,8 @@ class Command(msgspec.Struct, frozen=True):
     """For a command that needs only a database. Scripts can call it too."""
     run: Runner | None = None
     """Executes the plan outside a transaction, if one request may not be enough."""
+    compute: Computation | None = None
+    """For a command that one plan cannot express. Scripts can call it too."""
     reply: Callable[[ClientState, Arguments], Reply] | None = None
     """For a command that reads or changes the state of its connection, or of the server."""
     needs: Callable[[ClientState, Arguments], Wait | None] | None = None

@@ -66,6 +66,10 @@ class Plan(msgspec.Struct, frozen=True):
 
 Planner: TypeAlias = Callable[[Database, Arguments], Plan]
 """Makes the plan of a command, or raises :class:`ReplyError`."""
+Execute: TypeAlias = Callable[[Plan], Any]
+"""Executes a plan on a private copy of the keys. Returns its reply, or raises that if an error."""
+Computation: TypeAlias = Callable[[Execute, Database, Arguments], Reply]
+"""A command whose later plans depend on the replies of earlier ones. It runs like a script."""
 
 
 def size_of(operations: Sequence[Fields]) -> int:
