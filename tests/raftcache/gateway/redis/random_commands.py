@@ -17,6 +17,7 @@ ODD_NUMBERS = [
     b"1 ",
 ]
 INVALID_TIMES = [b"0", b"-1", b"x", b"1.5", b"", b"%d" % -(2**63), b"%d" % 2**63]
+TYPES = [b"string", b"list", b"hash", b"set", b"zset"]
 PATTERN_PARTS = [b"*", b"*", b"?", b"a", b"b", b"[", b"]", b"^", b"-", b"\\", b"[a-n]", b"\0"]
 
 FORMS = [
@@ -83,7 +84,7 @@ class RandomCommands:
             command += self._time(kind) if kind.isupper() else getattr(self, kind)()
         if self.random.random() < 0.03:
             command = self._one(command[:-1] or [b"nothing", b"x"], [*command, b"x"])
-        if name == "SCAN":  # one call then returns all keys
+        if name.endswith("SCAN"):  # one call then returns all keys
             command += [b"COUNT", b"1000"]
         # Redis counts a key with a deadline in the past until it is looked at.
         return [command, [b"EXISTS", *command[1:2]]] if name == "SET" else [command]
@@ -137,7 +138,7 @@ class RandomCommands:
         return self._one([b"REPLACE"], [b"db", *self.db()])
 
     def scan_option(self):
-        kind, count = self._one(b"string", b"STRING", b"list"), self._one(b"0", b"x", b"5")
+        kind, count = self._one(*TYPES, b"STRING", b"other"), self._one(b"0", b"x", b"5")
         return self._one([b"MATCH", *self.pattern()], [b"type", kind], [b"COUNT", count])
 
     def flush_option(self):

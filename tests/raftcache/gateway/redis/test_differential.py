@@ -1,6 +1,5 @@
 """The same commands go to redis-server and to the gateway, and all replies are compared."""
 
-import io
 import itertools
 import shlex
 import socket
@@ -16,53 +15,11 @@ from tests.support.redis_gateway import Wire
 from tests.support.redis_gateway import command as encoded
 from tests.support.waiting import async_wait_until, wait_until
 
-from .random_commands import FORMS, KEYS, TIME_STEP_S, TRANSACTION_FORMS, RandomCommands
+from .comparison import Comparison, Connection
+from .random_collections import FORMS_BY_TYPE
+from .random_commands import FORMS, KEYS, TRANSACTION_FORMS, RandomCommands
 
-CONNECTIONS = 3
 STEPS = 800
-TIMES = {b"TTL": 1, b"PTTL": 1000, b"EXPIRETIME": 1, b"PEXPIRETIME": 1000}
-
-
-def parsed(stream):
-    """Return a reply as nested lists of its exact bytes."""
-    line = stream.readline()
-    if line[:1] == b"*" and (count := int(line[1:])) >= 0:
-        return [parsed(stream) for _ in range(count)]
-    return line + (stream.read(int(line[1:]) + 2) if line[:1] == b"$" and b"-" not in line else b"")
-
-
-def comparable(reply, command, queued, start_s):
-    """Remove what Redis leaves open: the order of keys, random choices, and the passing of time."""
-    name = command[0].upper()
-    if isinstance(reply, list):
-        if name == b"EXEC":
-            return [comparable(*pair, [], start_s) for pair in zip(reply, queued, strict=True)]
-        if name == b"SCAN":
-            return [reply[0], sorted(reply[1])]
-        return sorted(reply) if name == b"KEYS" else reply
-    if name in TIMES and reply[:1] == b":" and int(reply[1:]) >= 0:
-        seconds = int(reply[1:]) // TIMES[name] - (start_s if b"TIME" in name else 0)
-        return round(seconds / TIME_STEP_S)
-    return "a key" if name == b"RANDOMKEY" and reply[:1] == b"$" and b"-" not in reply else reply
-
-
-class Connection:
-    def __init__(self, port, protocol, start_s):
-        self.wire, self.start_s, self.queued = Wire(port), start_s, []
-        self.wire.ask("HELLO", protocol)
-        self.wire.ask("FLUSHALL")
-
-    def ask(self, command):
-        reply = parsed(io.BytesIO(self.wire.ask(*command)))
-        result = comparable(reply, command, self.queued, self.start_s)
-        if reply == b"+QUEUED\r\n":
-            self.queued.append(command)
-        elif command[0].upper() == b"EXEC" or reply == b"+OK\r\n":  # also MULTI and DISCARD
-            self.queued = []
-        return result
-
-    def close(self):
-        self.wire.close()
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
@@ -72,26 +29,13 @@ class Connection:
 @pytest.mark.parametrize("seed", range(scaled(2)))
 def test_random_commands_get_the_replies_of_redis(gateway, real_redis, seed, mix, protocol):
     commands = RandomCommands(f"{seed} {protocol}", *mix)
-    with ExitStack() as stack:
-        pairs = [
-            [
-                stack.enter_context(closing(Connection(port, protocol, commands.start_s)))
-                for port in (gateway.redis_port, real_redis)
-            ]
-            for _ in range(CONNECTIONS)
-        ]
-        history = []
-        for _ in range(STEPS):
-            number = commands.random.randrange(CONNECTIONS)
-            ours, theirs = pairs[number]
-            ends = bool(theirs.queued) and commands.random.random() < 0.3
-            for command in [[b"EXEC"]] if ends else commands.next():
-                history.append(f"{number}: {command}")
-                assert ours.ask(command) == theirs.ask(command), "\n".join(history[-40:])
+    with Comparison(gateway.redis_port, real_redis, protocol, commands) as comparison:
+        comparison.run(STEPS)
 
 
 def test_the_random_commands_cover_the_table():
-    names = {form.split()[0].encode() for form in FORMS} | {b"FLUSHDB", b"FLUSHALL"}
+    forms = itertools.chain(FORMS, *FORMS_BY_TYPE.values())
+    names = {form.split()[0].encode() for form in forms} | {b"FLUSHDB", b"FLUSHALL"}
 
     with_data = [name for name, command in COMMANDS.items() if command.uses_data]
     left_out = (b"EVAL", b"SCRIPT", b"MEMORY")
