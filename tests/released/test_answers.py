@@ -19,6 +19,25 @@ RECORDED = {release: recorded(release, "answers.json") for release in RELEASES}
 ERROR_KEYS = {"schema", "verb", "ok", "error", "message", "hint", "exit_code"}
 READ_ONLY = {"status", "wait", "ps"}
 """Commands that change nothing, and may be asked again until all nodes have answered in time."""
+FAILOVER = {
+    "leader": "null | text",
+    "term": "null | number",
+    "reason": "null | text",
+    "after_ms": "null | number",
+}
+DEPENDS_ON_SPEED = {
+    **dict.fromkeys(("kill", "stop", "pause", "isolate", "partition", "link"), FAILOVER),
+    "heal": {"leader": "null | text", "term": "null | number"},
+    "chaos": {
+        "shortfall": "null | text",
+        "elections[].before": "null | text",
+        "states.equal": "null | boolean",
+    },
+    "demo": {"elected_ms": "null | number", "leader": "null | text"},
+}
+"""What the releases say as well on a slower host than that of the recording: there, elections
+happen without a fault or end too late to be seen, and a load stays below its rate."""
+WHILE_SNAPSHOTTING = {"status.snapshot_progress": "null | object"}
 
 
 @cache
@@ -31,7 +50,8 @@ def kinds_elsewhere(verb):
         for other, _, shape in answers[situation]
         if other.split()[0] == verb and isinstance(shape, dict)
     ]
-    return merged([*(answers["shared"] for answers in RECORDED.values()), *shapes])
+    shapes += [answers["shared"] for answers in RECORDED.values()]
+    return merged([*shapes, DEPENDS_ON_SPEED.get(verb, {}), WHILE_SNAPSHOTTING])
 
 
 def compare(answer, release, command, exit_code, expected):

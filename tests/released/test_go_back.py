@@ -16,7 +16,8 @@ YAML = "nodes: 1\nbase_port: auto\n"
 @pytest.mark.parametrize("release", RELEASES)
 def test_a_release_continues_above_the_revisions_of_the_upgraded_cluster(release, tmp_path):
     check_out(release, tmp_path)
-    old, new = Shell(tmp_path, YAML, root=tmp_path), Shell(tmp_path, YAML)
+    old = Shell(tmp_path, YAML, root=tmp_path)
+    new = Shell(tmp_path, (tmp_path / "cluster.yaml").read_text())  # with the reserved ports
     before_upgrade = decompress(release, "kept.snapshot", tmp_path)
     key, (_, saved_rev) = min(recorded(release, "expected.json")["items"].items())
     try:

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tempfile
 import weakref
+import zlib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -15,8 +16,9 @@ from typing import Any
 from orchestrator.cli import main
 from orchestrator.cli.registry import TAKES_COMMAND
 from orchestrator.hosting.cluster import Cluster
-from orchestrator.hosting.config.spec import GATEWAY
-from orchestrator.hosting.processes.ports import PortReservation
+from orchestrator.hosting.config.spec import GATEWAY, GATEWAY_OFFSET, REDIS_OFFSET
+from orchestrator.hosting.folder.state import port_offsets
+from orchestrator.hosting.processes.ports import reserve_ports
 from orchestrator.hosting.processes.process import processes_of_run
 from orchestrator.hosting.supervision.supervisor import Supervisor
 from tests.support.paths import ROOT
@@ -24,6 +26,7 @@ from tests.support.waiting import BOUND_S, wait_until
 
 SMALL_LOG = "storage: {segment: 256KiB}\n"
 """For cluster.yaml. Each new node writes a whole segment, which is slow at the default size."""
+_ANY_PORTS = "base_port: auto"
 _COMMAND_LINE = (sys.executable, "-P", "-m", "orchestrator.cli")
 
 
@@ -68,7 +71,22 @@ class Shell:
         """``root`` is the folder with the source, which may be that of another release."""
         self.folder = folder
         self.root = root
+        if root != ROOT and _ANY_PORTS in yaml:
+            yaml = yaml.replace(_ANY_PORTS, f"base_port: {self._reserve_ports()}")
         (folder / "cluster.yaml").write_text(yaml)
+
+    def _reserve_ports(self) -> int:
+        """Reserve a range of ports for as long as this object exists; return its first.
+
+        A command in another process would release the range that it chose when it ends, or even
+        before its nodes listen, and another test could take it. ``tests/conftest.py`` prevents
+        that only for clusters that are created in this process.
+        """
+        offsets = [*port_offsets(5), GATEWAY_OFFSET, REDIS_OFFSET]
+        ports = reserve_ports("127.0.0.1", offsets, start=zlib.crc32(bytes(self.folder)))
+        assert ports is not None, "this host has no free ports"
+        weakref.finalize(self, ports.close)
+        return ports.base
 
     def start(self, *arguments: str) -> "subprocess.Popen[str]":
         """Start a command."""
@@ -110,18 +128,7 @@ class Shell:
                 return run_here(*arguments)
         with self.running(*arguments) as process:
             out, err = process.communicate(timeout=3 * BOUND_S)
-        self._reserve_ports()
         return process.returncode, out, err
-
-    def _reserve_ports(self) -> None:
-        """Keep tests in other processes from taking the ports between `down` and `up`.
-
-        ``tests/conftest.py`` does that only for clusters that are created in this process.
-        """
-        with contextlib.suppress(OSError):  # There is no cluster, or they are reserved already.
-            state = self.remembered()
-            if state["base_port_auto"]:
-                weakref.finalize(self, PortReservation(state["host"], state["base_port"]).close)
 
     def document(self, *arguments: str, code: int = 0) -> dict[str, Any]:
         """Run a command with ``--json``; return its document."""

@@ -133,7 +133,9 @@ def test_with_nodes_of_an_earlier_release_each_gateway_has_its_own(connect):
     "command", [("SCAN", 0, "COUNT", 1), ("SCRIPT", "LOAD", SCRIPT), ("INFO",)]
 )
 def test_a_dead_node_is_not_asked_again_for_each_command(connect, monkeypatch, command):
-    monkeypatch.setattr(asking, "SKIP_SECONDS", BOUND_S)
+    monkeypatch.setattr(asking, "SKIP_SECONDS", 10 * BOUND_S)
+    # So the first INFO waits until the connection has failed, however late that is noticed.
+    monkeypatch.setattr(asking, "GRACE_SECONDS", BOUND_S)
     monkeypatch.setattr(state_exchange, "PAUSE_SECONDS", BOUND_S)
     attempts = []
     send_to = RoutedCall.send_to
