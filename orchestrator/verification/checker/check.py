@@ -5,9 +5,11 @@ import msgspec
 from .explain import (
     Contradiction,
     explain,
+    explain_command,
     shrink,
+    stuck_at,
 )
-from .history import History, Text
+from .history import ON_COLLECTIONS, History, Text
 from .linearizability import DEFAULT_BUDGET, Budget, Check, Verdict, check
 from .summary import Summary, summarize
 
@@ -47,7 +49,11 @@ def judge(history: History, budget: Budget = DEFAULT_BUDGET) -> Judgement:
     for fault in checked.faults[:VIOLATIONS_MAX]:
         if fault.verdict is not Verdict.INVALID:
             break
-        contradiction = shrink(fault.operations, fault.stuck_ns, budget)
-        sentence = explain(contradiction, fault.operations, history.start_ns)
+        if fault.operations[0].op in ON_COLLECTIONS:
+            contradiction = stuck_at(fault.operations, fault.stuck_ns)
+            sentence = explain_command(contradiction.operations[0], history.start_ns)
+        else:
+            contradiction = shrink(fault.operations, fault.stuck_ns, budget)
+            sentence = explain(contradiction, fault.operations, history.start_ns)
         violations.append(Violation(fault.key, sentence, contradiction))
     return Judgement(checked.verdict, tuple(violations), checked, summarize(history))

@@ -141,6 +141,23 @@ def explain(contradiction: Contradiction, operations: Sequence[Operation], start
     return sentence
 
 
+def stuck_at(operations: Sequence[Operation], stuck_ns: int) -> Contradiction:
+    """Return the answer at which the search for an order of a collection's commands was stuck."""
+    stuck = [o for o in operations if o.outcome == "ok" and o.return_ns == stuck_ns]
+    return Contradiction(tuple(stuck), (), minimal=False)
+
+
+def explain_command(operation: Operation, start_ns: int) -> str:
+    """Describe a command on a collection whose reply is impossible."""
+    name, *arguments = map(show, operation.args.command)
+    asked = " ".join([name, show(operation.key), *arguments])
+    reply = operation.result.reply
+    return (
+        f"{asked} by {operation.client} at {_Clock(start_ns, ()).tell(operation.call_ns)} returned "
+        f"{show(None if reply is None else str(reply))}, which no order of the commands explains"
+    )
+
+
 class _Clock:
     """Formats times, in milliseconds unless two times would look the same."""
 

@@ -14,6 +14,8 @@ from typing import BinaryIO, Literal, TypeAlias, get_args
 
 import msgspec
 
+from .collection_model import COMMANDS
+
 SCHEMA = 1
 """Increase it when a reader of the old schema would misunderstand a new history."""
 
@@ -24,7 +26,15 @@ OBSERVING_ERRORS = frozenset({"conflict", "wrong_type", "out_of_range"})
 """Refusals that depend on the key's state, and so reveal it as a read does."""
 
 UNCHANGING = frozenset(
-    {"get", "expire", "mark", "session_open", "session_keepalive", "session_close"}
+    {
+        "get",
+        "expire",
+        "mark",
+        "collection_read",
+        "session_open",
+        "session_keepalive",
+        "session_close",
+    }
 )
 """Operations that change no value and no revision."""
 
@@ -32,6 +42,9 @@ DERIVING = frozenset({"append", "incr_float", "copy"})
 """Operations that can write a value that is in no request, other than an integer."""
 
 COMPOUND = frozenset({"txn", "group"})
+
+ON_COLLECTIONS = frozenset({"collection", "collection_read"})
+"""Commands of Redis on a list, a hash, a set or a sorted set."""
 
 KeyOp: TypeAlias = Literal[
     "get", "set", "delete", "incr", "expire", "append", "incr_float", "copy", "set_deadline", "mark"
@@ -133,6 +146,8 @@ class Arguments(
     only: Literal["later", "earlier"] | None = None
     max_attempts: int | None = None
     """For ``claim_job``."""
+    command: tuple[str, ...] = ()
+    """For a collection: the name of the command in lower case, and its arguments after the key."""
 
 
 class Part(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -187,6 +202,8 @@ class Result(
     """For ``claim_job``, like ``attempt`` and ``more``; None: it has claimed no job."""
     attempt: int | None = None
     more: bool | None = None
+    reply: str | int | list[str] | None = None
+    """For a collection: the reply in RESP2."""
 
 
 class Operation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -199,6 +216,8 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         "txn",
         "group",
         "claim_job",
+        "collection",
+        "collection_read",
         "session_open",
         "session_keepalive",
         "session_close",
@@ -375,6 +394,8 @@ def _fault_of_request(request: Operation | Part) -> str | None:
             return f"{_a(op)} needs `args.{name}`"
     if op in _KEYED and not request.key:
         return f"{_a(op)} needs `key`"
+    if op in ON_COLLECTIONS:
+        return _fault_of_command(op, args.command)
     if op == "copy" and not args.target:
         return "a `copy` needs `args.target`"
     if args.offset is not None and args.offset < 0:
@@ -382,6 +403,19 @@ def _fault_of_request(request: Operation | Part) -> str | None:
     if op == "delete_range" and args.prefix is None and args.start is None:
         return "a `delete_range` needs `args.prefix`, or `args.start` and `args.end`"
     return _first_in(op, map(_fault_of_request, (*args.then, *args.otherwise)))
+
+
+def _fault_of_command(op: str, words: tuple[str, ...]) -> str | None:
+    names = [name for name, command in COMMANDS.items() if command.writes == (op == "collection")]
+    if not words or words[0] not in names:
+        return f"`args.command` of {_a(op)} begins with one of {', '.join(names)}"
+    kinds = COMMANDS[words[0]].arguments
+    if len(kinds) != len(words) - 1 or any(
+        kind == "i" and number(word) is None for kind, word in zip(kinds, words[1:], strict=True)
+    ):
+        wanted = ", ".join("an integer" if kind == "i" else "text" for kind in kinds)
+        return f"the arguments of `{words[0]}` are: {wanted or 'none'}"
+    return None
 
 
 def _fault_of_result(operation: Operation) -> str | None:
@@ -421,7 +455,7 @@ def _a(op: str) -> str:
     return f"{'an' if op[0] in 'aei' else 'a'} `{op}`"
 
 
-_KEYED = frozenset(get_args(KeyOp))
+_KEYED = ON_COLLECTIONS.union(get_args(KeyOp))
 _REQUIRED_ARGUMENTS = {
     **dict.fromkeys(("set", "append", "incr_float"), ("value",)),
     "claim_job": ("prefix", "value", "max_attempts"),

@@ -12,7 +12,8 @@ from itertools import islice
 
 import msgspec
 
-from .history import EARLY_MS, Operation, Text
+from .collection_search import search_collection
+from .history import EARLY_MS, ON_COLLECTIONS, Operation, Text
 from .job_claims import check_claims
 from .marks import check_marks
 from .moves import moves_of
@@ -34,6 +35,9 @@ class Verdict(enum.Enum):
     INVALID = "invalid"
     UNKNOWN = "unknown"
     """The budget ended before the search did."""
+
+
+_VERDICTS = {True: Verdict.VALID, False: Verdict.INVALID, None: Verdict.UNKNOWN}
 
 
 class Budget(msgspec.Struct, frozen=True, kw_only=True):
@@ -111,9 +115,13 @@ def _check_key(
     key: Text, operations: Sequence[Operation], go_on: Callable[[int], bool]
 ) -> KeyCheck:
     """Check the operations on one key."""
-    if not go_on(0):
+    on_collection = {operation.op in ON_COLLECTIONS for operation in operations}
+    if not go_on(0) or len(on_collection) > 1:  # No model has both strings and collections.
         return KeyCheck(key, Verdict.UNKNOWN, tuple(operations), 0, 0)
+    if True in on_collection:
+        explained, stuck, nodes = search_collection(operations, go_on)
+        stuck_ns = 0 if stuck is None else stuck.return_ns or 0
+        return KeyCheck(key, _VERDICTS[explained], tuple(operations), stuck_ns, nodes)
     evidence = Evidence(operations, go_on)
     found = search(moves_of(operations), go_on, evidence.contradicts)
-    verdict = {True: Verdict.VALID, False: Verdict.INVALID, None: Verdict.UNKNOWN}[found.explained]
-    return KeyCheck(key, verdict, tuple(operations), found.stuck_ns, found.nodes)
+    return KeyCheck(key, _VERDICTS[found.explained], tuple(operations), found.stuck_ns, found.nodes)

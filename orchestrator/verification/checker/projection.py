@@ -13,6 +13,7 @@ from .expiry import Lifetimes
 from .history import (
     COMPOUND,
     DERIVING,
+    ON_COLLECTIONS,
     Arguments,
     Compare,
     Operation,
@@ -22,7 +23,7 @@ from .history import (
 )
 from .model import bytes_of
 
-_SINGLE = frozenset({"get", "set", "delete", "incr", "expire", *DERIVING})
+_SINGLE = frozenset({"get", "set", "delete", "incr", "expire", *DERIVING, *ON_COLLECTIONS})
 
 
 def by_key(operations: Iterable[Operation], early_ms: int = 0) -> dict[Text, list[Operation]]:

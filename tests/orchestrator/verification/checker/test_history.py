@@ -113,6 +113,14 @@ REFUSED = {
         OK | {"op": "group", "args": {"then": [{"op": "append", "key": "k"}]}},
         "in a `group`: an `append` needs `args.value`",
     ),
+    "a write as a read": (
+        OK | {"op": "collection_read", "args": {"command": ["lpop"]}},
+        "`args.command` of a `collection_read` begins with one of lrange, llen",
+    ),
+    "a score that is no integer": (
+        OK | {"op": "collection", "args": {"command": ["zadd", "1.5", "a"]}},
+        "the arguments of `zadd` are: an integer, text",
+    ),
     "a set of nothing": (OK | {"op": "set"}, "a `set` needs `args.value`"),
     "an incr without a sum": (
         OK | {"op": "incr", "result": {"value": "01"}},
