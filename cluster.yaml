@@ -1,5 +1,5 @@
 # A cluster for trying things out: `bin/cluster up` starts it, `bin/cluster check` checks this file.
-# All settings are optional. These are the defaults, except for `gateway` and `chaos`.
+# All settings are optional. These are the defaults, but for `never_evict`, `gateway` and `chaos`.
 # docs/reference/configuration.md lists all settings and their values. `bin/cluster --help` ends with
 # the place of the documentation.
 
@@ -64,6 +64,9 @@ cache:
   # to live, `allkeys-` policies all but bound and pinned keys: with `lru` those that were not used
   # recently, with `lfu` those that bring the fewest hits for their size. `none` refuses the write.
   eviction: volatile-lru
+  # The numbers of the Redis databases that hold jobs, and other prefixes of keys. Nothing is
+  # evicted there. Without a majority, commands in these databases wait instead of failing.
+  never_evict: [15]
 
 # Fault injection.
 chaos:

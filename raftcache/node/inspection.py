@@ -100,7 +100,7 @@ def _memory(
         usage = direct
         if folder:
             folders.append(usage := Usage(common_folder(members[0], members[-1])))
-        sizes += [(_count(keyspace, key, usage, limits.eviction), key) for key in members]
+        sizes += [(_count(keyspace, key, usage, limits), key) for key in members]
     largest = []
     for size, key in nlargest(LARGEST_KEYS, sizes):
         deadline_ms = _record(keyspace, key).deadline_ms
@@ -111,10 +111,11 @@ def _memory(
     return MemoryPage(folders, direct, largest, count, last, *cache)
 
 
-def _count(keyspace: Keyspace, key: bytes, usage: Usage, eviction: str) -> int:
+def _count(keyspace: Keyspace, key: bytes, usage: Usage, limits: Limits) -> int:
     """Add a key to ``usage``, and return its memory."""
     record = _record(keyspace, key)
     size = keyspace.size_of(key, record)
+    eviction = "none" if key.startswith(keyspace.table.protected.prefixes) else limits.eviction
     if session := record.session and keyspace.sessions.get(record.session):
         if key == next(iter(session.keys)):  # The table of a session's keys counts once.
             size += BINDER_BYTES

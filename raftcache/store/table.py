@@ -6,7 +6,8 @@ one key, and are written out for speed; tests compare them.
 
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
-from itertools import compress, filterfalse
+from heapq import merge
+from itertools import compress, filterfalse, islice
 from typing import Final, NamedTuple
 from zlib import crc32
 
@@ -16,6 +17,7 @@ from .containers import BUCKET_MASK, SHARED, OrderedKeys, ShardedDict
 from .expiry import DeadlineIndex
 from .flushed_keys import FlushedKeys, LargeFlush
 from .job_index import JobIndex
+from .protected_keys import ProtectedKeys
 from .records import (
     COPIED_BYTES_MAX,
     HEADER_BYTES,
@@ -77,6 +79,7 @@ class RecordTable:
         """Of the bound keys without a deadline, and of those with one."""
         self._pinned_count = self._pinned_payload = 0
         """Of the pinned keys that are not bound."""
+        self.protected = ProtectedKeys()
 
     def get(self, key: bytes) -> Record | None:
         """Return the record of ``key``, or None."""
@@ -116,14 +119,35 @@ class RecordTable:
     @property
     def volatile_bytes(self) -> int:
         """The memory of the records that expire and are not bound."""
-        count = self.count_evictable(timed=True)
+        count = len(self.deadlines) - self._bound_counts[True]
         return self._timed_payload_bytes - self._bound_payloads[True] + self.costs.of(count, count)
 
-    def count_evictable(self, *, timed: bool) -> int:
-        """Return how many keys are neither bound nor pinned; if ``timed``, and also expire."""
+    def protected_bytes(self, *, timed: bool) -> int:
+        """Return the memory of the protected records; if ``timed``, of those that expire."""
+        counts, payloads = self.protected.counts, self.protected.payloads
         if timed:
-            return len(self.deadlines) - self._bound_counts[True]
-        return self.record_count - sum(self._bound_counts) - self._pinned_count
+            return payloads[True] + self.costs.of(counts[True], counts[True])
+        return sum(payloads) + self.costs.of(sum(counts), counts[True])
+
+    def protect(self, prefixes: tuple[bytes, ...], keys_max: int) -> None:
+        """Protect these prefixes, and count up to this many more of their keys."""
+        if prefixes != self.protected.prefixes:
+            self.protected = ProtectedKeys(prefixes)
+        while self.protected.uncounted and keys_max:
+            span = self.protected.uncounted[0]
+            orders = [self.ordered, *(flush.keys for flush in self.flushed.unfinished)]
+            keys = [*islice(merge(*(order.keys_in(span) for order in orders)), keys_max)]
+            self.protected.advance(keys, is_last=len(keys) < keys_max)
+            for key in keys:
+                self._count_protected(key, self.packed[key], 1)
+            keys_max -= len(keys)
+
+    def count_evictable(self, *, timed: bool) -> int:
+        """Return how many keys are not bound, pinned or protected; if ``timed``, and expire."""
+        protected = self.protected.counts
+        if timed:
+            return len(self.deadlines) - self._bound_counts[True] - protected[True]
+        return self.record_count - sum(self._bound_counts) - self._pinned_count - sum(protected)
 
     def summarize_unbound(self, keys: Iterable[bytes], *, timed: bool) -> list[KeySummary]:
         """Summarize those keys that exist and are not bound; if ``timed``, that also expire."""
@@ -169,6 +193,8 @@ class RecordTable:
         if deadline_ms and not entry_ms:
             entry_ms, run = deadline_ms, self.deadlines.add(deadline_ms, key)
         shard[key] = pack(record, self._add(key, record, digest), entry_ms, run)
+        if key.startswith(self.protected.prefixes):
+            self._count_protected(key, shard[key], 1)
 
     def put_all(  # noqa: C901, PLR0912, PLR0915 - written out for speed
         self, sets: Sequence[Set | SetExpiring], first_rev: int, time_ms: int
@@ -181,7 +207,10 @@ class RecordTable:
         entries: list[tuple[int, bytes]] = []
         digest_sum = payload = timed_payload = 0
         # Looking for the database of each key would take a sixth of the time.
-        has_databases = _REDIS_START in b"".join([command.key for command in sets])
+        all_keys = b"".join([command.key for command in sets])
+        has_databases = _REDIS_START in all_keys
+        protected = self._protected_among(sets, all_keys)
+        self._count_all_protected(protected, -1)
         for rev, command in enumerate(sets, first_rev):
             key, value = command.key, command.value
             size = len(key)
@@ -234,6 +263,7 @@ class RecordTable:
             shard[key] = new + value if len(value) <= COPIED_BYTES_MAX else LargeRecord(new, value)
             befores.append(before)
             sizes.append(size)
+        self._count_all_protected(protected, 1)
         self.ordered.add_new(new_keys)
         self.deadlines.add_all(entries)
         self.digest_sum += digest_sum
@@ -347,7 +377,28 @@ class RecordTable:
             self._count_bound(key, unpack(packed), -1)
         elif not entry_ms and key.endswith(PINNED_SUFFIX):
             self._count_pinned(key, size, packed)
+        if key.startswith(self.protected.prefixes):
+            self._count_protected(key, packed, -1)
         return size, entry_ms, run
+
+    def _protected_among(self, sets: Sequence[Set | SetExpiring], all_keys: bytes) -> set[bytes]:
+        prefixes = self.protected.prefixes
+        if not any(map(all_keys.__contains__, prefixes)):
+            return set()
+        return {command.key for command in sets if command.key.startswith(prefixes)}
+
+    def _count_all_protected(self, keys: Iterable[bytes], sign: int) -> None:
+        for key in keys:
+            if (packed := self.packed.get(key)) is not None:
+                self._count_protected(key, packed, sign)
+
+    def _count_protected(self, key: bytes, packed: Packed, sign: int) -> None:
+        """Count a record under a protected prefix, unless it counts as bound or pinned."""
+        _, _, _, _, deadline_ms, _, _, length = header_of(packed)
+        is_bound = length > HEADER_BYTES and unpack(packed).session
+        if not is_bound and (deadline_ms or not key.endswith(PINNED_SUFFIX)):
+            size = len(key) + len(packed) - length
+            self.protected.count(key, size, sign, timed=bool(deadline_ms))
 
     def _count_deadline(self, key: bytes, deadline_ms: int, sign: int) -> None:
         """Count a deadline that is added (1) or removed (-1), if its key is in a database."""

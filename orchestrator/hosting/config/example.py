@@ -3,13 +3,14 @@
 import textwrap
 
 from raftcache.common.program import PROGRAM
+from raftcache.operations import REDIS_PREFIXES
 
 from .spec import GATEWAY_OFFSET, SECTIONS, Spec
 from .table import SETTINGS
 
 _HEAD = f"""\
 # A cluster for trying things out: `{PROGRAM} up` starts it, `{PROGRAM} check` checks this file.
-# All settings are optional. These are the defaults, except for `gateway` and `chaos`.
+# All settings are optional. These are the defaults, but for `never_evict`, `gateway` and `chaos`.
 # docs/reference/configuration.md lists all settings and their values. `{PROGRAM} --help` ends with
 # the place of the documentation.
 """
@@ -28,6 +29,7 @@ def example() -> str:
         redis_host=default.host,
         large_transactions="split",
         chaos_enabled=True,
+        never_evict=(REDIS_PREFIXES[-1].decode(),),
     )
     text = _HEAD
     section = ""
@@ -39,7 +41,8 @@ def example() -> str:
             text += f"\n{_comment(SECTIONS[section], '')}{section}:\n"
         indent, gap = ("  ", "") if section else ("", "\n")
         text += gap + _comment(row.setting.description, indent)
-        text += f"{indent}{name.rpartition('.')[2]}: {row.text(spec)}\n"
+        value = f"[{row.text(spec)}]" if row.rule.takes_list else row.text(spec)
+        text += f"{indent}{name.rpartition('.')[2]}: {value}\n"
     return text
 
 

@@ -33,6 +33,8 @@ class Row(NamedTuple):
     def text(self, spec: Spec) -> str:
         """Return the value as it is written after a flag."""
         value = self.value(spec)
+        if self.rule.takes_list:
+            return ",".join(map(str, value or ["none"]))
         return str(value).lower() if isinstance(value, bool) else str(value)
 
 

@@ -13,6 +13,7 @@ from ...common.redis_state import RedisState
 from ...errors import Forbidden, RequestError, Unreachable
 from ..settings import NodeAddress, Settings
 from .backend import PARTIAL_REFUSALS, Backend
+from .job_databases import JobDatabases
 from .replies import ReplyError
 
 GRACE_SECONDS: Final = 0.4
@@ -54,6 +55,7 @@ class Nodes:
         self.backend = backend
         self.state = RedisState()
         """The gateway's own copy of the scripts and cursors."""
+        self.job_databases = JobDatabases()
         self._seeds = settings.seeds
         self.use(settings.nodes)
         self._client = AsyncClient(self.endpoints, exactly_once=False, key=settings.key)
@@ -65,6 +67,7 @@ class Nodes:
         self.count = len(nodes)
         self.majority = self.count // 2 + 1
         self.endpoints = [*dict.fromkeys([*(node.client for node in nodes), *self._seeds])]
+        self.job_databases.keep_only(self.endpoints)
 
     async def close(self) -> None:
         """Close the connections."""

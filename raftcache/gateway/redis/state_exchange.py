@@ -2,6 +2,7 @@
 
 The gateway fetches the new entries of each node, so it soon has those of all gateways. It gives all
 that it has to a node that has started since. Nothing is lost as long as one gateway runs.
+The same replies tell which databases hold jobs.
 """
 
 import asyncio
@@ -77,6 +78,7 @@ class StateExchange:
         """Learn the new entries of a node, and return its last reply."""
         while True:
             reply = await self._ask(endpoint, "redis_list", progress.listed)
+            self._nodes.job_databases.learn(endpoint, reply.get("never_evict", ()))
             entries = [  # Any reader can store a text under the digest of another.
                 (kind, name, value)
                 for kind, name, value in reply["entries"]

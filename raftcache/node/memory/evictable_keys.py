@@ -1,8 +1,9 @@
 """The keys that the eviction policy may evict, from which the leader draws its samples.
 
-Usually these are most of the keys, and the lists of the store serve. If pinned and bound keys are
-the large majority, a sample of those lists would have hardly any. Then each node keeps an index of
-the others. It is built in steps once the cache is half full, and follows every change.
+Usually these are most of the keys, and the lists of the store serve. If pinned, bound and protected
+keys (``cache.never_evict``) are the large majority, a sample of those lists would have hardly any.
+Then each node keeps an index of the others. It is built in steps once the cache is half full, and
+follows every change.
 """
 
 from collections.abc import Iterable, Sequence
@@ -15,19 +16,21 @@ from ..context import NodeContext
 
 SCANNED_KEYS: Final = 1_000
 """How many keys one step examines for the index. Fewer keys than this need none."""
+COUNTED_KEYS: Final = 500
+"""How many protected keys one step counts, after a start or a change of the setting."""
 SHARE_MIN: Final = 1 / 4
 """The index is built if less than this share of the keys is evictable, and dropped at twice it.
 Below half of it, evictions wait until the index is complete."""
 
 
 class EvictableKeys:
-    """The keys of a node that are neither bound nor pinned, and expire if its policy needs that."""
+    """The keys of a node that are not bound, pinned or protected, and expire if that is needed."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._index: OrderedKeys | None = None
-        self._source = (node.store, False)
-        """The store of the index, which a snapshot replaces, and whether its policy is volatile."""
+        self._source = (node.store, False, node.limits.never_evict)
+        """The store of the index, which a snapshot replaces, and the settings that it follows."""
         self._cursor: bytes | None = None
         """The index lacks keys after this one; None: it is complete."""
 
@@ -35,6 +38,8 @@ class EvictableKeys:
         """Return those of these keys that are evictable."""
         store = self._node.store
         timed = self._is_volatile
+        if prefixes := self._node.limits.protected_prefixes:
+            keys = [key for key in keys if not key.startswith(prefixes)]
         if store.keyspace.table.pinned_bytes and not timed:
             keys = filterfalse(store.is_pinned, keys)
         return store.keyspace.table.summarize_unbound(keys, timed=timed)
@@ -51,13 +56,15 @@ class EvictableKeys:
         """Begin, continue or drop the index; return whether :meth:`lists` may be used."""
         store = self._node.store
         timed = self._is_volatile
+        source = (store, timed, self._node.limits.never_evict)
+        store.keyspace.table.protect(self._node.limits.protected_prefixes, COUNTED_KEYS)
         count = store.keyspace.count_keys(timed=timed)
         evictable = store.keyspace.table.count_evictable(timed=timed)
-        if self._source != (store, timed) or evictable >= 2 * SHARE_MIN * count:
+        if self._source != source or evictable >= 2 * SHARE_MIN * count:
             self._source[0].keyspace.on_keys_changed = None
             self._index = None
             self._cursor = None
-            self._source = (store, timed)
+            self._source = source
         is_sparse = count > SCANNED_KEYS and evictable < SHARE_MIN * count
         if self._index is None and is_needed and is_sparse:
             self._index, self._cursor = OrderedKeys(), b""

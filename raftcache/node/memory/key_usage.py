@@ -61,6 +61,8 @@ class KeyUsage:
         self._counts_reads = eviction.endswith("lfu") or (eviction != "none" and is_half_full)
         node.store.stats.reports_all_reads = self._counts_reads and eviction != "volatile-lru"
         self.evictable.update(is_needed=eviction != "none" and is_half_full)
+        if node.store.keyspace.table.protected.uncounted:
+            node.scheduler.wake_at_tick(Task.KEY_USAGE)
 
     def update(self) -> None:
         """Bring the estimate and the candidates of a leader up to date."""

@@ -24,7 +24,7 @@ def refusal(text: str | bytes) -> str:
 
 
 def test_repository_cluster_yaml_matches_the_defaults() -> None:
-    """Except chaos and the gateway. A contributor may have changed the ports."""
+    """Except jobs, chaos and the gateway. A contributor may have changed the ports."""
     text = (ROOT / "cluster.yaml").read_text()
     text = re.sub(r"^base_port: \S+", "base_port: 7400", text, flags=re.MULTILINE)
     text = re.sub(r"^  http: \S+", "  http: 127.0.0.1:7480", text, flags=re.MULTILINE)
@@ -32,6 +32,7 @@ def test_repository_cluster_yaml_matches_the_defaults() -> None:
     reading = parse_spec(text.encode())
 
     assert reading.spec == Spec(
+        never_evict=("redis/15/",),
         large_transactions="split",
         chaos_enabled=True,
         gateway_host="127.0.0.1",

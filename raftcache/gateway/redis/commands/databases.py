@@ -6,6 +6,7 @@ from typing import Final
 
 from ....limits import KEY_BYTES_MAX
 from ....operations import REDIS_PREFIXES
+from ..job_databases import JobDatabases
 from ..replies import ReplyError
 from .cursors import Cursors
 
@@ -29,6 +30,7 @@ class Shared:
     value_bytes: int
     """The size of the largest value."""
     cursors: Cursors = field(default_factory=Cursors)
+    job_databases: JobDatabases = field(default_factory=JobDatabases)
     sampled: dict[int, bytes] = field(default_factory=dict)
     """By database, the last key that ``RANDOMKEY`` has considered."""
     _offset_ms: int = 0
@@ -50,6 +52,11 @@ class Database:
         self.number = number
         self.prefix = PREFIXES[number]
         self.shared = shared
+
+    @property
+    def holds_jobs(self) -> bool:
+        """Whether the setting ``cache.never_evict`` of the nodes names this database."""
+        return self.number in self.shared.job_databases.numbers
 
     def key(self, name: bytes) -> bytes:
         """Return the key of the cluster for a name."""

@@ -28,6 +28,7 @@ EXAMPLES = {
     "storage-snapshots-kept": "3",
     "cache-max-bytes": "1GiB",
     "cache-eviction": "none",
+    "cache-never-evict": "15,sessions/",
     "limits-value": "2MiB",
     "limits-request": "8MiB",
     "limits-clients": "100",

@@ -1,4 +1,4 @@
-"""Evictions among many keys that are pinned or bound."""
+"""Evictions among many keys that are pinned, bound or under a protected prefix."""
 
 from itertools import chain
 from random import Random
@@ -18,6 +18,7 @@ HOUR_MS = 3_600_000
 PROTECTED = {
     "pinned": lambda name: c.Set(name + b"~pinned", b""),
     "bound": lambda name: c.SetWithOptions(name, b"", HOUR_MS, False, 1),
+    "prefix": lambda name: c.SetExpiring(b"jobs:" + name, b"", HOUR_MS),
 }
 
 
@@ -31,7 +32,7 @@ def filled(policy, kind, count):
     apply(store, c.RaiseVersion(c.COMMAND_VERSION), c.OpenSession(HOUR_MS))
     apply(store, *[PROTECTED[kind](b"%05d" % number) for number in range(count)])
     apply(store, *[c.SetExpiring(b"%05d/" % n, b"", HOUR_MS) for n in range(0, count, count // 20)])
-    limits = LimitSettings(cache_bytes=store.data_bytes, eviction=policy)
+    limits = LimitSettings(cache_bytes=store.data_bytes, eviction=policy, never_evict=("jobs:",))
     raft = SimpleNamespace(is_leader=True)
     return SimpleNamespace(
         store=store, limits=limits, raft=raft, server_id="n", scheduler=Scheduler(10)
@@ -44,7 +45,7 @@ def filled(policy, kind, count):
 def test_eviction_examines_no_protected_keys(policy, kind, count, monkeypatch):
     node = filled(policy, kind, count)
     usage, examined = KeyUsage(node), []
-    for _ in range(7):
+    for _ in range(20 if kind == "prefix" else 7):
         usage.on_tick()
     summarize, evictor = usage.evictable.summarize, Evictor(node, usage)
 

@@ -32,7 +32,7 @@ def info(client: ClientState, arguments: Arguments) -> Reply:
     """``INFO [section ...]``."""
     texts = [
         "".join([f"# {title}\r\n", *(f"{name}:{value}\r\n" for name, value in fields.items())])
-        for title, fields in _sections(client.server).items()
+        for title, fields in _sections(client.server, client.session.database.number).items()
         if _has_section(arguments, title)
     ]
     return Verbatim("\r\n".join(texts).encode())
@@ -43,7 +43,7 @@ def _has_section(arguments: Arguments, title: str) -> bool:
     return not wanted.isdisjoint({b"all", b"default", b"everything", title.lower().encode()})
 
 
-def _sections(server: ServerState) -> dict[str, dict[str, object]]:
+def _sections(server: ServerState, database: int) -> dict[str, dict[str, object]]:
     counters = server.counters
     cluster = server.statistics
     used = os.times()
@@ -64,7 +64,7 @@ def _sections(server: ServerState) -> dict[str, dict[str, object]]:
             "maxclients": server.settings.connections,
             "blocked_clients": 0,
         },
-        "Memory": cluster.memory(),
+        "Memory": cluster.memory(database),
         "Persistence": {"loading": 0, "rdb_bgsave_in_progress": 0, "aof_rewrite_in_progress": 0},
         "Stats": {
             "total_connections_received": counters.connections,
@@ -89,7 +89,7 @@ def needs_for_config(client: ClientState, arguments: Arguments) -> Wait | None:
 def config(client: ClientState, arguments: Arguments) -> Reply:
     """``CONFIG GET pattern [pattern ...]``."""
     settings = client.server.settings
-    memory = client.server.statistics.memory()
+    memory = client.server.statistics.memory(client.session.database.number)
     values = {
         b"appendonly": b"yes",
         b"databases": b"16",

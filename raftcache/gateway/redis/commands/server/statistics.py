@@ -4,6 +4,7 @@ from typing import Final
 
 from .....client.raw import Kind, request
 from .....errors import RequestError
+from .....settings import job_databases_of
 from .....status import Counts, Status
 from ...nodes import Nodes, SharedRefresh
 from ..databases import PREFIXES
@@ -24,6 +25,8 @@ class Statistics:
         """The most complete and recent status."""
         self._counts: dict[str, Counts] = {}
         """By node. Those of a node that stops answering stay, so that the sums do not fall."""
+        self._never_evicted: set[int] = set()
+        """The databases that no node would evict from."""
 
     async def update(self) -> None:
         """Ask the cluster.
@@ -50,8 +53,12 @@ class Statistics:
         statuses = [status for status in map(Status.of, replies) if status.counts]
         self._counts |= {status.node: status.counts for status in statuses if status.counts}
         self._newest = max(statuses, key=_rank, default=self._newest)
+        if statuses:
+            # Compatibility with 0.2.0: its nodes do not have this setting.
+            told = (status.settings.get("never_evict", ()) for status in statuses)
+            self._never_evicted = set.intersection(*({*job_databases_of(own)} for own in told))
 
-    def memory(self) -> dict[str, object]:
+    def memory(self, database: int) -> dict[str, object]:
         """Return the section ``Memory``. Compatibility with 0.1.0: its nodes tell no policy."""
         fields: dict[str, object] = {}
         sizes = self._newest.sizes
@@ -59,7 +66,8 @@ class Statistics:
             if size is not None:
                 fields |= {name: size, f"{name}_human": _readable(size)}
         if policy := self._newest.eviction:
-            fields["maxmemory_policy"] = "noeviction" if policy == "none" else policy
+            evicts = policy != "none" and database not in self._never_evicted
+            fields["maxmemory_policy"] = policy if evicts else "noeviction"
         return fields
 
     def uses(self) -> dict[str, object]:

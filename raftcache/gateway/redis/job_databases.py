@@ -1,0 +1,34 @@
+"""Which databases hold jobs: those that the nodes never evict from (``cache.never_evict``).
+
+Each node tells that by itself, so it is also known while there is no leader.
+"""
+
+from collections.abc import Collection, Iterable
+
+from ...operations import REDIS_PREFIXES
+from ...settings import job_databases_of
+
+
+class JobDatabases:
+    """What the nodes have last told. While they differ, it is enough that one names a database."""
+
+    def __init__(self) -> None:
+        self.numbers: frozenset[int] = frozenset()
+        self.prefixes: tuple[bytes, ...] = ()
+        """Those of the keys in these databases."""
+        self._told: dict[str, list[int]] = {}
+
+    @property
+    def is_known(self) -> bool:
+        """Whether a node has answered."""
+        return bool(self._told)
+
+    def learn(self, endpoint: str, never_evict: Iterable[str]) -> None:
+        """Record the setting of a node."""
+        self._told[endpoint] = job_databases_of(never_evict)
+        self.numbers = frozenset().union(*self._told.values())
+        self.prefixes = tuple(REDIS_PREFIXES[number] for number in sorted(self.numbers))
+
+    def keep_only(self, endpoints: Collection[str]) -> None:
+        """Let other nodes no longer count, from the next answer on."""
+        self._told = {name: told for name, told in self._told.items() if name in endpoints}
