@@ -1,0 +1,121 @@
+"""Adds to lists, and searches and edits them by position."""
+
+from bisect import bisect_left
+from collections.abc import Iterator
+from itertools import islice
+from sys import maxsize
+from typing import Final
+
+from ...common.progress import report_progress
+from .actions import Find, Insert, Push, RemoveEqual, Replace, Trim
+from .outcome import Outcome
+from .pages import items_of, pages_filled_from_the_end, pages_with
+from .reads import ITEM_BYTES, select
+from .tree import Node, items_between, page_at_rank, replaced, without_ranks
+from .values import Collection
+
+_FIRST_SEARCHED: Final = 256
+
+
+def push(collection: Collection, action: Push) -> tuple[Collection, Outcome]:
+    """Add elements at one end."""
+    root = collection.root
+    if not action.elements or (root is None and action.if_exists):
+        return collection, collection.outcome()
+    path = []
+    items = []
+    if root is not None:
+        path, page, _ = page_at_rank(root, 0 if action.left else root.count - 1)
+        items = items_of(page.data)
+    if action.left:
+        pages = pages_filled_from_the_end(action.elements[::-1] + items)
+    else:
+        pages = pages_with(items + action.elements, 1, fill=True)
+    after = collection.with_root(replaced(path, pages))
+    return after, after.outcome(len(action.elements))
+
+
+def trim(collection: Collection, action: Trim) -> tuple[Collection, Outcome]:
+    """Keep only a range."""
+    root, start, stop = select(collection, action.ranks)
+    if root is not None:
+        root = without_ranks(root, stop, root.count, 1) if start < stop else None
+    after = Collection(collection.type, root and without_ranks(root, 0, start, 1))
+    return after, after.outcome(collection.length - after.length)
+
+
+def replace(collection: Collection, action: Replace) -> tuple[Collection, Outcome]:
+    """Replace the element at a rank."""
+    rank = action.rank + collection.length if action.rank < 0 else action.rank
+    if collection.root is None or not 0 <= rank < collection.length:
+        return collection, collection.outcome()
+    path, page, start = page_at_rank(collection.root, rank)
+    items = items_of(page.data)
+    items[rank - start] = action.element
+    after = collection.with_root(replaced(path, pages_with(items, 1)))
+    return after, after.outcome(1)
+
+
+def insert(collection: Collection, action: Insert) -> tuple[Collection, Outcome]:
+    """Insert an element beside another."""
+    rank = next(_matches(collection.root, action.pivot, reverse=False), None)
+    if collection.root is None or rank is None:
+        return collection, collection.outcome()
+    path, page, start = page_at_rank(collection.root, rank)
+    items = items_of(page.data)
+    items.insert(rank - start + action.after, action.element)
+    after = collection.with_root(replaced(path, pages_with(items, 1)))
+    return after, after.outcome(1)
+
+
+def remove_equal(collection: Collection, action: RemoveEqual) -> tuple[Collection, Outcome]:
+    """Remove occurrences of an element."""
+    root = collection.root
+    matches = _matches(root, action.element, reverse=action.reverse)
+    ranks = sorted(islice(matches, _at_most(action.limit)))
+    end = len(ranks)
+    while root is not None and end:  # From the last page on, so that the ranks stay valid.
+        path, page, start = page_at_rank(root, ranks[end - 1])
+        first = bisect_left(ranks, start, 0, end)
+        items = items_of(page.data)
+        for rank in reversed(ranks[first:end]):
+            del items[rank - start]
+        root = replaced(path, pages_with(items, 1))
+        end = first
+        report_progress()
+    after = collection.with_root(root)
+    return after, after.outcome(len(ranks))
+
+
+def find(collection: Collection, action: Find, room_bytes: int) -> Outcome:
+    """Return the ranks of an element."""
+    matches = _matches(
+        collection.root, action.element, _at_most(action.examined_max), reverse=action.reverse
+    )
+    fitting = max(room_bytes // ITEM_BYTES, 1)
+    later = islice(matches, _at_most(action.offset), None)
+    ranks = [*islice(later, min(_at_most(action.limit), fitting + 1))]
+    return collection.outcome(len(ranks), numbers=ranks[:fitting], more=len(ranks) > fitting)
+
+
+def _at_most(limit: int | None) -> int:
+    return maxsize if limit is None else min(limit, maxsize)
+
+
+def _matches(
+    root: Node | None, element: bytes, examined_max: int = maxsize, *, reverse: bool
+) -> Iterator[int]:
+    """Yield the ranks of an element.
+
+    The searched range doubles with each step, so a partial copy fetches little more than it needs.
+    """
+    examined = 0
+    while root is not None and examined < min(root.count, examined_max):
+        end = min(2 * examined + _FIRST_SEARCHED, root.count, examined_max)
+        start, stop = (root.count - end, root.count - examined) if reverse else (examined, end)
+        for items in items_between(root, start, stop, 1, reverse=reverse):
+            if element in items:
+                for position, item in enumerate(items[::-1] if reverse else items, examined):
+                    if item == element:
+                        yield root.count - 1 - position if reverse else position
+            examined += len(items)

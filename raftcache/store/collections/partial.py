@@ -1,0 +1,123 @@
+"""Partial copies: trees with the pages that a script needs, and gaps in place of the others.
+
+A node answers :class:`ReadPages` with all leaves of such a tree. An action that reaches a gap
+raises ``GapError``; the gateway reads the wanted pages from the same revision of the collection,
+fills them in, and executes the action again.
+"""
+
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from itertools import accumulate, chain
+
+from ...common.progress import report_progress
+from .actions import ReadPages, Wanted
+from .outcome import Leaf, Outcome
+from .pages import Gap, Page, Width, page_from
+from .tree import Node, leaf_at_key, leaf_at_rank, leaves_of
+from .values import Collection, from_pages, width_of
+
+
+def read_pages(collection: Collection, action: ReadPages, room_bytes: int) -> Outcome:
+    """Return the wanted pages that have room, and at least the first of them."""
+    trees = collection.trees
+    ends = (0, collection.length - 1)
+    wanted = action.wanted or [
+        Wanted(tree, rank, rank + 1) for rank in ends for tree in range(len(trees))
+    ]
+    wanted = [pages for pages in wanted if pages.tree < len(trees)]
+    found: list[dict[int, Page]] = [{} for _ in trees]
+    for tree, start, page in chain(_wanted(trees, wanted), _around(trees, found, action.ahead)):
+        report_progress()
+        if start not in found[tree] and isinstance(page, Page):
+            room_bytes -= page.size
+            if room_bytes < 0 and any(found):
+                break
+            found[tree][start] = page
+    return collection.outcome(trees=[*map(_outline, trees, found)])
+
+
+def _wanted(trees: Sequence[Node], wanted: list[Wanted]) -> Iterator[tuple[int, int, Page | Gap]]:
+    """Yield the index of the tree, the first rank and the page."""
+    for pages in wanted:
+        root = trees[pages.tree]
+        rank = pages.start
+        stop = min(pages.stop, root.count)
+        if pages.key is not None and rank < stop:
+            rank = min(max(leaf_at_key(root, pages.key)[2], rank), stop - 1)
+            stop = rank + 1
+        while rank < stop:
+            _, page, start = leaf_at_rank(root, rank)
+            yield pages.tree, start, page
+            rank = start + page.count
+
+
+def _around(
+    trees: Sequence[Node], found: list[dict[int, Page]], ahead: int
+) -> Iterator[tuple[int, int, Page | Gap]]:
+    """Yield the neighbours of the pages in ``found``, nearest first, as the caller adds them."""
+    newest = [(tree, *entry) for tree, pages in enumerate(found) for entry in pages.items()]
+    while ahead and newest:
+        ahead -= 1
+        neighbours = []
+        for tree, start, page in newest:
+            for rank in (start - 1, start + page.count):
+                if 0 <= rank < trees[tree].count:
+                    _, neighbour, its_start = leaf_at_rank(trees[tree], rank)
+                    if its_start not in found[tree] and isinstance(neighbour, Page):
+                        neighbours.append((tree, its_start, neighbour))
+                        yield neighbours[-1]
+        newest = neighbours
+
+
+def _outline(root: Node, pages: dict[int, Page]) -> list[Leaf]:
+    leaves: list[Leaf] = []
+    rank = 0
+    for start in [*sorted(pages), root.count]:
+        if rank < start:
+            leaves.append((start - rank, leaf_at_rank(root, rank)[1].first, None))
+        if start in pages:
+            leaves.append((pages[start].count, b"", pages[start].data))
+            rank = start + pages[start].count
+    return leaves
+
+
+def copy_of(outcome: Outcome) -> Collection | None:
+    """Return the partial copy in the outcome of :class:`ReadPages`; None: the key is missing."""
+    if outcome.collection_type is None:
+        return None
+    width = width_of(outcome.collection_type)
+    trees = [_leaves(tree, leaves, width) for tree, leaves in enumerate(outcome.trees or ())]
+    return from_pages(outcome.collection_type, trees, outcome.last_id)
+
+
+def filled(copy: Collection, outcome: Outcome) -> Collection:
+    """Return a copy, which may have changed since, with more pages of its original."""
+    trees = []
+    for tree, (root, outline) in enumerate(zip(copy.trees, outcome.trees or (), strict=False)):
+        fetched = _leaves(tree, outline, copy.width)
+        starts = [*accumulate((leaf.count for leaf in fetched), initial=0)]
+        leaves: list[Page | Gap] = []
+        for leaf in leaves_of(root):
+            leaves += _in_place_of(leaf, fetched, starts) if isinstance(leaf, Gap) else (leaf,)
+        trees.append(leaves)
+    return from_pages(copy.type, trees, copy.last_id) if trees else copy
+
+
+def _leaves(tree: int, outline: list[Leaf], width: Width) -> list[Page | Gap]:
+    starts = accumulate((count for count, _, _ in outline), initial=0)
+    return [
+        Gap(count, first, tree, start) if data is None else page_from(data, width)
+        for (count, first, data), start in zip(outline, starts, strict=False)
+    ]
+
+
+def _in_place_of(gap: Gap, fetched: list[Page | Gap], starts: list[int]) -> Iterator[Page | Gap]:
+    """Yield the fetched leaves that cover a gap. Those that are gaps are cut to its bounds."""
+    stop = gap.start + gap.count
+    for index in range(bisect_left(starts, gap.start + 1) - 1, bisect_left(starts, stop)):
+        leaf = fetched[index]
+        if isinstance(leaf, Gap):
+            start = max(leaf.start, gap.start)
+            first = gap.first if start == gap.start else leaf.first
+            leaf = Gap(min(starts[index + 1], stop) - start, first, gap.tree, start)
+        yield leaf

@@ -1,0 +1,72 @@
+"""Removes elements from any type of collection: by member, by range, or at random."""
+
+from collections.abc import Sequence
+from sys import maxsize
+
+from .actions import ELEMENTS_MAX, Pop, PopRandom, Ranks, Remove, RemoveRange, Sample
+from .outcome import Outcome
+from .reads import RankRange, check_count, read, sample, select
+from .sorted_sets import with_scores_changed
+from .sorted_tree import updated
+from .tree import without_ranks
+from .values import Collection
+
+
+def remove(collection: Collection, action: Remove) -> tuple[Collection, Outcome]:
+    """Remove members."""
+    after = _without_members(collection, action.members)
+    return after, after.outcome(collection.length - after.length)
+
+
+def remove_range(collection: Collection, action: RemoveRange) -> tuple[Collection, Outcome]:
+    """Remove the selected elements."""
+    selected = select(collection, action.selection)
+    count = selected.length if action.limit is None else min(selected.length, action.limit)
+    if collection.type == "zset" and count < collection.length:
+        count = min(count, ELEMENTS_MAX)
+    is_limited = count < selected.length
+    if count < collection.length:
+        count -= count % action.multiple_of
+    after = _without_range(collection, selected.narrowed(0, count))
+    return after, after.outcome(count, more=is_limited)
+
+
+def pop(collection: Collection, action: Pop) -> tuple[Collection, Outcome]:
+    """Remove elements at one end."""
+    ranks = select(collection, Ranks()).narrowed(0, action.count, reverse=action.last)
+    check_count(ranks.length)
+    fields = {}
+    if action.returns:
+        fields = read(collection, ranks, maxsize, reverse=action.last, values=True)
+    after = _without_range(collection, ranks)
+    return after, after.outcome(ranks.length, **fields)
+
+
+def pop_random(collection: Collection, action: PopRandom) -> tuple[Collection, Outcome]:
+    """Remove random members."""
+    members = sample(collection, Sample(action.seed, action.count, values=False), maxsize).members
+    after = _without_members(collection, members or ())
+    count = collection.length - after.length
+    return after, after.outcome(count, members=members if action.returns else None)
+
+
+def _without_range(collection: Collection, ranks: RankRange) -> Collection:
+    if ranks.root is None or not ranks.length:
+        return collection
+    if collection.type == "zset" and ranks.length < collection.length:
+        members = read(collection, ranks, maxsize, reverse=False, values=False)["members"]
+        return _without_members(collection, members)
+    return collection.with_root(
+        without_ranks(ranks.root, ranks.start, ranks.stop, collection.width)
+    )
+
+
+def _without_members(collection: Collection, members: Sequence[bytes]) -> Collection:
+    keys = sorted(set(members))
+    if collection.type == "zset":
+        return with_scores_changed(collection, keys, _missing)
+    return collection.with_root(updated(collection.root, keys, _missing))
+
+
+def _missing(_key: bytes, _value: bytes | None) -> None:
+    return None

@@ -1,0 +1,78 @@
+"""Changes the scores of a sorted set, in both of its trees."""
+
+from collections.abc import Sequence
+from math import isnan
+
+from .actions import PutScores
+from .outcome import Outcome
+from .scores import element_by_score, pack_score, unpack_score
+from .sorted_tree import Decide, look_up, updated
+from .values import Collection
+
+
+def with_scores_changed(
+    collection: Collection, members: Sequence[bytes], decide: Decide
+) -> Collection:
+    """Return a sorted set with the packed scores that ``decide`` gives to sorted members."""
+    by_score: dict[bytes, bytes | None] = {}
+
+    def decide_in_both(member: bytes, old: bytes | None) -> bytes | None:
+        new = decide(member, old)
+        if new != old and old is not None:
+            by_score[element_by_score(member, old)[0]] = None
+        if new != old and new is not None:
+            key, value = element_by_score(member, new)
+            by_score[key] = value
+        return new
+
+    root = updated(collection.root, members, decide_in_both)
+    if root is collection.root:
+        return collection
+    second_root = updated(collection.by_score, sorted(by_score), lambda key, _: by_score[key])
+    return Collection(collection.type, root, second_root)
+
+
+def put_scores(collection: Collection, action: PutScores) -> tuple[Collection, Outcome]:
+    """Add members, or change their scores."""
+    if action.increment:
+        return _increment(collection, action)
+    given: dict[bytes, list[float]] = {}
+    for member, score in zip(action.members, action.scores, strict=True):
+        given.setdefault(member, []).append(score)
+    changes = 0
+
+    def decide(member: bytes, value: bytes | None) -> bytes | None:
+        nonlocal changes
+        score = None if value is None else unpack_score(value)
+        for new in given[member]:
+            if new != score and _allows(action, score, new):
+                changes += score is not None
+                score = new
+        return None if score is None else pack_score(score)
+
+    after = with_scores_changed(collection, sorted(given), decide)
+    if changes and after is collection:  # A score has changed, and changed back.
+        after = Collection(collection.type, collection.root, collection.by_score)
+    return after, after.outcome(after.length - collection.length, updated=changes)
+
+
+def _increment(collection: Collection, action: PutScores) -> tuple[Collection, Outcome]:
+    found = [unpack_score(value) for _, _, value in look_up(collection.root, action.members)]
+    old = found[0] if found else None
+    new = action.scores[0] if old is None else old + action.scores[0]
+    if isnan(new) and action.only != "new":
+        return collection, collection.outcome(unmet="not_a_number")
+    if not _allows(action, old, new):
+        return collection, collection.outcome(scores=[None])
+    if new == old:
+        return collection, collection.outcome(scores=[new])
+    after = with_scores_changed(collection, action.members, lambda _member, _old: pack_score(new))
+    return after, after.outcome(1 - len(found), updated=len(found), scores=[new])
+
+
+def _allows(action: PutScores, old: float | None, new: float) -> bool:
+    if old is None:
+        return action.only != "existing"
+    if action.only == "new":
+        return False
+    return action.change is None or (new > old if action.change == "greater" else new < old)

@@ -1,0 +1,232 @@
+"""An immutable B-tree over pages, in which an element is found by its rank or by its key.
+
+A change builds a new page and the branches above it, and shares everything else with the old tree.
+All leaves have the same depth. Empty pages are dropped, and none are merged. No result depends on
+the shape of the branches, so a tree that is rebuilt from its pages is the same tree.
+"""
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from itertools import accumulate
+from typing import TypeAlias
+
+import msgspec
+
+from ...common.progress import report_progress
+from .actions import Wanted
+from .pages import Gap, Page, Width, items_of, pages_with
+
+CHILDREN_MAX = 32
+
+
+class Branch(msgspec.Struct, frozen=True, gc=False):
+    """An inner node with the totals of its children, and their counts and first keys."""
+
+    count: int
+    size: int
+    digest: int
+    first: bytes
+    children: tuple["Node", ...]
+    counts: tuple[int, ...]
+    firsts: tuple[bytes, ...]
+
+
+Node: TypeAlias = Branch | Page | Gap
+Path: TypeAlias = list[tuple[Branch, int]]
+"""The branches from the root to a leaf, each with the index of the child that leads there."""
+
+
+class GapError(Exception):
+    """An action on a partial copy needs the ``wanted`` pages. It has changed nothing."""
+
+    def __init__(self, wanted: list[Wanted]) -> None:
+        """Keep what is wanted."""
+        super().__init__("a partial copy of a collection lacks pages")
+        self.wanted = wanted
+
+
+def wanted_from(gap: Gap, start: int, stop: int) -> Wanted:
+    """Return the request for the elements of a gap between two of its own positions."""
+    return Wanted(gap.tree, gap.start + start, gap.start + stop)
+
+
+def leaf_at_rank(node: Node, rank: int) -> tuple[Path, Page | Gap, int]:
+    """Return the path to the leaf with this rank, the leaf, and the rank of its first element."""
+    path = []
+    start = 0
+    while isinstance(node, Branch):
+        starts = [*accumulate(node.counts[:-1], initial=start)]
+        index = bisect_right(starts, rank) - 1
+        path.append((node, index))
+        start = starts[index]
+        node = node.children[index]
+    return path, node, start
+
+
+def leaf_at_key(node: Node, key: bytes) -> tuple[Path, Page | Gap, int]:
+    """Return the same as :func:`leaf_at_rank`, for the leaf where a key belongs."""
+    path = []
+    start = 0
+    while isinstance(node, Branch):
+        index = bisect_right(node.firsts, key, 1) - 1
+        path.append((node, index))
+        start += sum(node.counts[:index])
+        node = node.children[index]
+    return path, node, start
+
+
+def page_at_rank(root: Node, rank: int) -> tuple[Path, Page, int]:
+    """Return the same as :func:`leaf_at_rank`, or raise :class:`GapError`."""
+    path, leaf, start = leaf_at_rank(root, rank)
+    if isinstance(leaf, Gap):
+        raise GapError([wanted_from(leaf, rank - start, rank - start + 1)])
+    return path, leaf, start
+
+
+def key_after(path: Path) -> bytes | None:
+    """Return the first key of the leaf after the one that a path leads to; None: it is the last."""
+    for branch, index in reversed(path):
+        if index + 1 < len(branch.firsts):
+            return branch.firsts[index + 1]
+    return None
+
+
+def replaced(path: Path, nodes: Sequence[Node]) -> Node | None:
+    """Return the tree with these leaves in place of the one that a path leads to."""
+    for branch, index in reversed(path):
+        children = (*branch.children[:index], *nodes, *branch.children[index + 1 :])
+        nodes = (_with_child(branch, index, children),) if len(nodes) == 1 else _branches(children)
+    return tree_of(nodes)
+
+
+def tree_of(nodes: Sequence[Node]) -> Node | None:
+    """Return the root of the tree over nodes of one height; None if there are none."""
+    while len(nodes) > 1:
+        nodes = _branches(nodes)
+    root = nodes[0] if nodes else None
+    while isinstance(root, Branch) and len(root.children) == 1:
+        root = root.children[0]
+    return root
+
+
+def leaves_of(node: Node | None) -> Iterator[Page | Gap]:
+    """Yield the leaves in order."""
+    if isinstance(node, Branch):
+        for child in node.children:
+            yield from leaves_of(child)
+    elif node is not None:
+        yield node
+
+
+def items_between(
+    root: Node, start: int, stop: int, width: Width, *, reverse: bool = False
+) -> Iterator[list[bytes]]:
+    """Yield the items with the ranks ``start`` to ``stop - 1``, a page at a time.
+
+    ``reverse`` turns the order of the pages, but not that within them.
+    """
+    while start < stop:
+        _, leaf, leaf_start = leaf_at_rank(root, stop - 1 if reverse else start)
+        low = max(start - leaf_start, 0)
+        high = min(stop - leaf_start, leaf.count)
+        if isinstance(leaf, Gap):
+            raise GapError([wanted_from(leaf, low, high)])
+        yield items_of(leaf.data)[low * width : high * width]
+        report_progress()
+        if reverse:
+            stop = leaf_start
+        else:
+            start = leaf_start + leaf.count
+
+
+def items_at(root: Node, ranks: Sequence[int], width: Width) -> dict[int, list[bytes]]:
+    """Return the items of the elements with these ranks."""
+    found = {}
+    wanted = []
+    items: list[bytes] = []
+    start = 0
+    for rank in sorted(set(ranks)):
+        if (rank - start) * width >= len(items):
+            _, leaf, leaf_start = leaf_at_rank(root, rank)
+            report_progress()
+            if isinstance(leaf, Gap):
+                wanted.append(wanted_from(leaf, rank - leaf_start, rank - leaf_start + 1))
+                continue
+            items = items_of(leaf.data)
+            start = leaf_start
+        found[rank] = items[(rank - start) * width : (rank - start + 1) * width]
+    if wanted:
+        raise GapError(wanted)
+    return found
+
+
+def without_ranks(root: Node, start: int, stop: int, width: Width) -> Node | None:
+    """Return the tree without the ranks ``start`` to ``stop - 1``. It reads two pages at most."""
+    return root if start >= stop else tree_of(_without(root, start, stop, width))
+
+
+def _without(node: Node, start: int, stop: int, width: Width) -> Sequence[Node]:
+    if start <= 0 and stop >= node.count:
+        return ()
+    if isinstance(node, Gap):
+        edges = [rank for rank in (start, stop - 1) if 0 <= rank < node.count]
+        raise GapError([wanted_from(node, rank, rank + 1) for rank in edges])
+    if isinstance(node, Page):
+        items = items_of(node.data)
+        del items[max(start, 0) * width : stop * width]
+        return pages_with(items, width)
+    starts = [*accumulate(node.counts[:-1], initial=0)]
+    first = max(bisect_right(starts, start) - 1, 0)
+    end = bisect_right(starts, stop - 1)
+    kept = [
+        part
+        for index in range(first, end)
+        for part in _without(
+            node.children[index], start - starts[index], stop - starts[index], width
+        )
+    ]
+    children = (*node.children[:first], *kept, *node.children[end:])
+    if len(kept) == end - first == 1:
+        return (_with_child(node, first, children),)
+    return _branches(children)
+
+
+def _with_child(branch: Branch, index: int, children: tuple[Node, ...]) -> Branch:
+    """Return a branch in which one child has changed, without visiting the others."""
+    old = branch.children[index]
+    new = children[index]
+    firsts = branch.firsts
+    if new.first != old.first:
+        firsts = (*firsts[:index], new.first, *firsts[index + 1 :])
+    return Branch(
+        branch.count - old.count + new.count,
+        branch.size - old.size + new.size,
+        branch.digest - old.digest + new.digest,
+        firsts[0],
+        children,
+        (*branch.counts[:index], new.count, *branch.counts[index + 1 :]),
+        firsts,
+    )
+
+
+def _branches(nodes: Sequence[Node]) -> list[Branch]:
+    """Return as few branches as can hold the nodes, with equal shares."""
+    number = -(-len(nodes) // CHILDREN_MAX)
+    return [
+        _branch(tuple(nodes[len(nodes) * part // number : len(nodes) * (part + 1) // number]))
+        for part in range(number)
+    ]
+
+
+def _branch(children: tuple[Node, ...]) -> Branch:
+    report_progress()
+    counts = tuple([child.count for child in children])
+    return Branch(
+        sum(counts),
+        sum([child.size for child in children]),
+        sum([child.digest for child in children]),
+        children[0].first,
+        children,
+        counts,
+        tuple([child.first for child in children]),
+    )

@@ -1,0 +1,96 @@
+"""A collection: its type and its trees.
+
+A list is one tree of elements. A hash, a set and a stream are one sorted tree, whose values are
+empty for a set. A sorted set has its scores as values, and a second tree in the order of those.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, cast
+from zlib import crc32
+
+import msgspec
+
+from .actions import COLLECTION_TYPES, CollectionType
+from .outcome import Outcome
+from .pages import Page, Width
+from .tree import Node, leaves_of, tree_of
+
+COLLECTION_BYTES: Final = 48
+"""The memory of a collection besides its pages."""
+
+
+class Collection(msgspec.Struct, frozen=True, gc=False):
+    """The value of a key. Only a stream has a ``last_id``, and it may exist without elements."""
+
+    type: CollectionType
+    root: Node | None = None
+    by_score: Node | None = None
+    last_id: bytes | None = None
+
+    @property
+    def length(self) -> int:
+        """The number of elements."""
+        return 0 if self.root is None else self.root.count
+
+    @property
+    def exists(self) -> bool:
+        """Whether a key may have it as its value."""
+        return self.root is not None or self.last_id is not None
+
+    @property
+    def width(self) -> Width:
+        """The number of items that each element has in a page."""
+        return width_of(self.type)
+
+    @property
+    def trees(self) -> tuple[Node, ...]:
+        """The roots of its trees."""
+        if self.root is None:
+            return ()
+        return (self.root,) if self.by_score is None else (self.root, self.by_score)
+
+    @property
+    def size(self) -> int:
+        """The memory, in bytes."""
+        size = COLLECTION_BYTES
+        for root in self.trees:
+            size += root.size
+        return size
+
+    @property
+    def digest(self) -> int:
+        """A number below 2**64 that is equal on all nodes."""
+        digest = crc32(self.last_id or b"", crc32(self.type.encode()))
+        for root in self.trees:
+            digest += root.digest
+        return digest
+
+    def with_root(self, root: Node | None) -> "Collection":
+        """Return it with another first tree, or itself if that is the same."""
+        return self if root is self.root else Collection(self.type, root, None, self.last_id)
+
+    def outcome(self, count: int = 0, **fields: Any) -> Outcome:
+        """Return the outcome of an action that leaves this collection."""
+        return Outcome(self.length, self.type, count, last_id=self.last_id, **fields)
+
+
+EMPTY: Final = {name: Collection(name) for name in COLLECTION_TYPES}
+"""What actions see in place of a missing key."""
+
+
+def width_of(collection_type: CollectionType) -> Width:
+    """Return the number of items that each element of this type has in a page."""
+    return 1 if collection_type == "list" else 2
+
+
+def pages_of(collection: Collection) -> list[Iterator[Page]]:
+    """Return the pages of each tree of a complete collection, in order."""
+    return [cast("Iterator[Page]", leaves_of(root)) for root in collection.trees]
+
+
+def from_pages(
+    collection_type: CollectionType, trees: Sequence[Sequence[Node]], last_id: bytes | None = None
+) -> Collection:
+    """Return the collection whose trees have these leaves."""
+    roots = [*map(tree_of, trees), None, None]
+    return Collection(EMPTY[collection_type].type, roots[0], roots[1], last_id)
