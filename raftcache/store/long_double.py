@@ -64,6 +64,11 @@ def _parse(text: bytes) -> Number | None:
     return (-number[0], number[1]) if sign == b"-" else number
 
 
+def is_infinite(number: Number) -> bool:
+    """Return whether a number is infinite."""
+    return number == _INFINITE
+
+
 def add(number: Number, other: Number) -> bytes | None:
     """Return the sum with up to 17 decimals and no exponent; None: it is not finite."""
     unit = min(number[1], other[1])

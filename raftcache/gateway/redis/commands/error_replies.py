@@ -9,6 +9,8 @@ from typing import Final
 from .... import errors
 from ..replies import ReplyError
 
+WRONG_TYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of value"
+
 _OUT_OF_MEMORY: Final = "OOM command not allowed when used memory > 'maxmemory'."
 _NO_MAJORITY: Final = (errors.NoLeader, errors.NotLeader, errors.Overloaded, errors.Unreachable)
 
@@ -22,6 +24,8 @@ def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
             "UNCERTAIN the cluster did not confirm the write, which may have been applied or may"
             f" still be: read before you repeat it ({error})"
         )
+    if isinstance(error, errors.WrongType) and error.extra.get("type"):
+        return ReplyError(WRONG_TYPE)
     if isinstance(error, errors.OverQuota):
         return ReplyError(_OUT_OF_MEMORY)
     if isinstance(error, errors.InternalError):

@@ -2,6 +2,7 @@
 
 from itertools import zip_longest
 
+from ....client.raw import Fields
 from ....sizing import DEADLINE_BYTES, RECORD_BYTES
 from ..replies import OK, Reply, ReplyError, Status, shown
 from .databases import Database
@@ -14,11 +15,17 @@ def count(op: str, field: str, database: Database, arguments: Arguments) -> Plan
     return Plan(operations, lambda results: sum(result[field] for result in results))
 
 
+def type_of(found: Fields) -> bytes:
+    """Return the type of a key, by the result of ``stat`` or its item in a listing."""
+    name: str = found.get("type") or "string"
+    return name.encode()
+
+
 def type_(database: Database, arguments: Arguments) -> Plan:
     """``TYPE key``."""
     return Plan(
         [{"op": "stat", "key": database.lookup(arguments[1])}],
-        lambda results: Status(b"string" if results[0]["found"] else b"none"),
+        lambda results: Status(type_of(results[0]) if results[0]["found"] else b"none"),
     )
 
 

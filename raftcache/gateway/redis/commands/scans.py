@@ -10,9 +10,9 @@ from .plans import Arguments, Plan
 from .server.state import ClientState, Wait
 
 
-def needs_cursor(client: ClientState, arguments: Arguments) -> Wait:
+def needs_cursor(client: ClientState, arguments: Arguments, position: int = 1) -> Wait:
     """Fetch the cursor from the nodes, if this gateway lacks it."""
-    return partial(client.session.database.shared.cursors.fetch, arguments[1])
+    return partial(client.session.database.shared.cursors.fetch, arguments[position])
 
 
 async def run(backend: Backend, plan: Plan, database: Database, arguments: Arguments) -> Reply:

@@ -1,0 +1,119 @@
+"""Makes the plans of commands on collections, and replies that several of them share."""
+
+import random
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from .....client.raw import Fields
+from .....store.collections.actions import (
+    CollectionType,
+    Count,
+    Pop,
+    ReadAction,
+    Sample,
+    WriteAction,
+)
+from ...replies import NULL_ARRAY, Pairs, Reply, ReplyError
+from ..databases import Database
+from ..plans import Arguments, Plan, Results
+from .arguments import sample_size
+
+
+def reading(
+    key: bytes, kind: CollectionType | None, action: ReadAction, reply: Callable[[Results], Reply]
+) -> Plan:
+    """Return the plan that reads a collection of this type; None: of any type."""
+    return Plan([{"op": "collection_read", "key": key, "type": kind, "action": action}], reply)
+
+
+def writing(
+    key: bytes,
+    kind: CollectionType,
+    action: WriteAction,
+    reply: Callable[[Results], Reply],
+    **fields: Any,
+) -> Plan:
+    """Return the plan that changes a collection. ``fields`` are added to its operation."""
+    return Plan([{"op": "collection", "key": key, "type": kind, "action": action, **fields}], reply)
+
+
+def error_if_found(key: bytes, kind: CollectionType, error: ReplyError, otherwise: Reply) -> Plan:
+    """Return the plan for an invalid argument that Redis checks only after the key and its type."""
+    return reading(key, kind, Count(), lambda results: error if results[0]["length"] else otherwise)
+
+
+def checked(database: Database, items: Arguments) -> Arguments:
+    """Return members or values, unless one is too large to store."""
+    database.checked(max(items, key=len))
+    return items
+
+
+def seed() -> int:
+    """Return a new seed for a random choice, which every node then makes alike."""
+    return random.getrandbits(53)
+
+
+def length(results: Results) -> Reply:
+    """Reply with the number of elements of the collection."""
+    number: int = results[0]["length"]
+    return number
+
+
+def count(results: Results) -> Reply:
+    """Reply with the number of elements that were selected, added or removed."""
+    number: int = results[0]["count"]
+    return number
+
+
+def members(results: Results) -> list[bytes]:
+    """Reply with the members or elements."""
+    return results[0].get("members") or []
+
+
+def first_member(results: Results) -> Reply:
+    """Reply with the only member or element, or with null."""
+    found = results[0].get("members")
+    return found[0] if found else None
+
+
+def pairs(results: Results) -> Pairs:
+    """Reply with each member and its value or score."""
+    result = results[0]
+    second = result.get("values") or result.get("scores") or ()
+    return Pairs(zip(result.get("members") or (), second, strict=True))
+
+
+def size(kind: CollectionType, database: Database, arguments: Arguments) -> Plan:
+    """``LLEN key``, and the same for other types."""
+    return reading(database.lookup(arguments[1]), kind, Count(), length)
+
+
+def random_members(
+    kind: CollectionType, option: bytes | None, database: Database, arguments: Arguments
+) -> Plan:
+    """``HRANDFIELD key [count [option]]``, and the same for other types."""
+    key = database.lookup(arguments[1])
+    if len(arguments) == 2:
+        return reading(key, kind, Sample(seed(), values=False), first_member)
+    number, with_values = sample_size(arguments[2:], option)
+    action = Sample(seed(), abs(number), repeats=number < 0, values=with_values)
+    return reading(key, kind, action, pairs if with_values else members)
+
+
+def pop_first(
+    database: Database,
+    names: Sequence[bytes],
+    kind: CollectionType,
+    action: Pop,
+    reply: Callable[[bytes, Results], Reply],
+) -> Plan:
+    """Return the plan that pops from the first key that exists. ``reply`` also gets its name."""
+    key, *others = map(database.lookup, names)
+
+    def reply_if_found(results: Results) -> Reply:
+        result: Fields = results[0]
+        if not result.get("members"):
+            return NULL_ARRAY
+        return reply(names[result.get("position") or 0], results)
+
+    return writing(key, kind, action, reply_if_found, others=others)

@@ -1,0 +1,75 @@
+"""``HSCAN``, ``SSCAN`` and ``ZSCAN``. A cursor stands for the bytes at which the next page begins.
+
+So a scan returns each member that exists all the time exactly once, whatever else is written.
+"""
+
+from functools import partial
+from itertools import chain, compress
+from os.path import commonprefix
+from typing import Final
+
+from .....store.collections.actions import ELEMENTS_MAX, CollectionType, Members, Slice
+from .....store.records import prefix_end
+from ...backend import Backend
+from ...replies import Reply, ReplyError
+from ..command import ONE_KEY, READ, Command
+from ..databases import Database
+from ..listing import cursor_in, scan_options
+from ..plans import Arguments, Plan, Results
+from ..scans import needs_cursor
+from . import large_reads
+from .plans import error_if_found, members, reading
+
+WHOLE_MAX: Final = 128
+"""As in Redis, a collection with at most this many elements is returned at once."""
+
+
+def scan(kind: CollectionType, database: Database, arguments: Arguments) -> Plan:
+    """``HSCAN key cursor [MATCH pattern] [COUNT count]``, and the same for other types."""
+    key = database.lookup(arguments[1])
+    cursor = cursor_in(arguments[2])
+    cursors = database.shared.cursors
+    try:
+        pattern, count, _ = scan_options(arguments[3:], (b"MATCH", b"COUNT"))
+        start = max(pattern.prefix, cursors.use(cursor) if cursor else b"")
+    except ReplyError as error:
+        return error_if_found(key, kind, error, [b"0", []])
+    count = min(count, ELEMENTS_MAX)
+
+    def reply(results: Results) -> Reply:
+        names = members(results)
+        end = len(names) if not cursor and results[0]["length"] <= WHOLE_MAX else count
+        following = cursors.add(_between(*names[end - 1 : end + 1]), cursor) if names[end:] else 0
+        found = compress(_elements(results), map(pattern.matches, names[:end]))
+        return [b"%d" % following, [*chain.from_iterable(found)]]
+
+    selection = Members(start, prefix_end(pattern.prefix), high_open=True)
+    limit = max(count + 1, 0 if cursor else WHOLE_MAX)
+    return reading(key, kind, Slice(selection, limit=limit), reply)
+
+
+def _between(last: bytes, following: bytes) -> bytes:
+    """Return the shortest start of a page that has the ``following`` member, but not the last."""
+    return following[: len(commonprefix([last, following])) + 1]  # noqa: RUF071 - no paths
+
+
+def _elements(results: Results) -> list[tuple[bytes, ...]]:
+    columns = [members(results)]
+    if values := results[0].get("values"):
+        columns.append(values)
+    if scores := results[0].get("scores"):
+        columns.append([b"%.17g" % score for score in scores])
+    return [*zip(*columns, strict=True)]
+
+
+async def _run(backend: Backend, plan: Plan, database: Database, arguments: Arguments) -> Reply:
+    """Reply with a page when the nodes have its cursor."""
+    reply = await large_reads.at_once_if_possible(backend, plan, database, arguments)
+    await database.shared.cursors.wait_until_shared()
+    return reply
+
+
+def scan_row(name: str, kind: CollectionType) -> Command:
+    """Return the row of the command that scans a type."""
+    needs = partial(needs_cursor, position=2)
+    return Command(name, -3, READ, *ONE_KEY, partial(scan, kind), _run, needs=needs)
