@@ -69,7 +69,7 @@ class Wire:
         line = self._file.readline()
         assert line.endswith(b"\r\n"), f"the connection ended instead of a reply: {line!r}"
         kind = line[:1]
-        if kind not in b"$=*~%" or (length := int(line[1:])) < 0:
+        if kind not in b"$=*~%>" or (length := int(line[1:])) < 0:
             return line
         if kind in b"$=":
             return line + self._file.read(length + 2)

@@ -6,7 +6,7 @@ private parts of asyncio's.
 """
 
 import contextlib
-from asyncio import sslproto
+from asyncio import BaseTransport, sslproto
 from typing import Any, Final
 
 RECORD_BYTES: Final = 16 * 1024
@@ -31,6 +31,11 @@ class TlsProtocol(_AsyncioProtocol):  # type: ignore[misc] # the stubs lack its 
         self._encrypted: list[bytes] = []
         """What is not sent yet. It precedes anything that OpenSSL still has."""
         self._encrypted_bytes = 0
+
+    def connection_made(self, transport: BaseTransport) -> None:
+        """Offer the transport below as ``tcp_transport``, because it has a buffer of its own."""
+        self._extra["tcp_transport"] = transport
+        super().connection_made(transport)
 
     def _do_write(self) -> None:
         backlog = self._write_backlog

@@ -64,6 +64,7 @@ Reply: TypeAlias = (
 )
 
 OK: Final = Status(b"OK")
+PONG: Final = Status(b"PONG")
 QUEUED: Final = Status(b"QUEUED")
 NULL_ARRAY: Final = Null.ARRAY
 
@@ -92,6 +93,12 @@ def encode(reply: Reply, protocol: int) -> bytes:
     if isinstance(reply, ReplyError):
         return b"-%b\r\n" % reply.text.translate(_ONE_LINE)
     return _encode_newer_type(reply, protocol)
+
+
+def push(*parts: bytes | int | None) -> Encoded:
+    """Return a message that is no reply to a command, or one of several replies to it."""
+    resp2 = encode([*parts], 2)
+    return Encoded(resp2, b">" + (encode([*parts], 3) if None in parts else resp2)[1:])
 
 
 def _encode_aggregate(reply: list[Any] | dict[Any, Any], protocol: int) -> bytes:

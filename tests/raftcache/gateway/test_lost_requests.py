@@ -31,6 +31,7 @@ REDIS = [
     *("EXPIRE a 600", f"EXPIREAT a {FUTURE_S}", "PEXPIRE a 600000", f"PEXPIREAT a {FUTURE_S}000"),
     *("EXPIRETIME a", "PEXPIRETIME a", "PERSIST expiring", "PTTL a", "TTL a"),
     *("DBSIZE", "FLUSHALL", "FLUSHDB", "KEYS *", "SCAN 0", "SELECT 2; RANDOMKEY"),
+    *("PUBLISH a 1", "SUBSCRIBE a", "PSUBSCRIBE a*"),
     "INCR a; INCR b",
     "MULTI; INCR a; RENAME b x; EXEC",
     "MULTI; INCR a; DBSIZE; EXEC",
@@ -45,7 +46,7 @@ SCRIPTS = {
     "EVALSHA_RO": ["EVALSHA_RO", DIGESTS[READING], 1, "a"],
     "SCRIPT": ["SCRIPT", "FLUSH"],
 }
-COMMANDS_WITHOUT_REQUESTS = {"DISCARD", "UNWATCH"}
+COMMANDS_WITHOUT_REQUESTS = {"PUBSUB", "PUNSUBSCRIBE", "UNSUBSCRIBE", "DISCARD", "UNWATCH"}
 
 OPERATIONS = [{"op": "incr", "key": "a"}, {"op": "get", "key": "b"}]
 HTTP = {

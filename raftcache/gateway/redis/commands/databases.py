@@ -1,6 +1,7 @@
 """The numbered databases of Redis. Each is a prefix in the keyspace of the cluster."""
 
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -31,6 +32,8 @@ class Shared:
     """The size of the largest value."""
     cursors: Cursors = field(default_factory=Cursors)
     job_databases: JobDatabases = field(default_factory=JobDatabases)
+    count_subscribers: Callable[[bytes], int] = lambda _channel: 0
+    """Returns how many subscriptions at this gateway would get a message on a channel."""
     sampled: dict[int, bytes] = field(default_factory=dict)
     """By database, the last key that ``RANDOMKEY`` has considered."""
     _offset_ms: int = 0

@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 from ...access.roles import Role
 from ..replies import OK, QUEUED, Reply, ReplyError
-from . import large
+from . import large, pubsub
 from .command import Command
 from .databases import Database
 from .plans import Arguments, Plan, constant
@@ -66,6 +66,8 @@ def begin(
         command = command_of(arguments, may_write=client.role >= _WRITE)
     except ReplyError as error:
         raise session.refuse(arguments, error) from None
+    if client.subscriber.count:
+        command = pubsub.when_subscribed(client, command, arguments)
     if command.uses_data:
         client.has_used_data = True
     if session.in_multi and command.is_queued:

@@ -5,7 +5,7 @@ from functools import partial
 from typing import Final
 
 from ..replies import ReplyError, shown
-from . import expiry, flush, introspection, keys, large, listing, scans, strings
+from . import expiry, flush, introspection, keys, large, listing, pubsub, scans, strings
 from .collections import hashes, lists, sets, sorted_sets
 from .command import ALL_KEYS, NO_KEYS, ONE_KEY, READ, TWO_KEYS, WRITE, Command, fits
 from .plans import Arguments, wrong_arity
@@ -77,6 +77,7 @@ _TABLE: Final = (
     Command("keys", 2, READ, *NO_KEYS, listing.keys, large.keys),
     Command("randomkey", 1, READ, *NO_KEYS, listing.randomkey),
     Command("scan", -2, READ, *NO_KEYS, listing.scan, scans.run, needs=scans.needs_cursor),
+    *pubsub.ROWS,
     Command("select", 2, (), *NO_KEYS),
     Command("discard", 1, _SESSION, *NO_KEYS, is_queued=False),
     Command("exec", 1, _SESSION, *NO_KEYS, is_queued=False),

@@ -24,6 +24,7 @@ def quit_(client: ClientState, _arguments: Arguments) -> Reply:
 def reset(client: ClientState, _arguments: Arguments) -> Reply:
     """``RESET``."""
     client.session.reset()
+    client.server.channels.remove(client.subscriber)
     client.protocol = 2
     client.token = b""
     client.labels.pop(b"name", None)
@@ -101,8 +102,13 @@ def client_(client: ClientState, arguments: Arguments) -> Reply:
             return _label(client, label, arguments[3])
         case [b"INFO"]:
             return _describe([client])
-        case [b"LIST"] | [b"LIST", b"type", b"normal"]:
+        case [b"LIST"]:
             return _describe(client.server.clients.values())
+        case [b"LIST", b"type", b"normal" | b"pubsub" as kind]:
+            others = client.server.clients.values()
+            return _describe(
+                other for other in others if bool(other.subscriber.count) == (kind == b"pubsub")
+            )
         case _:
             raise ReplyError(SYNTAX_ERROR)
 
@@ -116,6 +122,11 @@ def _label(client: ClientState, label: bytes, value: bytes) -> Reply:
     return OK
 
 
+def _flags(client: ClientState) -> str:
+    flags = {"P": client.subscriber.count, "x": client.session.in_multi}
+    return "".join(flag for flag, is_set in flags.items() if is_set) or "N"
+
+
 def _describe(clients: Iterable[ClientState]) -> Verbatim:
     lines = []
     for client in clients:
@@ -125,8 +136,10 @@ def _describe(clients: Iterable[ClientState]) -> Verbatim:
             "laddr": "{}:{}".format(*client.local_address),
             "name": client.labels.get(b"name", b"").decode(),
             "age": int(time.monotonic() - client.started),
-            "flags": "x" if client.session.in_multi else "N",
+            "flags": _flags(client),
             "db": client.session.database.number,
+            "sub": len(client.subscriber.channels),
+            "psub": len(client.subscriber.patterns),
             "user": "default",
             "resp": client.protocol,
             "lib-name": client.labels.get(b"lib-name", b"").decode(),

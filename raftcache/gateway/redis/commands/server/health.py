@@ -2,7 +2,7 @@
 
 import time
 
-from ...replies import Reply, ReplyError, Status
+from ...replies import PONG, Reply, ReplyError
 from ..databases import Database
 from ..plans import Arguments, Plan, constant, integer, wrong_arity
 from .state import ClientState, Wait
@@ -18,7 +18,7 @@ def ping(_database: Database, arguments: Arguments) -> Plan:
     """``PING [message]``."""
     if len(arguments) > 2:
         raise wrong_arity(arguments)
-    return constant(arguments[1] if len(arguments) == 2 else Status(b"PONG"))
+    return constant(arguments[1] if len(arguments) == 2 else PONG)
 
 
 def echo(_database: Database, arguments: Arguments) -> Plan:

@@ -70,6 +70,8 @@ def _sections(server: ServerState, database: int) -> dict[str, dict[str, object]
             "total_connections_received": counters.connections,
             "total_commands_processed": counters.commands,
             "rejected_connections": counters.refused_connections,
+            "pubsub_channels": len(server.channels.by_channel),
+            "pubsub_patterns": len(server.channels.by_pattern),
             "total_error_replies": counters.errors,
             **cluster.uses(),
         },

@@ -8,6 +8,8 @@ from typing import Protocol, TypeAlias
 from ....access.roles import Role
 from ....settings import Settings
 from ...backend import Backend
+from ...channels import Channels, Subscriber
+from ...links import Link
 from ...majority import Majority
 from ...nodes import Nodes
 from ..databases import Database
@@ -41,6 +43,7 @@ class ServerState:
     """Returns the role of a token, or raises a ``ReplyError``. None: no token is needed."""
     nodes: Nodes
     statistics: Statistics
+    channels: Channels
     clients: dict[int, "ClientState"] = field(default_factory=dict)
     counters: Counters = field(default_factory=Counters)
     started: float = field(default_factory=time.monotonic)
@@ -68,6 +71,8 @@ class ClientState:
     session: SessionState
     address: tuple[str, int]
     local_address: tuple[str, int]
+    link: Link
+    subscriber: Subscriber
     protocol: int = 2
     token: bytes = b""
     role: Role = Role.NONE

@@ -304,7 +304,7 @@ def test_a_key_expires(r):
         ("SADD", b"sets"),
         ("ZADD", b"sorted sets"),
         ("XREAD", b"streams"),
-        ("SUBSCRIBE", b"publish/subscribe"),
+        ("SSUBSCRIBE", b"sharded channels"),
     ],
 )
 def test_other_data_types_are_refused_at_once_and_abort_a_transaction(wire, name, what):

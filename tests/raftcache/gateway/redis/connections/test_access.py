@@ -128,3 +128,19 @@ def test_the_body_of_an_http_request_is_not_executed(gateway, method):
         assert wire.is_closed()
     with gateway.wire() as wire:
         assert wire.ask("GET", "page") == b"$-1\r\n"
+
+
+@pytest.mark.parametrize("publishes", [False, True])
+def test_the_role_read_subscribes_until_its_token_is_revoked(secured, tmp_path, publishes):
+    with secured.wire() as reader, secured.wire() as writer:
+        assert reader.ask("AUTH", TOKENS["read"]) == writer.ask("AUTH", TOKENS["write"]) == OK
+        assert reader.ask("PUBLISH", "a", 1).startswith(b"-NOPERM")
+        assert b"subscribe" in reader.ask("SUBSCRIBE", "a")
+        assert writer.ask("PUBLISH", "a", "first") == b":1\r\n"
+        assert b"first" in reader.read()
+
+        write_tokens(tmp_path, {"write": TOKENS["write"]})
+        if publishes:
+            writer.ask("PUBLISH", "a", "secret")
+
+        assert reader.is_closed()
