@@ -8,9 +8,12 @@ from collections.abc import Coroutine
 from functools import partial
 from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
+from msgspec.structs import replace
+
 from ...access.roles import Role
 from ..replies import OK, QUEUED, Reply, ReplyError
 from . import large, pubsub
+from .collections import large_reads, large_writes
 from .command import Command
 from .databases import Database
 from .plans import Arguments, Plan, constant
@@ -21,6 +24,8 @@ Waiting: TypeAlias = Coroutine[Any, Any, Reply]
 """It must run when the earlier commands of its connection are answered, and before later ones."""
 
 _QUEUED: Final = constant(QUEUED)
+_FALLBACKS: Final = (large_reads.run, large.values)
+"""The runners of reads, which first try to share a request."""
 _WRITE: Final = Role.WRITE  # Members of an enum are slow to look up.
 _Work_co = TypeVar("_Work_co", covariant=True)
 _Work = TypeVar("_Work")
@@ -133,11 +138,13 @@ def _with_runner(
     session: Session[object], runner: large.Runner, plan: Plan, arguments: Arguments
 ) -> Plan | Waiting:
     """Return a plan that can share a request with others, or else the work of its runner."""
+    if runner is large_writes.run and large_writes.is_small(plan, session.database, arguments):
+        return plan
     if large.is_small(plan):
         return plan
     run = partial(session.run, runner, plan, session.database, arguments)
-    if runner is large.values and len(plan.operations) <= large.SMALL_OPERATIONS:
-        return Plan(plan.operations, plan.reply, fallback=run)
+    if runner in _FALLBACKS and len(plan.operations) <= large.SMALL_OPERATIONS:
+        return replace(plan, fallback=run)
     return run()
 
 
