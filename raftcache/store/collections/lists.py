@@ -11,7 +11,7 @@ from .actions import Find, Insert, Push, RemoveEqual, Replace, Trim
 from .outcome import Outcome
 from .pages import items_of, pages_filled_from_the_end, pages_with
 from .reads import ITEM_BYTES, select
-from .tree import Node, items_between, page_at_rank, replaced, without_ranks
+from .tree import Node, Path, items_between, page_at_rank, replaced, without_ranks
 from .values import Collection
 
 _FIRST_SEARCHED: Final = 256
@@ -22,7 +22,7 @@ def push(collection: Collection, action: Push) -> tuple[Collection, Outcome]:
     root = collection.root
     if not action.elements or (root is None and action.if_exists):
         return collection, collection.outcome()
-    path = []
+    path: Path = []
     items = []
     if root is not None:
         path, page, _ = page_at_rank(root, 0 if action.left else root.count - 1)

@@ -5,7 +5,6 @@ Digests and memory are sums over pages, so the encoding, the limits and the rule
 part of version 7 of the commands.
 """
 
-from itertools import chain
 from typing import ClassVar, Final, Literal, TypeAlias
 from zlib import crc32
 
@@ -75,17 +74,34 @@ def pages_with(items: list[bytes], width: Width, *, fill: bool = False) -> list[
     With ``fill``, all but the last are full, which suits the end of a tree that grows there.
     Otherwise they have room for later insertions.
     """
-    return [_packed(part, width) for part in _divided(items, width, fill=fill)]
+    joined = _joined_if_fitting(items)
+    if joined is not None:
+        return [_packed(items, joined, width)] if items else []
+    return [_packed(part, _joined(part), width) for part in _divided(items, width, fill=fill)]
 
 
 def pages_filled_from_the_end(elements: list[bytes]) -> list[Page]:
     """Return the pages for the start of a list that grows there: all but the first are full."""
-    return [_packed(part[::-1], 1) for part in reversed(_divided(elements[::-1], 1, fill=True))]
+    joined = _joined_if_fitting(elements)
+    if joined is not None:
+        return [_packed(elements, joined, 1)]
+    parts = [part[::-1] for part in reversed(_divided(elements[::-1], 1, fill=True))]
+    return [_packed(part, _joined(part), 1) for part in parts]
+
+
+def _joined(items: list[bytes]) -> bytes:
+    return _SEPARATOR.join([b"", *items])
+
+
+def _joined_if_fitting(items: list[bytes]) -> bytes | None:
+    """Return the joined items if they fit into one page. Joining is faster than adding lengths."""
+    if len(items) > PAGE_ITEMS_MAX:
+        return None
+    joined = _joined(items)
+    return joined if len(joined) - len(items) <= PAGE_BYTES_MAX else None
 
 
 def _divided(items: list[bytes], width: Width, *, fill: bool) -> list[list[bytes]]:
-    if len(items) <= PAGE_ITEMS_MAX and sum(map(len, items)) <= PAGE_BYTES_MAX:
-        return [items] if items else []
     items_max = PAGE_ITEMS_MAX if fill else PAGE_ITEMS_MAX * 2 // 3
     bytes_max = PAGE_BYTES_MAX if fill else PAGE_BYTES_MAX * 2 // 3
     parts = []
@@ -101,9 +117,9 @@ def _divided(items: list[bytes], width: Width, *, fill: bool) -> list[list[bytes
     return [*parts, items[start:]]
 
 
-def _packed(items: list[bytes], width: Width) -> Page:
+def _packed(items: list[bytes], joined: bytes, width: Width) -> Page:
     """Encode items: each after a separator, or as a MessagePack array if one contains it."""
-    data = _SEPARATOR.join(chain((b"",), items))
+    data = joined
     if data.count(_SEPARATOR) != len(items):
         data = bytes(memoryview(_encode(items)))  # The encoder keeps spare room in its result.
     report_progress()

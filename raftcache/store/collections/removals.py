@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 from sys import maxsize
 
-from .actions import ELEMENTS_MAX, Pop, PopRandom, Ranks, Remove, RemoveRange, Sample
+from .actions import ELEMENTS_MAX, Pop, PopRandom, Remove, RemoveRange, Sample
 from .outcome import Outcome
-from .reads import RankRange, check_count, read, sample, select
+from .reads import RankRange, check_count, fields_of, read, sample, select
 from .sorted_sets import with_scores_changed
 from .sorted_tree import updated
-from .tree import without_ranks
+from .tree import without_end, without_ranks
 from .values import Collection
 
 
@@ -33,13 +33,17 @@ def remove_range(collection: Collection, action: RemoveRange) -> tuple[Collectio
 
 def pop(collection: Collection, action: Pop) -> tuple[Collection, Outcome]:
     """Remove elements at one end."""
-    ranks = select(collection, Ranks()).narrowed(0, action.count, reverse=action.last)
-    check_count(ranks.length)
-    fields = {}
-    if action.returns:
-        fields = read(collection, ranks, maxsize, reverse=action.last, values=True)
-    after = _without_range(collection, ranks)
-    return after, after.outcome(ranks.length, **fields)
+    count = min(action.count, collection.length)
+    check_count(count)
+    ordered = collection.by_score or collection.root
+    root, keys, stored = without_end(ordered, count, collection.width, last=action.last)
+    fields = fields_of(collection, ordered, keys, stored)
+    if collection.type == "zset" and count:
+        by_member = updated(collection.root, sorted(fields["members"]), _missing)
+        after = Collection(collection.type, by_member, root)
+    else:
+        after = collection.with_root(root) if count else collection
+    return after, after.outcome(count, **fields) if action.returns else after.outcome(count)
 
 
 def pop_random(collection: Collection, action: PopRandom) -> tuple[Collection, Outcome]:

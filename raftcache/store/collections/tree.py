@@ -55,10 +55,15 @@ def leaf_at_rank(node: Node, rank: int) -> tuple[Path, Page | Gap, int]:
     path = []
     start = 0
     while isinstance(node, Branch):
-        starts = [*accumulate(node.counts[:-1], initial=start)]
-        index = bisect_right(starts, rank) - 1
+        counts = node.counts
+        index = 0
+        if rank >= start + node.count - counts[-1]:
+            index = len(counts) - 1
+            start += node.count - counts[-1]
+        while rank >= start + counts[index] and index + 1 < len(counts):
+            start += counts[index]
+            index += 1
         path.append((node, index))
-        start = starts[index]
         node = node.children[index]
     return path, node, start
 
@@ -160,6 +165,29 @@ def items_at(root: Node, ranks: Sequence[int], width: Width) -> dict[int, list[b
     return found
 
 
+def without_end(
+    root: Node | None, count: int, width: Width, *, last: bool
+) -> tuple[Node | None, list[bytes], list[bytes]]:
+    """Return the tree without its first or last elements, and their first and their last items."""
+    keys: list[bytes] = []
+    values: list[bytes] = []
+    step = -1 if last else 1
+    while root is not None and len(keys) < count:
+        path, leaf, _ = leaf_at_rank(root, root.count - 1 if last else 0)
+        number = min(count - len(keys), leaf.count)
+        start = leaf.count - number if last else 0
+        if isinstance(leaf, Gap):
+            raise GapError([wanted_from(leaf, start, start + number)])
+        items = items_of(leaf.data)
+        removed = slice(start * width, (start + number) * width)
+        keys += items[removed][::width][::step]
+        values += items[removed][width - 1 :: width][::step]
+        del items[removed]
+        root = replaced(path, pages_with(items, width))
+        report_progress()
+    return root, keys, values
+
+
 def without_ranks(root: Node, start: int, stop: int, width: Width) -> Node | None:
     """Return the tree without the ranks ``start`` to ``stop - 1``. It reads two pages at most."""
     return root if start >= stop else tree_of(_without(root, start, stop, width))
@@ -186,8 +214,6 @@ def _without(node: Node, start: int, stop: int, width: Width) -> Sequence[Node]:
         )
     ]
     children = (*node.children[:first], *kept, *node.children[end:])
-    if len(kept) == end - first == 1:
-        return (_with_child(node, first, children),)
     return _branches(children)
 
 
