@@ -16,6 +16,7 @@ import msgspec
 
 from ..errors import StorageError
 from ..limits import SESSION_NUMBER_MAX
+from ..store.held_pops import return_all_held
 from ..store.keyspace import Keyspace
 from ..store.machine import StateMachine
 from ..store.marks import MARKS_VERSION, Marks
@@ -145,7 +146,9 @@ def end_sessions(keyspace: Keyspace, ids_skipped: int) -> None:
     """End all sessions and remove their keys; no new session gets one of the next ids."""
     sessions = keyspace.sessions
     for session_id in sessions.ids():
-        keyspace.remove_each(sessions.end(session_id) or [], DELETE)
+        keys = sessions.end(session_id) or []
+        return_all_held(keyspace, keys)
+        keyspace.remove_each(keys, DELETE)
     if keyspace.command_version >= SESSIONS_VERSION:
         sessions.last_id += ids_skipped
 

@@ -15,8 +15,9 @@ import msgspec
 
 from ..common.progress import with_progress
 from .containers import OrderedKeys
+from .kept_collections import KeptCollections
 from .keyspace import Keyspace
-from .records import DELETE, LARGE_VALUE_BYTES, SET, Record, Span, make_record, with_lifetime
+from .records import DELETE, LARGE_VALUE_BYTES, SET, Record, Span, Value, make_record, with_lifetime
 
 ITEM_OVERHEAD_BYTES: Final = 64
 """The size of an item in a result, besides its key and value."""
@@ -95,7 +96,7 @@ class StagedChanges:
     def put(
         self,
         key: bytes,
-        value: bytes,
+        value: Value,
         before: Record | None,
         deadline_ms: int = 0,
         *,
@@ -225,6 +226,12 @@ class ExecutionContext:
     """The long values that ``incr`` has parsed in this entry, and the results."""
     now_ms: int = 0
     """The cluster time from which the remaining time to live of keys is counted."""
+    element_bytes: int = 0
+    """The size of the elements of collections in the result of the current command."""
+    is_in_batch: bool = False
+    """Whether the current operation is one of a batch."""
+    kept: KeptCollections = field(default_factory=KeptCollections)
+    """The collections that clients of this server read in parts."""
 
     def charge_rewrite(self, size: int) -> bool:
         """Count bytes that are added by a copy or an offset; False: they are too many."""

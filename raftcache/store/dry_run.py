@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 from ..common.progress import with_progress
-from . import flushes, transactions, writes
+from . import elements, flushes, transactions, writes
 from .commands import (
     READS,
     Batch,
@@ -78,6 +78,7 @@ def _once(context: ExecutionContext, command: IdempotentCommand) -> None:
 
 _HANDLERS: Final[Mapping[type, Handler]] = {
     **writes.HANDLERS,
+    **elements.HANDLERS,
     **transactions.HANDLERS,
     **flushes.HANDLERS,
     **dict.fromkeys([*READS, RejectedOperation, Mark], lambda _context, _op: None),

@@ -13,6 +13,7 @@ import msgspec
 
 from ..common.progress import with_progress
 from .commands import (
+    ON_COLLECTIONS,
     Batch,
     CloseSession,
     IdempotentBatch,
@@ -22,12 +23,15 @@ from .commands import (
     OpenNamedSession,
     OpenSession,
     command_digest,
+    contains,
 )
 from .context import ExecutionContext, Handler
+from .held_pops import return_all_held
 from .keyspace import Keyspace
 from .records import DELETE, DIGEST_BYTES, EXPIRE
 from .results import BatchResult, Failure, ReplyNotKept, Result, SessionResult, SingleResult
-from .session_replies import decode_run, other_operation
+from .saved_elements import REPEATED_BYTES_MAX, RESULTS_FULL, refuse_rest
+from .session_replies import decode_run, has_elements, other_operation
 from .transactions import execute_batch
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -76,8 +80,11 @@ def execute_once(context: ExecutionContext, command: IdempotentCommand) -> Any:
         if type(saved) is Failure and saved == other_operation(seq):
             # Compatibility with 0.2.0: its leader also digests the fields that it has added.
             return sessions.look_up(session, seq, command.ack, command_digest(command.op))
-        return charged
-    result: Result = context.handlers[type(command.op)](context, command.op)
+        return refuse_rest(context) if saved == RESULTS_FULL else charged
+    if sessions.is_full_of_elements(session) and contains([command.op], ON_COLLECTIONS):
+        result: Result = refuse_rest(context)
+    else:
+        result = context.handlers[type(command.op)](context, command.op)
     sessions.record(session, seq, command.digest, result)
     return result
 
@@ -93,6 +100,8 @@ def execute_batch_once(context: ExecutionContext, command: IdempotentBatch) -> B
         if run is None or len(run.answer) > context.reply_budget:
             return execute_batch(context, command.unrolled())
         return BatchResult(decode_run(run.answer))
+    if sessions.is_full_of_elements(session):
+        return execute_batch(context, command.unrolled())
     done = execute_batch(context, Batch(ops))
     sessions.record_run(session, first_seq, command.digests, done.results)
     return done
@@ -101,6 +110,9 @@ def execute_batch_once(context: ExecutionContext, command: IdempotentBatch) -> B
 def _charged(context: ExecutionContext, saved: Result) -> Result:
     """Take a saved result from the reply budget; if it does not fit, return only that it exists."""
     cost = len(_encode(saved))
+    if has_elements([saved]) and context.element_bytes < REPEATED_BYTES_MAX:
+        context.element_bytes += cost
+        return saved
     if cost > context.reply_budget:
         return ReplyNotKept()
     context.reply_budget -= cost
@@ -128,6 +140,7 @@ def expire_sessions(keyspace: Keyspace, removals_max: int) -> int:
 
 
 def _remove_bound(keyspace: Keyspace, keys: list[bytes], kind: int) -> None:
+    return_all_held(keyspace, keys)
     for key in with_progress(keys):
         before = keyspace.get(key)
         assert before is not None, "a key that is bound to a session exists"

@@ -16,6 +16,7 @@ from ..operations import PINNED_SUFFIX
 from .commands import Flush
 from .context import ExecutionContext, Handler
 from .flushed_keys import may_be_of_recipe
+from .held_pops import drop_held
 from .keyspace import Keyspace
 from .records import Record, Span
 from .results import DeleteRangeResult, Failure, SingleResult
@@ -38,10 +39,14 @@ def flush(context: ExecutionContext, command: Flush) -> SingleResult:
     span = Span(command.start, command.end)
     if view.count(span, {}) <= min(context.delete_budget, LISTED_MAX):
         items = [item for item in view.scan(span, {}) if not _stays(command, *item)]
-        return _delete(context, items)
-    if view is not context.keyspace:  # A dry run counts on no memory that is freed later.
+        result = _delete(context, items)
+    elif view is not context.keyspace:  # A dry run counts on no memory that is freed later.
         return _TOO_MANY
-    return _flush_many(context, command, span)
+    else:
+        result = _flush_many(context, command, span)
+    if result is not _TOO_MANY:
+        drop_held(view, span)
+    return result
 
 
 def _flush_many(context: ExecutionContext, command: Flush, span: Span) -> SingleResult:
@@ -107,7 +112,7 @@ def _stays(command: Flush, key: bytes, record: Record) -> bool:
     if command.keep != "recipes":
         return False
     is_pinned = key.endswith(PINNED_SUFFIX) and not record.deadline_ms
-    return is_pinned or is_delay_key(key, record.value)
+    return is_pinned or (isinstance(record.value, bytes) and is_delay_key(key, record.value))
 
 
 def _record(keyspace: Keyspace, key: bytes) -> Record:

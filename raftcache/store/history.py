@@ -4,6 +4,7 @@
   creating and freeing a :class:`Change` for each. Readers get changes in either case.
 - Which changes are dropped depends only on the changes and the two limits, not on how they are
   stored. Whole revisions are dropped.
+- Of a collection, the history has only a summary.
 - A batch is never modified, because a snapshot in progress may still read it.
 """
 
@@ -16,7 +17,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from .records import SET, Change, Packed, Record, Span, unpack
+from .records import SET, Change, Packed, Record, Span, header_of, unpack
 
 DROPPED_BYTES_MAX: Final = 1024 * 1024
 """The size of the dropped changes that a batch may keep in memory."""
@@ -203,6 +204,11 @@ class History:
 def change_size(key: bytes, before: Record | None) -> int:
     """Return the size of a change, which the history limits."""
     return len(key) + (0 if before is None else len(before.value))
+
+
+def packed_change_size(key: bytes, before: Packed | None) -> int:
+    """Like :func:`change_size`, for the form of a record in memory."""
+    return len(key) + (0 if before is None else len(before) - header_of(before)[-1])
 
 
 def _record_of(before: Packed | None) -> Record | None:

@@ -31,8 +31,8 @@ def claim_job(context: ExecutionContext, command: ClaimJob) -> SingleResult:
         if result is None and position < JOBS_EXAMINED:
             result = _claim_or_set_aside(keyspace, command, job_id)
         elif job_id in due:
-            key, state, attempts, _ = _state(keyspace, queue, job_id)
-            keyspace.put(key, replace_state(state.value, attempts, DUE), state)
+            key, state, value, attempts, _ = _state(keyspace, queue, job_id)
+            keyspace.put(key, replace_state(value, attempts, DUE), state)
     keyspace.close_revision()
     index.update()
     more = index.wait_ms(queue, keyspace.time_ms) == 0
@@ -41,24 +41,25 @@ def claim_job(context: ExecutionContext, command: ClaimJob) -> SingleResult:
 
 def _claim_or_set_aside(keyspace: Keyspace, command: ClaimJob, job_id: int) -> ClaimResult | None:
     queue = command.prefix
-    key, state, attempts, due_ms = _state(keyspace, queue, job_id)
+    key, state, value, attempts, due_ms = _state(keyspace, queue, job_id)
     if attempts >= command.max_attempts or not keyspace.has(job_key(queue, DATA, job_id)):
         keyspace.remove(key, state)
         return None
-    keyspace.put(key, replace_state(state.value, attempts + 1, 0), state)
+    keyspace.put(key, replace_state(value, attempts + 1, 0), state)
     key = job_key(queue, CLAIMS, job_id)
     claim = keyspace.put(key, command.token, keyspace.get(key), session=command.session)
     return ClaimResult(False, job_id, attempts + 1, claim.create_rev, attempts > 0 and not due_ms)
 
 
-def _state(keyspace: Keyspace, queue: bytes, job_id: int) -> tuple[bytes, Record, int, int]:
-    """Return the key of a job's state, its record, the attempts and the end of the delay."""
+def _state(keyspace: Keyspace, queue: bytes, job_id: int) -> tuple[bytes, Record, bytes, int, int]:
+    """Return the key of a job's state, its record and value, the attempts and the delay's end."""
     key = job_key(queue, JOBS, job_id)
     record = keyspace.get(key)
     assert record is not None, "a job in the index has a state"
+    assert isinstance(record.value, bytes), "that is a string"
     state = parse_state(record.value)
     assert state is not None, "the state of a job in the index is valid"
-    return key, record, *state
+    return key, record, record.value, *state
 
 
 def next_job(context: ExecutionContext, query: NextJob) -> SingleResult:

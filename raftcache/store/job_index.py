@@ -126,6 +126,6 @@ def _entry(job_id: int, packed: Packed | None) -> int | None:
     record = None if packed is None else unpack(packed)
     if record is None or record.deadline_ms or record.session:
         return None
-    if (state := parse_state(record.value)) is None:
+    if not isinstance(record.value, bytes) or (state := parse_state(record.value)) is None:
         return None
     return job_id if state[1] <= DUE else state[1] << _ID_BITS | job_id

@@ -22,18 +22,22 @@ from typing import Any, Final, Protocol, TypeGuard
 from ..common.progress import report_progress, with_progress
 from .commands import Set, SetExpiring
 from .flushed_keys import LargeFlush
-from .history import ChangeBatch, ChangedKeys, History, RevisionTimes
+from .history import ChangeBatch, ChangedKeys, History, RevisionTimes, packed_change_size
 from .marks import Marks
 from .records import (
     DELETE,
     EXPIRE,
     SET,
     Change,
+    LargeRecord,
     Record,
     Span,
+    Value,
     make_record,
     memory_costs,
     state_digest,
+    summarized,
+    summarized_packed,
     unpack,
     version_digest,
     with_lifetime,
@@ -185,7 +189,7 @@ class Keyspace:
     def put(
         self,
         key: bytes,
-        value: bytes,
+        value: Value,
         before: Record | None,
         deadline_ms: int = 0,
         *,
@@ -347,8 +351,12 @@ class Keyspace:
         if self.marks.numbers:
             self.marks.remove(keys)
         first_rev = self.store_rev + 1
-        ends = array("Q", accumulate(replaced.sizes))
-        batch = ChangeBatch(first_rev, tuple(keys), tuple(replaced.records), ends, kind)
+        befores, sizes = replaced
+        if LargeRecord in map(type, befores):
+            befores = [*map(summarized_packed, befores)]
+            sizes = [*map(packed_change_size, keys, befores)]
+        ends = array("Q", accumulate(sizes))
+        batch = ChangeBatch(first_rev, tuple(keys), tuple(befores), ends, kind)
         self.store_rev += len(keys)
         self.history.append_batch(batch)
         self.changed_keys.append_all(first_rev, keys, kind)
@@ -357,8 +365,11 @@ class Keyspace:
         self.forget()
 
     def _record_change(self, rev: int, key: bytes, before: Record | None, kind: int) -> None:
-        if self.observer is not None and before is not None:
-            self.observer.on_change(key, before)
+        if before is not None:
+            if self.observer is not None:
+                self.observer.on_change(key, before)
+            if type(before.value) is not bytes:
+                before = summarized(before)
         if self.on_keys_changed is not None:
             self.on_keys_changed([key])
         if key in self.marks.numbers:

@@ -16,7 +16,7 @@ from typing import Any, Final
 from ..common.progress import with_progress
 from ..errors import RaftCacheError
 from ..operations import PINNED_SUFFIX
-from . import exactly_once, flushes, job_claims, reads, transactions, writes
+from . import elements, exactly_once, flushes, job_claims, reads, transactions, writes
 from .commands import (
     COMMAND_VERSION,
     READS,
@@ -175,6 +175,7 @@ class StateMachine:
     def prepare_expiry(self, now_ms: int) -> None:
         """Do work that would delay the entries that expire keys. The state does not change."""
         self.keyspace.deadlines.prepare(now_ms)
+        self._context.kept.expire(now_ms)
 
     def unbound_bytes(self, *, timed: bool) -> int:
         """Return the memory of the keys without a session; if ``timed``, of those that expire."""
@@ -237,7 +238,7 @@ class StateMachine:
             reply_bytes = context.limits.reply_bytes
             for command in with_progress(commands):
                 context.reply_budget = reply_bytes
-                context.largest_bytes = 0
+                context.largest_bytes = context.element_bytes = 0
                 context.delete_budget = DELETED_MAX
                 context.rewritten_bytes = 0
                 results.append(handlers[type(command)](context, command))
@@ -269,7 +270,7 @@ class StateMachine:
         else:
             assert type(query) in READS, "a command that changes something goes through the log"
         context.reply_budget = context.limits.reply_bytes
-        context.largest_bytes = 0
+        context.largest_bytes = context.element_bytes = 0
         context.is_query = True
         result: Result = context.handlers[type(query)](context, query)
         return result
@@ -362,6 +363,7 @@ def _reject(_context: ExecutionContext, op: RejectedOperation) -> Failure:
 _HANDLERS: Final[Mapping[type, Handler]] = {
     **reads.HANDLERS,
     **writes.HANDLERS,
+    **elements.HANDLERS,
     **job_claims.HANDLERS,
     **transactions.HANDLERS,
     **flushes.HANDLERS,

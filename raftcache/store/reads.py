@@ -8,10 +8,12 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ..common.progress import report_progress
-from .commands import Get, Range, ReverseRange, Stat
+from .commands import Get, Range, RangeWithCollections, ReverseRange, Stat
 from .context import ITEM_OVERHEAD_BYTES, ExecutionContext, Handler
 from .records import Record, Span
 from .results import (
+    CollectionItem,
+    CollectionStatResult,
     Failure,
     GetResult,
     Item,
@@ -19,6 +21,7 @@ from .results import (
     RangeResult,
     SingleResult,
     StatResult,
+    wrong_type,
 )
 
 _UNDO_BYTES: Final = 32  # the cost of undoing one change of the history, in bytes of the budget
@@ -37,12 +40,15 @@ def get(context: ExecutionContext, query: Get) -> SingleResult:
     stats.hits += counts
     if (record.deadline_ms or stats.reports_all_reads) and stats.on_read is not None:
         stats.on_read(query.key, record)
-    if not context.fits_reply(record.value):
+    value = record.value
+    if not isinstance(value, bytes):
+        return wrong_type(value.type)
+    if not context.fits_reply(value):
         return _too_large("this value")
     ttl_ms = max(0, record.deadline_ms - context.now_ms) if record.deadline_ms else None
     return GetResult(
         True,
-        record.value,
+        value,
         record.mod_rev,
         record.create_rev,
         record.key_version,
@@ -58,7 +64,11 @@ def stat(context: ExecutionContext, query: Stat) -> SingleResult:
         return StatResult()
     deadline_ms = record.deadline_ms
     ttl_ms = max(0, deadline_ms - context.now_ms) if deadline_ms else None
-    return StatResult(True, len(record.value), record.mod_rev, ttl_ms, deadline_ms, record.unix_ms)
+    value = record.value
+    fields = True, len(value), record.mod_rev, ttl_ms, deadline_ms, record.unix_ms
+    if isinstance(value, bytes):
+        return StatResult(*fields)
+    return CollectionStatResult(*fields, value.type, value.length)
 
 
 def get_range(context: ExecutionContext, query: Range, *, reverse: bool = False) -> SingleResult:
@@ -110,28 +120,44 @@ def _is_unchanged_before_history(context: ExecutionContext, span: Span, at_rev: 
 def _page(
     context: ExecutionContext, query: Range, records: Iterator[tuple[bytes, Record]]
 ) -> tuple[list[Item], bool]:
-    """Return the items of a page, and whether the range has more."""
+    """Return the items of a page, and whether the range has more.
+
+    Compatibility with 0.2.0: its client takes an item without a value for an empty string, so a
+    page with values has collections only on request. That client also ends at an empty page.
+    """
+    skips_collections = not query.keys_only and type(query) is Range
     size_max = min(context.limits.page_bytes, context.reply_budget)
+    is_query = context.is_query
     items: list[Item] = []
     used = 0
     more = False
     for key, record in records:
-        value = None if query.keys_only else record.value
+        stored = record.value
+        value = stored if type(stored) is bytes and not query.keys_only else None
         size = ITEM_OVERHEAD_BYTES + len(key) + (0 if value is None else len(value))
         if items and (len(items) >= query.limit or used + size > size_max):
             more = True
             break
         used += size
-        fields = key, value, record.mod_rev, record.create_rev, record.key_version
-        if (record.deadline_ms or record.session) and context.is_query:
-            ttl_ms = max(0, record.deadline_ms - context.now_ms) if record.deadline_ms else None
-            items.append(ItemWithLifetime(*fields, ttl_ms, record.session or None))
+        if value is None and skips_collections:
+            report_progress()
+        elif (record.deadline_ms or record.session or type(stored) is not bytes) and is_query:
+            items.append(_detailed_item(key, value, record, context.now_ms))
         else:
-            items.append(Item(*fields))
+            items.append(Item(key, value, record.mod_rev, record.create_rev, record.key_version))
     if len(items) == 1 and context.fits_reply(value := items[0].value):
         used -= ITEM_OVERHEAD_BYTES + len(value or b"")  # It may be the value that is not counted.
     context.reply_budget -= used
     return items, more
+
+
+def _detailed_item(key: bytes, value: bytes | None, record: Record, now_ms: int) -> Item:
+    ttl_ms = max(0, record.deadline_ms - now_ms) if record.deadline_ms else None
+    revisions = record.mod_rev, record.create_rev, record.key_version
+    fields = key, value, *revisions, ttl_ms, record.session or None
+    if isinstance(record.value, bytes):
+        return ItemWithLifetime(*fields)
+    return CollectionItem(*fields, record.value.type, record.value.length, record.value.size)
 
 
 def _too_large(what: str) -> Failure:
@@ -145,5 +171,6 @@ HANDLERS: Final[Mapping[type, Handler]] = {
     Get: get,
     Stat: stat,
     Range: get_range,
+    RangeWithCollections: get_range,
     ReverseRange: get_reverse_range,
 }

@@ -3,6 +3,7 @@
 - In memory a record is one ``bytes`` with a header and the value. As separate objects, a record,
   its value and its numbers take up to 150 bytes more. This form is never written to a file or sent,
   so it may change freely.
+- The value of a record is a string or a collection. The ``len`` of either is its size in bytes.
 - Digests use ``zlib.crc32`` and integers, because ``hash`` differs between processes.
 - Fields that a later version of commands has added count only if they are set, so that states of an
   earlier version keep their digests.
@@ -13,12 +14,14 @@ from collections.abc import Iterable, Sequence
 from itertools import repeat
 from operator import add
 from struct import Struct as Packer
-from typing import ClassVar, Final, NamedTuple, TypeAlias
+from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
 from zlib import crc32
 
 import msgspec
 
 from ..sizing import DEADLINE_BYTES, RECORD_BYTES
+from .collections.actions import CollectionType
+from .collections.values import Collection
 
 NEVER: Final = 2**63
 """Later than any deadline."""
@@ -77,10 +80,31 @@ def memory_costs(command_version: int) -> MemoryCosts:
     return _MEMORY_COSTS[max(version for version in _MEMORY_COSTS if version <= command_version)]
 
 
+class CollectionSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """What the history keeps of a collection. Its elements would keep a whole tree in memory."""
+
+    type: CollectionType
+    length: int
+    size: int
+
+    @classmethod
+    def of(cls, collection: Collection) -> "CollectionSummary":
+        """Return the summary of a collection."""
+        return cls(collection.type, collection.length, collection.size)
+
+    def __len__(self) -> int:
+        """Return its size in the history; part of version 7."""
+        return 24
+
+
+Value: TypeAlias = bytes | Collection | CollectionSummary
+"""Only the records of the history have summaries, and only the others have collections."""
+
+
 class Record(msgspec.Struct, frozen=True, gc=False):
     """The record of a key. Rare fields are in :class:`ExpiringRecord`."""
 
-    value: bytes
+    value: Value
     mod_rev: int
     """The revision of the last change."""
     create_rev: int
@@ -118,7 +142,8 @@ class ExpiringRecord(Record, frozen=True, gc=False):
 class RecordColumns(NamedTuple):
     """Many records, with one list for each field. The last three may be empty if all are 0."""
 
-    values: list[bytes]
+    values: list[Any]
+    """Each is a :data:`Value`."""
     mod_revs: list[int]
     create_revs: list[int]
     key_versions: list[int]
@@ -204,7 +229,7 @@ def version_digest(command_version: int) -> int:
 
 
 def make_record(
-    value: bytes,
+    value: Value,
     revisions: tuple[int, int, int],
     deadline_ms: int = 0,
     ttl_ms: int = 0,
@@ -222,10 +247,21 @@ def with_lifetime(record: Record, deadline_ms: int, ttl_ms: int = 0, session: in
     return make_record(record.value, revisions, deadline_ms, ttl_ms, session)
 
 
+def summarized(record: Record) -> Record:
+    """Return a record as the history keeps it: of a collection, only a summary."""
+    value = record.value
+    if not isinstance(value, Collection):
+        return record
+    return msgspec.structs.replace(record, value=CollectionSummary.of(value))
+
+
 def record_digest(key: bytes, record: Record) -> int:
     """Return the 64-bit digest of one record."""
+    value: Any = record.value
+    if type(value) is not bytes:
+        value = b"%s %d %d" % (value.type.encode(), value.length, value.digest)
     digest = fields_digest(
-        key, record.value, record.mod_rev, record.create_rev, record.key_version, record.deadline_ms
+        key, value, record.mod_rev, record.create_rev, record.key_version, record.deadline_ms
     )
     return _mix_lifetime(digest, record) if record.ttl_ms or record.session else digest
 
@@ -298,10 +334,10 @@ _unpack_record: Final = Packer("<QQQ8xQ12xB").unpack_from
 
 
 class LargeRecord(msgspec.Struct, frozen=True, gc=False):
-    """A header and a value of more than :data:`COPIED_BYTES_MAX`."""
+    """A header, and a collection or a string of more than :data:`COPIED_BYTES_MAX`."""
 
     header: bytes
-    value: bytes
+    value: Value
 
     def __len__(self) -> int:
         """Return the length of both, as for a record that is one ``bytes``."""
@@ -327,7 +363,9 @@ def pack(record: Record, digest: int, entry_ms: int = 0, run: int = 0) -> Packed
     )
     if is_extended:
         header += _EXTENSION.pack(record.ttl_ms, record.session)
-    return header + value if len(value) <= COPIED_BYTES_MAX else LargeRecord(header, value)
+    if type(value) is bytes and len(value) <= COPIED_BYTES_MAX:
+        return header + value
+    return LargeRecord(header, value)
 
 
 def pack_headers(columns: RecordColumns, digests: Sequence[int], run: int) -> Iterable[bytes]:
@@ -347,6 +385,7 @@ def pack_headers(columns: RecordColumns, digests: Sequence[int], run: int) -> It
 
 def unpack(packed: Packed) -> Record:
     """Return the record."""
+    value: Value
     if isinstance(packed, bytes):
         mod_rev, create_rev, key_version, deadline_ms, length = _unpack_record(packed)
         header, value = packed, packed[length:]
@@ -359,6 +398,13 @@ def unpack(packed: Packed) -> Record:
     if deadline_ms:
         return ExpiringRecord(value, mod_rev, create_rev, key_version, deadline_ms, 0, 0)
     return Record(value, mod_rev, create_rev, key_version)
+
+
+def summarized_packed(packed: Packed | None) -> Packed | None:
+    """Like :func:`summarized`, for the form in memory."""
+    if type(packed) is LargeRecord and isinstance(value := packed.value, Collection):
+        return LargeRecord(packed.header, CollectionSummary.of(value))
+    return packed
 
 
 def header_of(packed: Packed) -> tuple[int, ...]:

@@ -9,6 +9,9 @@ from typing import TypeAlias
 
 import msgspec
 
+from .collections.actions import CollectionType
+from .collections.outcome import Outcome
+
 
 class GetResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
     """The record of a key. If the key is missing: not found, no value, all revisions 0.
@@ -74,6 +77,14 @@ class ItemWithLifetime(Item, frozen=True):
 
     ttl_ms: int | None
     session: int | None
+
+
+class CollectionItem(ItemWithLifetime, frozen=True):
+    """A key with a collection, its number of elements and its memory. Only queries return it."""
+
+    type: CollectionType
+    length: int
+    size: int
 
 
 class RangeResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=5):
@@ -142,6 +153,24 @@ class StatResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=18)
     unix_ms: int | None = None
 
 
+class CollectionStatResult(StatResult, frozen=True, tag=23):
+    """The same for a collection: ``size`` is its memory, and ``length`` counts its elements."""
+
+    type: CollectionType = "list"
+    length: int = 0
+
+
+class CollectionResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=24):
+    """The outcome of an action on a collection, and the revision of its key; 0: it is missing.
+
+    ``position`` tells which of several keys a pop has used.
+    """
+
+    outcome: Outcome
+    mod_rev: int = 0
+    position: int = 0
+
+
 class MarkResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=19):
     """The mark of a key."""
 
@@ -176,7 +205,8 @@ class Failure(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6):
     ``error`` is the code in the reply. For ``conflict``, ``mod_rev`` and ``value`` are the present
     ones of the key (0 and None: it does not exist); ``value_omitted``: the value is too large to
     return. For ``compacted``, ``oldest`` is the oldest revision that can still be read. For
-    ``overloaded``, ``retry_after_ms`` says when to try again.
+    ``overloaded``, ``retry_after_ms`` says when to try again. For ``wrong_type``, ``value`` is
+    the name of the key's type, if that is the reason.
     """
 
     error: str
@@ -229,6 +259,8 @@ SingleResult: TypeAlias = (
     | CopyResult
     | DeadlineResult
     | StatResult
+    | CollectionStatResult
+    | CollectionResult
     | MarkResult
     | ClaimResult
     | NextJobResult
@@ -247,6 +279,12 @@ class BatchResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=7)
 
 
 Result: TypeAlias = SingleResult | BatchResult
+
+
+def wrong_type(found: str, wanted: str = "string") -> Failure:
+    """Return the failure of an operation on a key of another type."""
+    message = f"the key holds a {found}, and not a {wanted}: nothing was changed"
+    return Failure("wrong_type", message, value=found.encode())
 
 
 class Watch(msgspec.Struct, frozen=True, gc=False):
@@ -271,13 +309,17 @@ class Event(msgspec.Struct, frozen=True, gc=False):
     rev: int
     key: bytes
     value: bytes | None
-    """The new value; None: the key was removed."""
+    """The new string; None: the key was removed, or has a collection."""
     prev: bytes | None = None
     """The previous value; None: there was none, or it was not requested or left out."""
     prev_omitted: bool = False
-    """The previous value was left out because the revision is too large."""
+    """The previous value was left out because it was a collection, or the revision is large."""
     is_last: bool = False
     """No other event of this revision follows for the same watch."""
+    type: CollectionType | None = None
+    """The type of a collection that was written. Its event has no value."""
+    length: int = 0
+    """The number of its elements."""
 
 
 class WatchResult(msgspec.Struct, frozen=True, gc=False):

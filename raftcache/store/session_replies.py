@@ -5,19 +5,21 @@ the last one is acknowledged. This saves memory and time.
 """
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
 import msgspec
 
 from .records import DIGEST_BYTES, MASK, unpack_digests
-from .results import Failure, ReplyNotKept, Result, SingleResult
+from .results import BatchResult, CollectionResult, Failure, ReplyNotKept, Result, SingleResult, TxnResult
 
 BINDER_BYTES: Final = 150
 """The size of a session with bound keys, counted as data,"""
 BOUND_BYTES: Final = 84
 """and of each bound key. Measured; part of command version 3."""
+
+MAY_HAVE_ELEMENTS: Final = frozenset({CollectionResult, BatchResult, TxnResult})
 
 _MIX: Final = 0x94D049BB133111EB  # odd, bits well spread, from splitmix64
 decode_answer: Final[Callable[[bytes], Result]] = msgspec.msgpack.Decoder(Result).decode
@@ -34,6 +36,8 @@ class SavedReply(msgspec.Struct, frozen=True, gc=False):
     """The encoded result; empty: it was too large to keep."""
     share: int
     """What this adds to the table's digest."""
+    element_bytes: int
+    """Its size if it has the result of an operation on a collection, otherwise 0."""
 
 
 class SavedReplyRange(msgspec.Struct, frozen=True, gc=False):
@@ -46,6 +50,8 @@ class SavedReplyRange(msgspec.Struct, frozen=True, gc=False):
     """The encoded list of their results."""
     share: int
     """What this adds to the table's digest."""
+    element_bytes: int
+    """As in :class:`SavedReply`."""
 
     @property
     def last_seq(self) -> int:
@@ -75,6 +81,8 @@ class Session:
     top: int = 0
     """No ``seq`` above both this and ``ack`` was executed."""
     answer_bytes: int = 0
+    element_bytes: int = 0
+    """The part of ``answer_bytes`` for operations on collections, which has a limit of its own."""
     keys: dict[bytes, None] = field(default_factory=dict)
     """The bound keys. Snapshots leave them out, because the records have the session."""
     share: int = 0
@@ -92,6 +100,18 @@ class Session:
     def copy(self) -> "Session":
         """Return the session as it is now, without its keys."""
         return replace(self, answers=dict(self.answers), runs=self.runs.copy(), keys={})
+
+
+def has_elements(results: Sequence[Result]) -> bool:
+    """Return whether any of these results, or of those in them, is that of a collection."""
+    if MAY_HAVE_ELEMENTS.isdisjoint(map(type, results)):
+        return False
+    return any(
+        has_elements(result.results)
+        if isinstance(result, BatchResult | TxnResult)
+        else type(result) is CollectionResult
+        for result in results
+    )
 
 
 def run_with(runs: deque[SavedReplyRange], seq: int) -> SavedReplyRange | None:
@@ -154,6 +174,8 @@ def decode_run(answer: bytes) -> list[SingleResult]:
 
 def without_value(failure: Failure) -> Failure:
     """Return a failure without its value, for which there is no space."""
+    if failure.error == "wrong_type":
+        return failure
     return msgspec.structs.replace(
         failure, value=None, value_omitted=failure.value is not None or failure.value_omitted
     )

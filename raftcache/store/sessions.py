@@ -8,6 +8,8 @@ A mutation with a session and a sequence number (``seq``) is executed once, howe
 - ``seq`` identifies a mutation, and implies no order. Those in (ack, ack + WINDOW] are executed
   once, in any order. Lower ones are never executed.
 - Failures are saved like successes: a repetition must return the same result.
+- Results of operations on collections are always saved, because a popped element exists nowhere
+  else. ``saved_elements`` limits them.
 - A session expires ``ttl_ms`` after its last keepalive, or after the beginning of the present term
   if that was later, because a client could not reach the former leader.
 - All limits are part of the command version, because all servers must agree.
@@ -24,11 +26,13 @@ import msgspec
 from .records import MASK, NEVER, unpack_digests
 from .results import Failure, Result, SingleResult
 from .session_replies import (
+    MAY_HAVE_ELEMENTS,
     RunReader,
     SavedReply,
     SavedReplyRange,
     Session,
     answer_of,
+    has_elements,
     mixed,
     run_with,
     without_value,
@@ -57,6 +61,8 @@ class SessionLimits(msgspec.Struct, frozen=True):
     """The size, by the formula above, from which the table accepts nothing new."""
     answer_bytes: int = 64 * 1024
     """The maximum size of the saved replies of a session; larger ones are not kept."""
+    element_bytes: int = 4 * 1024 * 1024
+    """The size of a session's saved replies with elements from which it gets no more of them."""
     bound_keys: int = 10_000
     """The most keys that are bound to one session: all are removed in one log entry."""
 
@@ -242,6 +248,10 @@ class Sessions:
             return False
         return seq not in session.answers and run_with(session.runs, seq) is None
 
+    def is_full_of_elements(self, session_id: int) -> bool:
+        """Tell whether a session, which exists, may save no more results with elements."""
+        return self._table[session_id].element_bytes >= self.limits.element_bytes
+
     def record(self, session_id: int, seq: int, digest: int, result: Result) -> None:
         """Save the result of an executed mutation.
 
@@ -252,7 +262,10 @@ class Sessions:
         assert seq not in session.answers, "nothing is executed twice"
         self._will_change(session)
         answer = _encode(result)
-        room = self.limits.answer_bytes - session.answer_bytes
+        if type(result) in MAY_HAVE_ELEMENTS and has_elements([result]):
+            self.add_answer(session, seq, digest, answer, len(answer))
+            return
+        room = self.limits.answer_bytes - session.answer_bytes + session.element_bytes
         if len(answer) > room:
             # A failure must always be kept; without the value it is short.
             answer = _encode(without_value(result)) if type(result) is Failure else b""
@@ -301,12 +314,15 @@ class Sessions:
         """
         session = self._table[session_id]
         answer = _encode(results)
-        if len(answer) + len(digests) > self.limits.answer_bytes - session.answer_bytes:
+        size = len(answer) + len(digests)
+        element_bytes = size if has_elements(results) else 0
+        room = self.limits.answer_bytes - session.answer_bytes + session.element_bytes
+        if size > room and not element_bytes:
             for seq, digest in enumerate(unpack_digests(digests), first_seq):
                 self.record(session_id, seq, digest, results[seq - first_seq])
             return
         self._will_change(session)
-        self.add_run(session, first_seq, digests, answer)
+        self.add_run(session, first_seq, digests, answer, element_bytes)
 
     def bind(self, session_id: int, key: bytes) -> None:
         """Bind ``key`` to a session. Assumes that :meth:`refusal_to_bind` returned None."""
@@ -369,19 +385,21 @@ class Sessions:
         self._digest_sum = (self._digest_sum + share - session.share) & MASK
         session.share = share
 
-    def add_answer(self, session: Session, seq: int, digest: int, answer: bytes) -> None:
+    def add_answer(self, session: Session, seq: int, digest: int, answer: bytes, element_bytes: int = 0) -> None:
         """Add a saved reply to a session."""
         share = mixed(session.session_id, seq, digest, crc32(answer))
-        session.answers[seq] = SavedReply(digest, answer, share)
+        session.answers[seq] = SavedReply(digest, answer, share, element_bytes)
+        session.element_bytes += element_bytes
         session.top = max(session.top, seq)
         session.answer_bytes += len(answer)
         self.size_bytes += ANSWER_OVERHEAD_BYTES + len(answer)
         self._digest_sum = (self._digest_sum + share) & MASK
 
-    def add_run(self, session: Session, first_seq: int, digests: bytes, answer: bytes) -> None:
+    def add_run(self, session: Session, first_seq: int, digests: bytes, answer: bytes, element_bytes: int = 0) -> None:
         """Add a range of saved replies to a session."""
         share = mixed(session.session_id, first_seq, crc32(digests), crc32(answer))
-        run = SavedReplyRange(first_seq, digests, answer, share)
+        run = SavedReplyRange(first_seq, digests, answer, share, element_bytes)
+        session.element_bytes += element_bytes
         session.runs.append(run)
         session.top = max(session.top, run.last_seq)
         session.answer_bytes += run.size_bytes
@@ -400,12 +418,14 @@ class Sessions:
             gone = answers.pop(seq)
             size = len(gone.answer)
             session.answer_bytes -= size
+            session.element_bytes -= gone.element_bytes
             self.size_bytes -= ANSWER_OVERHEAD_BYTES + size
             self._digest_sum -= gone.share
         runs = session.runs
         while runs and runs[0].last_seq <= ack:
             run = runs.popleft()
             session.answer_bytes -= run.size_bytes
+            session.element_bytes -= run.element_bytes
             self.size_bytes -= ANSWER_OVERHEAD_BYTES + run.size_bytes
             self._digest_sum -= run.share
         session.ack = ack

@@ -308,7 +308,9 @@ class RecordTable:
         headers = pack_headers(columns, digests, self.deadlines.open_run())
         for key, header, value in zip(keys, headers, values, strict=True):
             dicts[crc32(key[SHARED]) & BUCKET_MASK][key] = (
-                header + value if len(value) <= COPIED_BYTES_MAX else LargeRecord(header, value)
+                header + value
+                if type(value) is bytes and len(value) <= COPIED_BYTES_MAX
+                else LargeRecord(header, value)
             )
         self.ordered.append_sorted(self.flushed.load(keys, columns))
         self.digest_sum += sum(digests)

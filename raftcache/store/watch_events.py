@@ -15,7 +15,7 @@ from itertools import groupby
 from typing import Final
 
 from .keyspace import Keyspace
-from .records import LARGE_VALUE_BYTES, Change, Record, Span, prefix_end
+from .records import LARGE_VALUE_BYTES, Change, Record, Span, prefix_end, summarized
 from .results import Event, Failure, Watch, WatchResult
 
 EVENTS_BYTES_MAX: Final = 1024 * 1024
@@ -132,7 +132,8 @@ class EventFeed:
         found: list[_AppliedChange] = []
         for change in reversed(changes_of(changes, watch.key, is_prefix=watch.is_prefix)):
             key = change.key
-            found.append((change, after_of[key] if key in after_of else get(key)))
+            after = after_of[key] if key in after_of else get(key)
+            found.append((change, after and summarized(after)))
             after_of[key] = change.before
         found.reverse()
         return _cut(found, self.store_rev + 1, prev=watch.prev)
@@ -206,13 +207,13 @@ def _size(change: Change, after: Record | None, *, prev: bool) -> int:
 def _event(
     change: Change, after: Record | None, *, prev: bool, omitted: bool, is_last: bool
 ) -> Event:
-    before = change.before
+    old = None if change.before is None else change.before.value
+    new = None if after is None else after.value
+    shown = old if prev and isinstance(old, bytes) else None
+    is_omitted = (prev or omitted) and shown is not old
+    kind = KINDS[change.kind]
+    if new is None or isinstance(new, bytes):
+        return Event(kind, change.rev, change.key, new, shown, is_omitted, is_last)
     return Event(
-        KINDS[change.kind],
-        change.rev,
-        change.key,
-        None if after is None else after.value,
-        before.value if prev and before is not None else None,
-        omitted and before is not None,
-        is_last,
+        kind, change.rev, change.key, None, shown, is_omitted, is_last, new.type, new.length
     )

@@ -28,7 +28,7 @@ from .commands import (
     Touch,
 )
 from .context import REWRITTEN_BYTES_MAX, ExecutionContext, Handler
-from .records import COPIED_BYTES_MAX, EVICT, UNIX_TIME, Record
+from .records import COPIED_BYTES_MAX, EVICT, UNIX_TIME, Record, Value
 from .results import (
     AppendResult,
     CopyResult,
@@ -40,6 +40,7 @@ from .results import (
     IncrResult,
     SetResult,
     SingleResult,
+    wrong_type,
 )
 
 _INTEGERS: Final = range(INT64_MIN, INT64_MAX + 1)
@@ -68,6 +69,8 @@ def set_value(
     key = command.key
     view = context.view
     before = view.get(key)
+    if command.prev and before is not None and not isinstance(before.value, bytes):
+        return wrong_type(before.value.type)
     if command.if_mod_rev is not None or command.if_value is not None:
         conflict = _conflict(context, before, command.if_mod_rev, command.if_value)
         if conflict is not None:
@@ -110,6 +113,8 @@ def set_keeping_ttl(context: ExecutionContext, command: SetKeepingTtl) -> Single
 def delete(context: ExecutionContext, command: Delete) -> SingleResult:
     """Remove a key if the conditions hold."""
     before = context.view.get(command.key)
+    if command.prev and before is not None and not isinstance(before.value, bytes):
+        return wrong_type(before.value.type)
     if command.if_mod_rev is not None or command.if_value is not None:
         conflict = _conflict(context, before, command.if_mod_rev, command.if_value)
         if conflict is not None:
@@ -125,6 +130,7 @@ def delete(context: ExecutionContext, command: Delete) -> SingleResult:
 def _previous(context: ExecutionContext, before: Record | None) -> tuple[bytes | None, bool, bool]:
     """Return ``prev``, ``has_prev`` and ``prev_omitted`` for a result that is to contain them."""
     prev = None if before is None else before.value
+    assert prev is None or isinstance(prev, bytes), "a collection was refused"
     return (prev, True, False) if context.fits_reply(prev) else (None, False, True)
 
 
@@ -141,12 +147,13 @@ def _conflict(
     else:
         return None
     now = "does not exist" if before is None else f"has mod_rev {mod_rev}"
-    fits = context.fits_reply(value)
+    string = value if isinstance(value, bytes) else None
+    fits = string is value and context.fits_reply(string)
     return Failure(
         "conflict",
         f"{unmet}, but the key {now}: nothing was changed; read the key again and decide again",
         mod_rev=mod_rev,
-        value=value if fits else None,
+        value=string if fits else None,
         value_omitted=not fits,
     )
 
@@ -157,7 +164,10 @@ def increment(
     """Add to the integer under a key; a key that this creates gets the deadline."""
     key = command.key
     before = context.view.get(key)
-    number = 0 if before is None else _integer_in(context, before.value)
+    old = b"0" if before is None else before.value
+    if not isinstance(old, bytes):
+        return wrong_type(old.type)
+    number = _integer_in(context, old)
     if number is None or (type(command) is IncrStrictly and number not in _INTEGERS):
         return Failure(
             "wrong_type", "`incr` needs a value that is a decimal integer, such as 0 or -17"
@@ -180,7 +190,7 @@ def _integer_in(context: ExecutionContext, value: bytes) -> int | None:
 
 
 def replace_value(
-    context: ExecutionContext, key: bytes, value: bytes, before: Record | None, deadline_ms: int = 0
+    context: ExecutionContext, key: bytes, value: Value, before: Record | None, deadline_ms: int = 0
 ) -> Record:
     """Store a value without changing when the key ends; a new key gets the deadline."""
     put = context.view.put
@@ -199,6 +209,8 @@ def append(context: ExecutionContext, command: Append) -> SingleResult:
     before = context.view.get(command.key)
     part = command.value
     old = b"" if before is None else before.value
+    if not isinstance(old, bytes):
+        return wrong_type(old.type)
     if command.offset is not None and not part:
         return AppendResult(len(old))
     start = len(old) if command.offset is None else command.offset
@@ -220,7 +232,10 @@ def append(context: ExecutionContext, command: Append) -> SingleResult:
 def increment_float(context: ExecutionContext, command: IncrFloat) -> SingleResult:
     """Add to the decimal number under a key."""
     before = context.view.get(command.key)
-    number = long_double.parse(b"0" if before is None else before.value)
+    old = b"0" if before is None else before.value
+    if not isinstance(old, bytes):
+        return wrong_type(old.type)
+    number = long_double.parse(old)
     by = long_double.parse(command.by)
     if number is None or by is None:
         what = "the value" if number is None else "`by`"
@@ -240,7 +255,8 @@ def copy(context: ExecutionContext, command: Copy) -> SingleResult:
     if source is None or (before is not None and not command.replace):
         return CopyResult(copied=False, found=source is not None)
     if key != target:
-        if not command.move and not context.charge_rewrite(len(source.value)):
+        is_shared = command.move or not isinstance(source.value, bytes)
+        if not is_shared and not context.charge_rewrite(len(source.value)):
             return _REWRITE_TOO_LARGE
         view.put(target, source.value, before, source.deadline_ms, ttl_ms=source.ttl_ms)
         if command.move:

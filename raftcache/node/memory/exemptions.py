@@ -1,8 +1,8 @@
 """Defines which writes need no room, so that there is a way out of a full cache or a full disk.
 
-These are writes that store no value, those that take a lock or claim a job, and transactions that
-free at least as much as they add. In memory, locks are limited by their reserve (``quota``), and a
-failed job may get back the state that it had before it was set aside.
+These are writes that store no value, those that take a lock, claim a job or move an element, and
+transactions that free at least as much as they add. In memory, the second kind is limited by the
+reserve (``quota``), and a failed job may get back the state that it had before it was set aside.
 """
 
 from collections.abc import Iterator
@@ -11,7 +11,9 @@ from typing import Any, Final
 from ...common.job_keys import DATA, JOBS, job_key, parse_key, parse_state
 from ...common.progress import with_progress
 from ...store.commands import (
+    ON_COLLECTIONS,
     ClaimJob,
+    CollectionMove,
     Copy,
     Delete,
     DeleteRange,
@@ -34,7 +36,7 @@ LOCK_VALUE_BYTES_MAX: Final = 1024
 """A bound key with a longer value is data, and no lock."""
 
 _DELETING: Final = frozenset({Delete, DeleteRange, DeleteUnbound, Flush})
-_ATOMIC: Final = frozenset({Txn, Group, Copy})
+_ATOMIC: Final = frozenset({Txn, Group, Copy, *ON_COLLECTIONS})
 
 
 def needs_disk_space(command: Any, store: StateMachine) -> bool:
@@ -110,7 +112,7 @@ def _is_state_of_job(op: Any, store: StateMachine) -> bool:
 
 
 def _is_lock(op: Any) -> bool:
-    if type(op) is ClaimJob:
+    if type(op) in {ClaimJob, CollectionMove}:
         return True
     if type(op) is SetWithOptions:
         return op.session is not None and len(op.value) <= LOCK_VALUE_BYTES_MAX

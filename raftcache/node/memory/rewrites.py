@@ -3,6 +3,8 @@
 The store does not have those yet if earlier commands of the same request, of the same entry or of
 an entry that is not applied write them. So the lengths of values are followed through these
 commands. Conditions and deletions are ignored: an estimate may be too high.
+
+The copy of a collection shares its pages, so it rewrites nothing, but counts with its whole size.
 """
 
 import re
@@ -13,7 +15,8 @@ import msgspec
 
 from ...common.progress import with_progress
 from ...limits import INT64_MIN
-from ...store.commands import Append, Copy, IncrFloat, Memory
+from ...store.collections.execute import growth
+from ...store.commands import Append, CollectionWrite, Copy, IncrFloat, Memory
 from ...store.long_double import TEXT_BYTES_MAX
 
 SUM_WEIGHT: Final = 8
@@ -33,6 +36,12 @@ class Lengths(msgspec.Struct):
     appended: dict[bytes, int] = {}
     unknown: set[bytes] = set()
     """The keys whose new value may stand for a long number, as ``1e4900`` does."""
+    grown: dict[bytes, int] = {}
+    """The most that is added to the collection of each key."""
+
+    def grow(self, key: bytes, size: int) -> None:
+        """Record that the collection of a key may grow by this much."""
+        self.grown[key] = self.grown.get(key, 0) + size
 
     def write(self, key: bytes, length: int) -> None:
         """Record that a key may get a value of this length."""
@@ -46,6 +55,8 @@ class Lengths(msgspec.Struct):
                 self.unknown.add(op.key)
         elif hasattr(op, "by"):
             self.write(op.key, TEXT_BYTES_MAX if type(op) is IncrFloat else len(str(INT64_MIN)))
+        elif type(op) is CollectionWrite:
+            self.grow(op.key, growth(op.type, op.action))
 
     def after(self, key: bytes, length: int) -> int:
         """Return the most length of a value after the entry, from its length before."""
@@ -62,6 +73,8 @@ class Lengths(msgspec.Struct):
             self.write(key, length)
         for key, length in later.appended.items():
             self.appended[key] = self.appended.get(key, 0) + length
+        for key, size in later.grown.items():
+            self.grow(key, size)
         self.unknown |= later.unknown
 
 
@@ -115,10 +128,18 @@ class Rewrites:
         self.size_bytes += length
         self.lengths.write(op.target, length)
         source = self._store.find(op.key)
-        if source is not None:
-            self.more_growth += length - len(source.value)
-        elif any(op.key in lengths.written or op.key in lengths.appended for lengths in self._all):
+        stored = 0 if source is None else len(source.value)
+        grown = sum([lengths.grown.get(op.key, 0) for lengths in self._all])
+        self.more_growth += 0 if op.move else grown
+        if source is not None and not isinstance(source.value, bytes):
+            self.more_growth += length
+            grown += stored
+        elif source is not None:
+            self.more_growth += length - stored
+        elif grown or any(op.key in each.written or op.key in each.appended for each in self._all):
             self.more_growth += self._store.record_bytes(op.target, length, timed=True)
+        if grown:
+            self.lengths.grow(op.target, grown)
 
     @property
     def _all(self) -> list[Lengths]:
@@ -127,7 +148,7 @@ class Rewrites:
     def _length(self, key: bytes) -> int:
         if key not in self._before:
             record = self._store.find(key)
-            length = 0 if record is None else len(record.value)
+            length = len(record.value) if record and isinstance(record.value, bytes) else 0
             for lengths in self._earlier:
                 length = lengths.after(key, length)
             self._before[key] = length

@@ -9,15 +9,15 @@ from typing import Any, Final
 
 from ...raft.types import Index, Term
 from ...store.commands import READS, Batch, IdempotentBatch, IdempotentCommand
-from ...store.results import Failure, ReplyNotKept
+from ...store.results import CollectionResult, Failure, ReplyNotKept
 from ..messages.pending import Pending, RequestGroup
 
 REMEMBERED_WRITES_MAX = 100_000
 """How many writes the remembered batches may have. If the last batches of all clients don't fit,
 each one is forgotten just before it is repeated."""
 
-_TEMPORARY: Final = frozenset({Failure, ReplyNotKept})
-"""Results that can differ when the batch is repeated."""
+_NOT_REMEMBERED: Final = frozenset({Failure, ReplyNotKept, CollectionResult})
+"""Results that can differ when the batch is repeated, or can be large."""
 
 
 def idempotency_key_of(command: Any) -> Hashable | None:
@@ -180,7 +180,7 @@ class AppliedBatches:
 
     def add(self, command: Any, result: Any) -> None:
         """Remember the result of a command that is applied, if it is a numbered batch."""
-        if type(command) is not IdempotentBatch or _TEMPORARY & {*map(type, result.results)}:
+        if type(command) is not IdempotentBatch or _NOT_REMEMBERED & {*map(type, result.results)}:
             return
         key = idempotency_key_of(command)
         if key in self._results:

@@ -9,7 +9,7 @@
   state.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from operator import itemgetter
 from typing import NoReturn
 
@@ -17,7 +17,8 @@ import msgspec
 
 from ...limits import SESSION_TTL_MS_MAX
 from ..records import DIGEST_BYTES
-from ..session_replies import SavedReply, SavedReplyRange, Session, decode_answer, decode_run
+from ..results import Result
+from ..session_replies import SavedReply, SavedReplyRange, Session, decode_answer, decode_run, has_elements
 from ..sessions import WINDOW, Sessions
 from .format import SessionRow, SessionRows
 
@@ -193,23 +194,25 @@ class SessionLoader:
             # The beginning of a range may be acknowledged.
             if seq <= self._last_seq or not session.ack < last_seq <= session.ack + WINDOW:
                 self._refuse("its answers are not in order, or outside of the window")
-            if not _is_answer(answer, digest):
+            results = _results_in(answer, digest)
+            if results is None:
                 self._refuse("it holds an answer that is unreadable")
             self._last_seq = last_seq
             if isinstance(digest, bytes):
-                self._sessions.add_run(session, seq, digest, answer)
+                size = len(digest) + len(answer) if has_elements(results) else 0
+                self._sessions.add_run(session, seq, digest, answer, size)
             else:
-                self._sessions.add_answer(session, seq, digest, answer)
+                size = len(answer) if has_elements(results) else 0
+                self._sessions.add_answer(session, seq, digest, answer, size)
 
 
-def _is_answer(answer: bytes, digest: int | bytes) -> bool:
-    """Return whether these bytes can be the saved reply of a mutation, or of a range of them."""
+def _results_in(answer: bytes, digest: int | bytes) -> Sequence[Result] | None:
+    """Return the results in the saved reply of a mutation or a range; None: it can't be one."""
     try:
         if isinstance(digest, bytes):
             count, rest = divmod(len(digest), DIGEST_BYTES)
-            return not rest and count == len(decode_run(answer))
-        if answer:
-            decode_answer(answer)
+            results = decode_run(answer)
+            return results if not rest and count == len(results) else None
+        return [decode_answer(answer)] if answer else []
     except (msgspec.DecodeError, RecursionError, UnicodeDecodeError):
-        return False
-    return True
+        return None

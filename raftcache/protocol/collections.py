@@ -1,0 +1,134 @@
+"""Converts the requests on collections to commands and queries.
+
+An action is the same array in a request as in the log. In JSON, its bytes are base64.
+"""
+
+from collections.abc import Callable
+from typing import Any, Final
+
+import msgspec
+from msgspec import UNSET
+
+from ..operations import HELD_PREFIX, CollectionReadWire, CollectionWire
+from ..store.collections.actions import (
+    AddEntry,
+    CollectionType,
+    Increment,
+    Insert,
+    Pop,
+    Push,
+    Put,
+    PutScores,
+    ReadAction,
+    Remove,
+    Replace,
+    WriteAction,
+)
+from ..store.collections.execute import check
+from ..store.collections.outcome import RefusedActionError
+from ..store.commands import (
+    CollectionMove,
+    CollectionPop,
+    CollectionRead,
+    CollectionReturn,
+    CollectionWrite,
+)
+from .fields import key_of, operations_of, revision_of
+from .refusals import FieldError
+from .schema import UNDECODABLE
+
+_DECODERS: Final = {
+    (writes, json): (msgspec.json if json else msgspec.msgpack)
+    .Decoder(WriteAction if writes else ReadAction)
+    .decode
+    for writes in (False, True)
+    for json in (False, True)
+}
+_STORED: Final[dict[type, Callable[[Any], list[bytes]]]] = {
+    Push: lambda action: action.elements,
+    Put: lambda action: action.members + action.values,
+    PutScores: lambda action: action.members,
+    Increment: lambda action: [action.member],
+    Replace: lambda action: [action.element],
+    Insert: lambda action: [action.element],
+    AddEntry: lambda action: [action.value],
+}
+"""The bytes that an action stores. Each is limited like a string."""
+
+
+def collection_read(wire: CollectionReadWire[Any, Any], *, json: bool) -> CollectionRead:
+    """Return the query of a ``collection_read``."""
+    key = key_of(wire.key, json=json)
+    action = _action(wire.action, wire.type, writes=False, json=json)
+    reader = None if wire.reader is UNSET else wire.reader
+    mod_rev = revision_of(wire.mod_rev, json=json, name="mod_rev")
+    return CollectionRead(key, wire.type, action, reader, mod_rev, wire.last)
+
+
+def collection_write(
+    wire: CollectionWire[Any, Any],
+    session: int | None,
+    check_length: Callable[[bytes], object],
+    *,
+    json: bool,
+) -> CollectionWrite | CollectionReturn:
+    """Return the command of a ``collection``. ``check_length`` gets its longest element."""
+    key = key_of(wire.key, json=json)
+    if wire.give_back:
+        if wire.action is not UNSET:
+            raise FieldError("bad_request", "`give_back` excludes `action`")
+        return CollectionReturn(_held_key(key, "key"))
+    if wire.action is UNSET or wire.type is UNSET:
+        raise FieldError("bad_request", "`collection` needs `type` and `action`")
+    action = _action(wire.action, wire.type, writes=True, json=json)
+    if stored := _STORED.get(type(action)):
+        check_length(max(stored(action), key=len, default=b""))
+    if wire.others is not UNSET or wire.hold is not UNSET:
+        return _pop(wire, CollectionWrite(key, wire.type, action, wire.quiet), session, json=json)
+    if wire.target is UNSET:
+        return CollectionWrite(key, wire.type, action, wire.quiet)
+    is_of_list = wire.type == "list" and type(action) is Pop and action.count == 1
+    is_of_set = wire.type == "set" and type(action) is Remove and len(action.members) == 1
+    if not ((is_of_list and action.returns) or is_of_set):
+        message = "`target` needs an action that pops one element of a list, or removes one of a set"
+        raise FieldError("bad_request", message)
+    target = key_of(wire.target, json=json, name="target")
+    return CollectionMove(key, wire.type, action, wire.quiet, target, wire.left)
+
+
+def _pop(
+    wire: CollectionWire[Any, Any], write: CollectionWrite, session: int | None, *, json: bool
+) -> CollectionPop:
+    action = write.action
+    is_pop = type(action) is Pop and action.returns and write.type in {"list", "zset"}
+    if not is_pop or wire.target is not UNSET:
+        message = "`others` and `hold` need a pop from a list or a sorted set, without `target`"
+        raise FieldError("bad_request", message)
+    raws = operations_of(wire.others, json=json, name="others")
+    others = tuple([key_of(raw, json=json, name="others") for raw in raws])
+    fields = write.key, write.type, action, write.quiet, others
+    if wire.hold is UNSET:
+        return CollectionPop(*fields, None, 0, False)
+    if session is None:
+        raise FieldError("bad_request", "`hold` needs `session`: the session that owns the key")
+    hold = _held_key(key_of(wire.hold, json=json, name="hold"), "hold")
+    return CollectionPop(*fields, hold, session, wire.drop)
+
+
+def _held_key(key: bytes, name: str) -> bytes:
+    if not key.startswith(HELD_PREFIX):
+        raise FieldError("bad_request", f"`{name}` must begin with {HELD_PREFIX.decode()}")
+    return key
+
+
+def _action(raw: msgspec.Raw, kind: CollectionType | None, *, writes: bool, json: bool) -> Any:
+    try:
+        action = _DECODERS[writes, json](raw)
+        check(kind, action)
+    except UNDECODABLE as error:
+        what = "changes" if writes else "reads"
+        message = f"`action` must be an action that {what} a collection: {error}"
+        raise FieldError("bad_request", message) from None
+    except RefusedActionError as refused:
+        raise FieldError(refused.code, f"`action`: {refused}") from None
+    return action

@@ -1,0 +1,40 @@
+"""Limits the elements in the results of writes, which sessions must always save.
+
+A session that has too many gets no more until it acknowledges them, and neither does a batch that
+has returned too many. The rest of that batch is refused too, so that the client can send it again
+in the same order. A group or a transaction is refused only as a whole.
+
+All limits are part of version 7 of the commands.
+"""
+
+from typing import Any, Final
+
+from .commands import IdempotentCommand
+from .context import ExecutionContext
+from .results import Failure
+
+RESULT_BYTES_MAX: Final = 16 * 1024 * 1024
+"""The elements in the result of one operation, group or transaction, unless there is only one."""
+BATCH_BYTES_MAX: Final = 4 * 1024 * 1024
+"""After results with elements of this size, a batch executes no other operation on a collection."""
+REPEATED_BYTES_MAX: Final = 2 * RESULT_BYTES_MAX
+"""How much of the saved results one command may return: more than a session can have."""
+
+RESULTS_FULL: Final = Failure(
+    "results_full",
+    "too many elements of earlier results are not acknowledged yet: nothing was changed; raise "
+    "`ack`, and send this operation again with a new `seq`",
+)
+
+
+def refuse_rest(context: ExecutionContext) -> Failure:
+    """Return the refusal of an operation, and let the rest of its batch get the same."""
+    if context.is_in_batch:
+        # A write with a number still goes to its session, which may have its result or saves this.
+        once = {IdempotentCommand: context.handlers[IdempotentCommand]}
+        context.handlers = dict.fromkeys(context.handlers, _refuse) | once
+    return RESULTS_FULL
+
+
+def _refuse(_context: ExecutionContext, _op: Any) -> Failure:
+    return RESULTS_FULL
