@@ -10,21 +10,8 @@ import msgspec
 from msgspec import UNSET
 
 from ..operations import HELD_PREFIX, CollectionReadWire, CollectionWire
-from ..store.collections.actions import (
-    AddEntry,
-    CollectionType,
-    Increment,
-    Insert,
-    Pop,
-    Push,
-    Put,
-    PutScores,
-    ReadAction,
-    Remove,
-    Replace,
-    WriteAction,
-)
-from ..store.collections.execute import check
+from ..store.collections.actions import CollectionType, Pop, ReadAction, Remove, WriteAction
+from ..store.collections.execute import check, stored_items
 from ..store.collections.outcome import RefusedActionError
 from ..store.commands import (
     CollectionMove,
@@ -44,16 +31,6 @@ _DECODERS: Final = {
     for writes in (False, True)
     for json in (False, True)
 }
-_STORED: Final[dict[type, Callable[[Any], list[bytes]]]] = {
-    Push: lambda action: action.elements,
-    Put: lambda action: action.members + action.values,
-    PutScores: lambda action: action.members,
-    Increment: lambda action: [action.member],
-    Replace: lambda action: [action.element],
-    Insert: lambda action: [action.element],
-    AddEntry: lambda action: [action.value],
-}
-"""The bytes that an action stores. Each is limited like a string."""
 
 
 def collection_read(wire: CollectionReadWire[Any, Any], *, json: bool) -> CollectionRead:
@@ -81,8 +58,8 @@ def collection_write(
     if wire.action is UNSET or wire.type is UNSET:
         raise FieldError("bad_request", "`collection` needs `type` and `action`")
     action = _action(wire.action, wire.type, writes=True, json=json)
-    if stored := _STORED.get(type(action)):
-        check_length(max(stored(action), key=len, default=b""))
+    for items in filter(None, stored_items(action)):
+        check_length(max(items, key=len))
     if wire.others is not UNSET or wire.hold is not UNSET:
         return _pop(wire, CollectionWrite(key, wire.type, action, wire.quiet), session, json=json)
     if wire.target is UNSET:
@@ -90,7 +67,9 @@ def collection_write(
     is_of_list = wire.type == "list" and type(action) is Pop and action.count == 1
     is_of_set = wire.type == "set" and type(action) is Remove and len(action.members) == 1
     if not ((is_of_list and action.returns) or is_of_set):
-        message = "`target` needs an action that pops one element of a list, or removes one of a set"
+        message = (
+            "`target` needs an action that pops one element of a list, or removes one of a set"
+        )
         raise FieldError("bad_request", message)
     target = key_of(wire.target, json=json, name="target")
     return CollectionMove(key, wire.type, action, wire.quiet, target, wire.left)

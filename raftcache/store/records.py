@@ -94,7 +94,7 @@ class CollectionSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     def __len__(self) -> int:
         """Return its size in the history; part of version 7."""
-        return 24
+        return 32
 
 
 Value: TypeAlias = bytes | Collection | CollectionSummary

@@ -12,7 +12,15 @@ from typing import Final
 import msgspec
 
 from .records import DIGEST_BYTES, MASK, unpack_digests
-from .results import BatchResult, CollectionResult, Failure, ReplyNotKept, Result, SingleResult, TxnResult
+from .results import (
+    BatchResult,
+    CollectionResult,
+    Failure,
+    ReplyNotKept,
+    Result,
+    SingleResult,
+    TxnResult,
+)
 
 BINDER_BYTES: Final = 150
 """The size of a session with bound keys, counted as data,"""

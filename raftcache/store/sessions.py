@@ -385,7 +385,9 @@ class Sessions:
         self._digest_sum = (self._digest_sum + share - session.share) & MASK
         session.share = share
 
-    def add_answer(self, session: Session, seq: int, digest: int, answer: bytes, element_bytes: int = 0) -> None:
+    def add_answer(
+        self, session: Session, seq: int, digest: int, answer: bytes, element_bytes: int = 0
+    ) -> None:
         """Add a saved reply to a session."""
         share = mixed(session.session_id, seq, digest, crc32(answer))
         session.answers[seq] = SavedReply(digest, answer, share, element_bytes)
@@ -395,7 +397,14 @@ class Sessions:
         self.size_bytes += ANSWER_OVERHEAD_BYTES + len(answer)
         self._digest_sum = (self._digest_sum + share) & MASK
 
-    def add_run(self, session: Session, first_seq: int, digests: bytes, answer: bytes, element_bytes: int = 0) -> None:
+    def add_run(
+        self,
+        session: Session,
+        first_seq: int,
+        digests: bytes,
+        answer: bytes,
+        element_bytes: int = 0,
+    ) -> None:
         """Add a range of saved replies to a session."""
         share = mixed(session.session_id, first_seq, crc32(digests), crc32(answer))
         run = SavedReplyRange(first_seq, digests, answer, share, element_bytes)

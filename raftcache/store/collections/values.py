@@ -27,6 +27,13 @@ class Collection(msgspec.Struct, frozen=True, gc=False):
     by_score: Node | None = None
     last_id: bytes | None = None
 
+    def __len__(self) -> int:
+        """Return the memory, so that ``len`` is the size in bytes of any value of a record."""
+        root, by_score = self.root, self.by_score
+        if root is None:
+            return COLLECTION_BYTES
+        return COLLECTION_BYTES + root.size + (0 if by_score is None else by_score.size)
+
     @property
     def length(self) -> int:
         """The number of elements."""
@@ -52,10 +59,7 @@ class Collection(msgspec.Struct, frozen=True, gc=False):
     @property
     def size(self) -> int:
         """The memory, in bytes."""
-        size = COLLECTION_BYTES
-        for root in self.trees:
-            size += root.size
-        return size
+        return len(self)
 
     @property
     def digest(self) -> int:

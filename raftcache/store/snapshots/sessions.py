@@ -18,7 +18,14 @@ import msgspec
 from ...limits import SESSION_TTL_MS_MAX
 from ..records import DIGEST_BYTES
 from ..results import Result
-from ..session_replies import SavedReply, SavedReplyRange, Session, decode_answer, decode_run, has_elements
+from ..session_replies import (
+    SavedReply,
+    SavedReplyRange,
+    Session,
+    decode_answer,
+    decode_run,
+    has_elements,
+)
 from ..sessions import WINDOW, Sessions
 from .format import SessionRow, SessionRows
 
