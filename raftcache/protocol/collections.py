@@ -79,13 +79,13 @@ def _pop(
     wire: CollectionWire[Any, Any], write: CollectionWrite, session: int | None, *, json: bool
 ) -> CollectionPop:
     action = write.action
-    is_pop = type(action) is Pop and action.returns and write.type in {"list", "zset"}
+    is_pop = type(action) is Pop and action.returns and write.collection_type in {"list", "zset"}
     if not is_pop or wire.target is not UNSET:
         message = "`others` and `hold` need a pop from a list or a sorted set, without `target`"
         raise FieldError("bad_request", message)
     raws = operations_of(wire.others, json=json, name="others")
     others = tuple([key_of(raw, json=json, name="others") for raw in raws])
-    fields = write.key, write.type, action, write.quiet, others
+    fields = write.key, write.collection_type, action, write.quiet, others
     if wire.hold is UNSET:
         return CollectionPop(*fields, None, 0, False)
     if session is None:

@@ -92,7 +92,7 @@ def _read(context: ExecutionContext, query: CollectionRead) -> SingleResult:
         room = _room(context)
     if room <= 0:
         return _READ_TOO_LARGE
-    _, outcome = execute(query.type, collection, query.action, room)
+    _, outcome = execute(query.collection_type, collection, query.action, room)
     context.element_bytes += result_bytes(outcome)
     if reader is None:
         return _READ_TOO_LARGE if outcome.more else CollectionResult(outcome, mod_rev)
@@ -122,18 +122,20 @@ def _collection_to_read(
     stats.hits += counts
     if (record.deadline_ms or stats.reports_all_reads) and stats.on_read is not None:
         stats.on_read(query.key, record)
-    return _collection_of(record, query.type), mod_rev
+    return _collection_of(record, query.collection_type), mod_rev
 
 
 def _write(context: ExecutionContext, command: CollectionWrite) -> SingleResult:
     before = context.view.get(command.key)
-    after, outcome = execute(command.type, _collection_of(before, command.type), command.action)
+    after, outcome = execute(
+        command.collection_type, _collection_of(before, command.collection_type), command.action
+    )
     outcome = _returned(context, command, outcome)
     return CollectionResult(outcome, _store(context, command.key, after, before))
 
 
 def _move(context: ExecutionContext, command: CollectionMove) -> SingleResult:
-    key, target, kind, action = command.key, command.target, command.type, command.action
+    key, target, kind, action = command.key, command.target, command.collection_type, command.action
     before = context.view.get(key)
     source = _collection_of(before, kind)
     rest, outcome = execute(kind, source, action)
@@ -162,7 +164,9 @@ def _pop(context: ExecutionContext, command: CollectionPop) -> SingleResult:
     position = next((position for position, key in enumerate(keys) if view.get(key)), 0)
     key = keys[position]
     before = view.get(key)
-    after, outcome = execute(command.type, _collection_of(before, command.type), command.action)
+    after, outcome = execute(
+        command.collection_type, _collection_of(before, command.collection_type), command.action
+    )
     if command.hold is None or before is None or not outcome.members:
         returned = _returned(context, command, outcome)
         return CollectionResult(returned, _store(context, key, after, before), position)
@@ -173,7 +177,9 @@ def _pop(context: ExecutionContext, command: CollectionPop) -> SingleResult:
     assert isinstance(command.action, Pop), "only such a pop was accepted with `hold`"
     scores = [score for score in outcome.scores or () if score is not None]
     lifetime = before.deadline_ms, before.ttl_ms
-    origin = Origin(key, command.type, command.action.last, scores, *lifetime, command.drop)
+    origin = Origin(
+        key, command.collection_type, command.action.last, scores, *lifetime, command.drop
+    )
     held = held_list(origin, outcome.members)
     returned = _returned(context, command, outcome)
     view.put(command.hold, held, None, session=command.session)

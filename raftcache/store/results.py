@@ -156,7 +156,7 @@ class StatResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=18)
 class CollectionStatResult(StatResult, frozen=True, tag=23):
     """The same for a collection: ``size`` is its memory, and ``length`` counts its elements."""
 
-    type: CollectionType = "list"
+    collection_type: CollectionType = "list"
     length: int = 0
 
 

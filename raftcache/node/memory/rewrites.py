@@ -56,7 +56,7 @@ class Lengths(msgspec.Struct):
         elif hasattr(op, "by"):
             self.write(op.key, TEXT_BYTES_MAX if type(op) is IncrFloat else len(str(INT64_MIN)))
         elif type(op) is CollectionWrite:
-            self.grow(op.key, growth(op.type, op.action))
+            self.grow(op.key, growth(op.collection_type, op.action))
 
     def after(self, key: bytes, length: int) -> int:
         """Return the most length of a value after the entry, from its length before."""

@@ -15,6 +15,7 @@ from tests.support.simulated_nodes import elected
 
 READING = {"get", "stat", "range", "next_job", "watch", "ping", "status", "members", "hash"}
 READING |= {"redis_cursor", "redis_script", "redis_list", "redis_restore", "inspect"}
+READING |= {"collection_read"}
 WRITING = {"set", "delete", "delete_range", "incr", "expire", "batch", "txn", "group"}
 WRITING |= {
     "incr_float",
@@ -22,6 +23,7 @@ WRITING |= {
     "copy",
     "set_deadline",
     "mark",
+    "collection",
     "claim_job",
     "redis_script_flush",
     "redis_hold",
