@@ -27,3 +27,8 @@ def counted(count: int, noun: str) -> str:
 def shorten(text: str) -> str:
     """Shorten a text for messages."""
     return text if len(text) <= 40 else text[:37] + "..."
+
+
+def describe_collection(kind: str, length: int) -> str:
+    """Return what is shown in the place of the value of a collection."""
+    return f"({kind} with {counted(length, 'element')})"

@@ -11,7 +11,7 @@ Errors of requests are divided first by whether the operation may have taken eff
     │   ├── NoLeader              no leader was known before the deadline
     │   ├── Conflict              a condition does not match; has ``mod_rev`` and ``value``
     │   ├── Fenced                the lock of the fence is no longer held
-    │   ├── WrongType             ``incr`` on a value that is not an integer
+    │   ├── WrongType             the key has a collection, or ``incr`` finds no integer
     │   ├── OutOfRange            the result does not fit in a signed 64-bit integer
     │   ├── WindowFull            ``seq`` is too far above ``ack``
     │   ├── Compacted             the revision is no longer in the history; has ``oldest``
@@ -136,7 +136,10 @@ class Fenced(DefiniteError):
 
 
 class WrongType(DefiniteError):
-    """``incr`` was applied to a value that is not an integer."""
+    """The key has a collection of the Redis gateway, or ``incr`` has found no integer.
+
+    For a collection, ``extra["type"]`` is its type, such as ``list``.
+    """
 
     code = "wrong_type"
 

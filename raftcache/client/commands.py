@@ -512,6 +512,9 @@ class Commands(
 
         With ``local``, any node answers from its own state without asking the leader. This is
         faster, but the value may be outdated.
+
+        Raises:
+            WrongType: The key has a collection of the Redis gateway.
         """
         read = (
             wire_format.value_of
@@ -555,6 +558,7 @@ class Commands(
         The range is all keys with ``prefix``, or all keys from ``start`` (inclusive) to ``end``
         (exclusive). To get the next page of the same snapshot, pass the last key of this page as
         ``after`` and its ``at_rev`` as ``at_rev``. With ``keys_only``, the values are empty.
+        Without it, the collections of the Redis gateway are left out.
         With ``reverse``, the last key comes first, and ``after`` continues with smaller keys.
         ``local`` has the same meaning as in :meth:`get`.
 

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from types import TracebackType
 from typing import Any, Final, Generic, Self, TypeVar, overload
 
-from ..errors import Conflict, DefiniteError, RequestError, TooLarge
+from ..errors import Conflict, DefiniteError, RequestError, TooLarge, WrongType
 from .requests.records import (
     Append,
     Copy,
@@ -84,6 +84,14 @@ class _Added(Deferred[bool]):
         super()._settle(outcome if isinstance(outcome, RequestError) else bool(outcome))
 
 
+class _Exists(Deferred[bool]):
+    """Whether a read has found a key, with a string or a collection."""
+
+    def _settle(self, outcome: Outcome) -> None:
+        has_failed = isinstance(outcome, RequestError) and not isinstance(outcome, WrongType)
+        super()._settle(outcome if has_failed else outcome is not None)
+
+
 class _Collected(Generic[V]):
     """The commands of a pipeline, in order, and their :class:`Deferred` results."""
 
@@ -110,7 +118,7 @@ class _Collected(Generic[V]):
 
     def exists(self, key: Text) -> Deferred[bool]:
         """Read a key. The result says whether it exists."""
-        return self._add(GetStored(key), Deferred(lambda record: record is not None))
+        return self._add(GetStored(key), _Exists())
 
     def ttl(self, key: Text) -> Deferred[float | None]:
         """Read a key. The result is its time to live, as :meth:`Client.ttl` returns it."""

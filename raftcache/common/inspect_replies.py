@@ -53,12 +53,15 @@ class Usage(msgspec.Struct):
             setattr(self, name, getattr(self, name) + getattr(other, name))
 
 
-class KeySize(msgspec.Struct, frozen=True):
+class KeySize(msgspec.Struct, frozen=True, omit_defaults=True):
     """The memory of a key. ``ttl_ms`` is None if it does not expire."""
 
     key: bytes
     size_bytes: int = msgspec.field(name="bytes")
     ttl_ms: int | None
+    type: str = "string"
+    length: int | None = None
+    """The number of elements of a collection."""
 
 
 class MemoryPage(msgspec.Struct, frozen=True):

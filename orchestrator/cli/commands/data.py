@@ -1,6 +1,7 @@
 """The commands for data: `get`, `set`, `keys` and others. A write is sent once, not repeated."""
 
 import itertools
+import math
 import os
 import re
 import sys
@@ -8,7 +9,7 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Any
 
-from raftcache.client import Copy, Incr, Record
+from raftcache.client import Copy, Incr, Item, Record
 from raftcache.client.requests.steps import REQUESTS
 from raftcache.client.watch import Cursor
 from raftcache.common.program import PROGRAM
@@ -16,7 +17,7 @@ from raftcache.limits import TTL_MS_MAX
 
 from ...admin.cluster import ClusterInfo
 from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient
-from ...display import counted
+from ...display import counted, describe_collection
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
 from ...units import parse_duration_ms
 from ..command import CommandCall, argument, command, exclusive, switch, to_seconds
@@ -247,10 +248,10 @@ def run_ttl(call: CommandCall) -> int:
         bin/cluster ttl token
     """
     with _client(call) as client:
-        record = client.get_record(_non_empty(call.options.key))
-    ttl_ms = _remaining_ms(record)
-    call.console.document(found=record is not None, ttl_ms=ttl_ms)
-    if record is None:
+        seconds = client.ttl(_non_empty(call.options.key))
+    ttl_ms = None if seconds is None or math.isinf(seconds) else round(seconds * 1_000)
+    call.console.document(found=seconds is not None, ttl_ms=ttl_ms)
+    if seconds is None:
         call.console.note("there is no such key")
         return EXIT_CHECK_FAILED
     call.console.say("never" if ttl_ms is None else f"{ttl_ms / 1_000:g}")
@@ -362,7 +363,7 @@ def run_copy(call: CommandCall) -> int:
     argument("prefix", metavar="PREFIX", nargs="?", default="", help="default: all keys"),
     argument("--limit", type=_integer(1, "from 1"), metavar="N", help="at most N keys"),
     exclusive(
-        switch("--values", help="print the values, too"),
+        switch("--values", help="print the values, too; of a collection, its type and length"),
         switch("--count", help="print only the number of keys"),
     ),
     _TIMEOUT,
@@ -395,13 +396,21 @@ def run_keys(call: CommandCall) -> None:
         pages = client.pages(prefix, limit=options.limit, keys_only=keys_only, notify=console.note)
         for item in itertools.chain.from_iterable(pages):
             if console.as_json:
-                fields = {name: getattr(item, name) for name in ("key", "value", *_REVISIONS)}
-                found.append(_for_json(fields) if options.values else as_json_value(item.key))
+                found.append(_item_for_json(item) if options.values else as_json_value(item.key))
+            elif options.values and item.length is not None:
+                console.say(f"{one_line(item.key)}  {describe_collection(item.type, item.length)}")
             elif options.values:
                 console.say(f"{one_line(item.key)}  {one_line(item.value)}")
             else:
                 console.say(one_line(item.key))
     console.document(keys=found, count=len(found))
+
+
+def _item_for_json(item: Item[bytes]) -> dict[str, Any]:
+    fields = {name: getattr(item, name) for name in ("key", "value", *_REVISIONS)}
+    if item.length is not None:
+        fields |= {"value": None, "type": item.type, "length": item.length}
+    return _for_json(fields)
 
 
 def _for_json(item: dict[str, Any]) -> dict[str, Any]:
@@ -484,6 +493,8 @@ class ChangePrinter:
         cells = [f"{rev:>{self._rev_width}}", kind, f"{key:<{self._key_width}}"]
         if event["value"] is not None:
             cells.append(one_line(event["value"], characters_max=_VALUE_CHARACTERS))
+        elif event.get("type"):
+            cells.append(describe_collection(event["type"], event["length"]))
         if self._prev:
             cells.append(self._console.paint(_before(event), "dim"))
         print("  ".join(cells).rstrip(), flush=True)

@@ -370,6 +370,9 @@ class Memory:
         entry = self._entries.get(key)
         if entry is None:
             return
+        if event["kind"] == "set" and value is None:  # A collection, whose read has to fail.
+            self._remove(key)
+            return
         if value is None:
             entry.expires = entry.report_by = math.inf
         elif entry.value is None or entry.expires < math.inf:

@@ -58,6 +58,13 @@ class Item(msgspec.Struct, Generic[V], frozen=True):
     """The remaining time to live in seconds when the key was read. None: it does not expire."""
     session: int = 0
     """The ID of the session with which the key is deleted. 0: the key is not bound to a session."""
+    type: str = "string"
+    """Otherwise it is a collection of the Redis gateway, which is listed only with ``keys_only``:
+    ``list``, ``hash``, ``set``, ``zset`` or ``stream``."""
+    length: int | None = None
+    """The number of elements of a collection."""
+    size: int | None = None
+    """The bytes that the elements of a collection take."""
 
     def __iter__(self) -> Iterator[Any]:
         """Yield the key and the value."""
@@ -99,7 +106,7 @@ class Event(msgspec.Struct, Generic[V], frozen=True):
     kind: Literal["set", "delete", "expire", "evict"]
     key: bytes
     value: V | None
-    """The new value if ``kind`` is "set", otherwise None."""
+    """The new value if ``kind`` is "set" and ``type`` is "string", otherwise None."""
     rev: int
     """The revision of the change. All changes of a transaction have the same revision."""
     prev: V | None = None
@@ -107,6 +114,10 @@ class Event(msgspec.Struct, Generic[V], frozen=True):
     is_last: bool = True
     """Whether this is the last event of its revision in this watch. A consumer that stores ``rev``
     only after such an event can resume from ``rev + 1`` without losing or repeating an event."""
+    type: str = "string"
+    """The type of the new value, as in :class:`Item`."""
+    length: int | None = None
+    """The new number of elements of a collection."""
 
 
 class Fence(msgspec.Struct, frozen=True):

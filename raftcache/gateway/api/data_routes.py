@@ -34,7 +34,9 @@ class KeysQuery(msgspec.Struct, frozen=True):
     prefix: Annotated[bytes, Meta(description="Only keys with this prefix.")] = b""
     after: Annotated[bytes, Meta(description="Only keys that are listed after this one.")] = b""
     limit: Annotated[int, Meta(ge=1, le=10_000, description="The maximum number of keys.")] = 1_000
-    values: Annotated[bool, Meta(description="Whether to return the values, too.")] = False
+    values: Annotated[
+        bool, Meta(description="Whether to return the values, too. Collections are then left out.")
+    ] = False
     reverse: Annotated[bool, Meta(description="Whether the last key comes first.")] = False
     at_rev: (
         Annotated[
@@ -63,6 +65,10 @@ class KeyItem(msgspec.Struct, frozen=True, omit_defaults=True):
     """The remaining time to live, if the key expires."""
     bound: bool = False
     """Whether the key is deleted when the session of a client ends."""
+    type: str = "string"
+    """For a collection of the Redis gateway: `list`, `hash`, `set`, `zset` or `stream`."""
+    length: int | None = None
+    """The number of elements of a collection."""
 
 
 class KeyPage(msgspec.Struct, frozen=True):
@@ -178,4 +184,5 @@ def _item(item: Item[bytes], *, with_value: bool) -> KeyItem:
     value = text_of(item.value) if with_value else UNSET
     ttl_ms = UNSET if item.ttl is None else round(item.ttl * 1_000)
     revisions = item.mod_rev, item.create_rev, item.key_version
-    return KeyItem(text_of(item.key), *revisions, value, ttl_ms, bound=bool(item.session))
+    is_bound = bool(item.session)
+    return KeyItem(text_of(item.key), *revisions, value, ttl_ms, is_bound, item.type, item.length)

@@ -10,7 +10,7 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import Meta
 
-from ...client import Item, Page
+from ...client import Item, Page, raw
 from ...common.inspect_replies import folder_of
 from ...limits import KEY_BYTES_MAX, SHORT_KEY_BYTES_MAX
 from ..api.context import Context
@@ -59,6 +59,9 @@ class FolderEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     mod_rev: int | None = None
     ttl_ms: int | None = None
     bound: bool = False
+    type: str = "string"
+    length: int | None = None
+    """The number of elements of a collection."""
 
 
 class FolderList(msgspec.Struct, frozen=True):
@@ -107,7 +110,7 @@ async def size(context: Context, call: RouteCall) -> FolderSize:
     size = 0
     for _ in range(PAGES):
         page = await read_page(context, prefix, after, PAGE_KEYS, values=True)
-        size += sum(len(item.value) for item in page.items)
+        size += sum(map(_size_of, page.items))
         after = page.items[-1].key if page.more else b""
         if not after or size >= VALUE_BYTES:
             break
@@ -118,7 +121,7 @@ async def key_size(context: Context, call: RouteCall) -> KeySize:
     """Return the size of the value of the key that equals the prefix."""
     key = checked_key(call.query.prefix)
     page = await read_page(context, key, b"", 1, values=True)
-    sizes = (len(item.value) for item in page.items if item.key == key)
+    sizes = (_size_of(item) for item in page.items if item.key == key)
     return KeySize(next(sizes, None))
 
 
@@ -156,7 +159,7 @@ async def _list(context: Context, prefix: bytes, after: bytes) -> tuple[list[Fol
                 return entries, after
             items = [*group]
             after = name
-            size = sum(len(item.value) for item in items) if values else None
+            size = sum(map(_size_of, items)) if values else None
             if not folder_of(prefix, name):
                 entries.append(_key_entry(items[0], size))
             elif page.more and items[-1] is page.items[-1]:
@@ -194,13 +197,22 @@ async def read_page(
     context: Context, prefix: bytes, after: bytes, limit: int, *, values: bool = False
 ) -> Page[bytes]:
     """Return the keys with a prefix that follow ``after``; empty: the first ones."""
-    requested = context.client.range(prefix, after=after or None, limit=limit, keys_only=not values)
+    if values:
+        requested = raw.page_with_collections(context.client, prefix, after or None, limit)
+    else:
+        requested = context.client.range(prefix, after=after or None, limit=limit, keys_only=True)
     return await result_of(requested, is_read=True)
+
+
+def _size_of(item: Item[bytes]) -> int:
+    return len(item.value) if item.size is None else item.size
 
 
 def _key_entry(item: Item[bytes], size: int | None) -> FolderEntry:
     ttl_ms = None if item.ttl is None else round(item.ttl * 1_000)
-    return FolderEntry(text_of(item.key), None, size, item.mod_rev, ttl_ms, bool(item.session))
+    size = size if item.size is None else item.size
+    rest = item.mod_rev, ttl_ms, bool(item.session), item.type, item.length
+    return FolderEntry(text_of(item.key), None, size, *rest)
 
 
 def _contains(key: bytes, parts: list[bytes]) -> bool:

@@ -1,6 +1,7 @@
 """The table of the routes of the live page. ``api.routes`` explains its columns."""
 
 from functools import partial
+from http import HTTPStatus
 from typing import Final
 
 from ...common.program import PROGRAM
@@ -8,6 +9,7 @@ from ...monitoring.inspection import topics
 from ..access.roles import Role
 from ..api.routes import EVENTS, OK, Content, Route
 from . import cache, commands, events_route, folders, locks, page, proof, recordings
+from .elements import Elements, ElementsQuery, elements
 from .folders import FolderDeleted, FolderList, FolderQuery, FolderSize, ListQuery, PartQuery
 from .locks import LockNamespaces, LockQueues
 from .proof import ProofOpened, ProofRead, ProofSession, ProofWrite, ProofWritten
@@ -27,6 +29,7 @@ _DATA_BROWSER: Final = (
     ("DELETE", "folder", folders.delete, "delete its keys", FolderQuery, FolderDeleted),
     ("GET", "folder-size", folders.size, "measure a folder", PartQuery, FolderSize),
     ("GET", "key-size", folders.key_size, "measure a key", FolderQuery, folders.KeySize),
+    ("GET", "elements", elements, "list the elements of a collection", ElementsQuery, Elements),
     ("GET", "locks", locks.locks, "list the locks of a namespace", FolderQuery, LockQueues),
     (
         "GET",
@@ -132,6 +135,7 @@ LIVE_ROUTES: Final = (
             role=Role.READ if method == "GET" else Role.WRITE,
             query=query,
             responses={OK: Content("The result.", type=result)},
+            errors=(HTTPStatus.CONFLICT,) if result is Elements else (),
         )
         for method, name, handler, summary, query, result in _DATA_BROWSER
     ),

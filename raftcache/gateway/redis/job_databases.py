@@ -5,8 +5,8 @@ Each node tells that by itself, so it is also known while there is no leader.
 
 from collections.abc import Collection, Iterable
 
+from ...common.redis_databases import job_databases_of
 from ...operations import REDIS_PREFIXES
-from ...settings import job_databases_of
 
 
 class JobDatabases:

@@ -15,7 +15,8 @@ from orchestrator.admin.data.files.rows import BadLine, Row
 from raftcache.limits import KEY_BYTES_MAX, TTL_MS_MAX
 
 TEXTS = st.text("'=+-@ \t\r\n\",;a\u00e9\ufeff\uff1d\u2028").map(str.encode) | st.binary()
-ROWS = st.lists(st.builds(Row, TEXTS.filter(len), TEXTS, st.none() | st.integers(1, TTL_MS_MAX)))
+TTLS = st.none() | st.integers(1, TTL_MS_MAX)
+ROWS = st.lists(st.builds(Row, TEXTS.filter(len), TEXTS, TTLS, part=st.none()))
 AWKWARD = [Row(b"\xff", b"\xff", 1), Row(b"'=1", b" "), Row(b" ", b""), Row(b"a;=1", b"-1")]
 TABLE = "key,value,ttl\na,\u00e9,1.5\nb,,\n"
 

@@ -9,7 +9,8 @@ from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.config.table import settings_as_text
 from orchestrator.hosting.render.commands import node_arguments
 from orchestrator.hosting.standalone.options import read_options
-from raftcache.settings import job_databases_of, to_sections
+from raftcache.common.redis_databases import job_databases_of
+from raftcache.settings import to_sections
 
 
 def spec_with(value):

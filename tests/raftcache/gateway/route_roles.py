@@ -12,7 +12,7 @@ READING = {
     "GET /openapi.json",
     *(
         f"GET /api/v1/browser/{name}"
-        for name in ("folder", "folder-size", "key-size", "locks", "namespaces")
+        for name in ("folder", "folder-size", "key-size", "elements", "locks", "namespaces")
     ),
     *(f"GET /api/v1/browser/{name}" for name in ("memory", "hot", "slow", "queues")),
 }

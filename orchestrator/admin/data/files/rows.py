@@ -5,9 +5,11 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 
+from raftcache.client.requests.recipe_keys import queue_of
 from raftcache.limits import KEY_BYTES_MAX, TTL_MS_MAX
 
 from ....units import parse_duration_ms
+from .parts import Part
 
 _NUMBER = re.compile(r"[0-9]+(\.[0-9]+)?")
 
@@ -16,13 +18,30 @@ Warn: TypeAlias = Callable[[str], object]
 
 
 class Row(NamedTuple):
-    """A key in a file."""
+    """A key in a file, or a part of one that has a collection."""
 
     key: bytes
     value: bytes
     ttl_ms: int | None = None
     line: int = 0
     """Where it begins in the file that was read."""
+    part: Part | None = None
+    """Elements in the place of the value."""
+
+    @property
+    def is_last(self) -> bool:
+        """Whether it completes its key."""
+        return self.part is None or self.part.end == self.part.length
+
+    @property
+    def size(self) -> int:
+        """The bytes of the key, and of the value or the elements."""
+        return len(self.key) + sum(map(len, self.part.strings) if self.part else [len(self.value)])
+
+    @property
+    def queue(self) -> bytes:
+        """The prefix of the work queue that it belongs to; empty: none."""
+        return b"" if self.part else queue_of(self.key)
 
 
 class BadLine(Exception):  # noqa: N818 - named for the fact

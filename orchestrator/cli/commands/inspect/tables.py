@@ -6,11 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
 
-from raftcache.common.inspect_replies import KeyCount, QueueInfo, SlowRequest, Usage
+from raftcache.common.inspect_replies import KeyCount, KeySize, QueueInfo, SlowRequest, Usage
 from raftcache.common.program import PROGRAM
 from raftcache.monitoring.inspection.topics import Clients, ClientSession, Hot, Memory, Queues, Slow
 
-from ....display import counted, shell_word
+from ....display import counted, describe_collection, shell_word
 from ....units import format_size
 from ...console import Console, one_line
 
@@ -44,10 +44,16 @@ def print_memory(console: Console, report: Memory, _limit: int) -> None:
         f" {format_size(total.bound_bytes)} are bound to sessions\n"
     )
     largest = [
-        [format_size(key.size_bytes), _span(key.ttl_ms, "never"), _cell(key.key)]
+        [format_size(key.size_bytes), _span(key.ttl_ms, "never"), _name_with_type(key)]
         for key in report.largest
     ]
     console.table(["memory", "expires", "largest keys"], largest, "rrl")
+
+
+def _name_with_type(key: KeySize) -> str:
+    if key.length is None:
+        return _cell(key.key)
+    return f"{_cell(key.key)}  {describe_collection(key.type, key.length)}"
 
 
 def _usage(usage: Usage, total: Usage) -> list[str]:

@@ -1,6 +1,7 @@
 /* Lists keys as folders, searches them and deletes folders. Keys and values are only shown as text. */
 
 import { decode, equal, escaped, fromJson, NOTHING, unescaped } from "./bytes.js";
+import { describeCollection } from "./collection_view.js";
 import { element, set, write } from "./dom.js";
 import { count } from "./format.js";
 import { KeyEditor } from "./key_editor.js";
@@ -190,8 +191,8 @@ export class DataBrowser {
 
 const startsWith = (key, prefix) => equal(key.subarray(0, prefix.length), prefix);
 
-function describeChange({ kind, key, value, rev }) {
+function describeChange({ kind, key, value, rev, type, length }) {
   const preview = typeof value === "string" ? value.slice(0, PREVIEW) + (value.length > PREVIEW ? "…" : "") : "(binary)";
-  const words = { set: `= ${preview}`, delete: "deleted", expire: "expired", evict: "evicted" };
+  const words = { set: type ? `changed: ${describeCollection({ type, length })}` : `= ${preview}`, delete: "deleted", expire: "expired", evict: "evicted" };
   return `${escaped(fromJson(key))} ${words[kind] ?? kind} (revision ${rev})`;
 }

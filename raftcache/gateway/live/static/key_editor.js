@@ -1,6 +1,7 @@
 /* Shows one key, and saves what was changed if nobody else has changed the key since it was read. */
 
 import { equal, escaped, fromJson, NOTHING, toJson, unescaped } from "./bytes.js";
+import { CollectionView, describeCollection } from "./collection_view.js";
 import { element, set, write } from "./dom.js";
 import { bytes, count } from "./format.js";
 import { describeLifetime, parseLifetime } from "./lifetime.js";
@@ -35,12 +36,15 @@ export class KeyEditor {
     this.views = makeViews((run) => this.guard(run));
     this.tabs = Object.keys(this.views).map((name) => action(name, () => this.use(name, this.view.read())));
     this.value = element("div", { class: "value" });
+    this.elements = new CollectionView(this.page.access, (run) => this.guard(run));
+    this.switcher = element("div", { class: "views", role: "group", "aria-label": "View" }, ...this.tabs);
+    this.downloader = action("Download", () => this.download());
     this.ttl = field({});
     this.saver = element("button", { class: "primary" }, "Save");
     this.remover = action("Delete", () => this.delete(), { class: "danger" });
-    this.existing = [action("Reload", () => this.open(this.key)), action("Download", () => this.download()), this.remover];
+    this.existing = [action("Reload", () => this.open(this.key)), this.downloader, this.remover];
     this.form = element("form", { hidden: true }, this.title, this.facts, this.naming,
-      element("div", { class: "views", role: "group", "aria-label": "View" }, ...this.tabs), this.value,
+      this.switcher, this.value,
       element("div", { class: "actions" }, element("label", {}, "Time to live", this.ttl), element("div", { class: "buttons" }, this.saver, ...this.existing)));
     this.form.addEventListener("submit", (event) => {
       event.preventDefault();
@@ -68,11 +72,15 @@ export class KeyEditor {
   /* Tells whether the key may be left: it has no edits, or the viewer gives them up. */
   async mayLeave() {
     try {
-      if (!this.record || (equal(this.view.read(), this.record.value) && !this.ttl.value)) return true;
+      if (!this.record || (!this.hasNewValue() && !this.ttl.value)) return true;
     } catch (error) {
       if (!(error instanceof Invalid)) throw error;
     }
     return this.page.confirm({ title: "Discard your changes?", text: "They have not been saved.", action: "Discard" });
+  }
+
+  hasNewValue() {
+    return !this.record.type && !equal(this.view.read(), this.record.value);
   }
 
   async open(key) {
@@ -89,11 +97,23 @@ export class KeyEditor {
   /* Reads a key as a range, which neither extends a sliding time to live nor counts as a use. */
   async load(key, viewName) {
     const round = ++this.round;
-    const { keys: [item] } = await ask(this.page.access, "GET", "keys", { query: { prefix: key, limit: 1, values: true } });
+    const record = (await this.find(key, true)) ?? (await this.findCollection(key));
     if (round !== this.round) return;
-    const isFound = item && equal(fromJson(item.key), key);
-    this.show(isFound ? key : null, isFound ? { ...item, value: fromJson(item.value) } : null, viewName);
-    if (!isFound) this.say(`${escaped(key)} no longer exists.`, "bad");
+    this.show(record ? key : null, record, viewName);
+    if (!record) this.say(`${escaped(key)} no longer exists.`, "bad");
+    else if (record.type) await this.elements.open(key);
+  }
+
+  /* Returns the record of a key, or null. A list with `values` has no collections. */
+  async find(key, values) {
+    const { keys: [item] } = await ask(this.page.access, "GET", "keys", { query: { prefix: key, limit: 1, values } });
+    return item && equal(fromJson(item.key), key) ? { ...item, value: fromJson(item.value ?? "") } : null;
+  }
+
+  async findCollection(key) {
+    const record = await this.find(key, false);
+    if (!record?.type) return null;
+    return { ...record, ...(await ask(this.page.access, "GET", "browser/key-size", { query: { prefix: key } })) };
   }
 
   /* Shows a record; null: none. */
@@ -108,10 +128,13 @@ export class KeyEditor {
       write(this.title, key ? escaped(key) : "New key");
       this.naming.hidden = Boolean(key);
       for (const part of [this.facts, ...this.existing]) part.hidden = !key;
+      this.switcher.hidden = Boolean(record.type);
+      this.downloader.hidden ||= Boolean(record.type);
       this.ttl.value = "";
       this.ttl.placeholder = key ? "unchanged; or 30s, 5m, never" : "never; or 30s, 5m";
       this.drawFacts(record);
-      this.use(viewName && !this.views[viewName].obstacle(record.value) ? viewName : bestView(record.value), record.value);
+      if (record.type) this.value.replaceChildren(this.elements.element);
+      else this.use(viewName && !this.views[viewName].obstacle(record.value) ? viewName : bestView(record.value), record.value);
       this.element.scrollIntoView({ block: "nearest" });
     }
     this.onChange();
@@ -130,9 +153,9 @@ export class KeyEditor {
   }
 
   drawFacts(lifetime) {
-    const { value, mod_rev } = this.record;
+    const { value, mod_rev, type } = this.record;
     const size = value.length < 1024 ? bytes(value.length) : `${bytes(value.length)} (${count(value.length)} bytes)`;
-    write(this.facts, `${size} · revision ${mod_rev} · expires: ${describeLifetime(lifetime)}`);
+    write(this.facts, `${type ? `${describeCollection(this.record)} · ${bytes(this.record.size)}` : size} · revision ${mod_rev} · expires: ${describeLifetime(lifetime)}`);
   }
 
   /* Takes the entry that a list has for the key that is shown. */
@@ -177,7 +200,7 @@ export class KeyEditor {
 
   /* Returns the operations for what was changed. Both keep a key sliding or bound. */
   operations(key) {
-    const value = this.view.read();
+    const value = this.record.type ? NOTHING : this.view.read();
     const ttl_ms = parseLifetime(this.ttl.value);
     if (this.record === NEW) return [{ op: "set", key, value: toJson(value), ttl_ms }];
     return [

@@ -1,6 +1,7 @@
 /* The table of folders and keys. Rows are updated in place, so that focus and clicks are not lost. */
 
 import { equal, escaped, fromJson } from "./bytes.js";
+import { describeCollection } from "./collection_view.js";
 import { element, set, write } from "./dom.js";
 import { bytes, count } from "./format.js";
 import { describeLifetime } from "./lifetime.js";
@@ -46,7 +47,8 @@ export class KeyTable {
     const label = escaped(name.length > skipped ? name.subarray(skipped) : name);
     const opener = button(label, () => this.onOpen(row), { class: "quiet mono", title: escaped(name) });
     [row.count, row.size, row.expires] = ["number", "number", "expires"].map((kind) => element("td", { class: kind }));
-    row.element = element("tr", { class: row.isFolder ? "folder" : "key" }, element("td", {}, opener), row.count, row.size, row.expires);
+    row.type = element("span", { class: "hint type" });
+    row.element = element("tr", { class: row.isFolder ? "folder" : "key" }, element("td", {}, opener, row.type), row.count, row.size, row.expires);
     return row;
   }
 
@@ -57,6 +59,7 @@ export class KeyTable {
     row.isMeasured = entry.size !== undefined || (row.isMeasured && version === row.version);
     Object.assign(row, { entry, version });
     if (entry.size !== undefined) write(row.size, bytes(entry.size));
+    write(row.type, entry.type ? describeCollection(entry) : "");
     if (row.isFolder) write(row.count, count(entry.count));
     else write(row.expires, describeLifetime(entry));
     return row;

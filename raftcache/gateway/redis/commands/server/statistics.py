@@ -3,8 +3,8 @@
 from typing import Final
 
 from .....client.raw import Kind, request
+from .....common.redis_databases import job_databases_of
 from .....errors import RequestError
-from .....settings import job_databases_of
 from .....status import Counts, Status
 from ...nodes import Nodes, SharedRefresh
 from ..databases import PREFIXES

@@ -1,0 +1,78 @@
+"""A collection in a file is a sequence of parts, each with some of its elements."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from raftcache.store.collections.actions import (
+    AddEntry,
+    CollectionType,
+    Push,
+    Put,
+    PutScores,
+    Remove,
+    WriteAction,
+)
+
+ELEMENTS_MAX: Final = 500
+BYTES_MAX: Final = 128 * 1024
+"""A part with more elements or bytes is split, unless it has only one element."""
+
+
+class Part(msgspec.Struct, frozen=True):
+    """The elements from position ``offset`` on of a collection that has ``length`` in all."""
+
+    type: CollectionType
+    length: int
+    offset: int
+    members: list[bytes]
+    values: Sequence[Any] = ()
+    """One for each member: bytes in a hash or a stream, and the score in a sorted set."""
+    last_id: bytes = b""
+    """The highest ID that a stream has had."""
+
+    @property
+    def end(self) -> int:
+        """The position after its last element."""
+        return self.offset + len(self.members)
+
+    @property
+    def strings(self) -> list[bytes]:
+        """Its members and values, without scores."""
+        return self.members if self.type == "zset" else [*self.members, *self.values]
+
+    def split(self) -> Iterator["Part"]:
+        """Yield the same elements in parts that each fit into a request."""
+        start = size = 0
+        has_values = self.type in {"hash", "stream"}
+        for position, member in enumerate(self.members):
+            added = len(member) + (len(self.values[position]) if has_values else 0)
+            if position - start == ELEMENTS_MAX or (position > start and size + added > BYTES_MAX):
+                yield self.cut(start, position)
+                start, size = position, 0
+            size += added
+        yield self.cut(start, len(self.members))
+
+    def cut(self, start: int, stop: int) -> "Part":
+        """Return some of its elements."""
+        elements = self.members[start:stop], self.values[start:stop]
+        return Part(self.type, self.length, self.offset + start, *elements, self.last_id)
+
+    def actions(self) -> list[WriteAction]:
+        """Return what adds its elements to those of the earlier parts."""
+        match self.type:
+            case "list":
+                return [Push(self.members)]
+            case "set" | "hash":
+                return [Put(self.members, [*self.values])]
+            case "zset":
+                return [PutScores(self.members, [*self.values])]
+        actions: list[WriteAction] = [*map(_add_entry, self.members, self.values)]
+        if self.end == self.length and self.members[-1:] != [self.last_id]:
+            actions += [_add_entry(self.last_id, b""), Remove([self.last_id])]
+        return actions
+
+
+def _add_entry(entry_id: bytes, value: bytes) -> AddEntry:
+    return AddEntry(value, int.from_bytes(entry_id[:8]), int.from_bytes(entry_id[8:]))

@@ -1,0 +1,80 @@
+"""Shows the elements of a collection page by page, for the live page."""
+
+from typing import Annotated, Final
+
+import msgspec
+from msgspec import Meta
+
+from ...client import raw
+from ...common.stream_entries import fields_of, id_text
+from ...store.collections.actions import Ranks, Slice
+from ..api.context import Context
+from ..http.call import RouteCall
+from ..http.json_text import Text, text_of
+from ..http.responses import result_of
+from ..http.urls import checked_key
+
+ROWS: Final = 50
+"""The most elements of a page."""
+SHOWN_BYTES: Final = 2_000
+"""Of a member or value, the page gets this many bytes, or characters if it is text."""
+
+
+class ElementsQuery(msgspec.Struct, frozen=True):
+    """A page of a collection."""
+
+    key: Annotated[bytes, Meta(description="The key of the collection.")] = b""
+    offset: Annotated[int, Meta(ge=0, le=2**53, description="How many elements to skip.")] = 0
+
+
+class Excerpt(msgspec.Struct, frozen=True):
+    """The beginning of `size` bytes."""
+
+    text: Text
+    size: int
+
+
+class Elements(msgspec.Struct, frozen=True):
+    """Some of the `length` elements of a collection. `type` is null if the key does not exist."""
+
+    type: str | None
+    length: int
+    rows: list[list[Excerpt]]
+    """Each element, or its field, member or ID followed by its value, score or fields."""
+
+
+async def elements(context: Context, call: RouteCall) -> Elements:
+    """Return the next elements of a collection."""
+    query: ElementsQuery = call.query
+    action = Slice(Ranks(query.offset, query.offset + ROWS - 1))
+    fields = {"key": checked_key(query.key), "action": action}
+    requested = raw.request(context.client, "collection_read", fields, raw.Kind.READ, None)
+    reply = await result_of(requested, is_read=True)
+    kind = reply["collection_type"]
+    columns = [reply["members"] or []]
+    if kind == "stream":
+        columns = [[id_text(member).encode() for member in columns[0]]]
+        columns.append([*map(_entry_text, reply["values"] or ())])
+    elif kind == "zset":
+        columns.append([*map(_score_text, reply["scores"] or ())])
+    elif kind == "hash":
+        columns.append(reply["values"] or [])
+    rows = [[*map(_excerpt, cells)] for cells in zip(*columns, strict=True)]
+    return Elements(kind, reply["length"], rows)
+
+
+def _score_text(score: float) -> bytes:
+    return repr(score).removesuffix(".0").encode()
+
+
+def _entry_text(value: bytes) -> bytes:
+    if (fields := fields_of(value)) is None:
+        return value
+    return b", ".join(b"%b: %b" % pair for pair in zip(fields[::2], fields[1::2], strict=False))
+
+
+def _excerpt(data: bytes) -> Excerpt:
+    text = text_of(data)
+    return Excerpt(
+        text[:SHOWN_BYTES] if isinstance(text, str) else text_of(data[:SHOWN_BYTES]), len(data)
+    )

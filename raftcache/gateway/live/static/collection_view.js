@@ -1,0 +1,65 @@
+/* Shows the elements of a collection page by page, as text. */
+
+import { escaped, fromJson } from "./bytes.js";
+import { element, write } from "./dom.js";
+import { bytes, count } from "./format.js";
+import { ask } from "./requests.js";
+import { button, counted, table } from "./widgets.js";
+
+const TYPES = {
+  list: { name: "list", noun: "element", headings: ["Index", "Element"] },
+  hash: { name: "hash", noun: "field", headings: ["Field", "Value"] },
+  set: { name: "set", noun: "member", headings: ["Member"] },
+  zset: { name: "sorted set", noun: "member", headings: ["Member", "Score"] },
+  stream: { name: "stream", noun: "element", headings: ["ID", "Fields"] },
+};
+
+/* Returns the type and the length of a collection in words. */
+export const describeCollection = ({ type, length }) => `${TYPES[type].name}, ${counted(length, TYPES[type].noun)}`;
+
+export class CollectionView {
+  /* `guard` runs an action, and shows why it has failed. */
+  constructor(access, guard) {
+    this.access = access;
+    this.round = 0;
+    this.list = element("div", { class: "rows scroll", tabindex: 0, role: "region", "aria-label": "Elements" });
+    this.range = element("span", { class: "hint total" });
+    this.back = button("Previous", () => guard(() => this.turnTo(this.starts.slice(0, -1))));
+    this.more = button("Next", () => guard(() => this.turnTo([...this.starts, this.end])));
+    this.element = element("div", { class: "elements" }, this.list, element("div", { class: "buttons" }, this.range, this.back, this.more));
+  }
+
+  /* Shows the first page of a key. */
+  async open(key) {
+    this.key = key;
+    this.list.replaceChildren();
+    write(this.range, "Loading…");
+    this.back.hidden = this.more.hidden = true;
+    await this.turnTo([0]);
+  }
+
+  /* Shows the page from the last of `starts` on; the others lead back. */
+  async turnTo(starts) {
+    const round = ++this.round;
+    const offset = starts.at(-1);
+    const { type, length, rows } = await ask(this.access, "GET", "browser/elements", { query: { key: this.key, offset } });
+    if (round !== this.round) return;
+    this.starts = starts;
+    this.end = offset + rows.length;
+    const lines = rows.map((cells, n) =>
+      element("tr", {}, ...(type === "list" ? [element("td", {}, count(offset + n))] : []), ...cells.map(makeCell)));
+    this.list.replaceChildren(...(rows.length ? [table(element("tbody", {}, ...lines), ...TYPES[type].headings.map((text) => [text, text.toLowerCase()]))] : []));
+    this.list.scrollTop = 0;
+    const nothing = type ? `No ${offset ? "more " : ""}elements` : "The key no longer exists";
+    write(this.range, rows.length ? `${count(offset + 1)} to ${count(this.end)} of ${count(length)}` : nothing);
+    this.back.disabled = starts.length === 1;
+    this.more.disabled = this.end >= length;
+    this.back.hidden = this.more.hidden = this.back.disabled && this.more.disabled;
+  }
+}
+
+function makeCell({ text, size }) {
+  const shown = fromJson(text);
+  const rest = shown.length < size ? [element("span", { class: "hint" }, ` … ${bytes(size)} in all`)] : [];
+  return element("td", {}, escaped(shown), ...rest);
+}
