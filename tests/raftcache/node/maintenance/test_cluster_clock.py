@@ -78,6 +78,24 @@ def test_every_node_reports_the_same_remaining_ttl() -> None:
         assert 6_800 <= left_ms <= 7_100
 
 
+@pytest.mark.parametrize("knows_the_time", [True, False])
+def test_all_nodes_show_the_time_of_the_new_leader_of_a_quiet_cluster(knows_the_time) -> None:
+    cluster, leader, others = ready()
+    put(cluster, leader, b"a", 30_000)
+    cluster.run_ms(15_000)
+    for name in [] if knows_the_time else others:
+        cluster.process(name).server.maintenance.time._heard_term = 0
+
+    cluster.kill(leader)
+    cluster.elect()
+    cluster.run_ms(1_000)
+
+    expected_ms = 14_000 if knows_the_time else 29_000
+    for node in others:
+        left_ms = cluster.ask(node, "get", key=b"a", read="local")["ttl_ms"]
+        assert expected_ms - 300 <= left_ms <= expected_ms + 500
+
+
 def test_many_keys_expire_in_few_entries() -> None:
     cluster, leader, _ = ready()
     for part in range(3):
