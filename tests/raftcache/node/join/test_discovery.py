@@ -166,6 +166,8 @@ def test_nodes_with_different_lists_create_no_second_cluster():
     first = network.start("a", ["a", "b"])
     network.start("b", ["b", "c"])
     network.run(1_000)
+    assert first._status().joining.message.endswith("waiting for b to reach all other nodes")
+    network.run(10_000)
     assert "b must see the same nodes" in first._status().joining.message
 
     network.start("c", ["b", "c"])
