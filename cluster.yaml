@@ -78,7 +78,7 @@ gateway:
   # Address of the HTTP gateway. `auto` is base_port + 80, or a free port with `base_port: auto`.
   # Any other address stays when base_port changes. One that other hosts can reach needs
   # `gateway.tls`.
-  http: 127.0.0.1:7480
+  http: auto
   # Address for clients of Redis. `auto` is base_port + 79. An address that other hosts can reach
   # needs `gateway.tls`.
   redis: auto

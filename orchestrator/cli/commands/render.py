@@ -1,16 +1,18 @@
 """`render`: generates files that run the nodes on several hosts."""
 
+import re
 from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 
-from ...errors import BadConfiguration
+from ...errors import BadConfiguration, UsageError
 from ...hosting.config.cluster_file import read_spec
 from ...hosting.config.spec import Spec
 from ...hosting.config.syntax import parse_hosts
 from ...hosting.folder.paths import NoClusterFile
 from ...hosting.lifecycle.new_cluster import require_file
+from ...hosting.render.commands import DEFAULT_CONTAINERS, Containers
 from ...hosting.render.compose import render_compose
 from ...hosting.render.kubernetes import render_kubernetes
 from ...hosting.render.systemd import render_systemd
@@ -18,7 +20,7 @@ from ...hosting.render.timing import with_round_trip
 from ...units import parse_duration_ms
 from ..command import CommandCall, argument, command, switch
 
-TARGETS: dict[str, Callable[[Spec], dict[str, str]]] = {
+TARGETS: dict[str, Callable[..., dict[str, str]]] = {
     "systemd": render_systemd,
     "kubernetes": render_kubernetes,
     "compose": render_compose,
@@ -32,6 +34,12 @@ def _round_trip_ms(text: str) -> int:
     if milliseconds > ROUND_TRIP_MS_MAX:
         raise ValueError(f"{text} is not allowed; use up to 10s")
     return milliseconds
+
+
+def _image(text: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9][\w.:/@-]*", text, re.ASCII):
+        raise ValueError(f"{text!r} is not the name of an image, such as example.org/raftcache:1")
+    return text
 
 
 @command(
@@ -49,6 +57,13 @@ def _round_trip_ms(text: str) -> int:
         help="choose Raft's timeouts for this round-trip time between the hosts (default: those of "
         "cluster.yaml, which are for up to 10 ms)",
     ),
+    argument(
+        "--image",
+        type=_image,
+        metavar="NAME",
+        help="the image for kubernetes and compose (default: raftcache, with this version as tag)",
+    ),
+    switch("--share-hosts", help="let Kubernetes run several nodes on one host, for a test"),
     argument("--output", metavar="DIR", help="write files there instead of printing them"),
     switch("--force", help="replace files that have been changed"),
 )
@@ -62,7 +77,7 @@ def run_render(call: CommandCall) -> None:
 
     Examples:
         bin/cluster render systemd --hosts n1,n2,n3 --output files
-        bin/cluster render kubernetes > raftcache.yaml
+        bin/cluster render kubernetes --image example.org/raftcache:1 > raftcache.yaml
         bin/cluster render compose > compose.yaml
     """
     options = call.options
@@ -72,7 +87,13 @@ def run_render(call: CommandCall) -> None:
         spec = msgspec.structs.replace(spec, hosts=options.hosts)
     if options.round_trip is not None:
         spec = with_round_trip(spec, options.round_trip)
-    files = TARGETS[options.target](spec)
+    containers = Containers(options.image or DEFAULT_CONTAINERS.image, options.share_hosts)
+    if options.target != "systemd":
+        files = TARGETS[options.target](spec, containers)
+    elif options.image or options.share_hosts:
+        raise UsageError("--image and --share-hosts are for containers, which systemd does not use")
+    else:
+        files = render_systemd(spec)
     if options.output is None:
         for name, text in files.items():
             console.say(f"{_title(name) if len(files) > 1 else ''}{text}".rstrip("\n"))

@@ -5,7 +5,7 @@ import textwrap
 from raftcache.common.program import PROGRAM
 from raftcache.operations import REDIS_PREFIXES
 
-from .spec import GATEWAY_OFFSET, SECTIONS, Spec
+from .spec import SECTIONS, Spec
 from .table import SETTINGS
 
 _HEAD = f"""\
@@ -21,11 +21,8 @@ _COLUMNS = 100
 def example() -> str:
     """Return the text of the file."""
     default = Spec()
-    assert default.base_port is not None
-    port = default.base_port + GATEWAY_OFFSET
     spec = Spec(
         gateway_host=default.host,
-        gateway_port=port,
         redis_host=default.host,
         large_transactions="split",
         chaos_enabled=True,

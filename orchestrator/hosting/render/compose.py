@@ -2,11 +2,16 @@
 
 from typing import Any
 
-from raftcache import __version__
-
 from ..config.spec import Spec
 from . import commands
-from .commands import client_port, kubernetes_name, node_arguments, probes_port
+from .commands import (
+    DEFAULT_CONTAINERS,
+    Containers,
+    client_port,
+    kubernetes_name,
+    node_arguments,
+    probes_port,
+)
 from .yaml_files import MERGE, write_documents
 
 FILE = "compose.yaml"
@@ -25,13 +30,13 @@ Programs on this host connect to {endpoints},
 with the credential from: docker compose cp n1:{keys}/client-admin.json ."""
 
 
-def render_compose(spec: Spec) -> dict[str, str]:
+def render_compose(spec: Spec, containers: Containers = DEFAULT_CONTAINERS) -> dict[str, str]:
     """Return the content of each file by its name."""
     port = client_port(spec)
     nodes = [f"n{place}" for place in range(1, (len(spec.hosts) or spec.nodes) + 1)]
     published = {node: port + place for place, node in enumerate(nodes, 1)}
     endpoints = ",".join(f"tcp://127.0.0.1:{host_port}" for host_port in published.values())
-    shared = _shared(spec, nodes)
+    shared = _shared(spec, nodes, containers.image)
     services = {
         node: {
             MERGE: shared,
@@ -48,27 +53,29 @@ def render_compose(spec: Spec) -> dict[str, str]:
     }
     comment = _FIRST_LINES.format(endpoints=endpoints, keys=_KEYS)
     if spec.redis_host:
-        services["gateway"] = _gateway(spec, nodes)
-        comment += _gateway_lines(commands.redis_port(spec))
+        services["gateway"] = _gateway(spec, nodes, containers.image)
+        comment += _gateway_lines(commands.redis_port(spec), commands.https_port(spec))
     data = {
         "name": kubernetes_name(spec.cluster),
         "x-node": shared,
-        "services": {"keys": _keys(spec, nodes), **services},
+        "services": {"keys": _keys(spec, nodes, containers.image), **services},
         "volumes": {volume: {} for volume in ("keys", *nodes)},
     }
     return {FILE: write_documents((comment, data))}
 
 
-def _gateway_lines(port: int) -> str:
+def _gateway_lines(port: int, https_port: int) -> str:
     return f"""
 
 Clients of Redis connect to rediss://:TOKEN@127.0.0.1:{port}:
   docker compose cp gateway:{_KEYS}/{commands.CERTIFICATE} .
   docker compose exec gateway cat {_KEYS}/{commands.TOKENS}
-  redis-cli -p {port} --tls --cacert {commands.CERTIFICATE} -a TOKEN"""
+  redis-cli -p {port} --tls --cacert {commands.CERTIFICATE} -a TOKEN
+
+The live page is at https://127.0.0.1:{https_port}/. It asks for the same token."""
 
 
-def _keys(spec: Spec, nodes: list[str]) -> dict[str, Any]:
+def _keys(spec: Spec, nodes: list[str], image: str) -> dict[str, Any]:
     """Return the service that creates the credentials at the first start."""
     creating = {"trusted.json": f"raftcache credentials create {_KEYS} --nodes {','.join(nodes)}"}
     if spec.redis_host:
@@ -80,38 +87,39 @@ def _keys(spec: Spec, nodes: list[str]) -> dict[str, Any]:
         )
     script = "; ".join(f"test -e {_KEYS}/{file} || {create}" for file, create in creating.items())
     return {
-        "image": f"raftcache:{__version__}",
+        "image": image,
         "entrypoint": ["sh", "-ec", script],
         "healthcheck": {"disable": True},
         "volumes": [f"keys:{_KEYS}"],
     }
 
 
-def _gateway(spec: Spec, nodes: list[str]) -> dict[str, Any]:
+def _gateway(spec: Spec, nodes: list[str], image: str) -> dict[str, Any]:
     """Return the gateway for clients of Redis. It creates its tokens at the first start."""
     address = f"127.0.0.1:{commands.redis_port(spec)}"
-    arguments = commands.gateway_arguments(spec, nodes, files=_KEYS, http_host="127.0.0.1")
+    ports = commands.redis_port(spec), commands.https_port(spec)
+    arguments = commands.gateway_arguments(spec, nodes, files=_KEYS, http_host="0.0.0.0")  # noqa: S104
     trusting = f"__import__('ssl').create_default_context(cafile='{_KEYS}/{commands.CERTIFICATE}')"
     url = f"https://127.0.0.1:{commands.https_port(spec)}/readyz"
     return {
         "command": ["gateway", f"--redis-advertise={address}", *arguments],
-        **_service(url, f",r.HTTPSHandler(context={trusting})"),
-        "ports": [f"{address}:{commands.redis_port(spec)}"],
+        **_service(image, url, f",r.HTTPSHandler(context={trusting})"),
+        "ports": [f"127.0.0.1:{port}:{port}" for port in ports],
         "volumes": [f"keys:{_KEYS}"],
     }
 
 
-def _shared(spec: Spec, nodes: list[str]) -> dict[str, Any]:
+def _shared(spec: Spec, nodes: list[str], image: str) -> dict[str, Any]:
     """Return what is the same for all nodes."""
     probes = f"127.0.0.1:{probes_port(spec)}"
     arguments = node_arguments(spec, nodes, data=f"{_DATA}/node", keys=_KEYS, http=probes)
-    return {"command": ["node", *arguments], **_service(f"http://{probes}/readyz")}
+    return {"command": ["node", *arguments], **_service(image, f"http://{probes}/readyz")}
 
 
-def _service(url: str, handlers: str = "") -> dict[str, Any]:
+def _service(image: str, url: str, handlers: str = "") -> dict[str, Any]:
     """Return the fields of a service that is healthy when this URL answers."""
     return {
-        "image": f"raftcache:{__version__}",
+        "image": image,
         "restart": "unless-stopped",
         "depends_on": {"keys": {"condition": "service_completed_successfully"}},
         "healthcheck": {

@@ -2,11 +2,16 @@
 
 from typing import Any
 
-from raftcache import __version__
-
 from ..config.spec import Spec
 from . import commands
-from .commands import client_port, kubernetes_name, node_arguments, probes_port
+from .commands import (
+    DEFAULT_CONTAINERS,
+    Containers,
+    client_port,
+    kubernetes_name,
+    node_arguments,
+    probes_port,
+)
 from .sizes import disk_gib, gateway_memory_mib, memory_mib, start_seconds
 from .yaml_files import Document, write_documents
 
@@ -14,6 +19,8 @@ FILE = "raftcache.yaml"
 USER_ID = 10_001
 """The user in docs/deployment/Dockerfile."""
 _EVENTS_OFFSET = 200
+_PRE_STOP_SECONDS = 10
+"""How long a gateway goes on listening while all hosts learn that its Service has dropped it."""
 _DATA = "/data"
 _KEYS = "/keys"
 _WITHOUT_PRIVILEGES = {
@@ -23,7 +30,7 @@ _WITHOUT_PRIVILEGES = {
 }
 
 
-def render_kubernetes(spec: Spec) -> dict[str, str]:
+def render_kubernetes(spec: Spec, containers: Containers = DEFAULT_CONTAINERS) -> dict[str, str]:
     """Return the content of each file by its name."""
     name = kubernetes_name(spec.cluster)
     pods = [f"{name}-{place}" for place in range(len(spec.hosts) or spec.nodes)]
@@ -31,9 +38,12 @@ def render_kubernetes(spec: Spec) -> dict[str, str]:
         FILE: write_documents(
             (_first_lines(name, pods), _nodes_service(name, spec)),
             (f"Clients connect to tcp://{name}:{client_port(spec)}.", _client_service(name, spec)),
-            ("A pod may be evicted only while all others are ready.", _disruption_budget(name)),
-            (_SET_COMMENT, _stateful_set(name, pods, spec)),
-            *(_gateways(name, pods, spec) if spec.redis_host else ()),
+            (
+                "A pod may be evicted only while all others are ready.",
+                _disruption_budget(name, name, _labels(name)),
+            ),
+            (_SET_COMMENT, _stateful_set(name, pods, spec, containers)),
+            *(_gateways(name, pods, spec, containers.image) if spec.redis_host else ()),
         )
     }
 
@@ -51,11 +61,12 @@ The names of the pods. They have to be known before the pods are ready, or no cl
 
 
 _SET_COMMENT = """
-You may change the image, the resources, and the size and class of the volumes.
+The option --image of `raftcache render` sets the image.
 - replicas: before you lower it, remove the nodes from the cluster with `raftcache remove`.
 - updateStrategy: a rolling update would stop a pod while another one is down, which costs the
   majority. After a change, replace the pods with docs/deployment/update-pods.sh.
-- affinity: a host never runs two nodes. In a test cluster with fewer hosts, delete it.
+- affinity: a host never runs two nodes. For a test cluster with fewer hosts, render with
+  --share-hosts.
 - resources: a limit for the processor would suspend busy nodes, which causes elections.
 - defaultMode: 288 is 0440. The node refuses credentials that every user can read."""
 
@@ -92,18 +103,21 @@ def _client_service(name: str, spec: Spec) -> dict[str, Any]:
     return _service(name, name, ports, selector=_labels(name))
 
 
-def _disruption_budget(name: str) -> dict[str, Any]:
-    selector = {"matchLabels": _labels(name)}
+def _disruption_budget(name: str, cluster: str, labels: dict[str, str]) -> dict[str, Any]:
+    selector = {"matchLabels": labels}
     return _object(
         "PodDisruptionBudget",
         "policy/v1",
         name,
-        name,
+        cluster,
         {"maxUnavailable": 1, "selector": selector},
     )
 
 
-def _stateful_set(name: str, pods: list[str], spec: Spec) -> dict[str, Any]:
+def _stateful_set(name: str, pods: list[str], spec: Spec, containers: Containers) -> dict[str, Any]:
+    pod = _running(_container(name, pods, spec, containers.image), f"{name}-keys")
+    if not containers.share_hosts:
+        pod = {"affinity": _on_different_hosts(name), **pod}
     return _object(
         "StatefulSet",
         "apps/v1",
@@ -116,7 +130,7 @@ def _stateful_set(name: str, pods: list[str], spec: Spec) -> dict[str, Any]:
             # None deletes the default from a StatefulSet that was created without a strategy.
             "updateStrategy": {"type": "OnDelete", "rollingUpdate": None},
             "selector": {"matchLabels": _labels(name)},
-            "template": {"metadata": {"labels": _labels(name)}, "spec": _pod(name, pods, spec)},
+            "template": {"metadata": {"labels": _labels(name)}, "spec": pod},
             "volumeClaimTemplates": [
                 {
                     "metadata": {"name": "data"},
@@ -130,20 +144,12 @@ def _stateful_set(name: str, pods: list[str], spec: Spec) -> dict[str, Any]:
     )
 
 
-def _pod(name: str, pods: list[str], spec: Spec) -> dict[str, Any]:
-    return {
-        "affinity": {
-            "podAntiAffinity": {
-                "requiredDuringSchedulingIgnoredDuringExecution": [
-                    {
-                        "labelSelector": {"matchLabels": _labels(name)},
-                        "topologyKey": "kubernetes.io/hostname",
-                    }
-                ]
-            }
-        },
-        **_running(_container(name, pods, spec), f"{name}-keys"),
+def _on_different_hosts(name: str) -> dict[str, Any]:
+    term = {
+        "labelSelector": {"matchLabels": _labels(name)},
+        "topologyKey": "kubernetes.io/hostname",
     }
+    return {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
 
 
 def _running(container: dict[str, Any], secret: str) -> dict[str, Any]:
@@ -166,7 +172,7 @@ def _running(container: dict[str, Any], secret: str) -> dict[str, Any]:
     }
 
 
-def _container(name: str, pods: list[str], spec: Spec) -> dict[str, Any]:
+def _container(name: str, pods: list[str], spec: Spec, image: str) -> dict[str, Any]:
     port = client_port(spec)
     domain = f"{name}-nodes.$(NAMESPACE).svc"
     arguments = node_arguments(
@@ -179,7 +185,7 @@ def _container(name: str, pods: list[str], spec: Spec) -> dict[str, Any]:
     memory = {"memory": f"{memory_mib(spec)}Mi"}
     return {
         "name": "node",
-        "image": f"raftcache:{__version__}",
+        "image": image,
         "args": ["node", f"--advertise=$(POD_NAME).{domain}:{port}", *arguments],
         "env": [_from_field("POD_NAME", "name"), _from_field("NAMESPACE", "namespace")],
         "ports": [
@@ -188,7 +194,7 @@ def _container(name: str, pods: list[str], spec: Spec) -> dict[str, Any]:
         ],
         "readinessProbe": _probe("/readyz", seconds=2, failures=2),
         "livenessProbe": _probe("/livez", seconds=10, failures=start_seconds(spec) // 10),
-        "resources": {"requests": {"cpu": "500m", **memory}, "limits": memory},
+        "resources": {"requests": {"cpu": "250m", **memory}, "limits": memory},
         "securityContext": _WITHOUT_PRIVILEGES,
         "volumeMounts": [
             {"name": "data", "mountPath": _DATA},
@@ -197,7 +203,7 @@ def _container(name: str, pods: list[str], spec: Spec) -> dict[str, Any]:
     }
 
 
-def _gateways(cluster: str, pods: list[str], spec: Spec) -> list[Document]:
+def _gateways(cluster: str, pods: list[str], spec: Spec, image: str) -> list[Document]:
     """Return two gateways, and the Service that leads to those which reach a majority."""
     name = f"{cluster}-gateway"
 
@@ -206,15 +212,18 @@ def _gateways(cluster: str, pods: list[str], spec: Spec) -> list[Document]:
 
     ports = {"redis": commands.redis_port(spec), "https": commands.https_port(spec)}
     service = _service(name, cluster, ports, selector=labels())
-    spread = {
+    spread = {  # Hosts that are cordoned do not count, and neither do the pods of an old version.
         "maxSkew": 1,
         "topologyKey": "kubernetes.io/hostname",
-        "whenUnsatisfiable": "ScheduleAnyway",
+        "whenUnsatisfiable": "DoNotSchedule",
+        "nodeTaintsPolicy": "Honor",
+        "matchLabelKeys": ["pod-template-hash"],
         "labelSelector": {"matchLabels": labels()},
     }
-    pod = _running(_gateway_container(cluster, pods, spec, ports), name)
+    pod = _running(_gateway_container(cluster, pods, spec, ports, image), name)
     deployment = {
         "replicas": 2,
+        "strategy": {"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}},
         "selector": {"matchLabels": labels()},
         "template": {
             "metadata": {"labels": labels()},
@@ -230,12 +239,13 @@ Gateways for clients of Redis. They start when their secret exists, with a certi
     url = f"rediss://:TOKEN@{name}.NAMESPACE.svc:{ports['redis']}"
     return [
         (f"Clients of Redis connect to {url}.", service),
+        ("One gateway at a time may be evicted.", _disruption_budget(name, cluster, labels())),
         (comment, _object("Deployment", "apps/v1", name, cluster, deployment)),
     ]
 
 
 def _gateway_container(
-    cluster: str, pods: list[str], spec: Spec, ports: dict[str, int]
+    cluster: str, pods: list[str], spec: Spec, ports: dict[str, int], image: str
 ) -> dict[str, Any]:
     nodes = [f"{pod}.{cluster}-nodes.$(NAMESPACE).svc" for pod in pods]
     arguments = commands.gateway_arguments(spec, nodes, files=_KEYS, http_host="0.0.0.0")  # noqa: S104
@@ -243,7 +253,7 @@ def _gateway_container(
     https = {"port": "https", "scheme": "HTTPS"}
     return {
         "name": "gateway",
-        "image": f"raftcache:{__version__}",
+        "image": image,
         "args": ["gateway", f"--names={service}", *arguments],
         "env": [_from_field("NAMESPACE", "namespace")],
         "ports": [
@@ -251,8 +261,9 @@ def _gateway_container(
         ],
         "readinessProbe": _probe("/readyz", seconds=2, failures=3, **https),
         "livenessProbe": _probe("/healthz", seconds=10, failures=3, **https),
+        "lifecycle": {"preStop": {"exec": {"command": ["sleep", str(_PRE_STOP_SECONDS)]}}},
         "resources": {
-            "requests": {"cpu": "250m", "memory": "512Mi"},
+            "requests": {"cpu": "100m", "memory": "512Mi"},
             "limits": {"memory": f"{gateway_memory_mib(spec)}Mi"},
         },
         "securityContext": _WITHOUT_PRIVILEGES,

@@ -51,6 +51,23 @@ def test_files_that_were_changed_are_only_replaced_with_force(here, capsys):
     assert unit.read_text() != "changed"
 
 
+@pytest.mark.parametrize("target", ["kubernetes", "compose"])
+def test_all_containers_have_the_image_of_the_option(here, capsys, target):
+    (here / "cluster.yaml").write_text("gateway: {redis: auto}\n")
+
+    assert main(["render", target, "--image", "example.org/cache:7", "--share-hosts"]) == 0
+
+    lines = [line.strip() for line in capsys.readouterr().out.splitlines()]
+    assert {line for line in lines if line.startswith("image:")} == {"image: example.org/cache:7"}
+    assert "affinity:" not in lines
+
+
+@pytest.mark.parametrize("words", [["systemd", "--image", "a"], ["compose", "--image", "a\nb: c"]])
+def test_an_image_that_cannot_be_used_is_refused(words, capsys):
+    assert main(["render", *words, *HOSTS]) == 64
+    assert "image" in capsys.readouterr().err
+
+
 def test_the_round_trip_time_takes_precedence_over_the_file(here, capsys):
     (here / "cluster.yaml").write_text("raft: {heartbeat: 70ms, election_timeout: 210ms-400ms}")
 

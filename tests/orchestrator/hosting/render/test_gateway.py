@@ -87,7 +87,22 @@ def test_each_gateway_names_an_address_that_its_clients_reach():
     assert settings_of("systemd").redis_advertised == Address("a.example", 9079)
     assert settings_of("kubernetes").names == ["shop-gateway.default.svc"]
     assert settings_of("compose").redis_advertised == Address("127.0.0.1", 9079)
-    assert SERVICES["gateway"]["ports"] == ["127.0.0.1:9079:9079"]
+    assert SERVICES["gateway"]["ports"] == ["127.0.0.1:9079:9079", "127.0.0.1:9080:9080"]
+    assert settings_of("compose").host == "0.0.0.0"
+
+
+def test_a_rollout_or_a_drain_leaves_a_gateway_that_listens():
+    [container] = POD["spec"]["containers"]
+    [spread] = POD["spec"]["topologySpreadConstraints"]
+    selector = {"matchLabels": POD["metadata"]["labels"]}
+
+    assert container["lifecycle"]["preStop"]["exec"]["command"][0] == "sleep"
+    assert OBJECTS["Deployment", "shop-gateway"]["strategy"]["rollingUpdate"]["maxUnavailable"] == 0
+    assert OBJECTS["PodDisruptionBudget", "shop-gateway"] == {
+        "maxUnavailable": 1,
+        "selector": selector,
+    }
+    assert (spread["whenUnsatisfiable"], spread["labelSelector"]) == ("DoNotSchedule", selector)
 
 
 def test_only_the_service_of_the_gateways_selects_their_pods():
