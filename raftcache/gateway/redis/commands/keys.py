@@ -12,7 +12,11 @@ from .plans import SYNTAX_ERROR, Arguments, Plan, Results, constant, integer, nu
 def count(op: str, field: str, database: Database, arguments: Arguments) -> Plan:
     """``DEL``, ``EXISTS`` and ``TOUCH``: an operation for each key, and the sum of a result."""
     operations = [{"op": op, "key": database.lookup(name)} for name in arguments[1:]]
-    return Plan(operations, lambda results: sum(result[field] for result in results))
+
+    def reply(results: Results) -> Reply:
+        return sum(result[field] if result["ok"] else 1 for result in results)
+
+    return Plan(operations, reply, any_type=True)
 
 
 def type_of(found: Fields) -> bytes:

@@ -1,12 +1,14 @@
 """The commands that read and write values."""
 
-from collections.abc import Collection
+import secrets
+from collections.abc import Callable, Collection
 from typing import Final
 
 from ....client.raw import Fields
 from ....limits import INT64_MIN, TTL_MS_MAX
-from ..replies import Reply, ReplyError
+from ..replies import OK, Reply, ReplyError
 from .databases import Database
+from .error_replies import WRONG_TYPE
 from .expiry import UNITS, deadline, no_deadline
 from .plans import (
     NOT_AN_INTEGER,
@@ -15,6 +17,7 @@ from .plans import (
     Plan,
     Results,
     condition,
+    constant,
     guarded,
     integer,
     ok,
@@ -33,6 +36,40 @@ _FLOAT_ERRORS: Final = {
     "wrong_type": "ERR value is not a valid float",
     "out_of_range": "ERR increment would produce NaN or Infinity",
 }
+_NOBODYS_VALUE: Final = secrets.token_bytes(16)
+
+
+def _holds_string(key: bytes) -> Fields:
+    """Return the condition that a key exists and is no collection: only strings have a value."""
+    return {"key": key, "field": "value", "cmp": "!=", "to": _NOBODYS_VALUE}
+
+
+def _if_string(key: bytes, operations: list[Fields]) -> Plan:
+    if not operations:
+        return constant(OK)
+    return guarded([_holds_string(key)], Plan(operations, ok), None)
+
+
+def _after_get(key: bytes, plan: Plan) -> Plan:
+    """Return a plan that replies with the value that a key had before another plan."""
+
+    def previous(results: Results) -> Reply:
+        reply = plan.answer(results[1:])
+        return reply if isinstance(reply, ReplyError) else _value(results)
+
+    return Plan([{"op": "get", "key": key}, *plan.operations], previous)
+
+
+def _by_size(key: bytes, reply: Callable[[int | None], Reply]) -> Plan:
+    """Return the plan that replies by the size of a string; None: the key does not exist."""
+
+    def reply_to(results: Results) -> Reply:
+        stat = results[0]
+        if stat.get("type"):
+            return ReplyError(WRONG_TYPE)
+        return reply(stat["size"] if stat["found"] else None)
+
+    return Plan([{"op": "stat", "key": key}], reply_to)
 
 
 def _value(results: Results) -> Reply:
@@ -55,32 +92,32 @@ def get(database: Database, arguments: Arguments) -> Plan:
 def mget(database: Database, arguments: Arguments) -> Plan:
     """``MGET key [key ...]``."""
     gets = [{"op": "get", "key": database.lookup(name)} for name in arguments[1:]]
-    return Plan(gets, lambda results: [result.get("value") for result in results])
+    return Plan(gets, lambda results: [result.get("value") for result in results], any_type=True)
 
 
 def getdel(database: Database, arguments: Arguments) -> Plan:
     """``GETDEL key``."""
     key = database.lookup(arguments[1])
-    return Plan([{"op": "get", "key": key}, {"op": "delete", "key": key}], _value)
+    return _after_get(key, _if_string(key, [{"op": "delete", "key": key}]))
 
 
 def getex(database: Database, arguments: Arguments) -> Plan:
     """``GETEX key [EX seconds | PX ms | EXAT time | PXAT time | PERSIST]``."""
     key = database.lookup(arguments[1])
-    operations: list[Fields] = [{"op": "get", "key": key}]
+    endings = []
     for option, time in _options(arguments[2:], [b"PERSIST"]).items():
         if option == b"PERSIST":
-            operations.append(no_deadline(key))
+            endings.append(no_deadline(key))
             continue
         try:
-            operations.append(deadline(key, UNITS[option], time, arguments, least=1))
+            endings.append(deadline(key, UNITS[option], time, arguments, least=1))
         except ReplyError as error:
             return _error_if_found(key, error)
-    return Plan(operations, _value)
+    return _after_get(key, _if_string(key, endings))
 
 
 def _error_if_found(key: bytes, error: ReplyError) -> Plan:
-    return Plan([{"op": "stat", "key": key}], lambda found: error if found[0]["found"] else None)
+    return _by_size(key, lambda size: None if size is None else error)
 
 
 def getrange(database: Database, arguments: Arguments) -> Plan:
@@ -97,7 +134,7 @@ def getrange(database: Database, arguments: Arguments) -> Plan:
 
 def strlen(database: Database, arguments: Arguments) -> Plan:
     """``STRLEN key``."""
-    return Plan([{"op": "stat", "key": database.lookup(arguments[1])}], _size)
+    return _by_size(database.lookup(arguments[1]), lambda size: size or 0)
 
 
 def _set(database: Database, name: bytes, value: bytes) -> Fields:
@@ -116,17 +153,24 @@ def set_(database: Database, arguments: Arguments) -> Plan:
     operations = [write]
     for option in options.keys() & UNITS.keys():
         operations = _expiring(write, option, options[option], arguments)
+    if b"GET" in options:
+        return _after_get(key, _sparing_collections(operations, options))
     plan = Plan(operations, ok)
     if b"NX" in options or b"XX" in options:
-        plan = guarded([condition(key, "exists", b"XX" in options)], plan, None)
-    if b"GET" not in options:
-        return plan
+        return guarded([condition(key, "exists", b"XX" in options)], plan, None)
+    return plan
 
-    def previous(results: Results) -> Reply:
-        reply = plan.answer(results[1:])
-        return reply if isinstance(reply, ReplyError) else _value(results)
 
-    return Plan([{"op": "get", "key": key}, *plan.operations], previous)
+def _sparing_collections(operations: list[Fields], options: Collection[bytes]) -> Plan:
+    """Return the writes of ``SET`` with ``GET``, which leave a collection as it is."""
+    write, *endings = operations
+    key = write["key"]
+    if b"XX" in options:
+        return _if_string(key, operations)
+    if b"NX" in options:
+        return guarded([condition(key, "exists", False)], Plan(operations, ok), None)
+    # No condition holds both for a string and for no key, but `prev` refuses a collection.
+    return Plan([{**write, "prev": True}, *_if_string(key, endings).operations], ok)
 
 
 def _options(arguments: Arguments, flags: Collection[bytes]) -> dict[bytes, bytes]:
@@ -194,7 +238,8 @@ def setrange(database: Database, arguments: Arguments) -> Plan:
     if not value:
         return strlen(database, arguments)
     if offset + len(value) > _REDIS_VALUE_BYTES_MAX:
-        raise ReplyError("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
+        error = ReplyError("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
+        return _by_size(database.lookup(arguments[1]), lambda _size: error)
     operation = {**_set(database, arguments[1], value), "op": "append", "offset": offset}
     return Plan([operation], _size, _SIZE_ERRORS)
 

@@ -1,0 +1,241 @@
+"""Commands on collections that need several requests, and their limits."""
+
+import random
+
+import pytest
+import redis
+
+from raftcache.errors import Compacted, NoLeader, Timeout
+from raftcache.gateway.redis.commands.collections import large_reads
+from raftcache.limits import KEY_BYTES_MAX
+from raftcache.store.collections.actions import ELEMENTS_MAX
+from tests.support.redis_gateway import intercept_requests
+from tests.support.waiting import BOUND_S
+
+MIB = 1024 * 1024
+MANY = 2 * ELEMENTS_MAX + 7
+NAMES = [b"%06d" % number for number in range(MANY)]
+LARGE = {b"%02d" % number: bytes([number]) * MIB for number in range(20)}
+"""More than one reply has room for."""
+
+
+@pytest.fixture
+def r(gateway, wire):
+    with redis.Redis("127.0.0.1", gateway.redis_port, socket_timeout=BOUND_S) as client:
+        yield client
+
+
+@pytest.fixture
+def requests(monkeypatch):
+    """Return the requests on collections. ``before(count)`` is awaited before each is sent."""
+
+    class Requests(list):
+        async def before(self, _count):
+            pass
+
+    async def handle(request):
+        operations = request.fields.get("do") or request.fields.get("ops") or [{"op": request.op}]
+        if operations[0]["op"].startswith("collection"):
+            seen.append(request)
+            await seen.before(len(seen))
+        return await request.send()
+
+    seen = Requests()
+    intercept_requests(monkeypatch, handle)
+    return seen
+
+
+def fail_at(requests, position, error):
+    async def before(count):
+        if count == position:
+            raise error
+
+    requests.clear()
+    requests.before = before
+
+
+@pytest.mark.parametrize(("count", "is_atomic"), [(ELEMENTS_MAX, True), (ELEMENTS_MAX + 1, False)])
+def test_a_write_is_one_request_up_to_the_limit(r, requests, count, is_atomic):
+    assert r.rpush("list", *NAMES[:count]) == count
+    assert r.lpop("list", count) == NAMES[:count]
+    assert r.hset("hash", mapping=dict.fromkeys(NAMES[:count], 1)) == count
+    assert r.hdel("hash", *NAMES[:count]) == count
+
+    assert (len(requests) == 4) == is_atomic
+    assert r.dbsize() == 0
+
+
+def test_a_list_is_written_and_popped_in_parts(r):
+    assert r.lpushx("list", *NAMES) == 0
+    assert r.lpush("list", *NAMES) == MANY
+    assert r.rpushx("list", *NAMES) == 2 * MANY
+
+    assert r.lrange("list", 0, -1) == NAMES[::-1] + NAMES
+    assert r.rpop("list", MANY - 1) == NAMES[:0:-1]
+    assert r.lmpop(2, "none", "list", direction="LEFT", count=10**9) == [
+        b"list",
+        [*NAMES[::-1], NAMES[0]],
+    ]
+    assert r.lpop("list", 10**9) is None
+    assert r.lmpop(2, "none", "list", direction="LEFT", count=10**9) is None
+
+
+def test_a_hash_is_written_and_read_in_parts(r):
+    r.hset("hash", NAMES[-1], "old")
+
+    assert r.hset("hash", mapping={name: name for name in NAMES}) == MANY - 1
+    assert r.hmget("hash", [b"none", *NAMES]) == [None, *NAMES]
+    assert r.hmget("none", NAMES) == [None] * MANY
+    assert r.hdel("hash", b"none", *NAMES[1:]) == MANY - 1
+    assert r.hgetall("hash") == {NAMES[0]: NAMES[0]}
+
+
+@pytest.mark.parametrize("count", [ELEMENTS_MAX + 1, MANY - 1, 10**9, -MANY - 1])
+def test_many_random_fields_are_read_in_parts(r, count):
+    r.hset("hash", mapping={name: name for name in NAMES})
+
+    found = r.hrandfield("hash", count)
+
+    assert len(found) == (-count if count < 0 else min(count, MANY))
+    assert {*found} <= {*NAMES}
+    assert (len({*found}) == len(found)) == (count > 0)
+
+
+def test_large_elements_work_beyond_the_size_of_a_request_and_a_reply(r):
+    assert r.rpush("list", *LARGE.values()) == r.hset("hash", mapping=LARGE) == len(LARGE)
+
+    with r.pipeline(transaction=False) as pipeline:
+        pipeline.hgetall("hash").llen("list").lrange("list", 1, -1).rpush("list", "last")
+        replies = pipeline.hmget("hash", [*LARGE]).hscan("hash").execute()
+
+    values = [*LARGE.values()]
+    assert replies == [LARGE, len(LARGE), values[1:], len(LARGE) + 1, values, (0, LARGE)]
+    assert r.lpop("list", len(LARGE)) == values
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ("RPUSH", "string", *NAMES),
+        ("HDEL", "string", *NAMES),
+        ("HMGET", "string", *NAMES),
+        ("LPOP", "string", MANY),
+        ("HRANDFIELD", "string", -MANY),
+    ],
+    ids=lambda command: command[0],
+)
+def test_a_large_command_on_another_type_is_refused(wire, command):
+    replies = wire.ask_all([["SET", "string", 1], command, ["GET", "string"]])
+
+    assert replies[1].startswith(b"-WRONGTYPE")
+    assert replies[2] == b"$1\r\n1\r\n"
+
+
+def test_a_large_read_sees_one_revision_beside_a_writer(r, gateway, requests):
+    r.rpush("list", *LARGE.values())
+
+    async def before(_count):
+        if not requests[-1].writes and "mod_rev" in requests[-1].fields:
+            await backend.execute([{"op": "delete", "key": b"redis/0/list"}])
+
+    backend = gateway._gateway._redis._state.backend
+    requests.before = before
+
+    assert r.lrange("list", 0, -1) == [*LARGE.values()]
+    assert not r.exists("list")
+
+
+def test_a_large_read_begins_again_if_the_leader_has_lost_its_tree(r, requests):
+    r.rpush("list", *LARGE.values())
+    fail_at(requests, 4, Compacted("the tree is gone"))
+
+    assert r.lrange("list", 0, -1) == [*LARGE.values()]
+
+
+def test_a_reply_has_a_maximum_size(r, monkeypatch):
+    r.hset("hash", mapping=LARGE)
+    with pytest.raises(redis.ResponseError, match="would exceed 256 MiB"):
+        r.hrandfield("hash", -(2**62))
+
+    monkeypatch.setattr(large_reads, "REPLY_BYTES_MAX", 18 * MIB)
+    with pytest.raises(redis.ResponseError, match="would exceed 18 MiB"):
+        r.hgetall("hash")
+
+
+@pytest.mark.parametrize(("position", "start"), [(1, b"-UNAVAILABLE"), (2, b"-UNCERTAIN")])
+def test_an_interrupted_write_says_whether_it_has_changed_anything(wire, requests, position, start):
+    fail_at(requests, position, NoLeader("no leader"))
+
+    assert wire.ask("RPUSH", "list", *NAMES).startswith(start)
+    assert wire.ask("EXISTS", "list") == b":%d\r\n" % (position - 1)
+
+
+def test_an_interrupted_pop_returns_what_it_has_popped(r, wire, requests):
+    r.rpush("list", *NAMES)
+    fail_at(requests, 2, NoLeader("no leader"))
+    assert r.lpop("list", MANY) == NAMES[:ELEMENTS_MAX]
+
+    fail_at(requests, 2, Timeout("no reply"))
+    assert wire.ask("LPOP", "list", MANY).startswith(b"-UNCERTAIN")
+
+
+def test_in_a_transaction_a_command_beyond_a_limit_fails_without_a_change(r):
+    r.rpush("many", *NAMES)
+    r.rpush("large", *LARGE.values())
+
+    with r.pipeline() as transaction:
+        transaction.rpush("new", *NAMES).lpop("many", MANY).lpop("large", len(LARGE))
+        transaction.lrange("large", 0, -1).llen("many").llen("large").exists("new")
+        replies = transaction.execute(raise_on_error=False)
+
+    assert [type(reply) for reply in replies[:4]] == [redis.ResponseError] * 4
+    assert replies[4:] == [MANY, len(LARGE), 0]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ("RPUSH", "k", "small", "large"),
+        ("LSET", "k", 0, "large"),
+        ("LINSERT", "k", "AFTER", "small", "large"),
+        ("HSET", "k", "small", "large"),
+        ("HSETNX", "k", "large", "small"),
+        ("HINCRBY", "k", "large", 1),
+    ],
+    ids=lambda command: command[0],
+)
+def test_an_element_is_limited_like_a_value(wire, command):
+    reply = wire.ask(*[bytes(MIB + 1) if word == "large" else word for word in command])
+
+    assert reply.startswith(b"-ERR")
+    assert b"limit" in reply
+
+
+@pytest.mark.parametrize("common", [b"", b"x" * (KEY_BYTES_MAX + 1)], ids=["short", "long"])
+def test_a_scan_returns_each_lasting_field_once_beside_writes(r, common):
+    chance = random.Random(1)
+    lasting = [common + name for name in NAMES[:400:2]]
+    r.hset("hash", mapping=dict.fromkeys(lasting, 1))
+    found = []
+    cursor = 0
+    while True:
+        cursor, page = r.hscan("hash", cursor, count=7)
+        assert len(page) <= 7
+        found += page
+        other = common + chance.choice(NAMES[1:400:2])
+        if not r.hdel("hash", other):
+            r.hset("hash", other, 1)
+        if not cursor:
+            break
+
+    assert [field for field in found if field in lasting] == lasting
+
+
+@pytest.mark.parametrize("pattern", ["0001*", "*5", "00?1[0-3]*", "none*"])
+def test_a_scan_with_a_pattern_finds_the_fields_that_redis_finds(r, real_redis, pattern):
+    with redis.Redis("127.0.0.1", real_redis) as real:
+        real.flushall()
+        for client in (r, real):
+            client.hset("hash", mapping={name: name for name in NAMES[:1500]})
+
+        assert dict(r.hscan_iter("hash", pattern, 50)) == dict(real.hscan_iter("hash", pattern))
