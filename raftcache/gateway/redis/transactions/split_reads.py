@@ -8,23 +8,32 @@ from collections import deque
 from itertools import islice
 from typing import Final, TypeAlias
 
+import msgspec
+
 from ....client.raw import Fields
 from ....errors import RequestError, TooLarge
 from ..backend import OPERATIONS_MAX, Backend, is_cut_short
 from ..commands import large
+from ..commands.collections.large_reads import elements_bytes
 from ..commands.error_replies import reply_of
 from ..commands.plans import Plan, ok
 from ..replies import Reply, ReplyError
 
-_READS: Final = ("get", "stat")
+_READS: Final = ("get", "stat", "collection_read")
 
-_Key: TypeAlias = dict[str, Fields]
-"""By their names, the operations for one key; their results once they were executed."""
+_Key: TypeAlias = dict[str | bytes, Fields]
+"""By :func:`_name_of`, the operations for one key; their results once they were executed."""
 
 
 def reads_keys(plan: Plan) -> bool:
     """Return whether a plan does nothing but read the keys that it names."""
     return all(operation["op"] in _READS for operation in plan.operations)
+
+
+def _name_of(operation: Fields) -> str | bytes:
+    """Return what is equal for the operations on a key that have the same result."""
+    name: str = operation["op"]
+    return msgspec.msgpack.encode(operation) if "action" in operation else name
 
 
 class SplitReads:
@@ -41,7 +50,7 @@ class SplitReads:
             return False
         self._plans.append(plan)
         for operation in plan.operations:
-            self._keys.setdefault(operation["key"], {})[operation["op"]] = operation
+            self._keys.setdefault(operation["key"], {})[_name_of(operation)] = operation
         return True
 
     async def run(self, backend: Backend) -> Reply:
@@ -54,7 +63,7 @@ class SplitReads:
         replies = []
         size = 0  # A value may be in the reply many times.
         for plan in self._plans:
-            results = [self._keys[read["key"]][read["op"]] for read in plan.operations]
+            results = [self._keys[read["key"]][_name_of(read)] for read in plan.operations]
             size = self._checked(size, results)
             replies.append(plan.answer(results))
             if not len(replies) % OPERATIONS_MAX:
@@ -83,7 +92,7 @@ class SplitReads:
 
     def _checked(self, size: int, results: list[Fields]) -> int:
         """Return a size with the values of these results added, unless that is too much."""
-        size += sum([len(result.get("value") or b"") for result in results])
+        size += sum([len(result.get("value") or b"") + elements_bytes(result) for result in results])
         if size > self._bytes_max:
             raise ReplyError(
                 f"ERR the reply would exceed {self._bytes_max >> 20} MiB: read fewer keys in each"
