@@ -9,11 +9,18 @@ from .redis_replies import CONVERSATION, PROTOCOLS, is_compatible, replies_to
 from .releases import recorded, releases_with
 
 
+def is_new(command, reply):
+    """Return whether a release has refused a command that exists now."""
+    name = command.split()[0]
+    return name.encode() in COMMANDS and reply.startswith(f"-ERR '{name.lower()}' is not supported")
+
+
 @pytest.mark.processes
 @pytest.mark.feature("upgrade")
 @pytest.mark.parametrize("release", releases_with("redis.json"))
 def test_replies_are_those_of_the_release(release, tmp_path):
-    commands, *expected = zip(*recorded(release, "redis.json"), strict=True)
+    known = [row for row in recorded(release, "redis.json") if not is_new(*row[:2])]
+    commands, *expected = zip(*known, strict=True)
     with single_node(tmp_path) as endpoints, RedisGateway(endpoints) as gateway:
         for protocol, replies in zip(PROTOCOLS, expected, strict=True):
             rows = zip(commands, replies, replies_to(commands, gateway, protocol), strict=True)

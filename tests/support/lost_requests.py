@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from raftcache.client.requests.recipe_keys import JOB_COUNTER
 from raftcache.common.job_keys import DUE, parse_state
 from raftcache.errors import DefiniteError, RequestError
+from raftcache.store.collections.actions import Ranks, Slice
 
 from .memory_node import MemoryNode
 from .waiting import BOUND_S, wait_until
@@ -79,12 +80,16 @@ class LossyNode(MemoryNode):
         return sorted(
             (
                 _RANDOM.sub(b"*", item["key"]) if item.get("session") else item["key"],
-                _comparable(item["value"]),
+                self._elements(item["key"]) if item.get("type") else _comparable(item["value"]),
                 item.get("ttl_ms") is not None,
             )
-            for item in self.ask("range", prefix=b"")["items"]
+            for item in self.ask("range", prefix=b"", collections=True)["items"]
             if not item["key"].endswith(JOB_COUNTER)  # IDs may be left out
         )
+
+    def _elements(self, key):
+        result = self.ask("collection_read", key=key, action=Slice(Ranks()))
+        return [result[name] for name in ("members", "values", "scores")]
 
     def _serve(self, request):
         if self.loses(request):

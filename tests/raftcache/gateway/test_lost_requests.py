@@ -12,6 +12,7 @@ from raftcache.client.requests.response_times import RoutingLimits
 from raftcache.errors import DefiniteError, IndefiniteError
 from raftcache.gateway.api.route_table import ROUTES
 from raftcache.gateway.redis.commands.table import COMMANDS
+from raftcache.store.collections.actions import Push, Put
 from tests.support.lost_requests import TIMEOUTS_S, LossyNode, Prepared, check_lost_requests
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import wait_until
@@ -32,6 +33,14 @@ REDIS = [
     *("EXPIRETIME a", "PEXPIRETIME a", "PERSIST expiring", "PTTL a", "TTL a"),
     *("DBSIZE", "FLUSHALL", "FLUSHDB", "KEYS *", "SCAN 0", "SELECT 2; RANDOMKEY"),
     *("PUBLISH a 1", "SUBSCRIBE a", "PSUBSCRIBE a*"),
+    *("LPUSH list a", "RPUSH list a", "LPUSHX list a", "RPUSHX list a", "LPOP list", "RPOP list 2"),
+    *("LMPOP 2 x list LEFT", "LMOVE list x LEFT LEFT", "RPOPLPUSH list x", "LTRIM list 0 0"),
+    *("LSET list 0 a", "LINSERT list AFTER 1 a", "LREM list 0 1", "LPOS list 2", "LLEN list"),
+    *("LINDEX list 0", "LRANGE list 0 -1"),
+    *("HSET hash b 2", "HMSET hash b 2", "HSETNX hash b 2", "HDEL hash a", "HINCRBY hash a 1"),
+    *("HINCRBYFLOAT hash a 0.5", "HGET hash a", "HMGET hash a b", "HEXISTS hash a", "HLEN hash"),
+    *("HSTRLEN hash a", "HGETALL hash", "HKEYS hash", "HVALS hash", "HRANDFIELD hash"),
+    "HSCAN hash 0",
     "INCR a; INCR b",
     "MULTI; INCR a; RENAME b x; EXEC",
     "MULTI; INCR a; DBSIZE; EXEC",
@@ -39,6 +48,8 @@ REDIS = [
     "WATCH a",
 ]
 """Semicolons separate the commands of a pipeline."""
+COLLECTIONS = {"list": Push([b"1", b"2", b"3"]), "hash": Put([b"a"], [b"1"])}
+"""By its type, which is also its name, the action that creates each collection."""
 SCRIPTS = {
     "EVAL": ["EVAL", WRITING, 1, "a"],
     "EVAL_RO": ["EVAL_RO", READING, 1, "a"],
@@ -104,6 +115,10 @@ def prepared_gateway(node):
                 {"op": "set", "key": prefix + b"expiring", "value": b"3", "ttl_ms": 600_000},
             ]
         writes.append({"op": "set", "key": b"redis/2/only", "value": b"4"})
+        writes += [
+            {"op": "collection", "key": b"redis/0/" + kind.encode(), "type": kind, "action": action}
+            for kind, action in COLLECTIONS.items()
+        ]
         assert node.ask("txn", then=writes)["ok"]
         return gateway
 

@@ -6,10 +6,7 @@ from ..replies import ReplyError, shown
 from .plans import Arguments
 
 _MISSING: Final = {
-    "lists": """BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH LINDEX LINSERT LLEN LMOVE LMPOP LPOP LPOS LPUSH
-        LPUSHX LRANGE LREM LSET LTRIM RPOP RPOPLPUSH RPUSH RPUSHX""",
-    "hashes": """HDEL HEXISTS HGET HGETALL HINCRBY HINCRBYFLOAT HKEYS HLEN HMGET HMSET HRANDFIELD
-        HSCAN HSET HSETNX HSTRLEN HVALS""",
+    "blocking commands": "BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH",
     "sets": """SADD SCARD SDIFF SDIFFSTORE SINTER SINTERCARD SINTERSTORE SISMEMBER SMEMBERS
         SMISMEMBER SMOVE SPOP SRANDMEMBER SREM SSCAN SUNION SUNIONSTORE""",
     "sorted sets": """BZMPOP BZPOPMAX BZPOPMIN ZADD ZCARD ZCOUNT ZDIFF ZDIFFSTORE ZINCRBY ZINTER
@@ -37,8 +34,8 @@ def refusal(arguments: Arguments) -> ReplyError:
     what = _WHAT.get(arguments[0].upper())
     if what is not None:
         return ReplyError(
-            f"ERR '{name.lower()}' is not supported: Raft Cache offers the commands for strings,"
-            f" keys and expiry, but not {what}"
+            f"ERR '{name.lower()}' is not supported: Raft Cache offers most commands of Redis, but"
+            f" not {what}"
         )
     if arguments[0].upper() in (b"LATENCY", b"SLOWLOG"):
         return ReplyError(

@@ -92,7 +92,9 @@ class SplitReads:
 
     def _checked(self, size: int, results: list[Fields]) -> int:
         """Return a size with the values of these results added, unless that is too much."""
-        size += sum([len(result.get("value") or b"") + elements_bytes(result) for result in results])
+        size += sum(
+            [len(result.get("value") or b"") + elements_bytes(result) for result in results]
+        )
         if size > self._bytes_max:
             raise ReplyError(
                 f"ERR the reply would exceed {self._bytes_max >> 20} MiB: read fewer keys in each"

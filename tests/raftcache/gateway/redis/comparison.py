@@ -110,6 +110,11 @@ class Comparison(ExitStack):
             count = random.randint(1, pipeline)
             self.send([command for _ in range(count) for command in self._commands.next()], number)
 
+    def end_transactions(self):
+        """Leave no connection with a transaction or a watched key."""
+        for number in range(CONNECTIONS):
+            self.send([[b"DISCARD"], [b"UNWATCH"]], number)
+
     def send(self, commands, number=0):
         """Send commands as a pipeline over one of the connections."""
         ours, theirs = (connection.ask_all(commands) for connection in self._pairs[number])

@@ -8,6 +8,29 @@ FORMS_BY_TYPE = {}
 READ_ALL = {}
 """By type, the command that reads a whole collection, without its key."""
 
+FORMS_BY_TYPE["list"] = [
+    *["LPUSH list_key elements", "RPUSH list_key elements"] * 3,
+    *["LPUSHX list_key elements", "RPUSHX list_key element"],
+    *["LPOP list_key", "RPOP list_key", "LPOP list_key count", "RPOP list_key count"],
+    *["LMPOP list_keys side count_option", "LMPOP list_keys side count_option count_option"],
+    *["LMOVE list_key list_key side side", "RPOPLPUSH list_key list_key"],
+    *["LLEN list_key", "LINDEX list_key index", "LRANGE list_key index index"] * 2,
+    *[f"LPOS list_key element{' position_option' * options}" for options in range(4)],
+    *["LSET list_key index element", "LINSERT list_key place element element"],
+    *["LREM list_key number element", "LTRIM list_key kept_range"],
+]
+FORMS_BY_TYPE["hash"] = [
+    *["HSET hash_key fields_and_values", "HMSET hash_key fields_and_values"],
+    *["HSETNX hash_key member value", "HDEL hash_key members", "HDEL hash_key member"],
+    *["HGET hash_key member", "HMGET hash_key members", "HLEN hash_key"],
+    *["HEXISTS hash_key member", "HSTRLEN hash_key member"],
+    *["HGETALL hash_key", "HKEYS hash_key", "HVALS hash_key"],
+    *["HINCRBY hash_key member number", "HINCRBYFLOAT hash_key member value"] * 2,
+    *["HRANDFIELD hash_key", "HRANDFIELD hash_key count", "HRANDFIELD hash_key count with_values"],
+    *["HSCAN hash_key zero", "HSCAN hash_key zero scan_option"],
+]
+READ_ALL |= {"list": [b"LRANGE", b"0", b"-1"], "hash": [b"HGETALL"]}
+
 KEYS_BY_TYPE = {
     "list": [b"l1", b"l2"],
     "hash": [b"h1", b"h2"],

@@ -22,4 +22,5 @@ def test_random_commands_get_the_replies_of_redis(gateway, real_redis, seed, mix
     commands = RandomCollections(f"{seed} {way}", scripted=scripted, **MIXES[mix])
     with Comparison(gateway.redis_port, real_redis, 2 + seed % 2, commands) as comparison:
         comparison.run(steps, pipeline=pipeline)
-        comparison.send([[b"DISCARD"], *commands.read_all()])
+        comparison.end_transactions()
+        comparison.send(commands.read_all())

@@ -299,8 +299,8 @@ def test_a_key_expires(r):
 @pytest.mark.parametrize(
     ("name", "what"),
     [
-        ("BLPOP", b"lists"),
-        ("hset", b"hashes"),
+        ("GEOADD", b"geospatial indexes"),
+        ("pfadd", b"HyperLogLogs"),
         ("SADD", b"sets"),
         ("ZADD", b"sorted sets"),
         ("XREAD", b"streams"),

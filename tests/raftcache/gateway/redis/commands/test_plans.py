@@ -91,11 +91,22 @@ def test_an_error_says_whether_a_write_may_have_happened(error, writes, start, o
     assert outcome in text
 
 
+ARGUMENTS = {
+    b"GETEX": b"k PERSIST",
+    b"LINSERT": b"k AFTER a b",
+    b"LMOVE": b"k j LEFT LEFT",
+    b"LMPOP": b"1 k LEFT",
+    b"MEMORY": b"USAGE k",
+    b"SCAN": b"0",
+}
+"""For the commands that refuse numbers as arguments."""
+
+
 @pytest.mark.parametrize("name", [name for name, command in COMMANDS.items() if command.plan])
 def test_a_command_needs_the_role_write_exactly_if_it_can_change_keys(name):
     command = COMMANDS[name]
-    special = {b"GETEX": [b"k", b"PERSIST"], b"SCAN": [b"0"], b"MEMORY": [b"USAGE", b"k"]}
-    arguments = [name, *special.get(name, [b"1", b"2", b"3"][: abs(command.arity) - 1])]
+    plain = [b"1", b"2", b"3"][: abs(command.arity) - 1]
+    arguments = [name, *(ARGUMENTS[name].split() if name in ARGUMENTS else plain)]
 
     plan = command.plan(databases.Database(0, databases.Shared(100)), arguments)
 
