@@ -22,6 +22,7 @@ runpy.run_module("raftcache.node", run_name="__main__")
 """A node with this many items in a page, and this many children of an inner node."""
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 @pytest.mark.parametrize(("items", "children"), [(3, 2), (6, 3)])
 @pytest.mark.parametrize("seed", range(scaled(1)))
