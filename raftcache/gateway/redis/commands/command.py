@@ -59,8 +59,8 @@ class Command(msgspec.Struct, frozen=True):
 
     @property
     def is_for_scripts(self) -> bool:
-        """Whether it runs or manages scripts."""
-        return self.name.startswith(("eval", "script"))
+        """Whether it runs or manages scripts, or runs like one."""
+        return self.compute is not None or self.name.startswith(("eval", "script"))
 
     def keys_in(self, arguments: Arguments) -> Arguments:
         """Return the names of the keys.

@@ -1,9 +1,7 @@
 """The cursors of ``SCAN``. Clients need numbers, but a scan continues after a key."""
 
 import asyncio
-import contextlib
 import secrets
-from collections.abc import Iterator
 from typing import Final
 
 from ....common.redis_state import RedisState
@@ -21,32 +19,19 @@ class Cursors:
         self._nodes = nodes
         self._table = (RedisState() if nodes is None else nodes.state).cursors
         self._sharing: asyncio.Task[object] | None = None
-        self._collected: list[tuple[int, bytes, int]] | None = None
 
     def add(self, name: bytes, used: int = 0) -> int:
         """Return a new cursor, which continues after ``name``, and follows the one ``used``."""
         cursor = 1 + secrets.randbelow(_NUMBERS)
-        self._table.put(str(cursor), name)
-        if self._collected is None:
-            self.share([(cursor, name, used)])
-        else:
-            self._collected.append((cursor, name, used))
+        self.keep([(cursor, name, used)])
         return cursor
 
-    @contextlib.contextmanager
-    def collecting(self, added: list[tuple[int, bytes, int]]) -> Iterator[None]:
-        """Append the new cursors of a block that does not wait to a list, for :meth:`share`."""
-        self._collected = added
-        try:
-            yield
-        finally:
-            self._collected = None
-
-    def share(self, added: list[tuple[int, bytes, int]]) -> None:
-        """Send new cursors to the nodes, except those that a long scan has left behind."""
+    def keep(self, added: list[tuple[int, bytes, int]]) -> None:
+        """Keep new cursors. The nodes get them too, except those that a long scan has passed."""
         nodes = self._nodes
         passed = {used for _, _, used in added[:-_RECENT]}
         for cursor, name, used in added:
+            self._table.put(str(cursor), name)
             if nodes is not None and cursor not in passed:
                 fields = {"name": str(cursor), "value": name, "used": str(used)}
                 self._sharing = nodes.backend.start(nodes.try_to_ask("redis_cursor", fields))

@@ -14,7 +14,7 @@ from .cursors import Cursors
 PREFIXES: Final = REDIS_PREFIXES
 DATABASE_COUNT: Final = len(PREFIXES)
 
-_MISSING_KEY: Final = b"redis/\xff/missing"
+MISSING_KEY: Final = b"redis/\xff/missing"
 """It is in no database, so no command creates it."""
 _CLOCK_DRIFT_MS_MAX: Final = 250
 
@@ -72,7 +72,7 @@ class Database:
     def lookup(self, name: bytes) -> bytes:
         """Like :meth:`key`, for commands that create no key: a name that is too long is a miss."""
         key = self.prefix + name
-        return key if len(key) <= KEY_BYTES_MAX else _MISSING_KEY
+        return key if len(key) <= KEY_BYTES_MAX else MISSING_KEY
 
     def start(self, name: bytes) -> bytes:
         """Return the prefix of the keys whose names start with ``name``, cut to a valid length."""

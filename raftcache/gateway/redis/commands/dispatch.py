@@ -1,7 +1,7 @@
 """Checks a command by its row of the table, and turns it into work.
 
 Every command comes this way: from a connection (:func:`begin`), from the queue of a transaction
-(:func:`plan_at_exec`), or from a script (:func:`plan_in_script`).
+(:func:`plan_at_exec`), or from a script (:func:`command_in_script`).
 """
 
 from collections.abc import Coroutine
@@ -23,6 +23,7 @@ from .table import COMMANDS, command_of
 Waiting: TypeAlias = Coroutine[Any, Any, Reply]
 """It must run when the earlier commands of its connection are answered, and before later ones."""
 
+_NOT_IN_SCRIPTS: Final = "ERR This Redis command is not allowed from script"
 _QUEUED: Final = constant(QUEUED)
 _FALLBACKS: Final = (large_reads.run, large.values)
 """The runners of reads, which first try to share a request."""
@@ -96,15 +97,8 @@ def plan_at_exec(command: Command, database: Database, arguments: Arguments) -> 
     return constant(OK) if command.plan is None else command.plan(database, arguments)
 
 
-def plan_in_script(
-    client: ClientState,
-    database: Database,
-    arguments: Arguments,
-    *,
-    may_write: bool,
-    is_read_only: bool,
-) -> Plan | Waiting:
-    """Return the plan of a command that a script calls, or the work of one about the server.
+def command_in_script(arguments: Arguments, *, may_write: bool, is_read_only: bool) -> Command:
+    """Return the row of a command that a script calls.
 
     Raises:
         ReplyError: The command is refused, in the words that Redis has for scripts.
@@ -117,18 +111,26 @@ def plan_in_script(
         if error.text.startswith(b"ERR unknown"):
             raise ReplyError("ERR Unknown Redis command called from script") from None
         raise
-    if command.plan is None:
-        if command.replies_to_scripts:
-            return _reply_to_script(client, command, arguments)
-        raise ReplyError("ERR This Redis command is not allowed from script")
+    if not (
+        command.plan or command.compute or command.replies_to_scripts or command.name == "select"
+    ):
+        raise ReplyError(_NOT_IN_SCRIPTS)
     if command.writes and not may_write:
         raise ReplyError("ERR The user executing the script can't run this command or subcommand")
     if command.writes and is_read_only:
         raise ReplyError("ERR Write commands are not allowed from read-only scripts.")
-    return command.plan(database, arguments)
+    return command
 
 
-async def _reply_to_script(client: ClientState, command: Command, arguments: Arguments) -> Reply:
+async def reply_to_script(client: ClientState, arguments: Arguments) -> Reply:
+    """Return the reply to a command about the server that a script calls.
+
+    Raises:
+        ReplyError: What it needs has failed, or scripts may not call it.
+    """
+    command = command_of(arguments, may_write=False)
+    if not command.replies_to_scripts:
+        raise ReplyError(_NOT_IN_SCRIPTS)
     if command.needs is not None and (wait := command.needs(client, arguments)):
         await wait()
     return _server_plan(client, command, arguments).answer([])

@@ -148,3 +148,20 @@ def keys_of(operations: Iterable[Fields]) -> Iterator[bytes]:
     for operation in operations:
         yield from (operation[name] for name in ("key", "target") if name in operation)
         yield from keys_of((*operation.get("compare", ()), *operation.get("do", ())))
+
+
+def first_uses(operations: list[Fields]) -> dict[bytes, str]:
+    """Return the name of the first operation on each key. ``set``: it keeps nothing of the key."""
+    uses: dict[bytes, str] = {}
+    for operation in operations:
+        name = operation["op"]
+        if name == "group" and not operation.get("compare"):
+            for key, use in first_uses(operation["do"]).items():
+                uses.setdefault(key, use)
+        elif name == "group" or "target" in operation or "others" in operation:
+            for key in keys_of([operation]):
+                uses.setdefault(key, name)
+        elif "key" in operation:
+            reads = operation.get("keep_ttl") or operation.get("prev")
+            uses.setdefault(operation["key"], "get" if reads else name)
+    return uses

@@ -1,26 +1,26 @@
-"""``EVAL``, ``EVALSHA``, their read-only forms, ``SCRIPT``, and the commands that scripts call."""
+"""``EVAL``, ``EVALSHA``, their read-only forms, ``SCRIPT``, and commands that run like scripts."""
 
 import asyncio
 import contextlib
-from dataclasses import dataclass, field
-from functools import partial
-from typing import Any, Final
+from dataclasses import dataclass
+from typing import Final
 
 from ....client.raw import Fields
-from ....limits import COMPARED_KEYS_MAX
 from ...access.roles import Role
-from ..backend import Backend
+from ..backend import Backend, has_writes
+from ..commands.command import Command
 from ..commands.databases import Database, Shared
-from ..commands.dispatch import Waiting, plan_in_script
 from ..commands.large import SMALL_OPERATIONS
-from ..commands.plans import Arguments, Plan, constant, integer, keys_of, name_of, numbered
+from ..commands.plans import Arguments, Plan, constant, first_uses, integer
 from ..commands.server.state import ClientState
-from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, Verbatim, shown
-from .commits import TOO_LATE, ScratchCommand, Transactions
+from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
+from . import commits
+from .commits import TOO_LATE, Rights, Transactions
+from .messages import Computed, Script
 from .sandbox import digest_of
-from .scratch import FullError, Scratch, first_uses
 from .sources import Sources
-from .workers import StoppedError, Workers
+from .steps import Step, step_of
+from .workers import Workers
 
 _NO_SCRIPT: Final = "NOSCRIPT No matching script. Please use EVAL."
 _OF_RANGES: Final = ("range", "delete_range")
@@ -40,10 +40,11 @@ _HELP: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ScriptCommand:
-    """One of the commands for scripts, with the state of its connection."""
+    """A command for scripts or one that runs like a script, with the state of its connection."""
 
+    row: Command
     client: ClientState
     database: Database
     arguments: Arguments
@@ -63,17 +64,20 @@ class Scripts:
     ) -> None:
         self._seconds = backend.seconds
         self._transactions = Transactions(backend, shared, may_split=may_split)
-        self._pools = {(role, reads): Workers() for role in Role for reads in (False, True)}
+        self._rights = {
+            (role, writes): Rights(Workers(), role >= Role.WRITE, writes)
+            for role in Role
+            for writes in (False, True)
+        }
+        self._pools = [rights.workers for rights in self._rights.values()]
         self._sources = sources
 
     async def close(self) -> None:
         """End the processes that interpret Lua."""
-        await asyncio.gather(*(pool.close() for pool in self._pools.values()))
+        await asyncio.gather(*(pool.close() for pool in self._pools))
 
-    def _workers(self, command: ScriptCommand, source: bytes) -> Workers:
-        """Return the processes for a script. Scripts with other rights never share them."""
-        is_read_only = _is_read_only(source, name_of(command.arguments).endswith("_ro"))
-        return self._pools[command.role, is_read_only or not command.may_write]
+    def _rights_for(self, role: Role, *, writes: bool) -> Rights:
+        return self._rights[role, writes and role >= Role.WRITE]
 
     async def run_some(
         self, first: ScriptCommand, others: list[Plan | ScriptCommand]
@@ -83,23 +87,41 @@ class Scripts:
         Raises:
             ReplyError: The script cannot be run.
         """
-        await self._sources.drop_flushed()
-        commands = [await self._evaluation(first)]
+        if first.row.compute is None or others:
+            await self._sources.drop_flushed()
+        steps = [await self._step_of(first)]
+        rights = self._rights_for(first.role, writes=_may_write(steps[0]))
         for command in others:
-            if isinstance(command, Plan):
-                keys = [key for key, use in first_uses(command.operations).items() if use != "set"]
-                commands.append((partial(_run_plan, command), keys))
-            else:
-                commands.append((partial(self._run_later, command), _declared_keys(command)))
-        return await self._transactions.execute_some(commands, may_hold=first.may_write)
+            if (step := await self._follower(command, first.role, rights)) is None:
+                break
+            steps.append(step)
+        return await self._transactions.execute_some(steps, rights)
 
-    async def _run_later(self, command: ScriptCommand, scratch: Scratch) -> Reply:
-        """Look a script up only in its turn, because the commands before it may load it."""
-        try:
-            step, _ = await self._evaluation(command)
-        except ReplyError as error:
-            return ReplyError(error.text)
-        return await step(scratch)
+    async def _follower(
+        self, command: Plan | ScriptCommand, role: Role, rights: Rights
+    ) -> Step | None:
+        """Return the step of a command; None: it needs other rights, or takes long to prepare.
+
+        A new script is loaded only in its turn.
+        """
+        if isinstance(command, Plan):
+            step = _step_of_plan(command, must_fit=command.fallback is not None)
+        else:
+            try:
+                known = self._known_step_of(command)
+                if known is None and command.row.name.startswith("evalsha"):
+                    async with asyncio.timeout(commits.GROUP_SECONDS):
+                        known = await self._step_of(command)
+            except TimeoutError:
+                return None
+            except ReplyError as error:
+                return step_of(constant(ReplyError(error.text)), [])
+            if known is None or command.role is not role:
+                return None
+            step = known
+        own = self._rights_for(role, writes=_may_write(step))
+        is_harmless = not own.may_write and not isinstance(step.task, Script)
+        return step if own is rights or is_harmless else None
 
     async def run_all(
         self, commands: list[Plan | ScriptCommand], conditions: list[Fields]
@@ -110,76 +132,65 @@ class Scripts:
             ReplyError: The transaction has failed as a whole.
         """
         await self._sources.drop_flushed()
-        steps: list[ScratchCommand] = []
-        keys: set[bytes] = set()
+        steps: list[Step] = []
         for command in commands:
             try:
                 if isinstance(command, Plan):
-                    step, own = _step_of(command)
-                elif name_of(command.arguments) == "script":
-                    step, own = _step_of(constant(await self.manage(command)))
+                    steps.append(_step_of_plan(command))
+                elif command.row.name == "script":
+                    steps.append(step_of(constant(await self.manage(command)), []))
                 else:
-                    step, own = await self._evaluation(command)
+                    steps.append(await self._step_of(command))
             except ReplyError as error:
-                step, own = _step_of(constant(error))
-            steps.append(step)
-            keys.update(own)
-        may_hold = any(
-            isinstance(command, ScriptCommand) and command.may_write for command in commands
-        )
-        replies = await self._transactions.execute(
-            steps, frozenset(keys), conditions, may_hold=may_hold
-        )
+                steps.append(step_of(constant(error), []))
+        role = next(command.role for command in commands if isinstance(command, ScriptCommand))
+        rights = self._rights_for(role, writes=any(map(_may_write, steps)))
+        replies = await self._transactions.execute(steps, conditions, rights)
         return NULL_ARRAY if replies is None else replies
 
-    async def _evaluation(self, command: ScriptCommand) -> tuple[ScratchCommand, list[bytes]]:
-        """Return the step that runs a script, and the keys that it declares."""
-        name = name_of(command.arguments)
-        (_, script, count, *rest) = command.arguments
-        if name.startswith("evalsha") and len(script) != 40:
+    async def _step_of(self, command: ScriptCommand) -> Step:
+        """Return the step of a command. Its script is first loaded, or fetched from the nodes."""
+        if (step := self._known_step_of(command)) is not None:
+            return step
+        script = command.arguments[1]
+        if not command.row.name.startswith("evalsha"):
+            return _step_of_script(command, (await self._load(command, script)).decode(), script)
+        if (source := await self._sources.find(script)) is None:
             raise ReplyError(_NO_SCRIPT)
-        if (number := integer(count)) > len(rest):
+        return _step_of_script(command, digest_of(source), source)
+
+    def _known_step_of(self, command: ScriptCommand) -> Step | None:
+        """Return the step of a command; None: this gateway does not have its script."""
+        row, arguments = command.row, command.arguments
+        if row.compute is not None:
+            task = Computed(command.database.number, arguments, command.client.protocol, row.writes)
+            return Step(task, _keys_of(command))
+        is_digest = row.name.startswith("evalsha")
+        if is_digest and len(arguments[1]) != 40:
+            raise ReplyError(_NO_SCRIPT)
+        if (count := integer(arguments[2])) > len(arguments) - 3:
             raise ReplyError("ERR Number of keys can't be greater than number of args")
-        if number < 0:
+        if count < 0:
             raise ReplyError("ERR Number of keys can't be negative")
-        if not name.startswith("evalsha"):
-            await self._load(command, source := script)
-        elif (found := await self._sources.find(script)) is None:
-            raise ReplyError(_NO_SCRIPT)
-        else:
-            source = found
-        is_read_only = _is_read_only(source, name.endswith("_ro"))
-        if name.endswith("_ro") and not is_read_only:
-            raise ReplyError("ERR Can not execute a script with write flag using *_ro command.")
-        workers = self._workers(command, source)
-
-        async def step(scratch: Scratch) -> Reply:
-            calls = _Calls(
-                scratch, command.client, command.database, command.may_write, is_read_only
-            )
-            before = len(scratch.writes), len(scratch.listings.pages)
-            reply = await workers.run(source, rest[:number], rest[number:], calls.execute)
-            # Keys of a cache expire all the time. A script that only clears what it has listed, and
-            # reports nothing, leaves the same state if one of them is already gone.
-            if calls.listed and reply is None:
-                scratch.ignore_existence(calls.listed, *before)
-            return reply
-
-        return step, _declared_keys(command)
+        digest = arguments[1].decode("latin-1").lower() if is_digest else digest_of(arguments[1])
+        source = self._sources.find_here(digest)
+        return None if source is None else _step_of_script(command, digest, source)
 
     async def _load(self, command: ScriptCommand, source: bytes) -> bytes:
         """Keep a script if it can be compiled, and return its digest."""
         digest = digest_of(source)
         is_new = self._sources.find_here(digest) is None
         if is_new:
+            is_read_only = _is_read_only(source, command.row.name.endswith("_ro"))
+            rights = self._rights_for(command.role, writes=not is_read_only)
             try:
                 async with asyncio.timeout(self._seconds):
-                    error = await self._workers(command, source).compile(source)
+                    error = await rights.workers.compile(source)
             except TimeoutError:
                 raise ReplyError(TOO_LATE) from None
             if isinstance(error, ReplyError):
                 raise error
-        is_loaded = name_of(command.arguments) == "script"
+        is_loaded = command.row.name == "script"
         if is_new or is_loaded:
             await self._sources.add(digest, source, is_loaded=is_loaded)
         return digest.encode()
@@ -204,7 +215,7 @@ class Scripts:
                 await self._sources.flush()
                 return OK
             case "kill", []:
-                if not sum(pool.kill_busy() for pool in self._pools.values()):
+                if not sum(pool.kill_busy() for pool in self._pools):
                     raise ReplyError("NOTBUSY No scripts in execution right now.")
                 return OK
             case "help", []:
@@ -227,34 +238,35 @@ def can_follow(plan: Plan) -> bool:
     return len(operations) <= SMALL_OPERATIONS and not has_range
 
 
-async def _run_plan(plan: Plan, scratch: Scratch) -> Reply:
-    reply = await scratch.run(plan)
-    if isinstance(reply, ReplyError) and plan.fallback is not None:
-        raise FullError("its values need several replies")
-    return reply
+def _step_of_plan(plan: Plan, *, must_fit: bool = False) -> Step:
+    keys = [key for key, use in first_uses(plan.operations).items() if use != "set"]
+    return step_of(plan, keys, must_fit=must_fit)
 
 
-async def _ask_server(name: bytes, work: Waiting) -> Reply:
-    """Stop the script if the cluster fails. After a mere error, half of it would be committed."""
-    try:
-        reply = await work
-    except ReplyError as error:
-        raise StoppedError(f"{shown(name)} has failed: {error.text.decode()}") from None
-    return bytes(reply) if isinstance(reply, Verbatim) else reply
+def _step_of_script(command: ScriptCommand, digest: str, source: bytes) -> Step:
+    is_ro_command = command.row.name.endswith("_ro")
+    is_read_only = _is_read_only(source, is_ro_command)
+    if is_ro_command and not is_read_only:
+        raise ReplyError("ERR Can not execute a script with write flag using *_ro command.")
+    arguments, database = command.arguments, command.database
+    end = 3 + int(arguments[2])
+    task = Script(digest, database.number, arguments[3:end], arguments[end:], is_read_only)
+    return Step(task, [*map(database.lookup, task.keys)], None, source, command.client)
 
 
-def _declared_keys(command: ScriptCommand) -> list[bytes]:
-    """Return the keys of a script. An invalid one matters only if it is used."""
-    keys = []
+def _keys_of(command: ScriptCommand) -> list[bytes]:
+    """Return the keys of a command that runs like a script. It reports its errors itself."""
     with contextlib.suppress(ReplyError):
-        for name in command.arguments[3:][: integer(command.arguments[2])]:
-            with contextlib.suppress(ReplyError):
-                keys.append(command.database.key(name))
-    return keys
+        return [*map(command.database.lookup, command.row.keys_in(command.arguments))]
+    return []
 
 
-def _step_of(plan: Plan) -> tuple[ScratchCommand, list[bytes]]:
-    return partial(Scratch.run, plan=plan), [*keys_of(plan.operations)]
+def _may_write(step: Step) -> bool:
+    if isinstance(step.task, Script):
+        return not step.task.is_read_only
+    if isinstance(step.task, Computed):
+        return step.task.writes
+    return has_writes(step.task.operations)
 
 
 def _is_read_only(source: bytes, default: bool) -> bool:  # noqa: FBT001
@@ -275,46 +287,3 @@ def _is_read_only(source: bytes, default: bool) -> bool:  # noqa: FBT001
     if unknown := [flag for flag in flags if flag not in _FLAGS]:
         raise ReplyError(f"ERR Unexpected flag in script shebang: {shown(unknown[0])}")
     return b"no-writes" in flags
-
-
-@dataclass(slots=True)
-class _Calls:
-    """Executes the commands of one run of a script."""
-
-    scratch: Scratch
-    client: ClientState
-    database: Database
-    may_write: bool
-    is_read_only: bool
-    listed: set[bytes] = field(default_factory=set)
-    """The keys that ``KEYS`` and ``SCAN`` have returned."""
-
-    async def execute(self, arguments: Arguments) -> Reply:
-        name = arguments[0].upper()
-        try:
-            if name == b"SCAN" and len(arguments) > 1:
-                await self.database.shared.cursors.fetch(arguments[1])
-            plan = self._plan(arguments)
-        except ReplyError as error:
-            return error
-        if not isinstance(plan, Plan):
-            return await _ask_server(name, plan)
-        if name == b"KEYS":  # The copy is not limited to one page.
-            plan.operations[0]["limit"] = COMPARED_KEYS_MAX
-        reply = await self.scratch.run(plan)
-        if name in (b"KEYS", b"SCAN") and isinstance(reply, list):
-            names: Any = reply if name == b"KEYS" else reply[1]
-            self.listed.update(map(self.database.key, names))
-        return reply
-
-    def _plan(self, arguments: Arguments) -> Plan | Waiting:
-        if len(arguments) == 2 and arguments[0].upper() == b"SELECT":
-            self.database = numbered(self.database, arguments[1])
-            return constant(OK)
-        return plan_in_script(
-            self.client,
-            self.database,
-            arguments,
-            may_write=self.may_write,
-            is_read_only=self.is_read_only,
-        )

@@ -1,12 +1,14 @@
 """The names of keys that scripts have listed, and the conditions that they are still the same."""
 
 from bisect import bisect_left
-from collections.abc import Iterator
-from typing import NamedTuple
+from collections.abc import Callable, Iterator
+from typing import NamedTuple, TypeAlias
 
-from ....client.raw import Fields, error_of
+from ....client.raw import Fields
 from ....limits import RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
-from ..backend import Backend
+
+Reader: TypeAlias = Callable[[list[Fields]], list[Fields]]
+"""Returns the results of operations in the cluster."""
 
 
 class Bounds(NamedTuple):
@@ -32,8 +34,8 @@ class Page(NamedTuple):
 class Listings:
     """Lists and counts the keys of the cluster. Each range is read once, in large pages."""
 
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
+    def __init__(self, read: Reader) -> None:
+        self._read_all = read
         self.pages: list[Page] = []
         self.counts: dict[Bounds, int] = {}
         self.revisions: dict[bytes, int] = {}
@@ -41,17 +43,13 @@ class Listings:
         self.key_count = 0
         """The keys of all pages, which may overlap."""
 
-    async def first_page(self, span: Bounds, wanted: int) -> Page:
-        """Return a page that includes the start of a span, if possible with ``wanted`` keys.
-
-        Raises:
-            RequestError: The cluster could not be read.
-        """
+    def first_page(self, span: Bounds, wanted: int) -> Page:
+        """Return a page that includes the start of a span, if possible with ``wanted`` keys."""
         for page in reversed(self.pages):
             if page.span.start <= span.start < page.span.end:
                 return page
         limit = min(max(wanted, RANGE_LIMIT_DEFAULT), RANGE_LIMIT_MAX)
-        result = await self._read(span, keys_only=True, limit=limit)
+        result = self._read(span, keys_only=True, limit=limit)
         items = result["items"]
         if result["more"]:  # The next possible key after the last one may be too long for an end.
             span = Bounds(span.start, items.pop()["key"])
@@ -61,14 +59,10 @@ class Listings:
         self.pages.append(page := Page(span, [item["key"] for item in items], newest))
         return page
 
-    async def count(self, span: Bounds) -> int:
-        """Return the number of keys in a span.
-
-        Raises:
-            RequestError: The cluster could not be read.
-        """
+    def count(self, span: Bounds) -> int:
+        """Return the number of keys in a span."""
         if span not in self.counts:
-            self.counts[span] = (await self._read(span, count_only=True))["count"]
+            self.counts[span] = self._read(span, count_only=True)["count"]
         return self.counts[span]
 
     def conditions(self, exact_pages: int | None) -> list[Fields]:
@@ -82,12 +76,9 @@ class Listings:
             conditions.append({**counted, "max_create_rev": page.max_create_rev})
         return conditions
 
-    async def _read(self, span: Bounds, **options: int) -> Fields:
+    def _read(self, span: Bounds, **options: int) -> Fields:
         operation = {"op": "range", "start": span.start, "end": span.end, **options}
-        [result] = await self._backend.execute([operation])
-        if not result["ok"]:
-            raise error_of(result)
-        return result
+        return self._read_all([operation])[0]
 
 
 def _counted(span: Bounds, sign: str, count: int) -> Fields:

@@ -9,7 +9,7 @@ import pytest
 
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.scripts.commits import Transactions
-from raftcache.gateway.redis.scripts.scratch import Scratch
+from raftcache.gateway.redis.scripts.steps import Answers
 from tests.support.effort import scaled
 from tests.support.redis_gateway import Wire
 from tests.support.redis_gateway import command as encoded
@@ -159,11 +159,11 @@ def test_scripts_that_wait_for_each_other_keep_their_own_watches(
     gateway, real_redis, monkeypatch, first
 ):
     """In the gateway, the first script is held until the others wait behind it."""
-    fetch, outcome_of, arrived = Scratch.fetch, Transactions._outcome_of, []
+    read, outcome_of, arrived = Answers.read, Transactions._outcome_of, []
 
-    async def held_fetch(self, keys, **options):
+    async def held_read(self, operations):
         await async_wait_until(lambda: not arrived)
-        await fetch(self, keys, **options)
+        return await read(self, operations)
 
     def count(self, transaction):
         arrived.append(transaction)
@@ -175,7 +175,7 @@ def test_scripts_that_wait_for_each_other_keep_their_own_watches(
     def is_answered(wire, _):
         wire.socket.recv(1, socket.MSG_PEEK)
 
-    monkeypatch.setattr(Scratch, "fetch", held_fetch)
+    monkeypatch.setattr(Answers, "read", held_read)
     monkeypatch.setattr(Transactions, "_outcome_of", count)
     for watched in itertools.product([first], WATCHED_KEYS, WATCHED_KEYS):
         ours = replies_of_scripts(gateway.redis_port, watched, has_arrived, arrived.clear)

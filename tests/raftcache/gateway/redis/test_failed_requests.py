@@ -1,7 +1,7 @@
 """What commands and scripts store and reply when their requests fail, are late or are cut short."""
 
 import asyncio
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, asynccontextmanager
 
 import msgspec
 import pytest
@@ -9,10 +9,14 @@ import pytest
 from raftcache import errors
 from raftcache.gateway.redis.backend import LARGE_READS_MAX, Backend
 from raftcache.gateway.redis.commands.databases import Database, Shared
+from raftcache.gateway.redis.commands.plans import Plan, ok
 from raftcache.gateway.redis.commands.table import command_of
 from raftcache.gateway.redis.connections.pipeline import Pipeline
 from raftcache.gateway.redis.replies import ReplyError
-from raftcache.gateway.redis.scripts import commits, scratch
+from raftcache.gateway.redis.scripts import commits, messages, scratch
+from raftcache.gateway.redis.scripts.commands import _step_of_plan
+from raftcache.gateway.redis.scripts.sandbox import runs
+from raftcache.gateway.redis.scripts.steps import Answers
 from raftcache.limits import GROUP_OPS_MAX
 from raftcache.protocol.replies import result_fields
 from raftcache.protocol.requests import decode_request
@@ -23,6 +27,11 @@ from raftcache.store.machine import StateMachine
 SHARED = Shared(value_bytes=100)
 SECONDS = 600
 TOO_LARGE = {"ok": False, "error": "too_large", "applied": "no", "message": "no room"}
+
+
+@pytest.fixture(autouse=True)
+def _groups_have_time(monkeypatch):
+    monkeypatch.setattr(commits, "GROUP_SECONDS", SECONDS)
 
 
 def empty_store():
@@ -40,6 +49,37 @@ def empty_store():
     return execute
 
 
+class Threads:
+    """Takes the place of Lua processes, for steps that are plans. So a test can change limits."""
+
+    def __init__(self):
+        self.progress = memoryview(bytearray(messages.Progress.BYTES)).cast("I")
+        self.run_count = 0
+
+    @asynccontextmanager
+    async def take(self):
+        yield self
+
+    async def converse(self, run, answer):
+        loop = asyncio.get_running_loop()
+        self.run_count += 1
+        questions = []
+
+        def ask(question):
+            questions.append(asyncio.run_coroutine_threadsafe(answer(question), loop))
+            answered = questions[-1].result()
+            if answered.has_failed:
+                raise runs.AbandonedError
+            return answered.content
+
+        try:
+            ending = await asyncio.to_thread(runs.run_group, run, ask, None, self.progress)
+        finally:
+            for question in questions:
+                question.cancel()
+        return messages.decode_report(msgspec.msgpack.encode(ending))
+
+
 class Cluster(Backend):
     """A backend in front of a state machine. ``before`` may raise, wait or return results."""
 
@@ -47,6 +87,7 @@ class Cluster(Backend):
         super().__init__(None, SECONDS, SHARED.value_bytes)
         self.before, self.store = before, empty_store()
         self.transactions = commits.Transactions(self, SHARED)
+        self.rights = commits.Rights(Threads(), role_writes=True, may_write=True)
 
     async def request(self, _op, fields, *, writes, **_options):
         if "hold_ms" in fields:
@@ -60,16 +101,16 @@ class Cluster(Backend):
         return plan("KEYS *").answer([self.store(plan("KEYS *").operations[0])])
 
     async def script(self, *commands):
-        steps = [lambda copy, text=text: copy.run(plan(text)) for text in commands]
+        steps = [step(text, [b"redis/0/lock"]) for text in commands]
         try:
-            return await self.transactions.execute(steps, frozenset([b"redis/0/lock"]), [])
+            return await self.transactions.execute(steps, [], self.rights)
         except ReplyError as error:
             return error.text
 
     async def shared(self, *commands):
         """Run a command with the others as its followers; return the replies that there are."""
-        steps = [(lambda copy, text=text: copy.run(plan(text)), []) for text in commands]
-        return [getattr(one, "text", one) for one in await self.transactions.execute_some(steps)]
+        replies = await self.transactions.execute_some([*map(step, commands)], self.rights)
+        return [getattr(reply, "text", reply) for reply in replies]
 
     async def pipeline(self, *commands):
         replies, resumed = [], asyncio.Queue()
@@ -84,6 +125,12 @@ class Cluster(Backend):
 def plan(text):
     arguments = text.encode().split()
     return command_of(arguments, may_write=True).plan(Database(0, SHARED), arguments)
+
+
+def step(text, declared=()):
+    """Return a command as a step whose keys are not declared. One without a key is defective."""
+    own = plan(text) if text != "GET" else Plan([{"op": "range"}], ok)
+    return msgspec.structs.replace(_step_of_plan(own), keys=[*declared])
 
 
 def run(work, before=None):
@@ -133,9 +180,7 @@ def test_a_script_is_uncertain_only_if_its_commit_has_no_answer(trouble, in_comm
     ("error", "code"),
     [(errors.OverQuota, b"OOM "), (errors.TooLarge, b"ERR "), (None, b"ERR nothing was changed")],
 )
-def test_a_script_that_fails_stores_nothing_and_others_run_at_most_once(error, code, monkeypatch):
-    monkeypatch.setattr(commits, "GROUP_SECONDS", SECONDS)
-
+def test_a_script_that_fails_stores_nothing_and_others_run_at_most_once(error, code):
     async def before(operations, writes):
         if writes and b"'bad'" in repr(operations).encode():
             raise error("refused")
@@ -174,9 +219,9 @@ def test_a_follower_that_is_refused_is_left_to_its_connection(error):
 
 def test_a_long_key_that_an_earlier_release_refuses_does_not_fail_the_others_of_its_commit():
     async def before(operations, writes):
-        checks = operations[0]["do"][0]["compare"] if writes else []
+        checks = operations[0].get("compare", []) if writes else []
         if any(len(check["key"]) > 1_024 for check in checks):
-            return [{"ok": True, "succeeded": True, "results": [TOO_LARGE]}]
+            return [TOO_LARGE]
         return None
 
     commands = "INCR a", f"SET {'k' * 1_100} 1", "INCR b"
@@ -184,17 +229,22 @@ def test_a_long_key_that_an_earlier_release_refuses_does_not_fail_the_others_of_
     assert run(lambda cluster: cluster.shared(*commands), before) == ([1], [b"a"])
 
 
-def test_a_slow_follower_does_not_use_up_the_time_of_the_first():
-    async def work(cluster):
-        async def slow(_copy):
+def test_a_slow_follower_does_not_use_up_the_time_of_the_first(monkeypatch):
+    monkeypatch.setattr(commits, "GROUP_SECONDS", SECONDS / 100)
+    read = Answers.read
+
+    async def slow_read(answers, operations):
+        if operations[0]["key"].endswith(b"/slow"):
             loop = asyncio.get_running_loop()
-            loop.time = lambda time=loop.time: time() + 0.6 * SECONDS
+            for seconds in (SECONDS / 50, 0.6 * SECONDS):
+                loop.time = lambda time=loop.time, seconds=seconds: time() + seconds
+                await asyncio.sleep(0.001)
             await asyncio.Event().wait()
+        return await read(answers, operations)
 
-        first = (lambda copy: copy.run(plan("INCR a")), [])
-        return await cluster.transactions.execute_some([first, (slow, [])])
+    monkeypatch.setattr(Answers, "read", slow_read)
 
-    assert run(work) == ([1], [b"a"])
+    assert run(lambda cluster: cluster.shared("INCR a", "GET slow")) == ([1], [b"a"])
 
 
 @pytest.mark.parametrize(
@@ -202,7 +252,6 @@ def test_a_slow_follower_does_not_use_up_the_time_of_the_first():
 )
 def test_scripts_that_share_a_commit_do_not_share_the_limits(monkeypatch, limit, value):
     monkeypatch.setattr(scratch, limit, value)
-    monkeypatch.setattr(commits, "GROUP_SECONDS", SECONDS)
 
     async def work(cluster):
         scripts = [[f"SET {key} {'v' * 50}" for key in keys] for keys in ("abc", "def", "ghi")]
@@ -223,27 +272,27 @@ def test_scripts_that_share_a_commit_do_not_share_the_limits(monkeypatch, limit,
         ("DEL a", "SET a 3", 1, 1),
         ("DEL a", "DEL a", 0, 2),
         ("DEL b", "SET b 3", 1, 2),
-        ("SET a 2 KEEPTTL", "EXPIRE a 999", b"OK", 2),
+        ("SET a 2 KEEPTTL", "EXPIRE a 999", b"OK", 1),
+        ("PERSIST a", "EXPIRE a 999", 1, 2),
+        ("EXPIRE a 5 NX", "EXPIRE a 999", 0, 2),
+        ("EXPIRE a 5", "EXPIRE a 999", 1, 1),
         ("SET a 2 XX", "DEL a", None, 2),
         ("GETDEL a", "SET a 3", b"3", 2),
         ("GETSET a 2", "SET a 3", b"3", 2),
     ],
 )
 def test_a_commit_checks_only_what_the_script_has_learned(command, change, reply, attempts):
-    runs = []
-
     async def work(cluster):
-        async def step(copy):
-            runs.append(await copy.run(plan(command)))
-            if len(runs) == 1:
-                await cluster.pipeline(change)
-            await copy.run(plan("SET done 1"))
-            return runs[-1]
+        async def change_first(_operations, writes):
+            if writes:
+                cluster.before = None
+                cluster.store({"op": "group", "do": plan(change).operations})
 
         await cluster.pipeline("SET a 1")
-        return await cluster.transactions.execute([step], frozenset(), [])
+        cluster.before = change_first
+        return await cluster.script(command, "SET done 1"), cluster.rights.workers.run_count
 
-    assert (run(work)[0], len(runs)) == ([reply], attempts)
+    assert run(work)[0] == ([reply, b"OK"], attempts)
 
 
 @pytest.mark.parametrize(
@@ -252,15 +301,16 @@ def test_a_commit_checks_only_what_the_script_has_learned(command, change, reply
         (["INCR a", "INCR b", "INCRBY a 5", "DECR a"], [b"5", b"1"], 2),
         (["INCR a", "COPY a b", "INCR a", "INCR b"], [b"2", b"2"], 4),
         (["INCR b", "INCR a", "RENAME a b", "INCR b"], [None, b"2"], 4),
-        (["INCR a", "APPEND a 0", "INCR a"], [b"11", None], 3),
-        ([f"SET a {-(2**62)}", *[f"INCRBY a {2**62}"] * 2], [b"%d" % 2**62, None], 3),
+        (["INCR a", "APPEND a 0", "INCR a"], [b"11", None], 1),
+        ([f"SET a {-(2**62)}", *[f"INCRBY a {2**62}"] * 2], [b"%d" % 2**62, None], 1),
+        ([f"APPEND a {'x' * 99}", "EXPIRE a 99", "INCR b"], [b"x" * 99, b"1"], 2),
     ],
 )
-def test_increments_of_a_key_are_committed_as_one(commands, values, write_count):
+def test_the_writes_of_a_short_string_are_committed_as_one(commands, values, write_count):
     counts = []
 
     async def before(operations, writes):
-        counts.extend([len(operations[0]["do"][0]["do"])] if writes else [])
+        counts.extend([len(operations[0].get("do", operations))] if writes else [])
 
     async def work(cluster):
         await cluster.script(*commands)
@@ -278,7 +328,7 @@ def test_a_script_counts_the_keys_that_it_has_overwritten_once():
 
 
 def test_a_transaction_whose_replies_are_too_large_stores_nothing(monkeypatch):
-    monkeypatch.setattr(commits, "BYTES_MAX", len(b"+OK\r\n"))
+    monkeypatch.setattr(runs, "BYTES_MAX", 50)
 
     assert run(lambda cluster: cluster.script("SET a 1", "GET a")) == ([b"OK", b"1"], [b"a"])
     reply, names = run(lambda cluster: cluster.script("SET a 1", "GET a", "GET a"))
@@ -356,3 +406,18 @@ def test_commands_are_not_sent_after_their_deadline_or_after_an_outage_while_the
 def test_an_invalid_write_is_refused_before_it_is_sent(text, message):
     with pytest.raises(ReplyError, match=message):
         plan(text)
+
+
+def test_a_script_is_stopped_if_it_lists_more_than_a_commit_can_check(monkeypatch):
+    monkeypatch.setattr(scratch, "COMPARED_KEYS_MAX", 3)
+
+    async def work(cluster):
+        await cluster.pipeline("MSET a 1 b 1 c 1")
+        listed = await cluster.script("KEYS *")
+        await cluster.pipeline("SET d 1")
+        return listed, await cluster.script("KEYS *")
+
+    (listed, [refused]), _ = run(work)
+
+    assert listed == [[b"a", b"b", b"c"]]
+    assert b"it lists more than 3 keys" in refused.text

@@ -9,14 +9,15 @@ import psutil
 import pytest
 from lupa.lua51 import LuaRuntime
 
-from raftcache.gateway.redis.scripts import sandbox, scratch, workers
+from raftcache.gateway.redis.scripts import messages, sandbox, workers
 from raftcache.gateway.redis.scripts.sandbox.values import to_lua
+from raftcache.gateway.redis.scripts.steps import Answers
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_gateway import RedisGateway, command
 from tests.support.waiting import wait_until
 
 STOPPED = b"-ERR the script was stopped, and has changed nothing: "
-WAITING = "while not redis.call('get', 'never') do end"
+WAITING = "for n = 9e8, 1e8, -1 do redis.call('get', 'never' .. n) end"
 
 
 def interpreters():
@@ -126,7 +127,7 @@ def test_only_the_types_of_lua_are_converted(value):
 
 
 def test_scripts_with_other_rights_run_in_other_processes(endpoints, tmp_path, monkeypatch):
-    used, converse = [], workers._converse
+    used, converse = [], workers.Worker.converse
 
     async def record(worker, request, call):
         used.append(worker.process.pid)
@@ -141,7 +142,7 @@ def test_scripts_with_other_rights_run_in_other_processes(endpoints, tmp_path, m
         [pid] = {*used}
         return pid
 
-    monkeypatch.setattr(workers, "_converse", record)
+    monkeypatch.setattr(workers.Worker, "converse", record)
     monkeypatch.setattr(workers, "WORKERS_MAX", 1)
     write_tokens(tmp_path, TOKENS)
     with RedisGateway(endpoints, tokens_file=str(tmp_path / "tokens")) as own, own.wire() as wire:
@@ -151,14 +152,78 @@ def test_scripts_with_other_rights_run_in_other_processes(endpoints, tmp_path, m
         assert process_of("write", "EVAL", "#!lua flags=no-writes\n") == read_only
 
 
-def test_the_gateway_refuses_a_write_that_a_read_only_process_asks_for(wire, monkeypatch):
-    async def write(_self, _source, keys, _arguments, call):
-        return None if keys is None else await call([b"SET", b"a", b"1"])
+def pretend(monkeypatch, report):
+    """Let ``report`` take the place of a process; it gets the function that answers questions."""
+    converse = workers.Worker.converse
 
-    monkeypatch.setattr(workers.Workers, "run", write)
+    async def instead(worker, order, answer):
+        is_run = isinstance(order, messages.Run)
+        return await (report(answer) if is_run else converse(worker, order, answer))
 
-    assert wire.ask("EVAL_RO", "return 1", 0).startswith(b"-ERR Write commands are not allowed")
+    monkeypatch.setattr(workers.Worker, "converse", instead)
+
+
+OWN = {"op": "set", "key": b"redis/0/a", "value": b"1"}
+
+
+@pytest.mark.parametrize(
+    ("name", "changes"),
+    [
+        ("EVAL_RO", {"writes": [OWN]}),
+        ("EVAL", {"writes": [OWN, OWN | {"key": b"native"}]}),
+        ("EVAL", {"writes": [OWN | {"bind": True}]}),
+        ("EVAL", {"writes": [OWN, {"op": "copy", "key": OWN["key"], "target": b"native"}]}),
+        ("EVAL", {"writes": [{"op": "copy", "key": b"native", "target": OWN["key"]}]}),
+        ("EVAL", {"writes": [{"op": "group", "key": OWN["key"], "do": [OWN]}]}),
+        ("EVAL", {"writes": [OWN], "conditions": [{"key": b"native", "field": "exists"}]}),
+        ("EVAL", {"writes": [OWN], "ranges": [{"key": OWN["key"], "end": b"z"}]}),
+        ("EVAL", {"writes": [OWN], "only_listed": [b"native"]}),
+        ("EVAL", {"writes": [OWN], "revisions": [None]}),
+    ],
+)
+def test_the_gateway_commits_only_what_the_scripts_of_a_process_may(
+    wire, monkeypatch, name, changes
+):
+    async def report(_answer):
+        return messages.Finished([[1]], [True], messages.Changes(**changes))
+
+    pretend(monkeypatch, report)
+
+    assert b"has asked for more than its scripts may" in wire.ask(name, "return 1", 0)
     assert wire.ask("EXISTS", "a") == b":0\r\n"
+
+
+@pytest.mark.parametrize(
+    "read",
+    [
+        OWN,
+        {"op": "get", "key": b"native"},
+        {"op": "range", "start": b"redis/0/", "end": b"z"},
+        {"op": "range", "start": b"redis/0/", "end": b"redis/00", "prefix": b""},
+    ],
+)
+def test_the_gateway_reads_only_keys_of_redis_for_a_process(wire, monkeypatch, read):
+    answers = []
+
+    async def report(answer):
+        answers.append(await answer(messages.Read([read])))
+        return messages.Finished([[1]], [False])
+
+    pretend(monkeypatch, report)
+
+    assert b"has asked for more than its scripts may" in wire.ask("EVAL", "return 1", 0)
+    assert answers == [messages.Answer(has_failed=True)]
+
+
+def test_a_stopped_script_does_not_fail_the_others_of_its_commit(wire):
+    count = ["EVAL", "return redis.call('incr', 'a')", 0]
+    stopped = ["EVAL", "redis.call('incr', 'a') local s = 'x' while true do s = s .. s end", 0]
+    wire.ask_all([["SCRIPT", "LOAD", script[1]] for script in (count, stopped)])
+
+    first, second, failed, last = wire.ask_all([count, count, stopped, count])
+
+    assert (first, second, last) == (b":1\r\n", b":2\r\n", b":3\r\n")
+    assert failed.startswith(STOPPED)
 
 
 def test_compiled_code_is_not_loaded(wire):
@@ -302,16 +367,14 @@ def test_pcall_does_not_lift_the_limit_of_memory(wire):
 
 
 @pytest.mark.parametrize(
-    ("limit", "script", "reason"),
+    ("script", "reason"),
     [
-        ("GROUP_OPS_MAX", "while true do redis.call('incr', 'a') end", b"more than 50 writes"),
-        (None, "for n = 1, 99 do redis.call('setrange', n, 1e6, 'x') end", b"more than 32 MiB"),
+        ("while true do redis.call('incr', 'a') end", b"more than 10000 writes"),
+        ("while true do pcall(redis.pcall, 'incr', 'a') end", b"more than 10000 writes"),
+        ("for n = 1, 99 do redis.call('setrange', n, 1e6, 'x') end", b"more than 32 MiB"),
     ],
 )
-def test_a_script_is_stopped_when_it_writes_too_much(wire, monkeypatch, limit, script, reason):
-    if limit:
-        monkeypatch.setattr(scratch, limit, 50)
-
+def test_a_script_is_stopped_when_it_writes_too_much(wire, script, reason):
     reply = wire.ask("EVAL", script, 0)
 
     assert reply.startswith(STOPPED)
@@ -349,17 +412,17 @@ def test_a_stopped_script_in_a_transaction_undoes_only_its_own_writes(wire):
 
 @pytest.fixture
 def held(monkeypatch):
-    """Make a script that reads the key `never` wait without end; return a list of those that do."""
+    """Make a script that reads keys `never` wait without end; return a list of those reads."""
     waiting = []
-    run = scratch.Scratch.run
+    read = Answers.read
 
-    async def slow_run(self, plan):
-        if b"redis/0/never" in scratch.keys_of(plan.operations):
-            waiting.append(plan)
+    async def slow_read(self, operations):
+        if operations[0].get("key", b"").startswith(b"redis/0/never"):
+            waiting.append(operations)
             await asyncio.sleep(0.05)
-        return await run(self, plan)
+        return await read(self, operations)
 
-    monkeypatch.setattr(scratch.Scratch, "run", slow_run)
+    monkeypatch.setattr(Answers, "read", slow_read)
     return waiting
 
 

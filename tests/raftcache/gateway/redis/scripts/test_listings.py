@@ -6,7 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from raftcache.errors import Unsupported
-from raftcache.gateway.redis.scripts import commits, scratch
+from raftcache.gateway.redis.scripts import commits
+from raftcache.limits import GROUP_OPS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
 
 COUNTS = ["#redis.call('keys', 'k*')", "#redis.call('scan', 0)[2]", "redis.call('dbsize')"]
@@ -122,15 +123,14 @@ def test_deletions_in_parts_spare_later_writes(endpoints, wire, before_commit, s
 @pytest.mark.parametrize(
     ("setting", "first"), [({}, ""), ({"large_transactions": "split"}, "redis.call('set', 'a', 1)")]
 )
-def test_other_scripts_are_not_split(endpoints, wire, monkeypatch, setting, first):
-    monkeypatch.setattr(scratch, "GROUP_OPS_MAX", 5)
-    fill(wire, 6)
+def test_other_scripts_are_not_split(endpoints, wire, setting, first):
+    fill(wire, GROUP_OPS_MAX + 1)
 
-    with RedisGateway(endpoints, **setting) as own, own.wire() as other:
-        reply = other.ask("EVAL", first + BY_SCAN, 0)
+    with RedisGateway(endpoints, timeout_ms=60_000, **setting) as own, own.wire() as other:
+        reply = other.ask("EVAL", first + BY_KEYS, 0)
 
-    assert b"has changed nothing: it has more than 5 writes" in reply
-    assert wire.ask("DBSIZE") == b":6\r\n"
+    assert b"has changed nothing: it has more than 10000 writes" in reply
+    assert wire.ask("DBSIZE") == b":10001\r\n"
 
 
 @pytest.mark.parametrize("name", ["EVAL", "EVAL_RO"])
@@ -163,16 +163,6 @@ def test_deletions_of_listed_keys_have_the_replies_of_redis(wire, real_redis, na
 
     with Wire(real_redis) as real:
         assert wire.ask_all(sent) == real.ask_all(sent)
-
-
-def test_a_script_is_stopped_if_it_lists_more_than_a_commit_can_check(wire, monkeypatch):
-    monkeypatch.setattr(scratch, "COMPARED_KEYS_MAX", 3)
-    script = "return #redis.call('keys', '*')"
-
-    fill(wire, 3)
-    assert wire.ask("EVAL", script, 0) == b":3\r\n"
-    fill(wire, 4)
-    assert b"it lists more than 3 keys" in wire.ask("EVAL", script, 0)
 
 
 def test_with_nodes_that_lack_ranges_and_holds_the_used_keys_are_checked(

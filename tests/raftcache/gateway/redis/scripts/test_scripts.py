@@ -9,10 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from raftcache.errors import NoLeader, OutcomeUnknown, OverQuota
-from raftcache.gateway.redis.backend import Backend
+from raftcache.gateway.redis.backend import Backend, has_writes
 from raftcache.gateway.redis.commands.server.statistics import Statistics
 from raftcache.gateway.redis.replies import ReplyError
 from raftcache.gateway.redis.scripts import holds, scratch
+from raftcache.gateway.redis.scripts.steps import Answers
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_gateway import RedisGateway, Wire, command
 from tests.support.waiting import wait_until
@@ -126,14 +127,15 @@ def test_commands_for_scripts_have_the_replies_of_redis(wire, real, name):
 def interfere(gateway, monkeypatch):
     """Return a function that has a command sent after each of the next fetches of scripts."""
     pending = []
-    fetch = scratch.Scratch.fetch
+    read = Answers.read
 
-    async def fetch_and_interfere(self, keys, **options):
-        await fetch(self, keys, **options)
-        if keys and pending:
+    async def read_and_interfere(self, operations):
+        results = await read(self, operations)
+        if pending:
             await self._backend.execute([pending.pop(0)])
+        return results
 
-    monkeypatch.setattr(scratch.Scratch, "fetch", fetch_and_interfere)
+    monkeypatch.setattr(Answers, "read", read_and_interfere)
     return pending.extend
 
 
@@ -182,17 +184,18 @@ def test_a_transaction_runs_again_as_a_whole(wire, interfere):
 
 
 def test_plain_writes_wait_for_a_script_that_has_lost_once(wire, monkeypatch):
-    fetch = scratch.Scratch.fetch
+    read = Answers.read
 
-    async def fetch_and_write(self, keys, **options):
-        await fetch(self, keys, **options)
+    async def read_and_write(self, operations):
+        results = await read(self, operations)
         written = self._backend.start(self._backend.execute([{"op": "incr", "key": A}]))
         if not writes:
             await written
         writes.append(written)
+        return results
 
     writes = []
-    monkeypatch.setattr(scratch.Scratch, "fetch", fetch_and_write)
+    monkeypatch.setattr(Answers, "read", read_and_write)
     monkeypatch.setattr(holds, "MARGIN_SECONDS", 1_000)
 
     assert wire.ask("EVAL", "return redis.call('incrby', 'a', 100)", 1, "a") == b":101\r\n"
@@ -202,6 +205,7 @@ def test_plain_writes_wait_for_a_script_that_has_lost_once(wire, monkeypatch):
 def test_retries_end_at_the_timeout_without_a_change(endpoints, wire, interfere):
     with RedisGateway(endpoints, timeout_ms=500) as impatient, impatient.wire() as other:
         wait_until(lambda: other.ask("EVAL", "return 1", 0) == b":1\r\n")
+        wire.ask("SET", "a", 0)
         interfere([{"op": "incr", "key": A}] * 100_000)
         reply = other.ask("EVAL", "return redis.call('copy', 'a', 'b')", 2, "a", "b")
 
@@ -216,7 +220,7 @@ def test_a_commit_that_is_confirmed_at_the_timeout_is_not_denied(endpoints, wire
 
     async def confirm_at_the_timeout(self, operations):
         results = await execute(self, operations)
-        if operations[0]["op"] == "group":
+        if has_writes(operations):
             commits.append(results)
             time.sleep(self.seconds)  # noqa: ASYNC251 - both are due in the next turn of the loop
             await asyncio.sleep(0)
@@ -248,8 +252,8 @@ def test_50_connections_on_one_key_of_a_rate_limiter_never_conflict(gateway, wir
 
     async def record(self, operations):
         results = await execute(self, operations)
-        if "succeeded" in results[0]:
-            outcomes.append(results[0]["results"][0]["succeeded"])
+        if has_writes(operations):
+            outcomes.append(results[0].get("succeeded", results[0]["ok"]))
         return results
 
     monkeypatch.setattr(Backend, "execute", record)
@@ -349,10 +353,10 @@ def test_a_script_has_the_role_of_its_connection(endpoints, wire, tmp_path):
 @pytest.mark.parametrize(
     ("step", "error", "reply"),
     [
-        ("stat", OutcomeUnknown("no reply"), b"-UNAVAILABLE"),
-        ("group", NoLeader("no leader", applied="no"), b"-UNAVAILABLE"),
-        ("group", OutcomeUnknown("no reply"), b"-UNCERTAIN"),
-        ("group", OverQuota("full", applied="no"), b"-OOM"),
+        ("read", OutcomeUnknown("no reply"), b"-UNAVAILABLE"),
+        ("commit", NoLeader("no leader", applied="no"), b"-UNAVAILABLE"),
+        ("commit", OutcomeUnknown("no reply"), b"-UNCERTAIN"),
+        ("commit", OverQuota("full", applied="no"), b"-OOM"),
     ],
 )
 def test_an_error_of_the_cluster_says_whether_the_script_may_be_applied(
@@ -361,7 +365,7 @@ def test_an_error_of_the_cluster_says_whether_the_script_may_be_applied(
     execute = Backend.execute
 
     async def fail(self, operations):
-        if operations[0]["op"] == step:
+        if has_writes(operations) == (step == "commit"):
             raise error
         return await execute(self, operations)
 

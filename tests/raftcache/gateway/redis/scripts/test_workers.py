@@ -2,17 +2,24 @@
 
 import asyncio
 import contextlib
-import math
 import os
+import select
 import signal
 import socket
 
 import pytest
 
-from raftcache.gateway.redis.scripts.workers import SHORT_SCRIPT_MESSAGES, StoppedError, Workers
+from raftcache.gateway.redis.scripts.messages import Answer, Compile, Progress, Run, Script
+from raftcache.gateway.redis.scripts.workers import StoppedError, Workers
 from tests.support.waiting import BOUND_S
 
-MODULE = Workers.__module__
+
+async def run(workers, source, answer):
+    """Run a script. ``answer`` gets the questions of its process."""
+    order = Run([[Script("", 0, [], [], False)]], {"": source}, [], [], [], 100, True)
+    async with workers.take() as worker:
+        worker.progress[Progress.LIMIT] = 1
+        return await worker.converse(order, answer)
 
 
 def test_no_process_is_started_for_a_script_that_arrives_during_or_after_the_close():
@@ -38,7 +45,7 @@ def test_close_waits_for_the_process_of_a_script_that_was_cancelled_twice():
             called.set()
             await asyncio.Future()
 
-        script = asyncio.create_task(workers.run(b"redis.call('ping')", [], [], call))
+        script = asyncio.create_task(run(workers, b"redis.call('info')", call))
         await called.wait()
         [worker] = workers._busy
         while not script.done():
@@ -64,31 +71,6 @@ async def started():
         await workers.close()
 
 
-@pytest.mark.parametrize(("turn_seconds", "others_run"), [(math.inf, False), (0, True)])
-def test_other_work_runs_between_the_commands_of_a_long_script_only_after_its_turn(
-    monkeypatch, turn_seconds, others_run
-):
-    monkeypatch.setattr(f"{MODULE}.TURN_SECONDS", turn_seconds)
-    monkeypatch.setattr(f"{MODULE}.POLL_MS", int(BOUND_S * 1_000))
-    events = []
-
-    async def call(_arguments):
-        events.append("command")
-        asyncio.get_running_loop().call_soon(events.append, "other")
-
-    async def main():
-        async with started() as (workers, _):
-            script = b"for i = 1, %d do redis.call('ping') end" % (SHORT_SCRIPT_MESSAGES + 20)
-            await workers.run(script, [], [], call)
-            await asyncio.sleep(0)
-
-    asyncio.run(main())
-
-    alternating = SHORT_SCRIPT_MESSAGES + 20 if others_run else SHORT_SCRIPT_MESSAGES - 1
-    in_one_turn = SHORT_SCRIPT_MESSAGES + 20 - alternating
-    assert events == ["command", "other"] * alternating + sorted(["command", "other"] * in_one_turn)
-
-
 @pytest.mark.parametrize("is_unread", [False, True], ids=["before a reply", "with a reply unread"])
 def test_a_script_whose_process_is_killed_during_a_command_is_stopped(is_unread):
     async def main():
@@ -101,9 +83,10 @@ def test_a_script_whose_process_is_killed_during_a_command_is_stopped(is_unread)
                 else:
                     worker.kill()
                     await worker.process.wait()
+                return Answer(b"+OK\r\n")
 
             with pytest.raises(StoppedError, match="it was killed"):
-                await workers.run(b"redis.call('ping') while true do end", [], [], call)
+                await run(workers, b"redis.call('info') while true do end", call)
 
     asyncio.run(main())
 
@@ -113,8 +96,10 @@ def test_a_process_ends_quietly_if_the_gateway_dies_with_a_message_unread(capfd)
         async with started() as (_, worker):
             channel = worker._channel
             asyncio.get_running_loop().remove_reader(channel)
-            await worker.send(b"", None, [])
-            assert worker._poll.poll(BOUND_S * 1_000)
+            await worker.send(Compile(b""))
+            poll = select.poll()
+            poll.register(channel, select.POLLIN)
+            assert poll.poll(BOUND_S * 1_000)
             with socket.socket() as other:  # closes the connection, but leaves a valid descriptor
                 os.dup2(other.fileno(), channel.fileno(), inheritable=False)
             return await worker.process.wait()

@@ -1,0 +1,74 @@
+"""Checks what a process that runs scripts asks for. A script may have taken control of it."""
+
+from typing import Final
+
+from ....client.raw import Fields
+from ....errors import InternalError
+from ..backend import has_writes
+from ..channels import PREFIX as CHANNELS
+from ..commands.databases import MISSING_KEY, PREFIXES
+from .messages import Changes
+
+_KEY_PREFIXES: Final = (*PREFIXES, CHANNELS, MISSING_KEY)
+_READS: Final = frozenset({"get", "stat", "range"})
+_WRITES: Final = frozenset(
+    {"set", "delete", "incr", "incr_float", "append", "copy", "set_deadline"}
+)
+_FIELDS: Final = frozenset(
+    {"op", "key", "target", "value", "by", "strict", "offset", "move", "replace"}
+    | {"ttl_ms", "unix_ms", "if_ttl", "keep_ttl"}
+)
+_RANGE_FIELDS: Final = frozenset({"op", "start", "end", "limit", "keys_only", "count_only"})
+
+
+def check_reads(operations: list[Fields]) -> None:
+    """Raise an ``InternalError`` unless these operations only read keys of Redis."""
+    for operation in operations:
+        if operation.get("op") == "range":
+            _require(_RANGE_FIELDS.issuperset(operation))
+            _check_span(operation.get("start"), operation.get("end"))
+        else:
+            _check_operation(operation, _READS)
+    _require(not has_writes(operations))
+
+
+def check_changes(changes: Changes, *, may_write: bool) -> None:
+    """Raise an ``InternalError`` unless a commit concerns only keys of Redis, and is allowed."""
+    _require(may_write or not changes.writes)
+    for write in changes.writes:
+        _check_operation(write, _WRITES)
+    for condition in changes.conditions:
+        _require(_is_key(condition.get("key")) and "end" not in condition)
+    for condition in changes.ranges:
+        _check_span(condition.get("key"), condition.get("end"))
+    _require(all(map(_is_key, changes.only_listed)))
+    if changes.revisions is not None:
+        _require(all(write["op"] == "delete" for write in changes.writes))
+
+
+def _check_operation(operation: Fields, names: frozenset[str]) -> None:
+    _require(
+        operation.get("op") in names
+        and _FIELDS.issuperset(operation)
+        and _is_key(operation.get("key"))
+        and ("target" not in operation or _is_key(operation["target"]))
+    )
+
+
+def _check_span(start: object, end: object) -> None:
+    _require(
+        isinstance(start, bytes)
+        and isinstance(end, bytes)
+        and any(
+            prefix <= start <= end <= prefix[:-1] + bytes([prefix[-1] + 1]) for prefix in PREFIXES
+        )
+    )
+
+
+def _is_key(key: object) -> bool:
+    return isinstance(key, bytes) and key.startswith(_KEY_PREFIXES)
+
+
+def _require(is_allowed: bool) -> None:  # noqa: FBT001
+    if not is_allowed:
+        raise InternalError("a Lua process has asked for more than its scripts may", applied="no")

@@ -1,0 +1,49 @@
+"""Converts the replies of commands to what ``redis.call`` returns, by the rules of Redis."""
+
+import io
+from typing import Any
+
+from ...replies import Reply, encode
+
+
+def as_in_lua(reply: Reply, protocol: int) -> Any:
+    """Return a reply with lists and dicts for the tables of Lua."""
+    kind = type(reply)
+    if kind is bytes or kind is int:
+        return reply
+    if type(reply) is list:
+        return [item if type(item) is bytes else as_in_lua(item, protocol) for item in reply]
+    return _parse(io.BytesIO(encode(reply, protocol)))
+
+
+def _parse(stream: io.BytesIO) -> Any:
+    """Read one value in RESP2 or RESP3."""
+    line = stream.readline()
+    mark, text = line[:1], line[1:-2]
+    match mark:
+        case b"$" | b"*" if text == b"-1":
+            return False
+        case b"$":
+            return stream.read(int(text) + 2)[:-2]
+        case b"*":
+            return [_parse(stream) for _ in range(int(text))]
+        case b"%":
+            return {b"map": {_parse(stream): _parse(stream) for _ in range(int(text))}}
+        case b"~":
+            return {b"set": {_parse(stream): True for _ in range(int(text))}}
+        case _:
+            return _simple_value(mark, text)
+
+
+def _simple_value(mark: bytes, text: bytes) -> Any:
+    match mark:
+        case b":":
+            return int(text)
+        case b",":
+            return {b"double": float(text)}
+        case b"#":
+            return text == b"t"
+        case b"+" | b"-":
+            return {b"ok" if mark == b"+" else b"err": text}
+        case _:
+            return None
