@@ -50,11 +50,11 @@ def collection_write(
     json: bool,
 ) -> CollectionWrite | CollectionReturn:
     """Return the command of a ``collection``. ``check_length`` gets its longest element."""
-    key = key_of(wire.key, json=json)
     if wire.give_back:
         if wire.action is not UNSET:
             raise FieldError("bad_request", "`give_back` excludes `action`")
-        return CollectionReturn(_held_key(key, "key"))
+        return CollectionReturn(_held_key(wire.key, json=json, name="key"))
+    key = _written_key(wire.key, json=json, name="key")
     if wire.action is UNSET or wire.type is UNSET:
         raise FieldError("bad_request", "`collection` needs `type` and `action`")
     action = _action(wire.action, wire.type, writes=True, json=json)
@@ -71,7 +71,7 @@ def collection_write(
             "`target` needs an action that pops one element of a list, or removes one of a set"
         )
         raise FieldError("bad_request", message)
-    target = key_of(wire.target, json=json, name="target")
+    target = _written_key(wire.target, json=json, name="target")
     return CollectionMove(key, wire.type, action, wire.quiet, target, wire.left)
 
 
@@ -84,17 +84,25 @@ def _pop(
         message = "`others` and `hold` need a pop from a list or a sorted set, without `target`"
         raise FieldError("bad_request", message)
     raws = operations_of(wire.others, json=json, name="others")
-    others = tuple([key_of(raw, json=json, name="others") for raw in raws])
+    others = tuple([_written_key(raw, json=json, name="others") for raw in raws])
     fields = write.key, write.collection_type, action, write.quiet, others
     if wire.hold is UNSET:
         return CollectionPop(*fields, None, 0, False)
     if session is None:
         raise FieldError("bad_request", "`hold` needs `session`: the session that owns the key")
-    hold = _held_key(key_of(wire.hold, json=json, name="hold"), "hold")
+    hold = _held_key(wire.hold, json=json, name="hold")
     return CollectionPop(*fields, hold, session, wire.drop)
 
 
-def _held_key(key: bytes, name: str) -> bytes:
+def _written_key(raw: Any, *, json: bool, name: str) -> bytes:
+    key = key_of(raw, json=json, name=name)
+    if key.startswith(HELD_PREFIX):
+        raise FieldError("bad_request", f"`{name}` must not begin with {HELD_PREFIX.decode()}")
+    return key
+
+
+def _held_key(raw: Any, *, json: bool, name: str) -> bytes:
+    key = key_of(raw, json=json, name=name)
     if not key.startswith(HELD_PREFIX):
         raise FieldError("bad_request", f"`{name}` must begin with {HELD_PREFIX.decode()}")
     return key

@@ -114,6 +114,7 @@ class RestoredSnapshot:
 
     def free(self) -> None:
         """Free the memory of the data, without waiting for the garbage collector."""
+        self._keyspace.discarded.free()
         while not self._keyspace.free(KEYS_FREED_AT_ONCE):
             pass
 

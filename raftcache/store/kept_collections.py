@@ -39,8 +39,11 @@ class KeptCollections:
     ) -> bool:
         """Keep a collection for a reader, or keep it longer; False: there is no room."""
         if (reader, key) not in self._kept:
-            sizes = {id(kept.collection): len(kept.collection) for kept in self._kept.values()}
-            is_full = id(collection) not in sizes and sum(sizes.values()) >= KEPT_BYTES_MAX
+            sizes = {
+                (other, kept.mod_rev): len(kept.collection)
+                for (_, other), kept in self._kept.items()
+            }
+            is_full = (key, mod_rev) not in sizes and sum(sizes.values()) >= KEPT_BYTES_MAX
             if is_full or len(self._kept) >= READERS_MAX:
                 return False
         self._kept[reader, key] = _Kept(collection, mod_rev, now_ms + IDLE_MS)

@@ -21,6 +21,7 @@ from typing import Any, Final, Protocol, TypeGuard
 
 from ..common.progress import report_progress, with_progress
 from .commands import Set, SetExpiring
+from .discarded_trees import STEP_BYTES, DiscardedTrees
 from .flushed_keys import LargeFlush
 from .history import ChangeBatch, ChangedKeys, History, RevisionTimes, packed_change_size
 from .marks import Marks
@@ -90,6 +91,7 @@ class Keyspace:
         self.flushed = self.table.flushed
         self.history = History(history_changes, history_bytes)
         self.changed_keys = ChangedKeys()
+        self.discarded = DiscardedTrees()
         self.compacted_rev = 0
         """The revision up to which the history was removed on purpose, and not for its size."""
         self.history_size: tuple[int, int] | None = None
@@ -335,24 +337,30 @@ class Keyspace:
         if self.on_keys_changed is not None:
             self.on_keys_changed([key])
 
-    def _report(self, keys: Sequence[bytes], replaced: Replaced) -> None:
+    def _report(self, keys: Sequence[bytes], replaced: Replaced) -> bool:
+        """Tell the observers about replaced records; return whether some may be collections."""
+        has_large = LargeRecord in map(type, replaced.records)
+        for before in replaced.records if has_large else ():
+            if type(before) is LargeRecord:
+                self.discarded.add(before.value)
         if self.observer is not None:
             for key, before in zip(keys, replaced.records, strict=True):
                 if before is not None:
                     self.observer.on_change(key, unpack(before))
         if self.on_keys_changed is not None:
             self.on_keys_changed(keys)
+        return has_large
 
     def _record_changes(self, keys: Sequence[bytes], replaced: Replaced, kind: int) -> None:
         assert not self._open_rev, "each of these changes takes a revision"
         if not keys:
             return
-        self._report(keys, replaced)
+        has_large = self._report(keys, replaced)
         if self.marks.numbers:
             self.marks.remove(keys)
         first_rev = self.store_rev + 1
         befores, sizes = replaced
-        if LargeRecord in map(type, befores):
+        if has_large:
             befores = [*map(summarized_packed, befores)]
             sizes = [*map(packed_change_size, keys, befores)]
         ends = array("Q", accumulate(sizes))
@@ -369,7 +377,7 @@ class Keyspace:
             if self.observer is not None:
                 self.observer.on_change(key, before)
             if type(before.value) is not bytes:
-                before = summarized(before)
+                before = self._release(key, before)
         if self.on_keys_changed is not None:
             self.on_keys_changed([key])
         if key in self.marks.numbers:
@@ -382,6 +390,14 @@ class Keyspace:
             self.new_changes.append(change)
         if not self._open_rev:
             self.oldest_rev = self.history.forget(self.oldest_rev)
+
+    def _release(self, key: bytes, before: Record) -> Record:
+        """Return a collection's record for the history, and discard its trees if much is gone."""
+        if (size := len(before.value)) > STEP_BYTES:
+            after = self.table.get(key)
+            if after is None or len(after.value) < size - STEP_BYTES:
+                self.discarded.add(before.value)
+        return summarized(before)
 
     def resize_history(self, changes: int, size_bytes: int) -> None:
         """Keep up to this many changes, and this many bytes of them."""

@@ -303,6 +303,8 @@ class StateMachine:
 
     def _advance(self, index: int) -> None:
         job_claims.end_entry(self.keyspace)
+        if self.keyspace.discarded.nodes:
+            self.keyspace.discarded.free()
         self.last_applied = index
         self.keyspace.changed_keys.trim()
         self.keyspace.deadlines.compact()

@@ -130,7 +130,7 @@ class RequestLog:
                     if hasattr(op, "key"):
                         is_read = type(op) in READS or type(op) in (Compare, Copy)
                         (read if is_read else written).append(op.key)
-                    if type(op) is Copy:
+                    if hasattr(op, "target"):
                         written.append(op.target)
         for sample in running:
             sample.add(read, are_read=True)

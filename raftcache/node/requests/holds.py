@@ -133,6 +133,8 @@ def _concerns(command: Any, prefixes: tuple[bytes, ...]) -> bool:
     """Return whether a command names a key with one of the prefixes, or a range with such keys."""
     if any(getattr(command, name, b"").startswith(prefixes) for name in ("key", "target")):
         return True
+    if any(key.startswith(prefixes) for key in getattr(command, "others", ())):
+        return True
     if hasattr(command, "start"):
         span = Span(command.start, command.end)
     elif hasattr(command, "prefix"):

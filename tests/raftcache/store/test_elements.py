@@ -1,14 +1,26 @@
 """Collections as values of records: their operations, and how everything else treats them."""
 
 import sys
+from itertools import pairwise
 
 import pytest
 
+from raftcache.common.progress import listen_to_progress
 from raftcache.settings import Limits
 from raftcache.store import kept_collections
-from raftcache.store.collections.actions import AddEntry, Count, Pop, Push, Ranks, Remove, Slice
+from raftcache.store.collections.actions import (
+    AddEntry,
+    Count,
+    Pop,
+    Push,
+    Ranks,
+    Remove,
+    Slice,
+    Trim,
+)
 from raftcache.store.commands import CollectionWrite, Evict, RaiseVersion, version_of
 from raftcache.store.context import StoreLimits
+from raftcache.store.discarded_trees import STEP_BYTES
 from raftcache.store.machine import StateMachine
 from raftcache.store.results import Watch
 
@@ -162,6 +174,9 @@ def test_a_quiet_write_returns_no_elements(store):
         pop(b"k", 2, target=b"t"),
         push(b"k", b"a", others=[b"t"]),
         pop(b"k", others=[b""]),
+        push(b"redis/held/1", b"a"),
+        pop(b"k", target=b"redis/held/1"),
+        pop(b"k", others=[b"redis/held/1"]),
         pop(b"k", hold=b"redis/held/1"),
         pop(b"k", hold=b"elsewhere", session=1, seq=1),
         {"op": "collection", "key": b"list", "give_back": True},
@@ -247,6 +262,27 @@ def test_nothing_keeps_a_collection_that_has_ended(store, end):
     unused = object()
     assert sys.getrefcount(collection) == sys.getrefcount(unused)
     assert store.machine.keyspace.history.size_bytes < 100
+
+
+@pytest.mark.parametrize("end", ["delete", "trim", "expire"])
+def test_a_large_collection_is_freed_in_steps(end):
+    store = Store()
+    store(push(b"k", *[bytes(4_000)] * 4_000))
+    store(op="expire", key=b"k", ttl_ms=10)
+    ends = {
+        "delete": lambda: store(op="delete", key=b"k"),
+        "trim": lambda: store(write(b"k", "list", Trim(Ranks(0, 0)))),
+        "expire": lambda: store.wait(10),
+    }
+    nodes, left = store.machine.keyspace.discarded.nodes, []
+
+    with listen_to_progress(lambda: left.append(sum(node.size for node in nodes))):
+        ends[end]()
+
+    steps = [before - after for before, after in pairwise(left)]
+    assert max(left) > 15_000_000
+    assert max(steps) <= STEP_BYTES
+    assert not nodes
 
 
 def test_a_dry_run_knows_the_growth(store):

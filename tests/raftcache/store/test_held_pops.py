@@ -1,0 +1,173 @@
+"""Popped elements that wait for their delivery, and return otherwise."""
+
+from itertools import count
+
+import pytest
+
+from raftcache.storage.restore import end_sessions
+from raftcache.store import flushes
+from raftcache.store.collections.actions import ELEMENTS_MAX, Pop
+
+from .elements import Store, add_members, add_scores, push, read, write
+from .snapshots import restored, slices_of
+
+KEY = b"redis/0/jobs"
+ALL = [b"a", b"b", b"c", b"d"]
+
+
+class Holder(Store):
+    def __init__(self):
+        super().__init__()
+        self.session = self.open_session(1_000)
+        self.numbers = count(1)
+        self(push(KEY, *ALL))
+
+    def hold(self, name, taken=1, *, key=KEY, kind="list", last=False, **fields):
+        request = write(key, kind, Pop(taken, last), hold=b"redis/held/" + name, **fields)
+        return self(request, session=self.session, seq=next(self.numbers))
+
+    def give_back(self, name):
+        return self(op="collection", key=b"redis/held/" + name, give_back=True)
+
+    def held(self):
+        return self(op="range", prefix=b"redis/held/", count_only=True)["count"]
+
+    def end_session(self, how):
+        if how == "close":
+            self(op="session_close", session=self.session)
+        elif how == "expiry":
+            self.wait(1_000)
+        else:
+            self.machine = restored(slices_of(self.machine))
+            end_sessions(self.machine.keyspace, 1)
+
+
+@pytest.fixture
+def store():
+    return Holder()
+
+
+def test_deleting_the_key_delivers_the_elements(store):
+    assert store.hold(b"1")["members"] == [b"a"]
+
+    store(op="delete", key=b"redis/held/1")
+    store.end_session("close")
+
+    assert store.give_back(b"1")["count"] == 0
+    assert store.members(KEY) == ALL[1:]
+
+
+@pytest.mark.parametrize("last", [False, True])
+@pytest.mark.parametrize("taken", [1, 3, 4])
+def test_elements_return_to_their_place_once(store, taken, last):
+    store(op="expire", key=KEY, ttl_ms=500)
+    store.hold(b"1", taken, last=last)
+
+    assert [store.give_back(b"1")["count"] for _ in range(2)] == [taken, 0]
+
+    assert (store.members(KEY), store.held()) == (ALL, 0)
+    assert store(op="stat", key=KEY)["ttl_ms"] == 500
+
+
+@pytest.mark.parametrize("how", ["close", "expiry", "restore"])
+def test_the_end_of_the_session_returns_the_last_pop_first(store, how):
+    for name in (b"2", b"3", b"1"):
+        store.hold(name)
+    store.hold(b"4", drop=True)
+
+    store.end_session(how)
+
+    assert (store.members(KEY), store.held()) == (ALL[:3], 0)
+
+
+def test_a_member_returns_with_its_score_unless_it_was_added_again(store):
+    store(add_scores(b"z", {b"a": 0, b"b": "-inf", b"c": 3}))
+    store.hold(b"1", 2, key=b"z", kind="zset")
+    store(add_scores(b"z", {b"b": 9}))
+
+    store.give_back(b"1")
+
+    found = store(read(b"z"))
+    assert (found["members"], found["scores"]) == ([b"a", b"c", b"b"], [0, 3, 9])
+
+
+def test_elements_return_to_the_key_that_had_them(store):
+    assert store.hold(b"1", key=b"missing", others=[KEY])["position"] == 1
+
+    store.give_back(b"1")
+
+    assert (store.members(KEY), store.exists(b"missing")) == (ALL, False)
+
+
+@pytest.mark.parametrize("change", ["string", "set", "expired"])
+def test_elements_are_dropped_if_their_key_has_another_type_or_would_have_expired(store, change):
+    store(op="expire", key=KEY, ttl_ms=10)
+    store.hold(b"1", 4)
+    if change == "expired":
+        store.wait(10)
+    else:
+        store(
+            add_members(KEY, b"x") if change == "set" else {"op": "set", "key": KEY, "value": b""}
+        )
+    before = store(op="stat", key=KEY)
+
+    assert store.give_back(b"1")["count"] == 0
+
+    assert (store(op="stat", key=KEY), store.held()) == (before, 0)
+
+
+@pytest.mark.parametrize("kind", ["range", "flush", "large flush", "txn"])
+def test_a_flush_drops_the_held_elements_of_its_range_only(store, kind, monkeypatch):
+    store(push(b"redis/1/jobs", b"x"))
+    store.hold(b"1")
+    store.hold(b"2", key=b"redis/1/jobs")
+    if kind == "large flush":
+        monkeypatch.setattr(flushes, "LISTED_MAX", 0)
+    request = {"op": "delete_range", "prefix": b"redis/0/", "flush": "flush" in kind}
+
+    assert store({"op": "txn", "then": [request]} if kind == "txn" else request)["ok"]
+    store.end_session("close")
+
+    assert (store.members(KEY), store.members(b"redis/1/jobs")) == ([], [b"x"])
+
+
+def test_a_pop_of_nothing_holds_nothing(store):
+    assert store.hold(b"1", key=b"missing")["ok"]
+    assert store.held() == 0
+
+
+def test_a_pop_that_cannot_hold_its_elements_removes_none(store):
+    store.hold(b"1")
+    request = write(KEY, "list", Pop(), hold=b"redis/held/2")
+
+    assert store.hold(b"1")["error"] == "bad_request"
+    assert store(op="batch", ops=[request], session=99)["results"][0]["error"] == "session_expired"
+    assert store.members(KEY) == ALL[1:]
+
+
+def test_the_largest_pop_returns(store):
+    elements = [b"%d" % number for number in range(ELEMENTS_MAX)]
+    store(push(b"many", *elements))
+    store.hold(b"1", ELEMENTS_MAX, key=b"many")
+
+    store.end_session("expiry")
+
+    assert store.members(b"many") == elements
+
+
+def test_other_keys_with_the_prefix_are_only_deleted(store):
+    store(op="set", key=b"redis/held/1", value=b"x", session=store.session, bind=True)
+    store(op="copy", key=KEY, target=b"redis/held/2")
+
+    assert store.give_back(b"2")["count"] == 0
+    store.end_session("close")
+
+    assert (store.members(KEY), store.held()) == (ALL, 0)
+
+
+def test_the_history_does_not_keep_held_elements(store):
+    store(push(b"large", bytes(100_000)))
+    store.hold(b"1", key=b"large")
+    store(op="delete", key=b"redis/held/1")
+
+    assert store.machine.keyspace.history.size_bytes < 1_000

@@ -1,0 +1,124 @@
+"""A repeated pop gets its elements, and a pop whose result can't be saved changes nothing."""
+
+import pytest
+
+from raftcache.store.collections.actions import Count
+from raftcache.store.saved_elements import BATCH_BYTES_MAX, RESULT_BYTES_MAX
+
+from .elements import Store, pop, push, read
+from .snapshots import restored, slices_of
+
+MIB = 1024 * 1024
+INCR = {"op": "incr", "key": b"n"}
+
+
+def filled(count, size):
+    store = Store()
+    for number in range(count):
+        store(push(b"k", bytes([number]) * size))
+    return store, store.open_session()
+
+
+def numbered(first, *ops):
+    return {"op": "batch", "ops": [{**op, "seq": seq} for seq, op in enumerate(ops, first)]}
+
+
+def errors(reply):
+    return [result.get("error") for result in reply["results"]]
+
+
+def length(store):
+    return store(read(b"k", Count()))["length"]
+
+
+@pytest.mark.parametrize("size", [1_200, 100_000, RESULT_BYTES_MAX + 1])
+@pytest.mark.parametrize(
+    "request_",
+    [
+        {**pop(b"k"), "seq": 1},
+        numbered(1, pop(b"k")),
+        numbered(1, INCR, pop(b"k")),
+        {"op": "batch", "ops": [pop(b"k")], "seq": 1},
+        {"op": "txn", "then": [pop(b"k")], "seq": 1},
+        {"op": "group", "do": [{"op": "group", "do": [pop(b"k")]}], "seq": 1},
+    ],
+    ids=["alone", "batch", "run", "whole batch", "txn", "group"],
+)
+def test_a_repeated_pop_returns_its_element_also_after_a_snapshot(request_, size):
+    store, session = filled(1, size)
+    first = store(request_, session=session)
+
+    copy = Store(restored(slices_of(store.machine, MIB)))
+
+    assert not store.exists(b"k")
+    assert store(request_, session=session) == copy(request_, session=session) == first
+    sessions = [each.machine.keyspace.sessions.get(session) for each in (store, copy)]
+    assert sessions[0].element_bytes == sessions[1].element_bytes > size
+
+
+def test_elements_leave_the_room_for_other_results():
+    store, session = filled(1, MIB)
+    store(pop(b"k"), session=session, seq=1)
+
+    replies = [store(INCR, session=session, seq=2) for _ in range(2)]
+
+    assert [reply["value"] for reply in replies] == [1, 1]
+
+
+@pytest.mark.parametrize("kind", ["batch", "mixed batch", "group"])
+def test_a_full_session_gets_elements_again_after_it_has_acknowledged_some(kind):
+    store, session = filled(6, MIB)
+    for seq in range(1, 5):
+        assert store(pop(b"k"), session=session, seq=seq)["ok"]
+
+    def request(seq):
+        ops = [INCR, pop(b"k"), INCR]
+        if kind == "group":
+            return {"op": "group", "do": ops, "seq": seq}
+        batch = numbered(seq, *ops)
+        batch["ops"] += [{"op": "get", "key": b"n"}] * (kind == "mixed batch")
+        return batch
+
+    refused = store(request(5), session=session)
+    late_copy = store(request(5), session=session, ack=4)
+
+    assert late_copy == refused
+    if kind == "group":
+        assert (refused["error"], store.exists(b"n")) == ("results_full", False)
+    else:
+        assert errors(refused)[0] is None
+        assert {*errors(refused)[1:]} == {"results_full"}
+    assert length(store) == 2
+    assert not any(errors(store(request(8), session=session, ack=7)))
+
+
+def test_a_batch_ends_when_it_has_returned_enough():
+    store, session = filled(6, BATCH_BYTES_MAX // 2)
+    request = numbered(1, *[pop(b"k")] * 3, INCR)
+
+    replies = [store(request, session=session) for _ in range(2)]
+
+    assert errors(replies[0]) == [None, None, "results_full", "results_full"]
+    assert replies[0] == replies[1]
+    assert (length(store), store(INCR)["value"]) == (4, 1)
+
+
+def test_a_pop_whose_result_is_too_large_removes_nothing():
+    store, session = filled(3, RESULT_BYTES_MAX // 2)
+
+    assert store(pop(b"k", 2), session=session, seq=1)["error"] == "too_large"
+    assert length(store) == 3
+    assert errors(store(op="group", do=[pop(b"k")] * 2)) == [None, "too_large"]
+    assert store(pop(b"k", 2, quiet=True))["ok"]
+
+
+def test_acknowledged_results_take_no_memory():
+    store, session = filled(3, MIB)
+    sessions = store.machine.keyspace.sessions
+    store(pop(b"k"), session=session, seq=1)
+    store(numbered(2, pop(b"k"), pop(b"k")), session=session)
+
+    store(INCR, session=session, seq=4, ack=3)
+
+    assert sessions.get(session).element_bytes == 0
+    assert sessions.size_bytes < 1_000
