@@ -31,7 +31,7 @@ def length(store):
     return store(read(b"k", Count()))["length"]
 
 
-@pytest.mark.parametrize("size", [1_200, 100_000, RESULT_BYTES_MAX + 1])
+@pytest.mark.parametrize("size", [1_200, 100_000])
 @pytest.mark.parametrize(
     "request_",
     [
@@ -54,6 +54,14 @@ def test_a_repeated_pop_returns_its_element_also_after_a_snapshot(request_, size
     assert store(request_, session=session) == copy(request_, session=session) == first
     sessions = [each.machine.keyspace.sessions.get(session) for each in (store, copy)]
     assert sessions[0].element_bytes == sessions[1].element_bytes > size
+
+
+def test_a_single_element_is_saved_whatever_its_size():
+    store, session = filled(1, RESULT_BYTES_MAX + 1)
+
+    replies = [store(pop(b"k"), session=session, seq=1) for _ in range(2)]
+
+    assert [len(reply["members"][0]) for reply in replies] == [RESULT_BYTES_MAX + 1] * 2
 
 
 def test_elements_leave_the_room_for_other_results():
