@@ -23,6 +23,7 @@ from raftcache.limits import (
 )
 from raftcache.node.memory.rewrites import SUM_WEIGHT
 from raftcache.settings import LimitSettings
+from raftcache.store.collections import actions
 from raftcache.store.context import REWRITTEN_BYTES_MAX
 from raftcache.store.long_double import sum_bytes_max
 from raftcache.store.transactions import DELETED_MAX
@@ -65,6 +66,7 @@ class _Step(NamedTuple):
 
 
 _KEY: Final = {"key": "{}"}
+_NEW_MEMBER: Final = actions.PutScores([b""], [1.0])
 _STEPS: Final = (
     _Step("set", "the largest value", {**_KEY, "value": LARGEST}, most=_CONTAINED),
     _Step("set", "a bound key", {**_KEY, "value": "", "ttl_ms": TTL_MS_MAX, "bind": True}),
@@ -81,6 +83,8 @@ _STEPS: Final = (
     _Step("append", "a gap", {**_KEY, "value": "1", "offset": len(LARGEST) - 1}, most=_REWRITTEN),
     _Step("copy", "the largest value", {**_KEY, "target": "copy{}"}, LARGEST, _REWRITTEN),
     _Step("mark", "a long key", {"key": "{}" + "k" * _GROUP_KEY_BYTES}),
+    _Step("collection", "a member", {**_KEY, "type": "zset", "action": _NEW_MEMBER}),
+    _Step("collection_read", "a slice", {**_KEY, "action": actions.Slice(actions.Ranks())}),
     _Step("stat", "the largest value", _KEY, LARGEST),
     _Step("get", "the largest value", _KEY, LARGEST),
     _Step("range", "the longest page", {"prefix": "", "limit": RANGE_LIMIT_MAX}, "1"),
@@ -198,6 +202,38 @@ def _on_jobs(size: int) -> Iterator[Case]:
     yield Case("delete_range", "all jobs", partial(stored, {"op": "delete_range"}))
 
 
+def _on_collections(size: int) -> Iterator[Case]:
+    """Yield the cases on a key with a hundred times as many elements, by default a million."""
+    length = 100 * size
+
+    def members(start: int, stop: int, step: int = 1) -> list[bytes]:
+        return [b"%016d" % number for number in range(start, stop, step)]
+
+    def filled(kind: str, request: Fields, send: Send) -> Fields:
+        for start in range(0, length, size):
+            part = members(start, start + size)
+            action = actions.Push(part) if kind == "list" else actions.PutScores(part, [0.0] * size)
+            send({"op": "collection", "key": "0", "type": kind, "action": action})
+        return request
+
+    def write(kind: str, action: actions.WriteAction) -> Fields:
+        return {"op": "collection", "key": "0", "type": kind, "action": action}
+
+    search = write("list", actions.RemoveEqual(b"0"))
+    scattered = actions.PutScores(members(0, length, 100), [*map(float, range(size))])
+    everything = {"op": "collection_read", "key": "0", "action": actions.Slice(actions.Ranks())}
+    requests = {
+        ("list", "searches"): {"op": "batch", "ops": [search] * min(size, BATCH_OPS_MAX)},
+        ("list", "all elements"): everything,
+        ("list", "its copy"): {"op": "copy", "key": "0", "target": "1"},
+        ("zset", "scattered scores"): write("zset", scattered),
+        ("zset", "random members"): write("zset", actions.PopRandom(1, size)),
+        ("zset", "its deletion"): {"op": "delete", "key": "0"},
+    }
+    for (kind, title), request in requests.items():
+        yield Case(request["op"], f"a long {kind}, {title}", partial(filled, kind, request))
+
+
 def _without_keys(size: int) -> Iterator[Case]:
     """Yield the other cases. Changes of the members and of the leader are refused."""
     member = {"id": "n9", "peer": _NAME, "client": _NAME}
@@ -242,4 +278,5 @@ def _constant(request: Fields, _send: Send) -> Fields:
 def worst_cases(size: int = min(GROUP_OPS_MAX, DELETED_MAX)) -> list[Case]:
     """Return all cases, with at most ``size`` operations in a request, and as many keys."""
     steps = [case for step in _STEPS for case in _cases_of(step, size)]
-    return [*steps, *_on_all_keys(size), *_on_jobs(size), *_without_keys(size)]
+    others = (_on_all_keys, _on_jobs, _on_collections, _without_keys)
+    return steps + [case for cases in others for case in cases(size)]

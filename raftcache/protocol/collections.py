@@ -51,16 +51,16 @@ def collection_write(
 ) -> CollectionWrite | CollectionReturn:
     """Return the command of a ``collection``. ``check_length`` gets its longest element."""
     if wire.give_back:
-        if wire.action is not UNSET:
+        if wire.action:
             raise FieldError("bad_request", "`give_back` excludes `action`")
         return CollectionReturn(_held_key(wire.key, json=json, name="key"))
     key = _written_key(wire.key, json=json, name="key")
-    if wire.action is UNSET or wire.type is UNSET:
+    if not wire.action or wire.type is UNSET:
         raise FieldError("bad_request", "`collection` needs `type` and `action`")
     action = _action(wire.action, wire.type, writes=True, json=json)
     for items in filter(None, stored_items(action)):
         check_length(max(items, key=len))
-    if wire.others is not UNSET or wire.hold is not UNSET:
+    if wire.others or wire.hold:
         return _pop(wire, CollectionWrite(key, wire.type, action, wire.quiet), session, json=json)
     if wire.target is UNSET:
         return CollectionWrite(key, wire.type, action, wire.quiet)
@@ -83,10 +83,10 @@ def _pop(
     if not is_pop or wire.target is not UNSET:
         message = "`others` and `hold` need a pop from a list or a sorted set, without `target`"
         raise FieldError("bad_request", message)
-    raws = operations_of(wire.others, json=json, name="others")
+    raws = operations_of(wire.others or UNSET, json=json, name="others")
     others = tuple([_written_key(raw, json=json, name="others") for raw in raws])
     fields = write.key, write.collection_type, action, write.quiet, others
-    if wire.hold is UNSET:
+    if not wire.hold:
         return CollectionPop(*fields, None, 0, False)
     if session is None:
         raise FieldError("bad_request", "`hold` needs `session`: the session that owns the key")

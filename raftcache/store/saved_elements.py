@@ -31,8 +31,10 @@ def refuse_rest(context: ExecutionContext) -> Failure:
     """Return the refusal of an operation, and let the rest of its batch get the same."""
     if context.is_in_batch:
         # A write with a number still goes to its session, which may have its result or saves this.
-        once = {IdempotentCommand: context.handlers[IdempotentCommand]}
-        context.handlers = dict.fromkeys(context.handlers, _refuse) | once
+        context.handlers = {
+            kind: handler if kind is IdempotentCommand else _refuse
+            for kind, handler in context.handlers.items()
+        }
     return RESULTS_FULL
 
 

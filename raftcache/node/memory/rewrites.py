@@ -13,10 +13,10 @@ from typing import Any, Final
 
 import msgspec
 
-from ...common.progress import with_progress
+from ...common.progress import report_progress, with_progress
 from ...limits import INT64_MIN
 from ...store.collections.execute import growth
-from ...store.commands import Append, CollectionWrite, Copy, IncrFloat, Memory
+from ...store.commands import Append, CollectionMove, CollectionWrite, Copy, IncrFloat, Memory
 from ...store.long_double import TEXT_BYTES_MAX
 
 SUM_WEIGHT: Final = 8
@@ -38,6 +38,7 @@ class Lengths(msgspec.Struct):
     """The keys whose new value may stand for a long number, as ``1e4900`` does."""
     grown: dict[bytes, int] = {}
     """The most that is added to the collection of each key."""
+    moves: list[CollectionMove] = []
 
     def grow(self, key: bytes, size: int) -> None:
         """Record that the collection of a key may grow by this much."""
@@ -55,6 +56,8 @@ class Lengths(msgspec.Struct):
                 self.unknown.add(op.key)
         elif hasattr(op, "by"):
             self.write(op.key, TEXT_BYTES_MAX if type(op) is IncrFloat else len(str(INT64_MIN)))
+        elif type(op) is CollectionMove:
+            self.moves.append(op)
         elif type(op) is CollectionWrite:
             self.grow(op.key, growth(op.collection_type, op.action))
 
@@ -75,6 +78,7 @@ class Lengths(msgspec.Struct):
             self.appended[key] = self.appended.get(key, 0) + length
         for key, size in later.grown.items():
             self.grow(key, size)
+        self.moves += later.moves
         self.unknown |= later.unknown
 
 
@@ -129,7 +133,7 @@ class Rewrites:
         self.lengths.write(op.target, length)
         source = self._store.find(op.key)
         stored = 0 if source is None else len(source.value)
-        grown = sum([lengths.grown.get(op.key, 0) for lengths in self._all])
+        grown = self._grown(op.key) + self._moved_to(op.key)
         self.more_growth += 0 if op.move else grown
         if source is not None and not isinstance(source.value, bytes):
             self.more_growth += length
@@ -140,6 +144,19 @@ class Rewrites:
             self.more_growth += self._store.record_bytes(op.target, length, timed=True)
         if grown:
             self.lengths.grow(op.target, grown)
+
+    def _grown(self, key: bytes) -> int:
+        return sum([lengths.grown.get(key, 0) for lengths in self._all])
+
+    def _moved_to(self, key: bytes) -> int:
+        """Return the most size of the elements that are moved to a key, also by way of others."""
+        moves = [move for lengths in self._all for move in lengths.moves]
+        report_progress()
+        size = sum([move.growth(self._store) for move in moves if move.target == key])
+        for source in {move.key for move in moves} if size else ():
+            record = self._store.find(source)
+            size += self._grown(source) + (0 if record is None else len(record.value))
+        return size
 
     @property
     def _all(self) -> list[Lengths]:

@@ -116,7 +116,7 @@ ALLOWED_IMPORTS = {
     "zlib",
 }
 ALLOWED_NAMES = {("math", "isnan"), ("msgspec.structs", "replace"), ("sys", "maxsize")}
-WITH_SCORES = {"actions.py", "outcome.py", "scores.py", "held_pops.py"}
+WITH_SCORES = {"actions.py", "outcome.py", "scores.py", "sorted_sets.py", "held_pops.py"}
 """Scores are floats. They are only compared and added, which IEEE 754 defines exactly."""
 
 

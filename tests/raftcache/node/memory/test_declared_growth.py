@@ -14,6 +14,7 @@ from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
+from raftcache.store.collections.actions import Pop, Push
 from raftcache.store.commands import COMMAND_VERSION, RaiseVersion, encode_commands
 from raftcache.store.machine import StateMachine
 from raftcache.store.records import memory_costs
@@ -119,6 +120,27 @@ STEPS = [
     {"op": "copy", "key": "a", "target": "b"},
     {"op": "copy", "key": "b", "target": "a", "move": True},
 ]
+
+
+ON_LISTS = [
+    {"op": "collection", "key": "a", "type": "list", "action": Push([bytes(5_000), b"x"])},
+    {"op": "collection", "key": "a", "type": "list", "action": Pop(), "target": "b"},
+    {"op": "collection", "key": "b", "type": "list", "action": Pop(), "target": "a", "left": True},
+    {"op": "delete", "key": "a"},
+    {"op": "copy", "key": "a", "target": "b"},
+    {"op": "copy", "key": "b", "target": "c"},
+    {"op": "copy", "key": "b", "target": "a", "move": True},
+]
+
+
+@pytest.mark.parametrize("stored", [[], ON_LISTS[:1]], ids=["missing", "stored"])
+def test_an_operation_on_lists_stays_within_the_reservation_after_any_others(stored):
+    leader = Leader()
+
+    for steps in product(ON_LISTS, repeat=3):
+        for requests in ([{"op": "batch", "ops": steps}], steps):
+            leader.write({"op": "batch", "ops": [{"op": "delete_range", "prefix": ""}, *stored]})
+            leader.write(*requests)
 
 
 @pytest.mark.parametrize(
