@@ -14,6 +14,7 @@ Errors of requests are divided first by whether the operation may have taken eff
     │   ├── WrongType             the key has a collection, or ``incr`` finds no integer
     │   ├── OutOfRange            the result does not fit in a signed 64-bit integer
     │   ├── WindowFull            ``seq`` is too far above ``ack``
+    │   ├── ResultsFull           too many popped elements are not acknowledged
     │   ├── Compacted             the revision is no longer in the history; has ``oldest``
     │   ├── OverQuota             the cache is full and nothing can be evicted
     │   ├── NoSpace               the disk is full
@@ -154,6 +155,12 @@ class WindowFull(DefiniteError):
     """``seq`` is too far above ``ack``."""
 
     code = "window_full"
+
+
+class ResultsFull(DefiniteError):
+    """The session has too many elements in results that are not acknowledged."""
+
+    code = "results_full"
 
 
 class Compacted(DefiniteError):

@@ -5,7 +5,7 @@ Both clients use this module and differ only in how they send the requests.
 
 import math
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from operator import itemgetter
 from typing import Any, Final, Generic, TypeAlias, TypeVar, get_args
@@ -39,6 +39,12 @@ _PORT_MAX: Final = 65_535
 _NAMES: Final = [kind.__name__ for kind in get_args(Operation)]
 
 
+class OneWrite(list[Fields]):
+    """The operations of a batch that takes one sequence number as a whole, not one for each."""
+
+    __slots__ = ()
+
+
 class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
     """A request before it has an ID, a deadline and a target node.
 
@@ -56,6 +62,9 @@ class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
     """Whether the request can be sent in a batch with others."""
     reconnects: bool = True
     """False: the call fails as soon as its connection is refused or lost."""
+    prolong: Callable[[], Awaitable[float]] | None = None
+    """Asked when the outcome of a numbered write is unknown at its deadline. It returns for how
+    many further seconds the write is repeated with the same number; 0: the call fails."""
 
     @property
     def any_node(self) -> bool:

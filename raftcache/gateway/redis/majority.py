@@ -9,11 +9,10 @@ from typing import Final
 
 from ...errors import RequestError
 from ...status import Status
-from .backend import Backend
+from .backend import CHECKED_PREFIX, Backend
 from .replies import ReplyError
 
 PAUSE_SECONDS: Final = 0.5
-_PREFIX: Final = b"\0ready"
 
 
 class Majority:
@@ -84,8 +83,7 @@ class Majority:
 
     async def _read(self) -> None:
         try:
-            # A `get` would count as a miss.
-            await self._backend.client.count(_PREFIX, timeout=self._seconds)
+            await self._backend.client.count(CHECKED_PREFIX, timeout=self._seconds)
         except RequestError:
             self._has_failed = True
         else:

@@ -79,11 +79,15 @@ class Nodes:
         Raises:
             ReplyError: No node has answered, or the role of the gateway is too low.
         """
-        replies = await self.try_to_ask(op, fields, of_all=of_all)
-        if replies is None:
-            self.backend.outages += 1
-            raise ReplyError("UNAVAILABLE no node answered in time: try again later")
-        return replies
+
+        async def attempt() -> list[Fields]:
+            replies = await self.try_to_ask(op, fields, of_all=of_all)
+            if replies is None:
+                self.backend.outages += 1
+                raise ReplyError("UNAVAILABLE no node answered in time: try again later")
+            return replies
+
+        return await self.backend.outage.repeat(attempt)
 
     async def try_to_ask(
         self, op: str, fields: Fields, *, of_all: bool = False, is_urgent: bool = False

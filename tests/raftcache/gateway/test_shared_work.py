@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from raftcache import errors
-from raftcache.gateway.redis import backend
+from raftcache.gateway.redis import backend, command_queue
 from raftcache.gateway.redis.backend import Backend
 from tests.support.clients import connected
 from tests.support.key_events import KEY_EVENTS
@@ -28,17 +28,23 @@ def node():
 def test_the_time_in_the_queue_counts_for_each_command_alone(op, monkeypatch):
     """Three commands arrive behind a request without an answer, one after the other."""
     clock, limits = SimpleNamespace(now=0), {}
-    monkeypatch.setattr(backend, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    for module in (backend, command_queue):
+        monkeypatch.setattr(module, "monotonic", lambda: clock.now)
+    monkeypatch.setattr(command_queue, "READS_IN_FLIGHT", 1)
 
     async def main():
         is_answered = asyncio.Event()
 
         async def perform(spec, seconds):
-            limits.update({operation["key"]: seconds for operation in spec.fields["ops"]})
+            operations = spec.fields.get("ops", [spec.fields])
+            limits.update({operation["key"]: seconds for operation in operations})
             await is_answered.wait()
-            return {"results": [{"ok": True} for _ in spec.fields["ops"]]}
+            return {"results": [{"ok": True} for _ in operations]}
 
-        shared, tasks = Backend(SimpleNamespace(_perform=perform), SECONDS, 100), []
+        shared, tasks = (
+            Backend(SimpleNamespace(_perform=perform, _send_now=lambda *_: False), SECONDS, 100),
+            [],
+        )
         for key in (b"stuck", b"too late", b"earlier", b"later"):
             tasks.append(asyncio.create_task(shared.execute([{"op": op, "key": key}])))
             await asyncio.sleep(0)

@@ -168,7 +168,7 @@ async def _execute_after(
     command: Command,
     arguments: Arguments,
 ) -> Reply:
-    await wait()
+    await client.server.backend.outage.repeat(wait)
     if command.plan is None:
         return _server_plan(client, command, arguments).answer([])
     plan = command.plan(session.database, arguments)
@@ -183,12 +183,12 @@ def _enqueue(
     step = command if command.reply is None else _server_plan(client, command, arguments)
     session.enqueue(step, arguments)
     wait = None if command.needs is None else command.needs(client, arguments)
-    return _QUEUED if wait is None else _queued_after(wait, session)
+    return _QUEUED if wait is None else _queued_after(wait, client, session)
 
 
-async def _queued_after(wait: Wait, session: Session[object]) -> Reply:
+async def _queued_after(wait: Wait, client: ClientState, session: Session[object]) -> Reply:
     try:
-        await wait()
+        await client.server.backend.outage.repeat(wait)
     except ReplyError:
         session.abort()
         raise

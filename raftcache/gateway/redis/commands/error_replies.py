@@ -15,6 +15,12 @@ _OUT_OF_MEMORY: Final = "OOM command not allowed when used memory > 'maxmemory'.
 _NO_MAJORITY: Final = (errors.NoLeader, errors.NotLeader, errors.Overloaded, errors.Unreachable)
 
 
+def is_unavailable(error: errors.RequestError | ReplyError, *, writes: bool) -> bool:
+    """Return whether a command has done nothing, only because the cluster has not answered."""
+    reply = error if isinstance(error, ReplyError) else reply_of(error, writes=writes)
+    return reply.text.startswith(b"UNAVAILABLE")
+
+
 def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
     """Return the reply of a command that has failed. ``writes``: it may change keys."""
     if writes and error.applied == "yes":

@@ -12,14 +12,22 @@ import msgspec
 
 from ....client.raw import Fields, error_of
 from ....errors import RequestError, Unreachable
+from ....store.collections.actions import Count, LookUp, Sample
 from ..backend import BYTES_MAX, OPERATIONS_MAX, PARTIAL_REFUSALS, Backend, Lane, Outcome
+from ..batches import is_pop
 from ..commands.plans import Plan, condition
 
 RESULT_BYTES_MAX: Final = 32 * 1024
 """The values that one commit returns. For a failover, the nodes keep twice as much of results."""
+ELEMENT_BYTES_MAX: Final = 8 * 1024 * 1024
+"""The elements that one commit may return: half of what the nodes allow."""
 
 _NUMBER_BYTES: Final = 24
-_KEEP_SIZE: Final = frozenset({"group", "get", "stat", "delete", "set_deadline", "incr"})
+_ELEMENT_BYTES: Final = 32
+"""What a result may need for an element besides its bytes."""
+_KEEP_SIZE: Final = frozenset(
+    {"group", "get", "collection_read", "stat", "delete", "set_deadline", "incr"}
+)
 """After these, a value is no longer than it was, or than a number."""
 
 
@@ -53,7 +61,7 @@ async def execute(backend: Backend, plans: list[Plan], least: int) -> tuple[int,
     if not all(stat["ok"] for stat in stats):
         return 0, []
     found = dict(zip(keys, stats, strict=True))
-    plans, result_bytes = _fitting(plans, {key: found[key].get("size") or 0 for key in keys})
+    plans, result_bytes = _fitting(plans, {key: _size_of(stat) for key, stat in found.items()})
     if len(plans) <= least:
         return 0, []
     unchanged = [
@@ -71,7 +79,8 @@ async def _commit(
     group = {"op": "group", "compare": conditions, "do": operations}
     # It counts as full with the most results, so that merged requests keep that limit too.
     size = max(len(msgspec.msgpack.encode(group)), result_bytes * BYTES_MAX // RESULT_BYTES_MAX)
-    outcome = await backend.outcome_of([group], Lane.WRITES, size)
+    lane = Lane.ALONE if any(map(_copies_of_elements, _flattened(operations))) else Lane.WRITES
+    outcome = await backend.outcome_of([group], lane, size)
     if isinstance(outcome, list):
         [result] = outcome
         if result["ok"]:
@@ -80,22 +89,58 @@ async def _commit(
     return None if isinstance(outcome, PARTIAL_REFUSALS) else outcome
 
 
+def _size_of(stat: Fields) -> int:
+    """Return a bound for what reading all of a key returns."""
+    size: int = stat.get("size") or 0
+    length: int = stat.get("length") or 0
+    return size + _ELEMENT_BYTES * length
+
+
 def _fitting(plans: list[Plan], sizes: dict[bytes, int]) -> tuple[list[Plan], int]:
-    """Return the first plans whose values certainly fit, and a bound for the size of these."""
-    total = 0
+    """Return the first plans whose results certainly fit, and a bound for their values."""
+    total = elements = 0
     for position, plan in enumerate(plans):
         before = total
         for operation in _flattened(plan.operations):
-            name = operation["op"]
-            key = operation.get("target") or operation.get("key", b"")
-            if name == "get":
-                total += sizes[key] + _NUMBER_BYTES
-            elif name not in _KEEP_SIZE and key in sizes:
-                size = len(operation["value"]) if name == "set" else RESULT_BYTES_MAX
-                sizes[key] = max(sizes[key], size)
-        if total > RESULT_BYTES_MAX:
+            if operation["op"] == "get":
+                total += sizes[operation["key"]] + _NUMBER_BYTES
+            elif copies := _copies_of_elements(operation):
+                elements += copies * (
+                    max(map(sizes.__getitem__, _keys(operation))) + _ELEMENT_BYTES
+                )
+            if (key := operation.get("target") or operation.get("key")) in sizes:
+                sizes[key] = _size_after(operation, sizes[key])
+        if total > RESULT_BYTES_MAX or elements > ELEMENT_BYTES_MAX:
             return _up_to_last_write(plans[:position]), before
     return plans, total
+
+
+def _size_after(operation: Fields, size: int) -> int:
+    """Return a bound for a key that an operation may have written."""
+    name = operation["op"]
+    if name in _KEEP_SIZE:
+        return size
+    if name == "set":
+        return max(size, len(operation["value"]))
+    if name == "collection" and "target" not in operation:  # Each element has at least a byte.
+        return size + (1 + _ELEMENT_BYTES) * len(msgspec.msgpack.encode(operation["action"]))
+    return ELEMENT_BYTES_MAX
+
+
+def _copies_of_elements(operation: Fields) -> int:
+    """Return how often an operation may return each element of a collection."""
+    if operation["op"] != "collection_read":
+        return int(is_pop(operation))
+    action = operation["action"]
+    if isinstance(action, LookUp):
+        return max(1, len(action.members))
+    if isinstance(action, Sample) and action.repeats:
+        return max(1, action.count)
+    return int(not isinstance(action, Count))
+
+
+def _keys(operation: Fields) -> list[bytes]:
+    return [operation["key"], *operation.get("others", ())]
 
 
 def _up_to_last_write(plans: list[Plan]) -> list[Plan]:
@@ -106,7 +151,8 @@ def _up_to_last_write(plans: list[Plan]) -> list[Plan]:
 
 def _read_keys(plans: list[Plan]) -> list[bytes]:
     operations = (operation for plan in plans for operation in _flattened(plan.operations))
-    return [*dict.fromkeys(op["key"] for op in operations if op["op"] == "get")]
+    reads = (op for op in operations if op["op"] == "get" or _copies_of_elements(op))
+    return [*dict.fromkeys(key for op in reads for key in _keys(op))]
 
 
 def _flattened(operations: list[Fields]) -> Iterator[Fields]:

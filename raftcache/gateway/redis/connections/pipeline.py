@@ -7,15 +7,16 @@ between them.
 
 import logging
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Coroutine
 from itertools import islice
 from operator import methodcaller
-from typing import Final, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 import msgspec
 
 from ....client.raw import Fields
 from ....errors import RequestError, TooLarge, Unreachable
+from ....limits import BATCH_OPS_MAX
 from ..backend import (
     COMMON_LANES,
     OPERATIONS_MAX,
@@ -24,8 +25,11 @@ from ..backend import (
     Lane,
     Outcome,
     is_cut_short,
+    is_outage,
     lane_of,
 )
+from ..batches import count_executed
+from ..callers import CALLERS, Callers, any_stays
 from ..commands.dispatch import Waiting
 from ..commands.error_replies import reply_of
 from ..commands.plans import Plan
@@ -44,36 +48,51 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _log = logging.getLogger("raftcache.gateway")
 
 
-def report_defect() -> ReplyError:
-    """Log the current exception, and return the reply to the command that has caused it."""
-    _log.exception("an error in the Redis gateway")
+def reply_to(error: Exception) -> ReplyError:
+    """Return the reply of a command that has raised an exception, and log that if it is a defect.
+
+    It is a new error, because the traceback of the raised one holds the arguments.
+    """
+    if isinstance(error, ReplyError):
+        return ReplyError(error.text)
+    _log.error("an error in the Redis gateway", exc_info=error)
     return ReplyError(_DEFECT)
 
 
+class Owner(Protocol):
+    """The connection of a pipeline."""
+
+    def reply(self, replies: list[Reply]) -> None:
+        """Take the next replies."""
+
+    def advance(self) -> None:
+        """Go on, because the pipeline no longer waits."""
+
+    def reply_last(self, reply: Reply) -> None:
+        """Take the reply of the last command in the pipeline, and go on."""
+
+    def abort_transaction(self) -> None:
+        """Make the present transaction fail, if there is one."""
+
+
 class Pipeline:
-    """The commands of a connection that have begun and are not answered.
+    """The commands of a connection that have begun and are not answered."""
 
-    ``reply`` gets the replies in order. ``resume`` is called when ``is_waiting`` has become false.
-    """
-
-    def __init__(
-        self,
-        backend: Backend,
-        scripts: Scripts,
-        reply: Callable[[list[Reply]], None],
-        resume: Callable[[], None],
-    ) -> None:
+    def __init__(self, backend: Backend, scripts: Scripts, owner: Owner) -> None:
         self.steps: deque[QueuedCommand] = deque()
+        self.size_bytes = 0
+        """The length of the commands when they began."""
         self.is_waiting = False
         self.is_failing = False
         """Whether no majority has answered. Then commands that have already arrived fail at once,
         so that their timeouts do not add up. The connection receives no others meanwhile."""
+        self.callers: Callers = ()
+        """The client, if these commands wait for a majority."""
         self._backend = backend
         self._scripts = scripts
         self._shared_max = GROUP_MAX
         """How many commands may try to share the commit of a script."""
-        self._reply = reply
-        self._resume = resume
+        self._owner = owner
         self._sent: list[Plan] = []
         self._lane = Lane.ALONE
         self._singly = 0
@@ -87,23 +106,23 @@ class Pipeline:
     def run(self) -> None:
         """Answer the first command, or send it with those that can follow it at once."""
         step = self.steps[0]
-        self._outages = self._backend.outages
+        backend = self._backend
+        self._outages = backend.outages
         if not isinstance(step, Plan):
             self._start(step)
-        elif not step.operations:
+        elif not (operations := step.operations):
             self._answer([step], [])
         elif self.is_failing:
             self._answer([step], _SKIPPED)
         else:
             self.is_waiting = True
-            self._send(step)
-
-    def adopt(self, plan: Plan, outcome: Outcome, outages: int) -> None:
-        """Answer a plan that the connection has sent by itself, after this many outages."""
-        self.steps.append(plan)
-        self._sent = [plan]
-        self._outages = outages
-        self._on_outcome(outcome)
+            lane = COMMON_LANES.get(operations[0]["op"])
+            if len(operations) != 1 or len(self.steps) != 1 or self._singly or self._unmixed:
+                self._send(step)
+            elif lane is not None or (lane := lane_of(operations)) is not Lane.ALONE:
+                backend.submit(operations, lane, self.size_bytes, self._on_last, self.callers)
+            else:
+                self._send(step)
 
     def close(self) -> None:
         """Drop the commands that were not sent."""
@@ -115,6 +134,8 @@ class Pipeline:
         work = self._run_scripts(step) if isinstance(step, ScriptCommand) else step
         if self.is_failing:
             work.close()
+            if work is step:  # It may be queued already, and `EXEC` must not run after its error.
+                self._owner.abort_transaction()
             self._finish([reply_of(_SKIPPED, writes=True)])
         else:
             self.is_waiting = True
@@ -133,57 +154,99 @@ class Pipeline:
                 self._backend.start(self._send_mixed(plans))
                 return
             self._mixed_max = min(OPERATIONS_MAX, 2 * self._mixed_max)  # It may have been too low.
-        self._backend.submit(operations, lane, len(_encode(operations)), self._on_outcome)
+        size = len(_encode(operations))
+        self._backend.submit(operations, lane, size, self._on_outcome, self.callers)
 
     def _of_lane(self, lane: Lane) -> tuple[list[Plan], list[Fields]]:
         """Return the first plans that can share a request in this lane, and their operations."""
         plans: list[Plan] = []
         operations: list[Fields] = []
-        room = self._backend.operations_max(lane)
+        room = BATCH_OPS_MAX
         for step in self.steps:
             if type(step) is not Plan:
                 break
             own = step.operations
-            count = len(own)
-            is_common = count == 1 and COMMON_LANES.get(own[0]["op"]) is lane
-            room -= count
-            if (own and not is_common and lane_of(own) is not lane) or (room < 0 and plans):
+            if len(own) == 1 and COMMON_LANES.get(own[0]["op"]) is lane:
+                room -= 1
+            elif not own or _can_join(own, lane):
+                room -= len(own)
+            else:
+                break
+            if room < 0 and plans:
                 break
             plans.append(step)
             operations += own
         return plans, operations
 
     async def _send_mixed(self, plans: list[Plan]) -> None:
+        CALLERS.set(self.callers)
         try:
             count, outcome = await mixed.execute(self._backend, plans, len(self._sent))
-        except Exception:  # noqa: BLE001 - the connection must get its replies
-            self._finish([report_defect()] * len(plans))
+        except Exception as error:  # noqa: BLE001 - the connection must get its replies
+            self._finish([reply_to(error)] * len(plans))
             self._go_on()
             return
         if count:
             shared = self._mixed_max if count == len(plans) else count
             self._mixed_max = min(OPERATIONS_MAX, 2 * shared)
             self._sent = plans[:count]
+            self._lane = Lane.WRITES
             self._on_outcome(outcome)
         else:
             self._unmixed = len(plans)
             self._go_on()
 
+    def _on_last(self, outcome: Outcome) -> None:
+        """Like :meth:`_on_outcome`, but faster for the one operation of the only command."""
+        plan: Any = self.steps[0]
+        if (
+            type(outcome) is not list
+            or not outcome[0]["ok"]
+            or self._backend.outages != self._outages
+        ):
+            self._sent = [plan]
+            self._on_outcome(outcome)
+            return
+        try:
+            reply = plan.reply(outcome)
+        except Exception as error:  # noqa: BLE001 - other connections wait for their results
+            reply = reply_to(error)
+        self.steps.clear()
+        self.is_waiting = False
+        self._owner.reply_last(reply)
+
     def _on_outcome(self, outcome: Outcome) -> None:
         plans = self._sent
         self._sent = []
+        if self._backend.outages != self._outages:
+            self._after_outage(has_failed=isinstance(outcome, RequestError))
+        first = plans[0]
+        if self.callers and is_outage(outcome, [op for plan in plans for op in plan.operations]):
+            self._backend.start(self._repeat(plans, outcome))
+            return
         if isinstance(outcome, PARTIAL_REFUSALS) and len(plans) > 1:
             self._singly = len(plans)
-        elif (fallback := plans[0].fallback) and _had_no_room(plans[0], outcome):
-            self._backend.start(self._await(fallback()))
+        elif first.fallback and _had_no_room(first, outcome):
+            self._backend.start(self._await(first.fallback()))
             return
         elif isinstance(outcome, RequestError):
-            self.is_failing = self._backend.outages != self._outages
             self._answer(plans, outcome)
+        elif all(map(_IS_OK, outcome)):
+            self._answer(plans, outcome, is_ok=True)
         else:
-            is_cut = self._lane is Lane.READS and is_cut_short(outcome)
-            self._answer(_before_cut(plans, outcome) if is_cut else plans, outcome)
+            self._answer(_executed(plans, outcome, self._lane), outcome)
         self._go_on()
+
+    async def _repeat(self, plans: list[Plan], failure: Outcome) -> None:
+        """Send plans again when a majority answers, unless the client leaves before."""
+        if not await self._backend.outage.wait(self.callers):
+            self.is_failing = True
+            self._answer(plans, failure)
+        self._go_on()
+
+    def _after_outage(self, *, has_failed: bool) -> None:
+        """Decide whether the next commands are sent. Those of a caller are, unless it has left."""
+        self.is_failing = not any_stays(self.callers) if self.callers else has_failed
 
     async def _run_scripts(self, first: ScriptCommand) -> Reply:
         """Answer a script and the commands that share its commit, but return the last reply."""
@@ -200,25 +263,21 @@ class Pipeline:
         self._finish(replies)
         return last
 
-    def _answer(self, plans: list[Plan], outcome: Outcome) -> None:
+    def _answer(self, plans: list[Plan], outcome: Outcome, *, is_ok: bool = False) -> None:
         replies: list[Reply] = []
         results = outcome if isinstance(outcome, list) else []
-        is_ok = results is outcome and all(map(_IS_OK, results))
         end = 0
         for plan in plans:
-            start = end
-            end += len(plan.operations)
             try:
+                own = results[end : (end := end + len(plan.operations))]
                 if is_ok:
-                    replies.append(plan.reply(results[start:end]))
+                    replies.append(plan.reply(own))
                 elif isinstance(outcome, RequestError) and plan.operations:
                     replies.append(reply_of(outcome, writes=plan.writes))
                 else:
-                    replies.append(plan.answer(results[start:end]))
-            except ReplyError as error:
-                replies.append(ReplyError(error.text))
-            except Exception:  # noqa: BLE001 - other commands must not fail with it
-                replies.append(report_defect())
+                    replies.append(plan.answer(own))
+            except Exception as error:  # noqa: BLE001 - other commands must not fail with it
+                replies.append(reply_to(error))
         self._finish(replies)
 
     def _finish(self, replies: list[Reply]) -> None:
@@ -229,26 +288,33 @@ class Pipeline:
         else:
             for _ in replies:
                 self.steps.popleft()
-        if self._singly or self._unmixed:
-            self._singly = max(0, self._singly - count)
-            self._unmixed = max(0, self._unmixed - count)
-        self._reply(replies)
+        self._singly = max(0, self._singly - count)
+        self._unmixed = max(0, self._unmixed - count)
+        self._owner.reply(replies)
 
     async def _await(self, work: Waiting) -> None:
+        CALLERS.set(self.callers)
         reply: Reply
         try:
             reply = await work
-        except ReplyError as error:
-            reply = error
-        except Exception:  # noqa: BLE001 - as above
-            reply = report_defect()
-        self.is_failing = isinstance(reply, ReplyError) and self._backend.outages != self._outages
+        except Exception as error:  # noqa: BLE001 - as above
+            reply = reply_to(error)
+        if self._backend.outages != self._outages:
+            self._after_outage(has_failed=isinstance(reply, ReplyError))
         self._finish([reply])
         self._go_on()
 
     def _go_on(self) -> None:
         self.is_waiting = False
-        self._resume()
+        self._owner.advance()
+
+
+def _can_join(operations: list[Fields], lane: Lane) -> bool:
+    """Return whether a plan can share a request of this lane with the plans before it."""
+    if lane is not Lane.POPS:
+        return lane_of(operations) is lane
+    is_single = len(operations) == 1 and "do" not in operations[0]
+    return is_single and lane_of(operations) in (Lane.POPS, Lane.WRITES)
 
 
 def _had_no_room(plan: Plan, outcome: Outcome) -> bool:
@@ -259,12 +325,13 @@ def _had_no_room(plan: Plan, outcome: Outcome) -> bool:
     return isinstance(outcome, TooLarge)
 
 
-def _before_cut(reads: list[Plan], results: list[Fields]) -> list[Plan]:
-    """Return the reads before the first that had no room behind others, which is repeated."""
+def _executed(plans: list[Plan], results: list[Fields], lane: Lane) -> list[Plan]:
+    """Return the plans before the first that had no room behind others, which is repeated."""
+    count = count_executed(results) if lane is Lane.POPS else len(results)
     end = 0
-    for position, plan in enumerate(reads):
+    for position, plan in enumerate(plans):
         start = end
         end += len(plan.operations)
-        if start and is_cut_short(results[start:end]):
-            return reads[:position]
-    return reads
+        if end > count or (lane is Lane.READS and start and is_cut_short(results[start:end])):
+            return plans[:position]
+    return plans

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import AsyncExitStack, asynccontextmanager
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -89,10 +90,15 @@ class Cluster(Backend):
         self.transactions = commits.Transactions(self, SHARED)
         self.rights = commits.Rights(Threads(), role_writes=True, may_write=True)
 
-    async def request(self, _op, fields, *, writes, **_options):
+    def send_now(self, *_arguments, **_options):
+        return False
+
+    async def send(self, _op, fields, _seconds, *, writes):
+        if not self.seconds:
+            raise self.too_late()
         if "hold_ms" in fields:
             return {}
-        operations = fields.get("ops") or fields["do"]
+        operations = fields.get("ops") or fields.get("do") or [fields]
         if self.before and (results := await self.before(operations, writes)):
             return {"results": results}
         return self.store({"op": "group", "do": operations})
@@ -114,7 +120,12 @@ class Cluster(Backend):
 
     async def pipeline(self, *commands):
         replies, resumed = [], asyncio.Queue()
-        pipeline = Pipeline(self, None, replies.extend, lambda: resumed.put_nowait(None))
+        owner = SimpleNamespace(
+            reply=replies.extend,
+            advance=lambda: resumed.put_nowait(None),
+            reply_last=lambda reply: resumed.put_nowait(replies.append(reply)),
+        )
+        pipeline = Pipeline(self, None, owner)
         pipeline.steps.extend(map(plan, commands))
         while pipeline.steps:
             pipeline.run()

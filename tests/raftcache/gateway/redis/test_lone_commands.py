@@ -9,6 +9,7 @@ from raftcache import errors
 from raftcache.gateway.redis.backend import Backend, Lane
 from tests.support.memory_node import MemoryNode
 from tests.support.redis_gateway import RedisGateway
+from tests.support.waiting import async_wait_until
 
 INCR = {"op": "incr", "key": b"a"}
 DONE = {"ok": True, "results": [{"ok": True, "value": 1}]}
@@ -38,8 +39,12 @@ def test_a_write_that_fails_has_the_error_of_redis(wire):
 
 
 def test_a_write_whose_result_was_dropped_says_that_it_was_applied(node, wire):
-    dropped = {"results": [{"ok": True, "reply_dropped": True}]}
-    node.edit = lambda request, reply: reply | dropped if request["op"] == "batch" else reply
+    def drop_results(request, reply):
+        if request["op"] != "batch":
+            return reply
+        return {name: reply[name] for name in reply.keys() - {"results"}} | {"reply_dropped": True}
+
+    node.edit = drop_results
 
     assert wire.ask("SET", "b", 1) == b"+OK\r\n"
     assert wire.ask("INCR", "b").startswith(b"-UNCERTAIN the write was applied")
@@ -53,9 +58,13 @@ def lone_write():
         events.append(spec.op)
         return {"results": [{"ok": True, "at_rev": 1}] * 2}
 
-    client = SimpleNamespace(_send_now=lambda *call: not ends.append(call[2]), _perform=perform)
+    def send_now(_spec, _seconds, deliver):
+        ends.append(deliver)
+        return len(ends) == 1
+
+    client = SimpleNamespace(_send_now=send_now, _perform=perform)
     backend = Backend(client, 600, 100)
-    assert backend.send_now(INCR, Lane.WRITES, events.append)
+    backend.submit([INCR], Lane.WRITES, 1, events.append)
     return backend, ends[0], events
 
 
@@ -65,7 +74,7 @@ def test_later_writes_wait_for_a_lone_one():
         task = asyncio.create_task(backend.execute([INCR]))
         for _ in range(10):
             await asyncio.sleep(0)
-        assert not backend.send_now(INCR, Lane.WRITES, events.append)
+        assert events == []
         end(DONE)
         await task
         return events
@@ -81,6 +90,7 @@ def test_a_failure_is_delivered_once_and_counted_if_it_is_an_outage(error, outag
         backend, end, events = lone_write()
         end(error("refused"))
         end(DONE)
+        await async_wait_until(lambda: events)
         return [type(event) for event in events], backend.outages
 
     assert asyncio.run(main()) == ([error], outages)

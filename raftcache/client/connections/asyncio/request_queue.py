@@ -1,0 +1,205 @@
+"""Decides when waiting operations are sent, and which of them share a request.
+
+For a node, a message costs about ten times as much as an operation in it. So all entries of one
+event loop iteration are sent as one batch, and further ones are collected while a batch is in
+flight. The busier the sender, the larger its batches; a lone entry is sent at once.
+
+The asyncio client queues its calls here (:mod:`.batching`), and the Redis gateway its commands.
+"""
+
+import asyncio
+import math
+from collections import deque
+from collections.abc import Coroutine
+from operator import attrgetter
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
+
+from .direct_calls import is_last_callback
+
+COLLECT_MS: Final = 20
+"""The maximum time that an entry waits for a batch in flight, which may be stuck. Smaller: more and
+smaller batches. Larger: a node that hangs delays more entries."""
+
+_COUNT: Final = attrgetter("count")
+
+
+class QueueEntry(Protocol):
+    """Operations that are never divided between requests."""
+
+    @property
+    def count(self) -> int:
+        """How many they are."""
+
+    @property
+    def size(self) -> int:
+        """About their length in bytes."""
+
+    @property
+    def deadline_ms(self) -> float:
+        """When their caller stops waiting."""
+
+
+class QueueLimits(NamedTuple):
+    """How much a queue sends at once. A larger entry is sent in a batch of its own."""
+
+    operations: int
+    """In a batch."""
+    size_bytes: int
+    """Of a batch."""
+    batches_in_flight: int
+    operations_in_flight: int
+    enough_operations: int
+    """This many are sent at once, even if other batches are in flight."""
+    deadlines_ms: float = math.inf
+    """By how much the deadlines in a batch may differ."""
+
+
+_Entry = TypeVar("_Entry", bound=QueueEntry)
+
+
+class RequestQueue(Generic[_Entry]):
+    """Collects entries and starts their batches. A subclass sends them, and delivers the results.
+
+    An exception from a signal handler may interrupt any line, and must leave no entry waiting.
+    """
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, limits: QueueLimits) -> None:
+        self._loop = loop
+        self._limits = limits
+        self._waiting: deque[_Entry] = deque()
+        self._waiting_count = 0
+        """About how many operations wait."""
+        self._in_flight: dict[asyncio.Future[Any], list[_Entry]] = {}
+        """By the task of each batch, or a future for one that has no task."""
+        self._expects_more = False
+        """Whether other entries will soon follow the next one, so that it is not sent alone."""
+        self._flush_is_due = False
+        self._collecting: asyncio.TimerHandle | None = None
+
+    def add(self, entry: _Entry) -> None:
+        """Add an entry to the next batch."""
+        is_idle = not (self._waiting or self._in_flight or self._expects_more)
+        if is_idle and is_last_callback(self._loop) and self._send_now([entry]):
+            return
+        self._waiting.append(entry)
+        self._waiting_count += entry.count
+        if not self._flush_is_due and (
+            self._collecting is None or self._waiting_count >= self._limits.enough_operations
+        ):
+            self._flush_soon()
+
+    def _send_now(self, batch: list[_Entry]) -> bool:
+        """Send a batch without a task if that is possible; return whether it was sent."""
+        raise NotImplementedError
+
+    async def _send(self, batch: list[_Entry]) -> None:
+        """Send a batch and deliver its outcomes. No exception escapes."""
+        raise NotImplementedError
+
+    def _drops(self, entry: _Entry) -> bool:
+        """Return whether an entry is not sent, because nobody waits for it any more."""
+        raise NotImplementedError
+
+    def _drop_ended(self) -> None:
+        for task in [task for task in self._in_flight if task.done()]:
+            del self._in_flight[task]
+
+    def _flush_soon(self) -> None:
+        self._loop.call_soon(self._flush)
+        self._loop.call_soon(self._flush_missed)
+        self._flush_is_due = True
+
+    def _flush_missed(self) -> None:
+        """Flush if an exception from a signal handler has prevented the first attempt."""
+        if self._flush_is_due:
+            self._flush()
+
+    def _flush(self) -> None:
+        """Send as many batches as possible now."""
+        try:
+            self._flush_is_due = False
+            self._drop_ended()  # an exception may have interrupted _on_end
+            self._send_batches()
+        except BaseException:  # from a signal handler: the entries must not wait forever
+            self._flush_soon()
+            raise
+
+    def _send_batches(self) -> None:
+        self._stop_collecting()
+        while self._waiting and self._may_send():
+            if not self._send_batch():
+                break
+        if self._waiting:
+            self._collecting = self._loop.call_later(COLLECT_MS / 1_000, self._flush_overdue)
+        else:
+            self._waiting_count = 0
+
+    def _stop_collecting(self) -> None:
+        if self._collecting is not None:
+            self._collecting.cancel()
+            self._collecting = None
+
+    def _flush_overdue(self) -> None:
+        """Send a batch that has waited long enough, even if others are in flight."""
+        try:
+            self._collecting = None
+            if len(self._in_flight) < self._limits.batches_in_flight:
+                self._send_batch()
+        finally:
+            self._flush()
+
+    def _may_send(self) -> bool:
+        return not self._in_flight or (
+            self._waiting_count >= self._limits.enough_operations
+            and len(self._in_flight) < self._limits.batches_in_flight
+        )
+
+    def _send_batch(self) -> bool:
+        """Send the next batch; return whether there was one."""
+        batch: list[_Entry] = []
+        try:
+            self._take(batch)
+            if batch and not self._send_now(batch):
+                self._start(batch, self._send(batch))
+        except BaseException:
+            if not any(sent is batch for sent in self._in_flight.values()):
+                self._put_back(batch)
+            raise
+        return bool(batch)
+
+    def _start(self, batch: list[_Entry], sending: Coroutine[Any, Any, None]) -> None:
+        task = self._loop.create_task(sending)
+        self._in_flight[task] = batch
+        task.add_done_callback(self._on_end)
+
+    def _take(self, batch: list[_Entry]) -> None:
+        """Remove the next batch from the queue; it is empty while too much is in flight."""
+        waiting = self._waiting
+        limits = self._limits
+        sent = sum([sum(map(_COUNT, other)) for other in self._in_flight.values()])
+        most = min(limits.operations, limits.operations_in_flight - sent)
+        latest_ms = waiting[0].deadline_ms + limits.deadlines_ms if waiting else 0
+        room = most
+        room_bytes = limits.size_bytes
+        while waiting and room > 0:
+            entry = waiting[0]
+            if self._drops(entry):
+                self._waiting_count -= waiting.popleft().count
+                continue
+            room_bytes -= entry.size
+            if batch and (entry.count > room or room_bytes < 0 or entry.deadline_ms > latest_ms):
+                break
+            room -= entry.count
+            batch.append(waiting.popleft())
+        self._waiting_count -= most - room
+
+    def _put_back(self, entries: list[_Entry]) -> None:
+        """Let these entries be the next that are sent."""
+        self._waiting.extendleft(reversed(entries))
+        self._waiting_count += sum(map(_COUNT, entries))
+
+    def _on_end(self, _task: asyncio.Task[None]) -> None:
+        self._drop_ended()
+        if self._waiting and not self._flush_is_due:
+            # Not at once, so that tasks whose calls have just ended can add their next calls.
+            self._flush_soon()

@@ -1,0 +1,124 @@
+"""Lets the commands of a database for jobs wait for a majority while their client stays connected.
+
+Such a client is a :class:`Caller`. The task of its command has it in ``CALLERS``, so that each
+request on the command's way waits, however deep it is made. Other tasks have no callers.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
+from contextvars import ContextVar
+from typing import Any, Final, TypeAlias, TypeVar
+
+from ...errors import RequestError
+from .commands.error_replies import is_unavailable
+from .replies import ReplyError
+
+PAUSE_SECONDS: Final = 0.05
+"""Before each check for a majority, so that requests that fail at once cause no busy loop."""
+PROLONGATIONS_MAX: Final = 2
+"""How often a write gets more time although the cluster answers reads."""
+
+_T = TypeVar("_T")
+
+
+class Caller:
+    """The client of a connection."""
+
+    def __init__(self) -> None:
+        self.departure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+    def leave(self) -> None:
+        """Record that it sends nothing more, or that the gateway stops."""
+        if not self.departure.done():
+            self.departure.set_result(None)
+
+
+Callers: TypeAlias = tuple[Caller, ...]
+"""Those who wait for the same work. Empty: the work fails at its deadline."""
+
+CALLERS: Final[ContextVar[Callers]] = ContextVar("callers", default=())
+
+
+def any_stays(callers: Callers) -> bool:
+    """Return whether one of them is still connected."""
+    return not all(caller.departure.done() for caller in callers)
+
+
+class Outage:
+    """Finds out for all callers when a majority answers again.
+
+    ``check`` reads from the cluster, and ``start`` runs a task. ``seconds`` is the time limit of a
+    request. While an outage lasts, commands with callers are not sent: so those of a client that
+    leaves can be dropped.
+    """
+
+    def __init__(
+        self,
+        check: Callable[[], Awaitable[object]],
+        start: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
+        seconds: float,
+    ) -> None:
+        self._check = check
+        self._start = start
+        self._seconds = seconds
+        self._checking: asyncio.Task[None] | None = None
+        self._failed_checks = 0
+
+    @property
+    def is_on(self) -> bool:
+        """Whether a request has found no majority, and none has answered since."""
+        return self._checking is not None
+
+    async def wait(self, callers: Callers) -> bool:
+        """Wait until a majority answers. False: all callers have left."""
+        if self._checking is None and callers:
+            self._checking = self._start(self._check_until_answered())
+        for caller in callers:
+            if self._checking is not None:
+                ends = (self._checking, caller.departure)
+                await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+        return any_stays(callers)
+
+    async def repeat(self, attempt: Callable[[], Awaitable[_T]], *, writes: bool = False) -> _T:
+        """Make an attempt, and others while it is ``UNAVAILABLE`` and one of ``CALLERS`` stays."""
+        while True:
+            try:
+                return await attempt()
+            except (RequestError, ReplyError) as error:
+                if not (is_unavailable(error, writes=writes) and await self.wait(CALLERS.get())):
+                    raise
+
+    def prolongation(
+        self, callers: Callers, on_timeout: Callable[[], object]
+    ) -> Callable[[], Awaitable[float]]:
+        """Return what gives more time to a write whose outcome is unknown.
+
+        A write that keeps failing although reads are answered, as on a full disk, must end: other
+        writes wait behind it.
+        """
+        left = PROLONGATIONS_MAX
+
+        async def prolong() -> float:
+            nonlocal left
+            on_timeout()
+            failed_checks = self._failed_checks
+            if not await self.wait(callers):
+                return 0
+            left = left - 1 if self._failed_checks == failed_checks else PROLONGATIONS_MAX
+            return self._seconds if left >= 0 else 0
+
+        return prolong
+
+    async def _check_until_answered(self) -> None:
+        try:
+            while True:
+                await asyncio.sleep(PAUSE_SECONDS)
+                try:
+                    await self._check()
+                except RequestError as error:
+                    self._failed_checks += 1
+                    if is_unavailable(error, writes=False):
+                        continue
+                return
+        finally:
+            self._checking = None
