@@ -45,6 +45,12 @@ class Pairs(list[Any]):
     __slots__ = ()
 
 
+class NestedMap(list[Any]):
+    """Lists of a key and a value: a map, but an array of these arrays in RESP2."""
+
+    __slots__ = ()
+
+
 @dataclass(frozen=True, slots=True)
 class Encoded:
     """A reply that the other types cannot express, as it is sent in each protocol."""
@@ -102,6 +108,9 @@ def push(*parts: bytes | int | None) -> Encoded:
 
 
 def _encode_aggregate(reply: list[Any] | dict[Any, Any], protocol: int) -> bytes:
+    if type(reply) is NestedMap and protocol == 3:
+        parts = [encode(part, protocol) for part in chain.from_iterable(reply)]
+        return b"".join([b"%%%d\r\n" % len(reply), *parts])
     if type(reply) is Pairs:
         reply = [*chain.from_iterable(reply)] if protocol == 2 else [*map(list, reply)]
     items = [*chain.from_iterable(reply.items())] if isinstance(reply, dict) else reply

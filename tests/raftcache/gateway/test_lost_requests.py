@@ -6,13 +6,14 @@ import re
 from contextlib import ExitStack, contextmanager
 from functools import cache
 
+import msgspec
 import pytest
 
 from raftcache.client.requests.response_times import RoutingLimits
 from raftcache.errors import DefiniteError, IndefiniteError
 from raftcache.gateway.api.route_table import ROUTES
 from raftcache.gateway.redis.commands.table import COMMANDS
-from raftcache.store.collections.actions import Push, Put
+from raftcache.store.collections.actions import AddEntry, Push, Put, PutScores
 from tests.support.lost_requests import TIMEOUTS_S, LossyNode, Prepared, check_lost_requests
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import wait_until
@@ -27,6 +28,7 @@ REDIS = [
     *("GET a", "GETDEL a", "GETEX a EX 600", "GETRANGE a 0 1", "GETSET a 5", "MGET a b"),
     *("MSET a 5 b 6", "MSETNX x 1 y 2", "PSETEX a 600000 5", "SETEX a 600 5", "SETNX x 1"),
     *("SET a 5", "SET a 5 XX GET", "SETRANGE a 1 0", "STRLEN a", "SUBSTR a 0 1"),
+    *("BITFIELD a INCRBY u8 0 1", "BITFIELD_RO a GET u8 0"),
     *("COPY a x", "DEL a b", "EXISTS a b", "MEMORY USAGE a", "MOVE a 1", "RENAME a b"),
     *("RENAMENX a x", "TOUCH a b", "TYPE a", "UNLINK a b"),
     *("EXPIRE a 600", f"EXPIREAT a {FUTURE_S}", "PEXPIRE a 600000", f"PEXPIREAT a {FUTURE_S}000"),
@@ -41,6 +43,16 @@ REDIS = [
     *("HINCRBYFLOAT hash a 0.5", "HGET hash a", "HMGET hash a b", "HEXISTS hash a", "HLEN hash"),
     *("HSTRLEN hash a", "HGETALL hash", "HKEYS hash", "HVALS hash", "HRANDFIELD hash"),
     "HSCAN hash 0",
+    *("SADD set b", "SREM set a", "SMOVE set x a", "SPOP set", "SCARD set", "SISMEMBER set a"),
+    *("SMISMEMBER set a b", "SMEMBERS set", "SRANDMEMBER set", "SSCAN set 0"),
+    *("ZADD zset 3 c", "ZINCRBY zset 1 a", "ZREM zset a", "ZPOPMIN zset", "ZPOPMAX zset 2"),
+    *("ZMPOP 2 x zset MIN", "ZREMRANGEBYRANK zset 0 0", "ZREMRANGEBYSCORE zset 1 1"),
+    *("ZREMRANGEBYLEX zset - [a", "ZCARD zset", "ZCOUNT zset 1 2", "ZLEXCOUNT zset - +"),
+    *("ZSCORE zset a", "ZMSCORE zset a b", "ZRANK zset a", "ZREVRANK zset a", "ZRANGE zset 0 1"),
+    *("ZREVRANGE zset 0 1", "ZRANGEBYSCORE zset 1 2", "ZREVRANGEBYSCORE zset 2 1"),
+    *("ZRANGEBYLEX zset - +", "ZREVRANGEBYLEX zset + -", "ZRANDMEMBER zset 0", "ZSCAN zset 0"),
+    *("XADD stream 1-* b 2", "XDEL stream 1", "XTRIM stream MAXLEN 0", "XLEN stream"),
+    *("XRANGE stream - +", "XREVRANGE stream + -", "XREAD STREAMS stream 0"),
     "INCR a; INCR b",
     "MULTI; INCR a; RENAME b x; EXEC",
     "MULTI; INCR a; DBSIZE; EXEC",
@@ -48,7 +60,13 @@ REDIS = [
     "WATCH a",
 ]
 """Semicolons separate the commands of a pipeline."""
-COLLECTIONS = {"list": Push([b"1", b"2", b"3"]), "hash": Put([b"a"], [b"1"])}
+COLLECTIONS = {
+    "list": Push([b"1", b"2", b"3"]),
+    "hash": Put([b"a"], [b"1"]),
+    "set": Put([b"a"]),
+    "zset": PutScores([b"a", b"b"], [1.0, 2.0]),
+    "stream": AddEntry(msgspec.msgpack.encode([b"a", b"1"]), 1),
+}
 """By its type, which is also its name, the action that creates each collection."""
 SCRIPTS = {
     "EVAL": ["EVAL", WRITING, 1, "a"],

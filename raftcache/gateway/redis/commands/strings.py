@@ -24,10 +24,12 @@ from .plans import (
     wrong_arity,
 )
 
+STRING_TOO_LARGE: Final = "ERR string exceeds maximum allowed size (limits.value)"
+
 _REDIS_VALUE_BYTES_MAX: Final = 512 * 1024 * 1024
 _LIFETIMES: Final = {*UNITS, b"KEEPTTL", b"PERSIST"}
 _SET_FLAGS: Final = (b"NX", b"XX", b"GET", b"KEEPTTL")
-_SIZE_ERRORS: Final = {"too_large": "ERR string exceeds maximum allowed size (limits.value)"}
+_SIZE_ERRORS: Final = {"too_large": STRING_TOO_LARGE}
 _INTEGER_ERRORS: Final = {
     "wrong_type": NOT_AN_INTEGER,
     "out_of_range": "ERR increment or decrement would overflow",

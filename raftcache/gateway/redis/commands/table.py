@@ -5,8 +5,8 @@ from functools import partial
 from typing import Final
 
 from ..replies import ReplyError, shown
-from . import expiry, flush, introspection, keys, large, listing, pubsub, scans, strings
-from .collections import hashes, lists, sets, sorted_sets
+from . import bitfields, expiry, flush, introspection, keys, large, listing, pubsub, scans, strings
+from .collections import hashes, lists, sets, sorted_sets, streams
 from .command import ALL_KEYS, NO_KEYS, ONE_KEY, READ, TWO_KEYS, WRITE, Command, fits
 from .plans import Arguments, wrong_arity
 from .server import clients, health, information, sentinel
@@ -28,6 +28,8 @@ COMMANDS: Final[dict[bytes, Command]] = {}
 
 _TABLE: Final = (
     Command("append", 3, WRITE, *ONE_KEY, strings.append),
+    Command("bitfield", -2, WRITE, *ONE_KEY, compute=bitfields.bitfield),
+    Command("bitfield_ro", -2, READ, *ONE_KEY, bitfields.bitfield_ro),
     Command("decr", 2, WRITE, *ONE_KEY, partial(strings.incr, -1)),
     Command("decrby", 3, WRITE, *ONE_KEY, partial(strings.incr, -1)),
     Command("get", 2, READ, *ONE_KEY, strings.get),
@@ -52,6 +54,7 @@ _TABLE: Final = (
     *hashes.ROWS,
     *sets.ROWS,
     *sorted_sets.ROWS,
+    *streams.ROWS,
     Command("copy", -3, WRITE, *TWO_KEYS, keys.copy),
     Command("del", -2, WRITE, *ALL_KEYS, _DELETE, large.in_parts),
     Command("exists", -2, READ, *ALL_KEYS, partial(keys.count, "stat", "found"), large.in_parts),

@@ -14,7 +14,7 @@ CALL = b"redis.setresp(tonumber(ARGV[1])) return redis.pcall(unpack(ARGV, 2))"
 
 UNORDERED = {
     **dict.fromkeys([b"KEYS", b"HKEYS", b"HVALS"], 1),
-    **dict.fromkeys([b"SMEMBERS", b"SDIFF", b"SINTER", b"SUNION"], 1),
+    **dict.fromkeys([b"SMEMBERS", b"SDIFF", b"SINTER", b"SPOP", b"SUNION"], 1),
     b"HGETALL": 2,
 }
 SCANS = {b"SCAN": 1, b"HSCAN": 2, b"SSCAN": 1, b"ZSCAN": 2}

@@ -2,6 +2,8 @@
 
 from .comparison import CALL
 from .random_commands import FORMS, INTEGERS, ODD_NUMBERS, VALUES, RandomCommands
+from .random_sets import SET_FORMS, SORTED_SET_FORMS, SetArguments
+from .random_streams import STREAM_FORMS, StreamArguments
 
 FORMS_BY_TYPE = {}
 """A name, and the methods of :class:`RandomCollections` that make its arguments."""
@@ -29,13 +31,21 @@ FORMS_BY_TYPE["hash"] = [
     *["HRANDFIELD hash_key", "HRANDFIELD hash_key count", "HRANDFIELD hash_key count with_values"],
     *["HSCAN hash_key zero", "HSCAN hash_key zero scan_option"],
 ]
-READ_ALL |= {"list": [b"LRANGE", b"0", b"-1"], "hash": [b"HGETALL"]}
+FORMS_BY_TYPE |= {"set": SET_FORMS, "zset": SORTED_SET_FORMS, "stream": STREAM_FORMS}
+READ_ALL |= {
+    "list": [b"LRANGE", b"0", b"-1"],
+    "hash": [b"HGETALL"],
+    "set": [b"SMEMBERS"],
+    "zset": [b"ZRANGE", b"0", b"-1", b"WITHSCORES"],
+    "stream": [b"XRANGE", b"-", b"+"],
+}
 
 KEYS_BY_TYPE = {
     "list": [b"l1", b"l2"],
     "hash": [b"h1", b"h2"],
     "set": [b"s1", b"s2", b"s3"],
     "zset": [b"z1", b"z2", b"z3"],
+    "stream": [b"x1", b"x2"],
 }
 """Commands prefer the keys for their type, so that collections grow."""
 MEMBERS = [*VALUES, *(b"m%d" % number for number in range(40)), b"long" * 40]
@@ -46,7 +56,7 @@ OTHER_FORMS = [
 ]
 
 
-class RandomCollections(RandomCommands):
+class RandomCollections(SetArguments, StreamArguments, RandomCommands):
     """``others`` is the share of commands for keys and strings, ``scripted`` that of scripts."""
 
     def __init__(self, seed, types, *, others=0.1, scripted=0.0):
@@ -60,6 +70,8 @@ class RandomCollections(RandomCommands):
     def next(self):
         self._forms = OTHER_FORMS if self.random.random() < self._others else self._own_forms
         commands = super().next()
+        if commands[0][0].upper() == b"SPOP" and len(commands[0]) == 2:
+            commands[0] += self.all_or_none()
         if self._forms is OTHER_FORMS or self.random.random() >= self._scripted:
             return commands
         return [[b"EVAL", CALL, b"0", self._one(b"2", b"3"), *command] for command in commands]

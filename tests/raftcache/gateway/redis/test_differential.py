@@ -16,6 +16,7 @@ from tests.support.redis_gateway import command as encoded
 from tests.support.waiting import async_wait_until, wait_until
 
 from .comparison import Comparison, Connection
+from .random_bitfields import BIT_FORMS, RandomBitfields
 from .random_collections import FORMS_BY_TYPE
 from .random_commands import FORMS, KEYS, TRANSACTION_FORMS, RandomCommands
 
@@ -33,12 +34,19 @@ def test_random_commands_get_the_replies_of_redis(gateway, real_redis, seed, mix
         comparison.run(STEPS)
 
 
+@pytest.mark.parametrize("seed", range(scaled(2)))
+def test_random_bit_fields_get_the_replies_of_redis(gateway, real_redis, seed):
+    commands = RandomBitfields(seed)
+    with Comparison(gateway.redis_port, real_redis, 2 + seed % 2, commands) as comparison:
+        comparison.run(200, pipeline=8)
+
+
 def test_the_random_commands_cover_the_table():
-    forms = itertools.chain(FORMS, *FORMS_BY_TYPE.values())
+    forms = itertools.chain(FORMS, BIT_FORMS, *FORMS_BY_TYPE.values())
     names = {form.split()[0].encode() for form in forms} | {b"FLUSHDB", b"FLUSHALL"}
 
     with_data = [name for name, command in COMMANDS.items() if command.uses_data]
-    left_out = (b"EVAL", b"SCRIPT", b"MEMORY")
+    left_out = (b"EVAL", b"SCRIPT", b"MEMORY", b"PUB", b"PSUB", b"PUNSUB", b"SUBSC", b"UNSUB")
     assert {name for name in with_data if not name.startswith(left_out)} <= names
 
 

@@ -1,1 +1,1 @@
-"""The commands for lists, hashes, sets and sorted sets, and what they share."""
+"""The commands for lists, hashes, sets, sorted sets and streams, and what they share."""

@@ -39,7 +39,9 @@ def writing(
 
 def error_if_found(key: bytes, kind: CollectionType, error: ReplyError, otherwise: Reply) -> Plan:
     """Return the plan for an invalid argument that Redis checks only after the key and its type."""
-    return reading(key, kind, Count(), lambda results: error if results[0]["length"] else otherwise)
+    return reading(
+        key, kind, Count(), lambda results: error if results[0]["collection_type"] else otherwise
+    )
 
 
 def checked(database: Database, items: Arguments) -> Arguments:

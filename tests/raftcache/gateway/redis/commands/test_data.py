@@ -301,9 +301,7 @@ def test_a_key_expires(r):
     [
         ("GEOADD", b"geospatial indexes"),
         ("pfadd", b"HyperLogLogs"),
-        ("SADD", b"sets"),
-        ("ZADD", b"sorted sets"),
-        ("XREAD", b"streams"),
+        ("XREADGROUP", b"consumer groups"),
         ("SSUBSCRIBE", b"sharded channels"),
     ],
 )

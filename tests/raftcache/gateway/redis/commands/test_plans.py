@@ -92,12 +92,18 @@ def test_an_error_says_whether_a_write_may_have_happened(error, writes, start, o
 
 
 ARGUMENTS = {
+    b"BITFIELD_RO": b"k GET u8 0",
     b"GETEX": b"k PERSIST",
     b"LINSERT": b"k AFTER a b",
     b"LMOVE": b"k j LEFT LEFT",
     b"LMPOP": b"1 k LEFT",
     b"MEMORY": b"USAGE k",
     b"SCAN": b"0",
+    b"XADD": b"k * a b",
+    b"XREAD": b"STREAMS k 0",
+    b"XTRIM": b"k MAXLEN 0",
+    b"ZMPOP": b"1 k MIN",
+    **dict.fromkeys([b"ZLEXCOUNT", b"ZRANGEBYLEX", b"ZREMRANGEBYLEX", b"ZREVRANGEBYLEX"], b"k - +"),
 }
 """For the commands that refuse numbers as arguments."""
 

@@ -1,0 +1,174 @@
+"""Parses the IDs of entries, and the options of the commands for streams."""
+
+import re
+from typing import Final, NamedTuple
+
+from .....limits import INT64_MIN
+from .....store.collections.actions import Members, Ranks, RemoveRange, Selection
+from .....store.collections.streams import ID_PART_MAX, pack_id
+from ...replies import ReplyError
+from ..plans import SYNTAX_ERROR, Arguments, integer
+from .arguments import at_least
+
+FIRST_ID: Final = pack_id(0, 0)
+_LAST_ID: Final = pack_id(ID_PART_MAX, ID_PART_MAX)
+_ID: Final = re.compile(rb"\s*\+?(\d+)(?:-(?:\s*\+?(\d+)|(\*)))?")
+_ID_BYTES_MAX: Final = 127
+_INVALID_ID: Final = "ERR Invalid stream ID specified as stream command argument"
+
+_BLOCK_ENTRIES: Final = 100
+_BLOCK_BYTES: Final = 4096
+"""With ``~``, Redis removes only whole blocks of this many entries, or this many bytes."""
+_DEFAULT_LIMIT: Final = 100 * _BLOCK_ENTRIES
+
+
+def new_id(argument: bytes, missing_sequence: int = 0) -> tuple[int, int | None]:
+    """Parse ``time``, ``time-sequence``, or ``time-*``, whose sequence number is None."""
+    match = _ID.fullmatch(argument) if len(argument) <= _ID_BYTES_MAX else None
+    if match is None:
+        raise ReplyError(_INVALID_ID)
+    time_ms, sequence = int(match[1]), int(match[2] or missing_sequence)
+    if max(time_ms, sequence) > ID_PART_MAX:
+        raise ReplyError(_INVALID_ID)
+    return time_ms, None if match[3] else sequence
+
+
+def entry_id(argument: bytes, missing_sequence: int = 0) -> bytes:
+    """Parse ``time`` or ``time-sequence``, and return the ID as it is stored."""
+    time_ms, sequence = new_id(argument, missing_sequence)
+    if sequence is None:
+        raise ReplyError(_INVALID_ID)
+    return pack_id(time_ms, sequence)
+
+
+def by_id(start: bytes, end: bytes) -> Members:
+    """Parse the ends of a range: IDs, which ``(`` excludes, or ``-`` and ``+``."""
+    low, low_open = _end(start, 0)
+    if low_open and low == _LAST_ID:
+        raise ReplyError("ERR invalid start ID for the interval")
+    high, high_open = _end(end, ID_PART_MAX)
+    if high_open and high == FIRST_ID:
+        raise ReplyError("ERR invalid end ID for the interval")
+    return Members(low, None if end == b"+" else high, low_open, high_open)
+
+
+def _end(argument: bytes, missing_sequence: int) -> tuple[bytes, bool]:
+    if argument in (b"-", b"+"):
+        return FIRST_ID if argument == b"-" else _LAST_ID, False
+    return entry_id(argument.removeprefix(b"("), missing_sequence), argument.startswith(b"(")
+
+
+class WriteOptions:
+    """The options of ``XADD`` and ``XTRIM``, with the arguments after them in ``rest``."""
+
+    def __init__(self, arguments: Arguments, *, adds: bool) -> None:
+        self.if_exists = False
+        self._removed: Selection | None = None
+        self._is_approximate = False
+        self._limit: int | None = None
+        position = 0
+        while used := self._parse(arguments[position : position + 3], adds=adds):
+            position += used
+        self.rest = arguments[position:]
+
+    def _parse(self, words: Arguments, *, adds: bool) -> int:
+        """Take the option at the start of some words, and return how many of them it has."""
+        option = words[0].upper() if words else b""
+        if option == b"NOMKSTREAM" and adds:
+            self.if_exists = True
+            return 1
+        if len(words) < 2 or option not in (b"LIMIT", b"MAXLEN", b"MINID"):
+            return 0
+        if option == b"LIMIT":
+            self._limit = _not_negative(option, words[1])
+            return 2
+        if self._removed is not None:
+            raise ReplyError(
+                f"{SYNTAX_ERROR}, MAXLEN and MINID options at the same time are not compatible"
+            )
+        used = 3 if len(words) == 3 and words[1] in (b"~", b"=") else 2
+        self._is_approximate = words[1] == b"~"
+        if option == b"MAXLEN":
+            self._removed = Ranks(0, -1 - _not_negative(option, words[used - 1]))
+        else:
+            self._removed = Members(high=entry_id(words[used - 1]), high_open=True)
+        return used
+
+    def trimming(self, entry_bytes: int = 0, *, is_required: bool = False) -> RemoveRange | None:
+        """Return the action that trims a stream whose entries have about this size."""
+        if self._removed is None and self._limit:
+            raise ReplyError(
+                f"{SYNTAX_ERROR}, LIMIT cannot be used without specifying a trimming strategy"
+            )
+        if self._removed is None and is_required:
+            raise ReplyError(f"{SYNTAX_ERROR}, XTRIM must be called with a trimming strategy")
+        if self._limit is not None and not self._is_approximate:
+            raise ReplyError(f"{SYNTAX_ERROR}, LIMIT cannot be used without the special ~ option")
+        if self._removed is None:
+            return None
+        if not self._is_approximate:
+            return RemoveRange(self._removed)
+        limit = _DEFAULT_LIMIT if self._limit is None else self._limit or None
+        block = min(_BLOCK_ENTRIES, _BLOCK_BYTES // max(entry_bytes, 1))
+        return RemoveRange(self._removed, limit, max(block, 1))
+
+
+def _not_negative(option: bytes, argument: bytes) -> int:
+    if (number := integer(argument)) < 0:
+        raise ReplyError(f"ERR The {option.decode()} argument must be >= 0.")
+    return number
+
+
+class ReadOptions(NamedTuple):
+    """The arguments of ``XREAD``. A ``timeout_ms`` of 0 is for ever, and None does not block."""
+
+    names: Arguments
+    ids: Arguments
+    limit: int | None
+    timeout_ms: int | None
+
+
+def read_options(arguments: Arguments) -> ReadOptions:
+    """Parse ``[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]``."""
+    limit = timeout_ms = None
+    for position in range(0, len(arguments), 2):
+        option = arguments[position].upper()
+        following = len(arguments) - position - 1
+        if option == b"COUNT" and following:
+            limit = max(integer(arguments[position + 1]), 0) or None
+        elif option == b"BLOCK" and following:
+            timeout_ms = _timeout_ms(arguments[position + 1])
+        elif option == b"STREAMS" and following % 2:
+            raise ReplyError(
+                "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be"
+                " specified."
+            )
+        elif option == b"STREAMS" and following:
+            middle = len(arguments) - following // 2
+            names = arguments[position + 1 : middle]
+            return ReadOptions(names, arguments[middle:], limit, timeout_ms)
+        elif option == b"NOACK" or (option == b"GROUP" and following > 1):
+            raise ReplyError(
+                f"ERR The {option.decode()} option is only supported by XREADGROUP. You called"
+                " XREAD instead."
+            )
+        else:
+            break
+    raise ReplyError(SYNTAX_ERROR)
+
+
+def _timeout_ms(argument: bytes) -> int:
+    timeout_ms = at_least(INT64_MIN, argument, "ERR timeout is not an integer or out of range")
+    if timeout_ms < 0:
+        raise ReplyError("ERR timeout is negative")
+    return timeout_ms
+
+
+def read_start(argument: bytes) -> bytes | None:
+    """Parse the ID after which ``XREAD`` begins; None: the last one of the stream."""
+    if argument == b">":
+        raise ReplyError(
+            "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group>"
+            " <consumer> option."
+        )
+    return None if argument == b"$" else entry_id(argument)

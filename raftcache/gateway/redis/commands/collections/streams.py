@@ -1,0 +1,141 @@
+"""The commands for streams. An entry's fields and values are stored as one MessagePack list."""
+
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from .....client.raw import Fields
+from .....store.collections.actions import AddEntry, Members, Remove, Slice
+from .....store.collections.streams import unpack_id
+from ...replies import NULL_ARRAY, NestedMap, Reply, ReplyError
+from ..command import NO_KEYS, ONE_KEY, READ, WRITE, Command
+from ..databases import Database, unix_ms
+from ..plans import SYNTAX_ERROR, Arguments, Plan, Results, integer, wrong_arity
+from . import large_reads, large_writes
+from .plans import count, error_if_found, reading, size, writing
+from .stream_arguments import (
+    WriteOptions,
+    by_id,
+    entry_id,
+    new_id,
+    read_options,
+    read_start,
+)
+
+_ADD_ERRORS: Final = {
+    "id_too_small": "ERR The ID specified in XADD is equal or smaller than the target stream top"
+    " item",
+    "ids_exhausted": "ERR The stream has exhausted the last possible ID, unable to add more items",
+}
+_NO_ENTRIES: Final = Slice(Members(), limit=0)
+
+_pack_fields: Final = msgspec.msgpack.Encoder().encode
+_unpack_fields: Final = msgspec.msgpack.Decoder().decode
+
+
+def xadd(database: Database, arguments: Arguments) -> Plan:
+    """``XADD key [NOMKSTREAM] [trimming] id field value [field value ...]``."""
+    options = WriteOptions(arguments[2:], adds=True)
+    wanted, *fields = options.rest or [b"*"]
+    time_ms, sequence = (unix_ms(), None) if wanted == b"*" else new_id(wanted)
+    trim = options.trimming(sum(map(len, fields[1::2])))
+    if not fields or len(fields) % 2:
+        raise wrong_arity(arguments)
+    if time_ms == sequence == 0:
+        raise ReplyError("ERR The ID specified in XADD must be greater than 0-0")
+    value = database.checked(_pack_fields(fields))
+    action = AddEntry(value, time_ms, sequence, wanted == b"*", options.if_exists, trim)
+    return writing(database.key(arguments[1]), "stream", action, _added_id)
+
+
+def _added_id(results: Results) -> Reply:
+    result = results[0]
+    if unmet := result.get("unmet"):
+        return ReplyError(_ADD_ERRORS[unmet])
+    return _shown(result["last_id"]) if result["count"] else None
+
+
+def _shown(stored_id: bytes) -> bytes:
+    return b"%d-%d" % unpack_id(stored_id)
+
+
+def xtrim(database: Database, arguments: Arguments) -> Plan:
+    """``XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count]``."""
+    options = WriteOptions(arguments[2:], adds=False)
+    if options.rest:
+        raise ReplyError(SYNTAX_ERROR)
+    action = options.trimming(is_required=True)
+    assert action is not None
+    return writing(database.lookup(arguments[1]), "stream", action, count)
+
+
+def xdel(database: Database, arguments: Arguments) -> Plan:
+    """``XDEL key id [id ...]``."""
+    key = database.lookup(arguments[1])
+    try:
+        return writing(key, "stream", Remove([*map(entry_id, arguments[2:])]), count)
+    except ReplyError as error:
+        return error_if_found(key, "stream", error, 0)
+
+
+def xrange(database: Database, arguments: Arguments, *, reverse: bool = False) -> Plan:
+    """``XRANGE key start end [COUNT count]``, and ``XREVRANGE key end start [COUNT count]``."""
+    key = database.lookup(arguments[1])
+    selection = by_id(arguments[3], arguments[2]) if reverse else by_id(*arguments[2:4])
+    limit = None
+    rest = iter(arguments[4:])
+    for option in map(bytes.upper, rest):
+        value = next(rest, None)
+        if option != b"COUNT" or value is None:
+            raise ReplyError(SYNTAX_ERROR)
+        limit = max(integer(value), 0)
+
+    def reply(results: Results) -> Reply:
+        return NULL_ARRAY if limit == 0 and results[0]["last_id"] else _entries(results[0])
+
+    return reading(key, "stream", Slice(selection, reverse, limit=limit), reply)
+
+
+def _entries(result: Fields) -> list[Reply]:
+    entries = zip(result.get("members") or (), result.get("values") or (), strict=True)
+    return [[_shown(stored_id), _unpack_fields(value)] for stored_id, value in entries]
+
+
+def xread(database: Database, arguments: Arguments) -> Plan:
+    """``XREAD [COUNT count] [BLOCK milliseconds] STREAMS key ... id ...``, without waiting."""
+    names, ids, limit, _ = read_options(arguments[1:])
+    starts: list[bytes | None] = []
+    try:
+        starts.extend(map(read_start, ids))
+    except ReplyError as error:  # Redis first checks the types of the keys up to this one.
+        checked_names = names[: len(starts) + 1]
+        checks = _reading_after(database, checked_names, [None] * len(checked_names), None)
+        problem = ReplyError(error.text)
+        return Plan(checks.operations, lambda _: problem)
+    return _reading_after(database, names, starts, limit)
+
+
+def _reading_after(
+    database: Database, names: Arguments, starts: list[bytes | None], limit: int | None
+) -> Plan:
+    def reply(results: Results) -> Reply:
+        streams = zip(names, map(_entries, results), strict=True)
+        return NestedMap([name, entries] for name, entries in streams if entries) or NULL_ARRAY
+
+    operations = []
+    for name, start in zip(names, starts, strict=True):
+        action = Slice(Members(start, low_open=True), limit=limit) if start else _NO_ENTRIES
+        operations += reading(database.lookup(name), "stream", action, reply).operations
+    return Plan(operations, reply)
+
+
+ROWS: Final = (
+    Command("xadd", -5, WRITE, *ONE_KEY, xadd),
+    Command("xdel", -3, WRITE, *ONE_KEY, xdel, large_writes.run),
+    Command("xlen", 2, READ, *ONE_KEY, partial(size, "stream")),
+    Command("xrange", -4, READ, *ONE_KEY, xrange, large_reads.run),
+    Command("xread", -4, READ, *NO_KEYS, xread, large_reads.run),
+    Command("xrevrange", -4, READ, *ONE_KEY, partial(xrange, reverse=True), large_reads.run),
+    Command("xtrim", -4, WRITE, *ONE_KEY, xtrim),
+)
