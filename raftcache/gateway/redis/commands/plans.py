@@ -147,6 +147,7 @@ def keys_of(operations: Iterable[Fields]) -> Iterator[bytes]:
     """Yield the keys of operations, and of the operations and conditions in them."""
     for operation in operations:
         yield from (operation[name] for name in ("key", "target") if name in operation)
+        yield from operation.get("others", ())
         yield from keys_of((*operation.get("compare", ()), *operation.get("do", ())))
 
 

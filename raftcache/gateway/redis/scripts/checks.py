@@ -4,19 +4,20 @@ from typing import Final
 
 from ....client.raw import Fields
 from ....errors import InternalError
-from ..backend import has_writes
 from ..channels import PREFIX as CHANNELS
 from ..commands.databases import MISSING_KEY, PREFIXES
+from .listings import end_of
 from .messages import Changes
 
 _KEY_PREFIXES: Final = (*PREFIXES, CHANNELS, MISSING_KEY)
-_READS: Final = frozenset({"get", "stat", "range"})
+_READS: Final = frozenset({"get", "stat", "collection_read"})
 _WRITES: Final = frozenset(
-    {"set", "delete", "incr", "incr_float", "append", "copy", "set_deadline"}
+    {"set", "delete", "incr", "incr_float", "append", "copy", "set_deadline", "collection"}
 )
 _FIELDS: Final = frozenset(
     {"op", "key", "target", "value", "by", "strict", "offset", "move", "replace"}
     | {"ttl_ms", "unix_ms", "if_ttl", "keep_ttl"}
+    | {"type", "action", "left", "others", "quiet", "mod_rev"}
 )
 _RANGE_FIELDS: Final = frozenset({"op", "start", "end", "limit", "keys_only", "count_only"})
 
@@ -29,7 +30,6 @@ def check_reads(operations: list[Fields]) -> None:
             _check_span(operation.get("start"), operation.get("end"))
         else:
             _check_operation(operation, _READS)
-    _require(not has_writes(operations))
 
 
 def check_changes(changes: Changes, *, may_write: bool) -> None:
@@ -52,17 +52,13 @@ def _check_operation(operation: Fields, names: frozenset[str]) -> None:
         and _FIELDS.issuperset(operation)
         and _is_key(operation.get("key"))
         and ("target" not in operation or _is_key(operation["target"]))
+        and all(map(_is_key, operation.get("others", ())))
     )
 
 
 def _check_span(start: object, end: object) -> None:
-    _require(
-        isinstance(start, bytes)
-        and isinstance(end, bytes)
-        and any(
-            prefix <= start <= end <= prefix[:-1] + bytes([prefix[-1] + 1]) for prefix in PREFIXES
-        )
-    )
+    _require(isinstance(start, bytes) and isinstance(end, bytes) and start <= end <= end_of(start))
+    _require(bool(start))
 
 
 def _is_key(key: object) -> bool:

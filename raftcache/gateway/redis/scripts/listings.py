@@ -6,9 +6,16 @@ from typing import NamedTuple, TypeAlias
 
 from ....client.raw import Fields
 from ....limits import RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
+from ..commands.databases import PREFIXES
 
 Reader: TypeAlias = Callable[[list[Fields]], list[Fields]]
 """Returns the results of operations in the cluster."""
+
+
+def end_of(key: bytes) -> bytes:
+    """Return the first key after the database of a key; an empty one if it is in none."""
+    prefix = next((prefix for prefix in PREFIXES if key.startswith(prefix)), None)
+    return b"" if prefix is None else prefix[:-1] + bytes([prefix[-1] + 1])
 
 
 class Bounds(NamedTuple):
@@ -25,6 +32,19 @@ class Page(NamedTuple):
     keys: list[bytes]
     max_create_rev: int
 
+    @classmethod
+    def of(cls, span: Bounds, result: Fields) -> "Page":
+        """Return the page in the result of listing a span."""
+        items = result["items"]
+        if result["more"]:  # The next possible key after the last one may be too long for an end.
+            span = Bounds(span.start, items.pop()["key"])
+        newest = max([item["create_rev"] for item in items], default=0)
+        return cls(span, [item["key"] for item in items], newest)
+
+    def covers(self, key: bytes) -> bool:
+        """Return whether a key is in the span."""
+        return self.span.start <= key < self.span.end
+
     def keys_in(self, start: bytes, end: bytes) -> Iterator[bytes]:
         """Iterate over the keys from ``start`` up to, but not including, ``end``."""
         positions = range(bisect_left(self.keys, start), bisect_left(self.keys, end))
@@ -40,23 +60,23 @@ class Listings:
         self.counts: dict[Bounds, int] = {}
         self.revisions: dict[bytes, int] = {}
         """The ``mod_rev`` of each listed key."""
+        self.types: dict[bytes, str] = {}
+        """The type of each listed key that is a collection."""
         self.key_count = 0
         """The keys of all pages, which may overlap."""
 
     def first_page(self, span: Bounds, wanted: int) -> Page:
         """Return a page that includes the start of a span, if possible with ``wanted`` keys."""
         for page in reversed(self.pages):
-            if page.span.start <= span.start < page.span.end:
+            if page.covers(span.start):
                 return page
         limit = min(max(wanted, RANGE_LIMIT_DEFAULT), RANGE_LIMIT_MAX)
         result = self._read(span, keys_only=True, limit=limit)
+        self.pages.append(page := Page.of(span, result))
         items = result["items"]
-        if result["more"]:  # The next possible key after the last one may be too long for an end.
-            span = Bounds(span.start, items.pop()["key"])
         self.revisions.update({item["key"]: item["mod_rev"] for item in items})
+        self.types.update({item["key"]: item["type"] for item in items if item.get("type")})
         self.key_count += len(items)
-        newest = max([item["create_rev"] for item in items], default=0)
-        self.pages.append(page := Page(span, [item["key"] for item in items], newest))
         return page
 
     def count(self, span: Bounds) -> int:

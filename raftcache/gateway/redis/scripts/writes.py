@@ -5,6 +5,7 @@ from typing import Final
 
 from ....client.raw import Fields
 from ....limits import TTL_MS_MAX
+from ..commands.plans import keys_of
 
 FINAL_VALUE_BYTES: Final = 256
 """A longer value is not sent in place of the operations that have changed it."""
@@ -15,9 +16,9 @@ _OF_VALUES: Final = frozenset({"set", "incr", "incr_float", "append"})
 
 
 def without_decisions(write: Fields) -> Fields:
-    """Return a write that has succeeded, as it is committed."""
+    """Return a write that has succeeded, as it is committed. A pop returns no elements there."""
     if write.keys().isdisjoint(_DECIDED):
-        return write
+        return write | {"quiet": True} if write["op"] == "collection" else write
     return {name: value for name, value in write.items() if name not in _DECIDED}
 
 
@@ -33,8 +34,8 @@ def merged(
     kept: set[bytes] = set()
     for write in writes:
         by_key.setdefault(write["key"], []).append(write)
-        if "target" in write:
-            kept.update((write["key"], write["target"]))
+        if "target" in write or "others" in write:
+            kept.update(keys_of([write]))
     finals: dict[bytes, list[Fields]] = {}
     for key, own in by_key.items():
         value = None if key in kept else value_of(key)

@@ -255,7 +255,7 @@ def test_a_slow_follower_does_not_use_up_the_time_of_the_first(monkeypatch):
 
     monkeypatch.setattr(Answers, "read", slow_read)
 
-    assert run(lambda cluster: cluster.shared("INCR a", "GET slow")) == ([1], [b"a"])
+    assert run(lambda cluster: cluster.shared("INCR z", "GET slow")) == ([1], [b"z"])
 
 
 @pytest.mark.parametrize(

@@ -179,6 +179,8 @@ OWN = {"op": "set", "key": b"redis/0/a", "value": b"1"}
         ("EVAL", {"writes": [OWN], "ranges": [{"key": OWN["key"], "end": b"z"}]}),
         ("EVAL", {"writes": [OWN], "only_listed": [b"native"]}),
         ("EVAL", {"writes": [OWN], "revisions": [None]}),
+        ("EVAL", {"writes": [{"op": "collection", "key": OWN["key"], "others": [b"native"]}]}),
+        ("EVAL", {"writes": [{"op": "collection", "key": OWN["key"], "hold": b"native"}]}),
     ],
 )
 def test_the_gateway_commits_only_what_the_scripts_of_a_process_may(

@@ -301,7 +301,7 @@ def test_a_script_reads_more_large_values_than_fit_in_one_reply_of_a_node(wire):
 @pytest.mark.parametrize(
     ("call", "message"),
     [
-        ("'lpush', 'b', 1", b"but not lists"),
+        ("'pfadd', 'b', 1", b"not supported"),
         ("'flushdb'", b"can't be flushed by a script"),
         ("'incr', ('k'):rep(3000)", b"the key has 3000 bytes"),
         ("'set', 'b', ('v'):rep(2^20 + 1)", b"limits.value"),

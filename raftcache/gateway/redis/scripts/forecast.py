@@ -1,0 +1,47 @@
+"""What the last runs of scripts tell about the next ones. A wrong guess only costs time."""
+
+from collections.abc import Iterable
+from typing import Final
+
+from .messages import Details
+
+DETAILED_RUNS: Final = 16
+"""After a run has needed more of keys than their values, this many fetch that at once."""
+HELD_RUNS: Final = 32
+"""After a conflict, this many runs with one of the same declared keys begin with a hold."""
+_CONTENDED_MAX: Final = 10_000
+
+
+class Forecast:
+    """The guesses of one gateway."""
+
+    def __init__(self) -> None:
+        self._stats_runs = 0
+        self._pages_runs = 0
+        self._held_runs: dict[bytes, int] = {}
+        self.held_seconds = 0.0
+        """The duration of the last run that had a conflict or a hold."""
+
+    def details(self) -> Details:
+        """Return what the next run will need of its keys."""
+        return Details(self._stats_runs > 0, self._pages_runs > 0)
+
+    def note_details(self, used: Details) -> None:
+        """Learn what a run has needed."""
+        self._stats_runs = DETAILED_RUNS if used.stats else self._stats_runs - 1
+        self._pages_runs = DETAILED_RUNS if used.pages else self._pages_runs - 1
+
+    def note_conflict(self, declared: Iterable[bytes]) -> None:
+        """Learn that a run with these keys has lost against another write."""
+        if len(self._held_runs) > _CONTENDED_MAX:
+            self._held_runs.clear()
+        self._held_runs.update(dict.fromkeys(declared, HELD_RUNS))
+
+    def take_contended(self, declared: Iterable[bytes]) -> list[bytes]:
+        """Return the keys of a run that will probably lose without a hold, and count that run."""
+        contended = [*self._held_runs.keys() & declared] if self._held_runs else []
+        for key in contended:
+            self._held_runs[key] -= 1
+            if not self._held_runs[key]:
+                del self._held_runs[key]
+        return contended

@@ -1,0 +1,227 @@
+"""Scripts use collections as in Redis, and read only the pages and keys that they need."""
+
+import random
+
+import msgspec
+import pytest
+
+from raftcache.errors import Unsupported
+from raftcache.gateway.redis.backend import Backend, has_writes
+from raftcache.gateway.redis.scripts import commits, forecast
+from raftcache.gateway.redis.scripts.steps import Answers
+from raftcache.store.collections.actions import Push
+from tests.support.effort import scaled
+from tests.support.redis_gateway import RedisGateway, Wire
+
+from ..comparison import Comparison
+from ..random_collections import FORMS_BY_TYPE, RandomCollections
+
+SIZE = 3_000
+ALL = """
+    local replies = {}
+    for n, text in ipairs(ARGV) do
+        local words = {}
+        for word in text:gmatch('%S+') do words[#words + 1] = word end
+        replies[n] = redis.pcall(unpack(words))
+    end
+    return replies
+"""
+FORMS = [
+    *("LPUSH {l} {m}", "RPUSH {l} {m} {m}", "LPOP {l} {c}", "RPOP {l} {c}", "LINDEX {l} {r}"),
+    *("LRANGE {l} {r} {r}", "LSET {l} {r} {m}", "LREM {l} -1 {m}", "LPOS {l} {m}", "LLEN {l}"),
+    *("LINSERT {l} BEFORE {m} {m}", "LTRIM {l} {c} -{c}", "LMOVE {l} {l} LEFT RIGHT"),
+    *("LMOVE {l} {l} RIGHT LEFT", "LMPOP 3 none {l} {l} LEFT COUNT {c}"),
+    *("COPY {l} {l} REPLACE", "RENAME {l} moved;RENAME moved {l}", "EXPIRE {l} 9999 NX"),
+    *("HSET h {m} {c} {m} {c}", "HDEL h {m} {m}", "HMGET h {m} {m} {m}", "HINCRBY h {m} 1"),
+    *("HLEN h", "TYPE h", "GET h", "PERSIST {l}", "HGET {l} {m}", "LPOP h"),
+]
+
+
+def fill(wire, size=SIZE):
+    members = [f"m{number}" for number in range(size)]
+    fields = [part for member in members for part in (member, 1)]
+    wire.ask_all([["RPUSH", "a", *members], ["RPUSH", "b", *members], ["HSET", "h", *fields]])
+
+
+def random_script(choose):
+    texts = []
+    for form in choose.choices(FORMS, k=choose.randint(1, 12)):
+        first, *parts = form.split("{")
+        for part in parts:
+            values = {
+                "l": choose.choice("ab"),
+                "m": f"m{choose.randrange(SIZE + 100)}",
+                "c": choose.choice([1, 2, 70, 150]),
+                "r": choose.randrange(-SIZE, SIZE),
+            }
+            first += f"{values[part[0]]}{part[2:]}"
+        texts += first.split(";")
+    return ["EVAL", ALL, 0, *texts]
+
+
+@pytest.mark.parametrize("seed", range(scaled(2)))
+def test_random_commands_in_scripts_get_the_replies_of_redis(gateway, real_redis, seed):
+    commands = RandomCollections(f"{seed}", scripted=0.6, types=[*FORMS_BY_TYPE], others=0.3)
+    with Comparison(gateway.redis_port, real_redis, 2 + seed % 2, commands) as comparison:
+        comparison.run(40, pipeline=20)
+        comparison.end_transactions()
+        comparison.send(commands.read_all())
+
+
+@pytest.mark.parametrize("seed", range(scaled(3)))
+def test_scripts_on_large_collections_get_the_replies_of_redis(wire, real_redis, seed):
+    choose = random.Random(seed)
+    members = [f"m{number}" for number in range(SIZE + 100)]
+    state = [["LRANGE", "a", 0, -1], ["LRANGE", "b", 0, -1], ["HMGET", "h", *members]]
+    with Wire(real_redis) as real:
+        real.ask("FLUSHALL")
+        fill(real)
+        fill(wire)
+        for _ in range(10):
+            scripts = [random_script(choose) for _ in range(3)]
+            assert wire.ask_all(scripts) == real.ask_all(scripts), scripts
+        assert wire.ask_all(state) == real.ask_all(state)
+
+
+@pytest.fixture
+def reads(monkeypatch):
+    """Return a list with the size of the results of each read for scripts."""
+    sizes = []
+    read = Answers.read
+
+    async def measure(answers, operations):
+        results = await read(answers, operations)
+        sizes.append(len(msgspec.msgpack.encode(results)))
+        return results
+
+    monkeypatch.setattr(Answers, "read", measure)
+    monkeypatch.setattr(commits, "GROUP_SECONDS", 1_000)
+    return sizes
+
+
+def test_a_script_reads_few_pages_of_a_large_collection(wire, reads):
+    fill(wire, 10_000)
+    texts = ["LMOVE a b LEFT RIGHT", "LINDEX a 5000", "HMGET h m10 m5000 m7000", "HSET h m3 2"]
+
+    reply = wire.ask("EVAL", ALL, 3, "a", "b", "h", *texts)
+
+    assert reply.split()[2:5:2] == [b"m0", b"m5001"]
+    assert len(reads) <= 5
+    assert sum(reads) < 30_000  # The three have about 250,000.
+
+
+def test_the_size_of_a_collection_includes_the_pages_that_a_script_has_not_read(wire):
+    fill(wire)
+
+    in_script = wire.ask("EVAL", "return redis.call('memory', 'usage', 'h')", 0)
+
+    assert in_script == wire.ask("MEMORY", "USAGE", "h")
+
+
+def test_a_script_scans_by_type(wire):
+    wire.ask_all([["RPUSH", "a", 1], ["SET", "b", 1], ["RPUSH", "c", 1]])
+    script = "redis.call('set', 'c', 1) redis.call('rpush', 'd', 1)"
+
+    reply = wire.ask("EVAL", script + " return redis.call('scan', 0, 'type', 'list')[2]", 0)
+
+    assert reply == b"*2\r\n$1\r\na\r\n$1\r\nd\r\n"
+
+
+def test_a_script_runs_again_if_a_collection_changes_between_its_pages(wire, monkeypatch):
+    fill(wire)
+    push = {"op": "collection", "key": b"redis/0/a", "type": "list"}
+    pending = [push | {"action": Push([b"new"], left=True)}]
+    read = Answers.read
+
+    async def push_first(answers, operations):
+        if pending and "mod_rev" in operations[0]:
+            await answers._backend.execute([pending.pop()])
+        return await read(answers, operations)
+
+    monkeypatch.setattr(Answers, "read", push_first)
+
+    reply = wire.ask("EVAL", ALL, 0, "LLEN a", "LINDEX a 1500", "INCR runs")
+
+    assert reply == b"*3\r\n:3001\r\n$5\r\nm1499\r\n:1\r\n"
+
+
+def test_a_commit_returns_no_elements_and_has_only_changes(wire, monkeypatch):
+    fill(wire)
+    execute = Backend.execute
+    committed = []
+
+    async def record(backend, operations):
+        results = await execute(backend, operations)
+        committed.extend(results[0]["results"] if has_writes(operations) else ())
+        return results
+
+    monkeypatch.setattr(Backend, "execute", record)
+
+    wire.ask("EVAL", ALL, 0, "LPOP a 100", "LPOP none", "HDEL h none", "LMOVE a b LEFT LEFT")
+
+    assert [result["members"] for result in committed] == [None, None]
+
+
+def test_undeclared_keys_are_read_ahead(wire, reads):
+    wire.ask_all([["HSET", f"job:{number}", "data", 1] for number in range(100, 400)])
+    script = """
+        local sum = 0
+        for n = 100, 399 do
+            sum = sum + redis.call('hget', 'job:' .. n, 'data')
+            sum = sum + redis.call('exists', 'job:' .. n .. ':lock')
+        end
+        return sum
+    """
+
+    assert wire.ask("EVAL", script, 0) == b":300\r\n"
+    assert len(reads) < 30
+
+
+def test_a_key_that_was_read_ahead_as_missing_is_checked(wire, monkeypatch):
+    pending = [{"op": "set", "key": b"redis/0/b", "value": b"5"}]
+    commit = commits._commit
+
+    async def create_first(backend, *arguments):
+        if pending:
+            await backend.execute([pending.pop()])
+        return await commit(backend, *arguments)
+
+    monkeypatch.setattr(commits, "_commit", create_first)
+
+    assert wire.ask("EVAL", ALL, 0, "GET a", "INCR b") == b"*2\r\n$-1\r\n:6\r\n"
+
+
+def test_a_script_with_a_collection_changes_nothing_at_nodes_without_them(
+    endpoints, wire, monkeypatch
+):
+    execute = Backend.execute
+
+    async def refuse(backend, operations):
+        if any(operation["op"] == "collection_read" for operation in operations):
+            raise Unsupported("upgrade all nodes", applied="no")
+        return await execute(backend, operations)
+
+    monkeypatch.setattr(Backend, "execute", refuse)
+
+    with RedisGateway(endpoints) as new, new.wire() as other:
+        assert b"upgrade all nodes" in other.ask("EVAL", ALL, 1, "l", "SET a 1", "LPUSH l 1")
+    assert wire.ask("DBSIZE") == b":0\r\n"
+
+
+def test_a_script_publishes_with_its_commit(gateway, wire):
+    with gateway.wire() as subscriber:
+        subscriber.ask("SUBSCRIBE", "news")
+
+        reply = wire.ask("EVAL", ALL, 0, "PUBLISH news a", "PUBLISH news b", "PUBSUB NUMPAT")
+
+        assert reply == b"*3\r\n:1\r\n:1\r\n:0\r\n"
+        assert [subscriber.read()[-3:] for _ in range(2)] == [b"a\r\n", b"b\r\n"]
+
+
+def test_runs_with_a_key_of_a_conflict_begin_with_a_hold_for_some_time():
+    guesses = forecast.Forecast()
+    guesses.note_conflict([b"a"])
+
+    contended = [guesses.take_contended([b"a", b"b"]) for _ in range(forecast.HELD_RUNS + 1)]
+
+    assert contended == [[b"a"]] * forecast.HELD_RUNS + [[]]
