@@ -9,7 +9,18 @@ from typing import Final
 
 import msgspec
 
-from .collections.actions import CollectionType, Pop, Push, Put, Remove, WriteAction
+from .collections.actions import (
+    Action,
+    CollectionType,
+    Find,
+    Insert,
+    Pop,
+    Push,
+    Put,
+    Remove,
+    RemoveEqual,
+    WriteAction,
+)
 from .collections.execute import execute, result_bytes
 from .collections.outcome import Outcome, RefusedActionError
 from .collections.values import Collection
@@ -24,9 +35,10 @@ from .context import ExecutionContext, Handler
 from .held_pops import Origin, held_list, return_held
 from .records import Record
 from .results import CollectionResult, Failure, SingleResult, wrong_type
-from .saved_elements import BATCH_BYTES_MAX, RESULT_BYTES_MAX, refuse_rest
+from .saved_elements import BATCH_BYTES_MAX, RESULT_BYTES_MAX, SEARCH_DIVISOR, refuse_rest
 from .writes import replace_value
 
+_SEARCHES: Final = frozenset({Find, Insert, RemoveEqual})
 _RETRY_AFTER_MS: Final = 100
 _UNSUPPORTED: Final = Failure(
     "unsupported",
@@ -94,6 +106,7 @@ def _read(context: ExecutionContext, query: CollectionRead) -> SingleResult:
         return _READ_TOO_LARGE
     _, outcome = execute(query.collection_type, collection, query.action, room)
     context.element_bytes += result_bytes(outcome)
+    _count_search(context, query.action, collection)
     if reader is None:
         return _READ_TOO_LARGE if outcome.more else CollectionResult(outcome, mod_rev)
     if collection is None or (query.last and not outcome.more):
@@ -127,10 +140,10 @@ def _collection_to_read(
 
 def _write(context: ExecutionContext, command: CollectionWrite) -> SingleResult:
     before = context.view.get(command.key)
-    after, outcome = execute(
-        command.collection_type, _collection_of(before, command.collection_type), command.action
-    )
+    collection = _collection_of(before, command.collection_type)
+    after, outcome = execute(command.collection_type, collection, command.action)
     outcome = _returned(context, command, outcome)
+    _count_search(context, command.action, collection)
     return CollectionResult(outcome, _store(context, command.key, after, before))
 
 
@@ -203,6 +216,11 @@ def _collection_of(record: Record | None, wanted: CollectionType | None) -> Coll
         return value
     found = "string" if isinstance(value, bytes) else value.type
     raise _RefusedError(wrong_type(found, wanted or "collection"))
+
+
+def _count_search(context: ExecutionContext, action: Action, collection: Collection | None) -> None:
+    if type(action) in _SEARCHES and context.is_in_batch and collection is not None:
+        context.element_bytes += len(collection) // SEARCH_DIVISOR
 
 
 def _room(context: ExecutionContext) -> int:

@@ -17,13 +17,15 @@ RESULT_BYTES_MAX: Final = 16 * 1024 * 1024
 """The elements in the result of one operation, group or transaction, unless there is only one."""
 BATCH_BYTES_MAX: Final = 4 * 1024 * 1024
 """After results with elements of this size, a batch executes no other operation on a collection."""
+SEARCH_DIVISOR: Final = 16
+"""In a batch, searching a list counts like returning this part of it, which limits the time."""
 REPEATED_BYTES_MAX: Final = 2 * RESULT_BYTES_MAX
 """How much of the saved results one command may return: more than a session can have."""
 
 RESULTS_FULL: Final = Failure(
     "results_full",
-    "too many elements of earlier results are not acknowledged yet: nothing was changed; raise "
-    "`ack`, and send this operation again with a new `seq`",
+    "earlier operations of this session or batch have returned or searched too many elements: "
+    "nothing was changed; raise `ack`, and send this operation again with a new `seq`",
 )
 
 

@@ -11,7 +11,7 @@ from .actions import Find, Insert, Push, RemoveEqual, Replace, Trim
 from .outcome import Outcome
 from .pages import items_of, pages_filled_from_the_end, pages_with
 from .reads import ITEM_BYTES, select
-from .tree import Node, Path, items_between, page_at_rank, replaced, without_ranks
+from .tree import Node, Path, page_at_rank, pages_between, replaced, without_ranks
 from .values import Collection
 
 _FIRST_SEARCHED: Final = 256
@@ -113,9 +113,10 @@ def _matches(
     while root is not None and examined < min(root.count, examined_max):
         end = min(2 * examined + _FIRST_SEARCHED, root.count, examined_max)
         start, stop = (root.count - end, root.count - examined) if reverse else (examined, end)
-        for items in items_between(root, start, stop, 1, reverse=reverse):
-            if element in items:
+        for page, low, high in pages_between(root, start, stop, reverse=reverse):
+            # Searching the data is many times faster than decoding it.
+            if element in page.data and element in (items := items_of(page.data)[low:high]):
                 for position, item in enumerate(items[::-1] if reverse else items, examined):
                     if item == element:
                         yield root.count - 1 - position if reverse else position
-            examined += len(items)
+            examined += high - low

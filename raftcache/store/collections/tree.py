@@ -130,13 +130,21 @@ def items_between(
 
     ``reverse`` turns the order of the pages, but not that within them.
     """
+    for page, low, high in pages_between(root, start, stop, reverse=reverse):
+        yield items_of(page.data)[low * width : high * width]
+
+
+def pages_between(
+    root: Node, start: int, stop: int, *, reverse: bool
+) -> Iterator[tuple[Page, int, int]]:
+    """Yield the pages with these ranks, each with the start and the stop among its elements."""
     while start < stop:
         _, leaf, leaf_start = leaf_at_rank(root, stop - 1 if reverse else start)
         low = max(start - leaf_start, 0)
         high = min(stop - leaf_start, leaf.count)
         if isinstance(leaf, Gap):
             raise GapError([wanted_from(leaf, low, high)])
-        yield items_of(leaf.data)[low * width : high * width]
+        yield leaf, low, high
         report_progress()
         if reverse:
             stop = leaf_start

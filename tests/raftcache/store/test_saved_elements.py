@@ -2,10 +2,10 @@
 
 import pytest
 
-from raftcache.store.collections.actions import Count
+from raftcache.store.collections.actions import Count, Find, RemoveEqual
 from raftcache.store.saved_elements import BATCH_BYTES_MAX, RESULT_BYTES_MAX
 
-from .elements import Store, pop, push, read
+from .elements import Store, pop, push, read, write
 from .snapshots import restored, slices_of
 
 MIB = 1024 * 1024
@@ -109,6 +109,16 @@ def test_a_batch_ends_when_it_has_returned_enough():
     assert errors(replies[0]) == [None, None, "results_full", "results_full"]
     assert replies[0] == replies[1]
     assert (length(store), store(INCR)["value"]) == (4, 1)
+
+
+def test_a_batch_ends_when_it_has_searched_enough():
+    store, session = filled(4, MIB)
+
+    writes = store(numbered(1, *[write(b"k", "list", RemoveEqual(b"x"))] * 20), session=session)
+    reads = store(op="batch", ops=[read(b"k", Find(b"x"))] * 20)
+
+    assert errors(writes) == [None] * 16 + ["results_full"] * 4
+    assert errors(reads) == [None] * 16 + ["too_large"] * 4
 
 
 def test_a_pop_whose_result_is_too_large_removes_nothing():
