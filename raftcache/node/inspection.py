@@ -103,8 +103,12 @@ def _memory(
         sizes += [(_count(keyspace, key, usage, limits), key) for key in members]
     largest = []
     for size, key in nlargest(LARGEST_KEYS, sizes):
-        deadline_ms = _record(keyspace, key).deadline_ms
-        largest.append(KeySize(key, size, max(0, deadline_ms - time_ms) if deadline_ms else None))
+        record = _record(keyspace, key)
+        ttl_ms = max(0, record.deadline_ms - time_ms) if record.deadline_ms else None
+        if isinstance(value := record.value, bytes):
+            largest.append(KeySize(key, size, ttl_ms))
+        else:
+            largest.append(KeySize(key, size, ttl_ms, value.type, value.length))
     count = None if after else keyspace.count(_span(prefix), {})
     last = keys[-1] if len(keys) == PAGE_KEYS else None
     cache = keyspace.data_bytes, limits.cache_bytes, limits.eviction
@@ -201,8 +205,9 @@ def _reasons(keyspace: Keyspace, errors: list[bytes]) -> list[FailureReason]:
     """Count the jobs of each error."""
     reasons: dict[str, FailureReason] = {}
     for key in errors:
-        if job := parse_key(key):
-            error = _record(keyspace, key).value[:REASON_BYTES].decode(errors="replace")
+        value = _record(keyspace, key).value
+        if (job := parse_key(key)) and isinstance(value, bytes):
+            error = value[:REASON_BYTES].decode(errors="replace")
             reason = reasons.setdefault(error, FailureReason(error))
             if keyspace.has(job_key(job[0], JOBS, job[2])):
                 reason.retried += 1

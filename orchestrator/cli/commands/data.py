@@ -502,7 +502,7 @@ class ChangePrinter:
 
 def _before(event: dict[str, Any]) -> str:
     if event.get("prev_omitted"):
-        return "(before: left out, too large)"
+        return "(before: left out, a collection or too large)"
     before = event.get("prev")
     if before is None:
         return "(new)"

@@ -5,12 +5,14 @@ entries (§5.4.1 of the Raft paper). If the folder was deleted, it reads every k
 """
 
 import time
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from raftcache.client import Get, RequestError
+from msgspec.structs import replace
+
+from raftcache.client import Get, Item, RequestError, WrongType
 from raftcache.client.watch import FROM_NOW
 from raftcache.errors import RaftCacheError
 from raftcache.raft.configuration import Configuration
@@ -22,6 +24,8 @@ from raftcache.storage.restore import load_machine, skip_revisions
 from raftcache.storage.snapshot_export import write_snapshot
 from raftcache.storage.snapshot_file import SnapshotReader
 from raftcache.storage.snapshot_format import SnapshotMeta, SnapshotTime
+from raftcache.store.collections.execute import execute
+from raftcache.store.collections.values import Collection
 from raftcache.store.commands import COMMAND_VERSION
 from raftcache.store.context import StoreLimits, empty_keyspace
 from raftcache.store.machine import StateMachine
@@ -29,6 +33,8 @@ from raftcache.store.records import Record, RecordColumns, make_record, record_d
 from raftcache.store.snapshots.writer import SnapshotRun
 
 from ...admin.data.client import OneShotClient
+from ...admin.data.collection_reader import CollectionReader, NoCollection
+from ...admin.data.files.parts import Part
 from ...errors import CheckFailed
 from ...files import temporary_folder
 from ...progress import ProgressNotes
@@ -98,7 +104,7 @@ def data_in_memory(state: ClusterState, notes: ProgressNotes) -> ClusterData:
     keyspace.raise_version(COMMAND_VERSION)
     with closing(OneShotClient(state)) as client:
         for page in client.pages(b"", keys_only=True, snapshot=False):
-            if records := dict(_records(client, [item.key for item in page])):
+            if records := dict(_records(client, page)):
                 digests = [*map(record_digest, records, records.values())]
                 keyspace.table.load([*records], RecordColumns.of([*records.values()]), digests)
             notes.say(f"reading the keys: {len(keyspace):,} so far")
@@ -181,13 +187,28 @@ def _replay(found: Recovered, notes: ProgressNotes) -> StateMachine:
     return machine
 
 
-def _records(client: OneShotClient, keys: list[bytes]) -> Iterator[tuple[bytes, Record]]:
+def _records(client: OneShotClient, items: Sequence[Item[bytes]]) -> Iterator[tuple[bytes, Record]]:
     """Yield the keys that still exist with their records, for a cluster whose time is 0."""
-    for key, outcome in zip(keys, client.batch(map(Get, keys)), strict=True):
-        # An operation fails in the batch if its value does not fit in the reply.
-        found: Any = client.get_record(key) if isinstance(outcome, RequestError) else outcome
+    reader = CollectionReader(client, items)
+    outcomes = client.batch([Get(item.key) for item in items])
+    for item, outcome in zip(items, outcomes, strict=True):
+        found: Any = outcome
+        if isinstance(outcome, WrongType):
+            with suppress(NoCollection):
+                value = _collection_of(reader.parts(item.key))
+                found = None if value is None else replace(item, value=value)
+        if isinstance(found, RequestError):  # Its string did not fit in the reply, or is new.
+            found = client.get_record(item.key)
         if found is None or found.session:
             continue
         revisions = found.mod_rev, found.create_rev, found.key_version
         deadline_ms = 0 if found.ttl is None else max(1, round(found.ttl * 1_000))
-        yield key, make_record(found.value, revisions, deadline_ms)
+        yield item.key, make_record(found.value, revisions, deadline_ms)
+
+
+def _collection_of(parts: Iterable[Part]) -> Collection | None:
+    collection = None
+    for part in parts:
+        for action in part.actions():
+            collection, _ = execute(part.type, collection, action)
+    return collection

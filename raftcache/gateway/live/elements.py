@@ -70,7 +70,7 @@ def _score_text(score: float) -> bytes:
 def _entry_text(value: bytes) -> bytes:
     if (fields := fields_of(value)) is None:
         return value
-    return b", ".join(b"%b: %b" % pair for pair in zip(fields[::2], fields[1::2], strict=False))
+    return b", ".join(b"%b=%b" % pair for pair in zip(fields[::2], fields[1::2], strict=False))
 
 
 def _excerpt(data: bytes) -> Excerpt:

@@ -213,7 +213,7 @@ def test_each_change_is_a_line_of_columns(capsys: pytest.CaptureFixture[str]) ->
         "    7  set     user:1        ada  (new)",
         "    8  delete  user:1        (before: ada)",
         r"1234567  set     a-very-long-key  1\n2\x1b[2J  (new)",
-        r"1234568  expire  \xff             (before: left out, too large)",
+        r"1234568  expire  \xff             (before: left out, a collection or too large)",
         f"1234569  set     k                {'x' * 200}… (5,000 bytes)  (before: )",
     ]
 

@@ -5,6 +5,10 @@ from pathlib import Path
 import pytest
 
 from raftcache.client import Client, Set
+from raftcache.client.requests.routing import Kind
+from raftcache.client.requests.specs import RequestSpec
+from raftcache.store.collections.actions import Push
+from tests.support.sample_collections import ACTIONS, write
 from tests.support.waiting import BOUND_S, wait_until
 
 from .page import LivePage
@@ -267,3 +271,28 @@ def test_locks_are_shown_with_their_holders_and_waiters(page, cache):
         assert found.locator(".waiters .badge").all_inner_texts() == ["second", "third"]
         cache.delete_range("lock/report/0-")
     page.see("#lock-list .empty", "Nobody holds a lock")
+
+
+def test_collection_is_shown_page_by_page_as_text(page, cache):
+    def ask(op, **fields):
+        return cache._perform(RequestSpec(op, fields, Kind.MUTATION, dict), None)
+
+    for kind in ACTIONS:
+        write(ask, kind.encode(), kind)
+    write(ask, b"list", "list", [Push([b"<b>%d</b>" % number for number in range(2, 60)])])
+
+    for kind, text in (("hash", r"\xff"), ("zset", "-inf"), ("stream", r"field=\xff")):
+        open_key(page, kind)
+        page.see("#browser .elements", text)
+    open_key(page, "list")
+    page.see("#browser .facts", "list, 60 elements")
+    page.see("#browser .elements", "1 to 50 of 60")
+    button(page, "Next").click()
+    page.see("#browser .elements", "<b>59</b>")
+    assert "sorted set, 2 members" in row(page, "zset").inner_text()
+
+    field(page, "Time to live").fill("10h")
+    save(page)
+    [item] = cache.range("list", keys_only=True).items
+    assert item.length == 60
+    assert item.ttl

@@ -9,6 +9,7 @@ import msgspec
 
 from raftcache.common.stream_entries import fields_of, id_text
 from raftcache.store.collections.actions import CollectionType
+from raftcache.store.collections.streams import pack_id
 
 from .parts import Part
 from .rows import from_base64, to_base64
@@ -73,7 +74,7 @@ def parse_id(text: str) -> bytes:
     numbers = [*map(int, found.groups())] if (found := _ID.fullmatch(text)) else [0]
     if not 0 < max(numbers) < 2**64:
         raise ValueError(f"{text[:50]!r} is no ID of an entry, such as 1700000000000-0")
-    return b"".join(number.to_bytes(8) for number in numbers)
+    return pack_id(*numbers)
 
 
 def _write_score(score: float) -> float | str:

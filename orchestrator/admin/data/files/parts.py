@@ -14,6 +14,7 @@ from raftcache.store.collections.actions import (
     Remove,
     WriteAction,
 )
+from raftcache.store.collections.streams import unpack_id
 
 ELEMENTS_MAX: Final = 500
 BYTES_MAX: Final = 128 * 1024
@@ -75,4 +76,4 @@ class Part(msgspec.Struct, frozen=True):
 
 
 def _add_entry(entry_id: bytes, value: bytes) -> AddEntry:
-    return AddEntry(value, int.from_bytes(entry_id[:8]), int.from_bytes(entry_id[8:]))
+    return AddEntry(value, *unpack_id(entry_id))

@@ -1,0 +1,127 @@
+"""Release 0.2.0 meets collections: as a client, as a gateway, and in a rolling upgrade."""
+
+import shutil
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from urllib.error import HTTPError
+from urllib.request import urlopen
+
+import pytest
+
+from raftcache.client import Client
+from tests.support.paths import ROOT
+from tests.support.redis_gateway import RedisGateway, Wire
+from tests.support.shell import Shell
+from tests.support.waiting import BOUND_S, wait_until
+
+from .releases import PACKAGES, check_out
+from .situations import succeed
+
+pytestmark = pytest.mark.processes
+
+RELEASE = "bffc3938"
+YAML = "base_port: auto\ngateway: {http: auto, redis: auto}\n"
+OLD_CLIENT = """
+import sys
+import raftcache
+from raftcache.client import Client, NearCache, WrongType
+
+assert raftcache.__file__.startswith(sys.argv[2])
+cache = Client(sys.argv[1], timeout=120).namespace("redis/0/")
+with NearCache(cache, "", max_age=600) as near, cache.watch(prefix="", prev=True) as watch:
+    near.load()
+    assert near.get("later") is None
+    print("ready", flush=True)
+    events = [(event.key, event.value) for event in (watch.next(120), watch.next(120))]
+    assert events == [(b"later", None), (b"text", b"2")], events
+    while near.get("text") != b"2":
+        watch.next(0.01)
+    assert near.get("later") is None
+    for read in (near.get, cache.get):
+        try:
+            sys.exit(f"it has read {read('jobs')!r}")
+        except WrongType as error:
+            assert "list" in str(error)
+assert [item.key for item in cache.items()] == [b"hits", b"text"]
+assert [*cache.keys()] == [b"hits", b"jobs", b"later", b"text"]
+assert cache.delete("later")
+"""
+
+
+@pytest.fixture
+def old_source(tmp_path):
+    check_out(RELEASE, tmp_path / "old")
+    return tmp_path / "old"
+
+
+@pytest.fixture
+def shell(old_source, tmp_path, monkeypatch):
+    """Start a cluster with the release, then replace its source with the current one."""
+    folder = shutil.copytree(old_source, tmp_path / "cluster")
+    shell = Shell(folder, YAML, root=folder)
+    try:
+        shell.document("up")
+        for package in PACKAGES:
+            shutil.rmtree(folder / package)
+            shutil.copytree(ROOT / package, folder / package)
+        shell.root = ROOT
+        monkeypatch.chdir(folder)
+        yield shell
+    finally:
+        shell.end()
+
+
+def count_up(endpoints, done):
+    with Client(endpoints, timeout=BOUND_S, session_ttl=600) as cache:
+        sums = [cache.incr("redis/0/hits")]
+        while not done.wait(0.002):
+            sums.append(cache.incr("redis/0/hits"))
+        return sums
+
+
+def upgrade_under_load(endpoints, wire):
+    done = threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        load = pool.submit(count_up, endpoints, done)
+        try:
+            for node in ("n1", "n2", "n3"):
+                assert b"upgrade" in wire.ask("RPUSH", "jobs", "a")
+                assert wire.ask("SET", "text", 1) == b"+OK\r\n"
+                succeed(f"restart {node}", "wait", "keys --values", "export --force keys")
+            wait_until(lambda: wire.ask("RPUSH", "jobs", "a") == b":1\r\n")
+        finally:
+            done.set()
+    assert load.result() == [*range(1, len(load.result()) + 1)]
+
+
+def check_old_gateway(state):
+    """The gateway has not been restarted."""
+    with Wire(int(state["redis"].rpartition(":")[2])) as old:
+        assert b"list" in old.ask("GET", "jobs")
+        assert old.ask("GET", "text") == b"$1\r\n2\r\n"
+        assert b"jobs" in old.ask("SCAN", 0)
+        with urlopen(f"http://{state['gateway']}/api/v1/keys?values=true", timeout=BOUND_S) as page:
+            assert b"jobs" not in page.read()
+        with pytest.raises(HTTPError, match="409") as raised:
+            urlopen(f"http://{state['gateway']}/api/v1/key/redis%2F0%2Fjobs", timeout=BOUND_S)
+        raised.value.close()
+        assert old.ask("DEL", "jobs") == b":1\r\n"
+
+
+def test_collections_begin_after_the_upgrade_and_old_programs_go_on(shell, old_source):
+    state = shell.remembered()
+    endpoints = [node["client"] for node in state["nodes"]]
+    command = [sys.executable, "-c", OLD_CLIENT, ",".join(endpoints), str(old_source)]
+    with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
+        upgrade_under_load(endpoints, wire)
+
+        with subprocess.Popen(command, cwd=old_source, stdout=subprocess.PIPE) as old_client:
+            assert old_client.stdout.readline() == b"ready\n"
+            wire.ask_all([["RPUSH", "later", "a"], ["SET", "text", 2]])
+        assert old_client.returncode == 0
+
+    status = shell.status("ok")
+    assert status["gateway"]["build"] != status["build"]
+    check_old_gateway(state)
