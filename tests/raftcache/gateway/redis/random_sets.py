@@ -8,6 +8,9 @@ SET_FORMS = [
     *["SISMEMBER set_key member", "SMISMEMBER set_key members", "SCARD set_key"],
     *["SMEMBERS set_key", "SRANDMEMBER set_key", "SRANDMEMBER set_key count"],
     *["SPOP set_key all_or_none", "SSCAN set_key zero", "SSCAN set_key zero scan_option"],
+    *[f"S{name} set_keys" for name in ("DIFF", "INTER", "UNION")],
+    *[f"S{name}STORE set_key set_keys" for name in ("DIFF", "INTER", "UNION")],
+    "SINTERCARD counted_sets limit_option",
 ]
 
 SORTED_SET_FORMS = [
@@ -21,14 +24,20 @@ SORTED_SET_FORMS = [
     *[f"{name} zset_key index index range_options" for name in ("ZRANGE", "ZREVRANGE")],
     *[f"Z{way}RANGEBYSCORE zset_key score_range range_options" for way in ("", "REV")],
     *["ZRANGE zset_key score_range byscore range_options"] * 2,
+    "ZRANGESTORE zset_key zset_key index index range_options",
+    "ZRANGESTORE zset_key zset_key score_range byscore range_options",
     *["ZADD equal_scores_key members_with_zero"] * 2,
     *["ZLEXCOUNT equal_scores_key member_range", "ZREMRANGEBYLEX equal_scores_key member_range"],
     *[f"Z{way}RANGEBYLEX equal_scores_key member_range range_options" for way in ("", "REV")],
     "ZRANGE equal_scores_key member_range bylex range_options",
+    "ZRANGESTORE zset_key equal_scores_key member_range bylex range_options",
     *[f"ZPOP{end} zset_key{count}" for end in ("MIN", "MAX") for count in ("", " count")],
     "ZMPOP counted_sorted_sets end count_option",
     *["ZRANDMEMBER zset_key", "ZRANDMEMBER zset_key count range_options"],
     *["ZSCAN zset_key zero", "ZSCAN zset_key zero scan_option"],
+    *[f"Z{name} sources_and_options" for name in ("DIFF", "INTER", "UNION")],
+    *[f"Z{name}STORE zset_key sources_and_options" for name in ("DIFF", "INTER", "UNION")],
+    "ZINTERCARD counted_sorted_sets limit_option",
 ]
 
 # Redis keeps the sign of -0 in large sorted sets only, and formats integers around 2**60 in two
