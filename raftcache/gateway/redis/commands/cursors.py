@@ -1,10 +1,11 @@
-"""The cursors of ``SCAN``. Clients need numbers, but a scan continues after a key."""
+"""The cursors of scans. Clients need numbers, but a scan continues at a key or a member."""
 
 import asyncio
 import secrets
 from typing import Final
 
 from ....common.redis_state import RedisState
+from ....limits import KEY_BYTES_MAX
 from ..nodes import GRACE_SECONDS, Nodes
 from ..replies import ReplyError
 
@@ -18,6 +19,8 @@ class Cursors:
     def __init__(self, nodes: Nodes | None = None) -> None:
         self._nodes = nodes
         self._table = (RedisState() if nodes is None else nodes.state).cursors
+        self._long = RedisState().cursors
+        """Those for members that are longer than any key, which the nodes refuse."""
         self._sharing: asyncio.Task[object] | None = None
 
     def add(self, name: bytes, used: int = 0) -> int:
@@ -31,6 +34,9 @@ class Cursors:
         nodes = self._nodes
         passed = {used for _, _, used in added[:-_RECENT]}
         for cursor, name, used in added:
+            if len(name) > KEY_BYTES_MAX:
+                self._long.put(str(cursor), name)
+                continue
             self._table.put(str(cursor), name)
             if nodes is not None and cursor not in passed:
                 fields = {"name": str(cursor), "value": name, "used": str(used)}
@@ -48,7 +54,7 @@ class Cursors:
             ReplyError: No node has answered.
         """
         number = int(argument) if len(argument) <= 20 and argument.isdigit() else 0
-        if not number or self._nodes is None or self._table.get(str(number)) is not None:
+        if not number or self._nodes is None or self._get(number) is not None:
             return
         # Transactions and scripts do not wait for the nodes, so their cursor may be on its way.
         for pause in (0, GRACE_SECONDS):
@@ -60,10 +66,13 @@ class Cursors:
 
     def use(self, cursor: int) -> bytes:
         """Return the name after which a cursor continues."""
-        name = self._table.get(str(cursor))
+        name = self._get(cursor)
         if name is None:
             raise ReplyError(
                 "ERR invalid cursor: it is too old, or from another gateway or before a restart;"
                 " start again with cursor 0"
             )
         return name
+
+    def _get(self, cursor: int) -> bytes | None:
+        return self._long.get(str(cursor)) or self._table.get(str(cursor))

@@ -16,7 +16,7 @@ def count(op: str, field: str, database: Database, arguments: Arguments) -> Plan
     def reply(results: Results) -> Reply:
         return sum(result[field] if result["ok"] else 1 for result in results)
 
-    return Plan(operations, reply)
+    return Plan(operations, reply, any_type=True)
 
 
 def type_of(found: Fields) -> bytes:

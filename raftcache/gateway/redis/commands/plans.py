@@ -38,6 +38,8 @@ class Plan(msgspec.Struct, frozen=True):
     """The error texts for error codes of the store."""
     fallback: Callable[[], Coroutine[Any, Any, Reply]] | None = None
     """Executes a read in several requests, if one reply has no room for its values."""
+    any_type: bool = False
+    """Whether ``reply`` also gets the failures of operations whose keys have another type."""
 
     @property
     def writes(self) -> bool:
@@ -47,12 +49,12 @@ class Plan(msgspec.Struct, frozen=True):
     def answer(self, results: Results) -> Reply:
         """Return the reply to the results of the operations."""
         for result in results:
-            if not result["ok"]:
+            if not (result["ok"] or (self.any_type and "type" in result)):
                 return self._failure(result, results)
         return self.reply(results)
 
     def _failure(self, result: Fields, results: Results) -> Reply:
-        if self.expected is not None and result["error"] in self.expected:
+        if self.expected is not None and result["error"] in self.expected and "type" not in result:
             return ReplyError(self.expected[result["error"]])
         error = error_of(result)
         pairs = zip(self.operations, results, strict=True)

@@ -94,7 +94,7 @@ def get(database: Database, arguments: Arguments) -> Plan:
 def mget(database: Database, arguments: Arguments) -> Plan:
     """``MGET key [key ...]``."""
     gets = [{"op": "get", "key": database.lookup(name)} for name in arguments[1:]]
-    return Plan(gets, lambda results: [result.get("value") for result in results])
+    return Plan(gets, lambda results: [result.get("value") for result in results], any_type=True)
 
 
 def getdel(database: Database, arguments: Arguments) -> Plan:

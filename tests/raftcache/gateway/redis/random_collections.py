@@ -49,11 +49,7 @@ KEYS_BY_TYPE = {
 }
 """Commands prefer the keys for their type, so that collections grow."""
 MEMBERS = [*VALUES, *(b"m%d" % number for number in range(40)), b"long" * 40]
-OTHER_FORMS = [
-    form
-    for form in FORMS
-    if not form.startswith(("SELECT", "rarely", "MGET", "TOUCH", "INCR", "DECR"))
-]
+OTHER_FORMS = [form for form in FORMS if not form.startswith(("SELECT", "rarely"))]
 
 
 class RandomCollections(SetArguments, StreamArguments, RandomCommands):
