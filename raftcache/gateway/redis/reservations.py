@@ -92,4 +92,5 @@ def named_by(operations: list[Fields]) -> tuple[set[bytes], tuple[bytes, ...]]:
     for part in parts:
         parts += chain(part.get("ops", ()), part.get("do", ()), part.get("compare", ()))
     keys = {part[name] for part in parts for name in ("key", "target") if name in part}
+    keys.update(key for part in parts for key in part.get("others", ()))
     return keys, tuple({part["prefix"] for part in parts if "prefix" in part})

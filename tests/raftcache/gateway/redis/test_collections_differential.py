@@ -10,7 +10,7 @@ from .random_collections import FORMS_BY_TYPE, RandomCollections
 MIXES = {name: {"types": [name]} for name in FORMS_BY_TYPE} | {
     "all": {"types": [*FORMS_BY_TYPE], "others": 0.5}
 }
-WAYS = {"singly": (400, 1, 0.0), "pipelines": (40, 30, 0.0)}
+WAYS = {"singly": (400, 1, 0.0), "pipelines": (40, 30, 0.0), "scripts": (60, 6, 0.6)}
 """The number of steps, the most commands in each, and the share of scripts."""
 
 
