@@ -15,6 +15,11 @@ UPDATE_SECONDS: Final = 1.0
 _RESTORED: Final = re.compile(r"restored (\d+) % of the snapshot$")
 """What a node writes to its log before it can answer requests."""
 _APPLYING: Final = "applying"
+_WITHOUT_ANSWER: Final = {
+    **{state: f"is {state}" for state in ("starting", "paused", "stopped", "down")},
+    "killed": "was killed",
+    "crashed": "has crashed",
+}
 _DONE: Final = {"receiving": "received", "loading": "loaded"}
 
 
@@ -78,7 +83,9 @@ class StartProgress:
             return _transfer(node, view) or _applying(node.applied, view)
         found = [_RESTORED.search(line) for line in self._last_log_lines(node.name)]
         done = max((int(match[1]) for match in found if match), default=0)
-        words = f"has restored {done} % of its snapshot" if done else "is starting"
+        words = _WITHOUT_ANSWER.get(node.state, "does not answer")
+        if done and node.has_process:
+            words = f"has restored {done} % of its snapshot"
         return _Phase("starting", done, words)
 
 

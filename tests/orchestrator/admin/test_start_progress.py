@@ -161,7 +161,17 @@ def test_a_short_start_says_nothing(start):
 
     assert start.lines == []
     start.pass_time(1.5)
-    assert start.lines == ["waiting: n1 is starting"]
+    assert start.lines == ["waiting: n1 does not answer"]
+
+
+@pytest.mark.parametrize(
+    ("state", "words"),
+    [("starting", "is starting"), ("silent", "does not answer"), ("paused", "is paused")],
+)
+def test_a_node_without_an_answer_is_only_called_starting_if_it_is(start, state, words):
+    start.see(3, with_states(applying(None), state, state))
+
+    assert start.lines == [f"waiting: n1 {words}"]
 
 
 def test_a_start_that_a_full_disk_prevents_names_the_disk(tmp_path: Path) -> None:
