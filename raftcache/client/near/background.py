@@ -68,11 +68,11 @@ class _Watches(_Thread):
                 steps = reads.poll(group, REQUEST_S, HOLD_MS)
                 request_id = self.next_id()
                 fields = cast("Within", next(steps)).spec.fields
-                self.routing.nodes.ask(connection, None, now_ms())
+                is_named = self.routing.nodes.ask(connection, None, now_ms())
                 request = wire_format.encode_request(
                     "watch", fields, request_id=request_id, timeout_ms=POLL_MS
                 )
-                if connection.try_send(request):
+                if is_named and connection.try_send(request):
                     polls[request_id] = group, steps, now_s() + HOLD_MS / 1_000 + REQUEST_S
             connection.wait(CHECK_MS)
             while (frame := connection.receive()) is not None:

@@ -52,21 +52,23 @@ class KnownNodes(tuple[str, ...]):  # noqa: SLOT001 - a tuple can't have slots
     def __init__(self, _endpoints: Iterable[str]) -> None:
         self.watch_outage = WatchOutage()
 
-    def ask(self, connection: NodeConnection, leader: str | None, now_ms: float) -> None:
+    def ask(self, connection: NodeConnection, leader: str | None, now_ms: float) -> bool:
         """Send a request for the members if it is time, or if ``leader`` is not one of them.
 
         Call this just before another request is sent: a node answers at once, so that the call
         receives both replies and does not take longer. The first request of a connection is always
-        sent, and has the name of the client.
+        sent, and has the name of the client. Until then the result is False, and the other request
+        must wait, although the connection may become ready at any moment.
         """
         is_known = leader in self or leader in self.learned or leader in (None, self._last_stranger)
         if is_known and now_ms < self._ask_at_ms and connection.is_named:
-            return
+            return True
         request = _REQUEST if connection.is_named else {**_REQUEST, "client": client_name()}
         if connection.try_send(msgspec.msgpack.encode(request)):
             connection.is_named = True
             self._ask_at_ms = now_ms + REFRESH_MS
             self._last_stranger = self._last_stranger if is_known else leader
+        return connection.is_named
 
     def learn(self, reply: dict[str, Any]) -> None:
         """Take the members from a reply, unless the node has no leader and may be out of date."""

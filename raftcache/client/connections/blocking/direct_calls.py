@@ -181,8 +181,8 @@ class Driver:
         """Return whether the request was sent. One that can't be repeated needs more care."""
         if not connection.has_answered or (kind is _MUTATION and connection.has_ended()):
             return False
-        self._routing.nodes.ask(connection, self._routing.leader, now)
-        return connection.try_send(request)
+        is_named = self._routing.nodes.ask(connection, self._routing.leader, now)
+        return is_named and connection.try_send(request)
 
     def _await_success(self, attempt: _Attempt, by_ms: float) -> bool:
         """Return whether the node replies with a success that changes nothing in the routing."""

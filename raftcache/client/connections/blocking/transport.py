@@ -208,8 +208,7 @@ class BlockingTransport:
         return False
 
     def _try_send(self, call: routing.RoutedCall, connection: Connection, request: bytes) -> bool:
-        call.ask_for_members(connection, now_ms())
-        return connection.try_send(request)
+        return call.ask_for_members(connection, now_ms()) and connection.try_send(request)
 
     def _await_connection(
         self, call: routing.RoutedCall, connection: Connection, by_ms: float

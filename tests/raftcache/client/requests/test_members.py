@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from raftcache.client.connections.shared.connection import Connection
 from raftcache.client.requests import members
 from raftcache.client.requests.members import REFRESH_MS, KnownNodes
 from raftcache.client.requests.routing import Kind, NotSent, OkReply, Pause, RoutedCall, Routing
@@ -74,6 +75,22 @@ def test_members_are_asked_for_after_the_interval_and_once_for_an_unknown_leader
     assert asks(GIVEN, REFRESH_MS)
     assert asks(NEW, REFRESH_MS)
     assert not asks(NEW, REFRESH_MS)
+
+
+def test_no_request_overtakes_the_name_when_a_connection_becomes_ready(kind, monkeypatch):
+    try_send = Connection.try_send
+    sent = []
+
+    def refuse_the_first_names(connection, request):
+        op = msgspec.msgpack.decode(request)["op"]
+        sent.append(op)
+        return (op != "members" or sent.count(op) > 1) and try_send(connection, request)
+
+    monkeypatch.setattr(Connection, "try_send", refuse_the_first_names)
+    with MemoryNode() as node, connected(kind, node, timeout=60) as client:
+        client.get("k")
+
+    assert sent[: sent.index("get")].count("members") >= 2
 
 
 def test_each_connection_is_named_once_and_a_node_that_refuses_the_name_is_asked_again():
