@@ -14,7 +14,7 @@ from ....client.raw import Fields
 from ....errors import RequestError, TooLarge
 from ..backend import OPERATIONS_MAX, Backend, is_cut_short
 from ..commands import large
-from ..commands.collections.large_reads import elements_bytes
+from ..commands.collections.large_reads import elements_bytes, result_of
 from ..commands.error_replies import reply_of
 from ..commands.plans import Plan, ok
 from ..replies import Reply, ReplyError
@@ -85,8 +85,11 @@ class SplitReads:
                 continue
             for position, key in enumerate(part):
                 own = [*islice(results, len(key))]
-                if position and is_cut_short(own):
-                    break
+                if is_cut_short(own):
+                    if position:
+                        break
+                    if len(own) == 1 and "action" in operations[0]:
+                        own = [await result_of(backend, operations[0])]
                 size = self._checked(size, own)
                 keys.popleft().update(zip([*key], own, strict=True))
 

@@ -1,8 +1,12 @@
-"""Random commands for collections get the replies of redis-server."""
+"""Commands for collections get the replies of redis-server."""
 
 import pytest
 
+from raftcache.store.commands import CollectionWrite
 from tests.support.effort import scaled
+from tests.support.memory_node import MemoryNode
+from tests.support.redis_gateway import RedisGateway, Wire
+from tests.support.waiting import wait_until
 
 from .comparison import Comparison
 from .random_collections import FORMS_BY_TYPE, RandomCollections
@@ -24,3 +28,45 @@ def test_random_commands_get_the_replies_of_redis(gateway, real_redis, seed, mix
         comparison.run(steps, pipeline=pipeline)
         comparison.end_transactions()
         comparison.send(commands.read_all())
+
+
+CHANGES = {
+    "RPUSH k a b": """LPUSH k c; LPUSHX k c; LPOP k; LPOP k 0; RPOP k 5; LMPOP 2 x k LEFT
+        LSET k 0 a; LSET k 9 a; LINSERT k AFTER a c; LINSERT k AFTER x c; LREM k 0 a; LREM k 0 x
+        LTRIM k 0 -1; LTRIM k 1 0; LMOVE k k LEFT LEFT; LMOVE x k LEFT LEFT; RPOPLPUSH k x""",
+    "HSET k a 1 b x": """HSET k a 1; HSETNX k a 2; HSETNX k c 2; HDEL k a; HDEL k x; HINCRBY k a 0
+        HINCRBY k b 1; HINCRBYFLOAT k a 0; LPUSH k a; GETDEL k; GETSET k 1; SET k 1 GET PXAT 1
+        SET k 1 XX GET; GETEX k EX 1000; APPEND k a; INCR k; SET k 1; EXPIRE k 1000; COPY k x""",
+    "DEL k": "LPUSHX k a; LPOP k; LTRIM k 0 1; LREM k 0 a; HDEL k a; HINCRBYFLOAT k a inf",
+}
+"""By the command that prepares a key, commands that may change it."""
+
+
+@pytest.mark.parametrize("start", CHANGES)
+def test_watch_notices_the_same_changes_as_in_redis(gateway, real_redis, start):
+    def replies(port, change):
+        steps = ["FLUSHALL", start, "WATCH k", change, "MULTI", "EXEC", "TYPE k"]
+        with Wire(port) as wire:
+            return wire.ask_all([step.split() for step in steps])
+
+    for change in CHANGES[start].replace("\n", ";").split(";"):
+        assert replies(gateway.redis_port, change) == replies(real_redis, change), change
+
+
+@pytest.mark.parametrize(
+    "command", ["LPUSH l a", "LRANGE l 0 -1", "HGET h a", "HSCAN h 0", "LPOP l 20000"]
+)
+def test_a_command_asks_for_the_upgrade_until_all_nodes_have_it(command):
+    commands = [["SET", "a", 1], command.split(), ["GETSET", "a", 2], ["GETDEL", "a"]]
+    with (
+        MemoryNode(CollectionWrite.since - 1) as node,
+        RedisGateway([node.endpoint]) as gateway,
+        gateway.wire() as wire,
+    ):
+        first, refusal, *others = wire.ask_all(commands)
+        node.upgrade()
+        wait_until(lambda: not wire.ask(*command.split()).startswith(b"-"))
+
+    assert refusal.startswith(b"-ERR")
+    assert b"upgrade" in refusal
+    assert [first, *others] == [b"+OK\r\n", b"$1\r\n1\r\n", b"$1\r\n2\r\n"]

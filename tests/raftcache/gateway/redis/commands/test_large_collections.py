@@ -9,7 +9,7 @@ from raftcache.errors import Compacted, NoLeader, Timeout
 from raftcache.gateway.redis.commands.collections import large_reads
 from raftcache.limits import KEY_BYTES_MAX
 from raftcache.store.collections.actions import ELEMENTS_MAX
-from tests.support.redis_gateway import intercept_requests
+from tests.support.redis_gateway import RedisGateway, intercept_requests
 from tests.support.waiting import BOUND_S
 
 MIB = 1024 * 1024
@@ -190,6 +190,23 @@ def test_in_a_transaction_a_command_beyond_a_limit_fails_without_a_change(r):
 
     assert [type(reply) for reply in replies[:4]] == [redis.ResponseError] * 4
     assert replies[4:] == [MANY, len(LARGE), 0]
+
+
+def test_a_split_transaction_reads_many_and_large_collections(r, endpoints):
+    r.hset("large", mapping=LARGE)
+    r.rpush("list", "a", "b")
+
+    with (
+        RedisGateway(endpoints, large_transactions="split") as splitting,
+        redis.Redis("127.0.0.1", splitting.redis_port, socket_timeout=BOUND_S) as client,
+        client.pipeline() as transaction,
+    ):
+        transaction.lindex("list", 0).hgetall("large").lindex("list", 1)
+        for name in NAMES[:ELEMENTS_MAX]:
+            transaction.hlen(name)
+        replies = transaction.execute()
+
+    assert replies == [b"a", LARGE, b"b", *[0] * ELEMENTS_MAX]
 
 
 @pytest.mark.parametrize(
