@@ -86,6 +86,9 @@ gateway:
   # `split`: if it only sets, deletes and expires keys, without conditions or `WATCH`, it runs in
   # parts and is atomic only for each key. The bulk calls of Django and other libraries need that.
   large_transactions: split
+  # What happens to an element of a blocking pop if its gateway dies just as it replies. `return`:
+  # it goes back, and may be delivered twice. `drop`: it may be lost.
+  unconfirmed_pops: return
   # Adding and removing nodes over HTTP. `token`: needs the token that `up` prints. `open`: needs no
   # token. `off`: disabled.
   node_routes: token

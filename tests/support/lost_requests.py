@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from raftcache.client.requests.recipe_keys import JOB_COUNTER
 from raftcache.common.job_keys import DUE, parse_state
 from raftcache.errors import DefiniteError, RequestError
+from raftcache.operations import HELD_PREFIX
 from raftcache.store.collections.actions import Ranks, Slice
 
 from .memory_node import MemoryNode
@@ -85,6 +86,7 @@ class LossyNode(MemoryNode):
             )
             for item in self.ask("range", prefix=b"", collections=True)["items"]
             if not item["key"].endswith(JOB_COUNTER)  # IDs may be left out
+            and not item["key"].startswith(HELD_PREFIX)  # settled in the background
         )
 
     def _elements(self, key):

@@ -109,6 +109,14 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
             "and other libraries need that.",
         ),
     ] = "refuse"
+    unconfirmed_pops: Annotated[
+        Literal["return", "drop"],
+        Setting(
+            "gateway.unconfirmed_pops",
+            "What happens to an element of a blocking pop if its gateway dies just as it replies. "
+            "`return`: it goes back, and may be delivered twice. `drop`: it may be lost.",
+        ),
+    ] = "return"
     gateway_certificate: Annotated[
         str,
         Setting(

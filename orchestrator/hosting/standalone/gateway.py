@@ -41,6 +41,10 @@ FLAGS: Final = {
         "MODE",
         "`split` runs a large Redis transaction of plain writes in parts (default: refuse)",
     ),
+    "unconfirmed-pops": (
+        "MODE",
+        "`drop` loses a popped element rather than repeat it if the gateway dies (default: return)",
+    ),
 }
 """The flags that only this command has, with their placeholders and meanings."""
 _GENERAL: Final = {"endpoints": "RAFTCACHE_ENDPOINTS", "key": "RAFTCACHE_KEY"}
@@ -84,6 +88,7 @@ def read_gateway_settings(
         value_bytes = _setting("limits.value", "limits-value", values)
         connections = _setting("limits.clients", "limits-clients", values)
         large_transactions = _setting("gateway.large_transactions", "large-transactions", values)
+        unconfirmed_pops = _setting("gateway.unconfirmed_pops", "unconfirmed-pops", values)
         seeds = parse_endpoints(values["endpoints"])
         names = parse_names(values["names"]) if values["names"] else ()
     except (RaftCacheError, ValueError) as error:
@@ -104,6 +109,7 @@ def read_gateway_settings(
         value_bytes=value_bytes,
         connections=connections,
         large_transactions=large_transactions,
+        unconfirmed_pops=unconfirmed_pops,
         redis=redis,
         redis_advertised=advertised,
         seeds=[*seeds],

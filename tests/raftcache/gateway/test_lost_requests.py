@@ -57,6 +57,8 @@ REDIS = [
     *("ZINTERSTORE x 2 zset set", "ZUNIONSTORE zset 2 zset set"),
     *("XADD stream 1-* b 2", "XDEL stream 1", "XTRIM stream MAXLEN 0", "XLEN stream"),
     *("XRANGE stream - +", "XREVRANGE stream + -", "XREAD STREAMS stream 0"),
+    *("BLPOP x list 0", "BRPOP list 0", "BLMPOP 0 1 list LEFT", "BLMOVE list x LEFT LEFT 0"),
+    *("BRPOPLPUSH list x 0", "BZPOPMIN zset 0", "BZPOPMAX zset 0", "BZMPOP 0 1 zset MIN"),
     "INCR a; INCR b",
     "MULTI; INCR a; RENAME b x; EXEC",
     "MULTI; INCR a; DBSIZE; EXEC",

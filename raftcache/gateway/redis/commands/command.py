@@ -6,9 +6,11 @@ from typing import Final
 import msgspec
 
 from ..replies import Reply
+from .databases import Database
 from .large import Runner
 from .plans import Arguments, Computation, Planner, integer
 from .server.state import ClientState, Wait
+from .waits import Blocking
 
 READ: Final = ("readonly",)
 WRITE: Final = ("write",)
@@ -37,6 +39,8 @@ class Command(msgspec.Struct, frozen=True):
     """Executes the plan outside a transaction, if one request may not be enough."""
     compute: Computation | None = None
     """For a command that one plan cannot express. Scripts can call it too."""
+    block: Callable[[Database, Arguments], Blocking | None] | None = None
+    """Returns what it waits for outside transactions and scripts; None: it has its ``plan``."""
     reply: Callable[[ClientState, Arguments], Reply] | None = None
     """For a command that reads or changes the state of its connection, or of the server."""
     needs: Callable[[ClientState, Arguments], Wait | None] | None = None

@@ -14,6 +14,7 @@ from ...access.roles import Role
 from ..replies import OK, QUEUED, Reply, ReplyError
 from . import large, pubsub
 from .collections import large_reads, large_writes
+from .collections.stream_arguments import asks_to_block
 from .command import Command
 from .databases import Database
 from .plans import Arguments, Plan, constant
@@ -80,6 +81,8 @@ def begin(
         return _enqueue(client, session, command, arguments)
     if command.needs is not None and (wait := command.needs(client, arguments)):
         return _execute_after(wait, client, session, command, arguments)
+    if command.block is not None and (blocking := command.block(session.database, arguments)):
+        return client.server.waiters.wait(client.link, session.database, blocking)
     if command.plan is not None:
         plan = command.plan(session.database, arguments)
         return plan if command.run is None else _with_runner(session, command.run, plan, arguments)
@@ -111,10 +114,13 @@ def command_in_script(arguments: Arguments, *, may_write: bool, is_read_only: bo
         if error.text.startswith(b"ERR unknown"):
             raise ReplyError("ERR Unknown Redis command called from script") from None
         raise
-    if not (
+    if "noscript" in command.flags or not (
         command.plan or command.compute or command.replies_to_scripts or command.name == "select"
     ):
         raise ReplyError(_NOT_IN_SCRIPTS)
+    if command.name == "xread" and asks_to_block(arguments):
+        name = arguments[0].decode()
+        raise ReplyError(f"ERR {name} command is not allowed with BLOCK option from scripts")
     if command.writes and not may_write:
         raise ReplyError("ERR The user executing the script can't run this command or subcommand")
     if command.writes and is_read_only:

@@ -6,7 +6,7 @@ from typing import Final
 
 from ..replies import ReplyError, shown
 from . import bitfields, expiry, flush, introspection, keys, large, listing, pubsub, scans, strings
-from .collections import algebra, hashes, lists, sets, sorted_sets, streams
+from .collections import algebra, blocking_pops, hashes, lists, sets, sorted_sets, streams
 from .command import ALL_KEYS, NO_KEYS, ONE_KEY, READ, TWO_KEYS, WRITE, Command, fits
 from .plans import Arguments, wrong_arity
 from .server import clients, health, information, sentinel
@@ -56,6 +56,7 @@ _TABLE: Final = (
     *sorted_sets.ROWS,
     *algebra.ROWS,
     *streams.ROWS,
+    *blocking_pops.ROWS,
     Command("copy", -3, WRITE, *TWO_KEYS, keys.copy),
     Command("del", -2, WRITE, *ALL_KEYS, _DELETE, large.in_parts),
     Command("exists", -2, READ, *ALL_KEYS, partial(keys.count, "stat", "found"), large.in_parts),

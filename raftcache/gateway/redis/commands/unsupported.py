@@ -6,7 +6,6 @@ from ..replies import ReplyError, shown
 from .plans import Arguments
 
 _MISSING: Final = {
-    "blocking commands": "BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN",
     "consumer groups": "XACK XAUTOCLAIM XCLAIM XGROUP XPENDING XREADGROUP",
     "sharded channels": "SPUBLISH SSUBSCRIBE SUNSUBSCRIBE",
     "geospatial indexes": """GEOADD GEODIST GEOHASH GEOPOS GEORADIUS GEORADIUSBYMEMBER

@@ -26,7 +26,8 @@ from .generated import COMMANDS
 pytest_plugins = ["tests.support.installed"]
 
 TEXT = b"cluster: shop\nhosts: [a.example, b.example]\nbase_port: 9000\nlimits: {value: 2MiB}\n"
-SPEC = parse_spec(TEXT + b"gateway: {redis: auto, large_transactions: split}").spec
+GATEWAY = b"gateway: {redis: auto, large_transactions: split, unconfirmed_pops: drop}"
+SPEC = parse_spec(TEXT + GATEWAY).spec
 FILES = {target: render(SPEC) for target, render in TARGETS.items()}
 OBJECTS = {
     (one["kind"], one["metadata"]["name"]): one["spec"]
@@ -66,6 +67,7 @@ def test_a_gateway_knows_all_nodes_and_needs_tls_and_tokens(target):
     assert settings.seeds == [f"tcp://{host}:9000" for host in hosts]
     assert (settings.redis.port, settings.value_bytes) == (9079, 2 * 1024 * 1024)
     assert (settings.connections, settings.large_transactions) == (SPEC.clients, "split")
+    assert settings.unconfirmed_pops == "drop"
     assert settings.tls
     assert settings.tokens_file
 

@@ -68,11 +68,7 @@ class RandomCollections(SetArguments, StreamArguments, RandomCommands):
         commands = super().next()
         if commands[0][0].upper() == b"SPOP" and len(commands[0]) == 2:
             commands[0] += self.all_or_none()
-        if (
-            self._forms is OTHER_FORMS
-            or b"BLOCK" in commands[0]
-            or self.random.random() >= self._scripted
-        ):
+        if self._forms is OTHER_FORMS or self.random.random() >= self._scripted:
             return commands
         return [[b"EVAL", CALL, b"0", self._one(b"2", b"3"), *command] for command in commands]
 

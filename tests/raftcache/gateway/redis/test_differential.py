@@ -47,6 +47,7 @@ def test_the_random_commands_cover_the_table():
 
     with_data = [name for name, command in COMMANDS.items() if command.uses_data]
     left_out = (b"EVAL", b"SCRIPT", b"MEMORY", b"PUB", b"PSUB", b"PUNSUB", b"SUBSC", b"UNSUB")
+    with_data = [name for name in with_data if "blocking" not in COMMANDS[name].flags]
     assert {name for name in with_data if not name.startswith(left_out)} <= names
 
 

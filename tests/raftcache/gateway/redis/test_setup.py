@@ -74,6 +74,7 @@ def test_the_flags_are_also_variables():
         ({"redis-advertise": "cache.example:6379"}, "--redis is missing"),
         ({"limits-value": "large"}, "--limits-value: "),
         ({"limits-clients": "0"}, "--limits-clients: "),
+        ({"unconfirmed-pops": "yes"}, "--unconfirmed-pops: "),
         ({"large-transactions": "yes"}, "--large-transactions: "),
     ],
 )

@@ -157,6 +157,12 @@ def read_options(arguments: Arguments) -> ReadOptions:
     raise ReplyError(SYNTAX_ERROR)
 
 
+def asks_to_block(command: Arguments) -> bool:
+    """Return whether ``XREAD`` has the option ``BLOCK``, with any value."""
+    options = (option.upper() for option in command[1:-1:2])
+    return next((option for option in options if option != b"COUNT"), None) == b"BLOCK"
+
+
 def _timeout_ms(argument: bytes) -> int:
     timeout_ms = at_least(INT64_MIN, argument, "ERR timeout is not an integer or out of range")
     if timeout_ms < 0:

@@ -1,17 +1,21 @@
 """The commands for streams. An entry's fields and values are stored as one MessagePack list."""
 
+import asyncio
 from functools import partial
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from .....client.raw import Fields
 from .....store.collections.actions import AddEntry, Members, Remove, Slice
-from .....store.collections.streams import unpack_id
+from .....store.collections.streams import pack_id, unpack_id
+from ...backend import Backend
 from ...replies import NULL_ARRAY, NestedMap, Reply, ReplyError
 from ..command import NO_KEYS, ONE_KEY, READ, WRITE, Command
 from ..databases import Database, unix_ms
 from ..plans import SYNTAX_ERROR, Arguments, Plan, Results, integer, wrong_arity
+from ..waits import BlockingRead
 from . import large_reads, large_writes
 from .plans import count, error_if_found, reading, size, writing
 from .stream_arguments import (
@@ -116,6 +120,37 @@ def xread(database: Database, arguments: Arguments) -> Plan:
     return _reading_after(database, names, starts, limit)
 
 
+def _blocking_read(database: Database, arguments: Arguments) -> BlockingRead | None:
+    """Return what ``XREAD`` waits for; None: it has no ``BLOCK``, or an invalid ID."""
+    names, ids, limit, timeout_ms = read_options(arguments[1:])
+    if timeout_ms is None:
+        return None
+    try:
+        starts = [*map(read_start, ids)]
+    except ReplyError:
+        return None
+    whole = _reading_after(database, names, starts, limit)
+    waiting: list[Plan] = []
+
+    def first_reply(results: Results) -> Reply:
+        for name, start, result in zip(names, starts, results, strict=True):
+            known = start or result.get("last_id") or pack_id(0, 0)
+            waiting.append(_reading_after(database, [name], [known], limit))
+        return whole.reply(results)
+
+    async def attempt(backend: Backend) -> Reply:
+        read = partial(large_reads.at_once_if_possible, backend)
+        if not waiting:
+            return await read(replace(whole, reply=first_reply), database, arguments)
+        for reply in await asyncio.gather(*(read(plan, database, arguments) for plan in waiting)):
+            is_replaced = isinstance(reply, ReplyError) and reply.text.startswith(b"WRONGTYPE")
+            if reply is not NULL_ARRAY and not is_replaced:
+                return reply
+        return NULL_ARRAY
+
+    return BlockingRead([*map(database.lookup, names)], timeout_ms / 1_000, attempt)
+
+
 def _reading_after(
     database: Database, names: Arguments, starts: list[bytes | None], limit: int | None
 ) -> Plan:
@@ -135,7 +170,7 @@ ROWS: Final = (
     Command("xdel", -3, WRITE, *ONE_KEY, xdel, large_writes.run),
     Command("xlen", 2, READ, *ONE_KEY, partial(size, "stream")),
     Command("xrange", -4, READ, *ONE_KEY, xrange, large_reads.run),
-    Command("xread", -4, READ, *NO_KEYS, xread, large_reads.run),
+    Command("xread", -4, READ, *NO_KEYS, xread, large_reads.run, block=_blocking_read),
     Command("xrevrange", -4, READ, *ONE_KEY, partial(xrange, reverse=True), large_reads.run),
     Command("xtrim", -4, WRITE, *ONE_KEY, xtrim),
 )

@@ -123,7 +123,11 @@ def _label(client: ClientState, label: bytes, value: bytes) -> Reply:
 
 
 def _flags(client: ClientState) -> str:
-    flags = {"P": client.subscriber.count, "x": client.session.in_multi}
+    flags = {
+        "P": client.subscriber.count,
+        "x": client.session.in_multi,
+        "b": client.link in client.server.waiters.roles,
+    }
     return "".join(flag for flag, is_set in flags.items() if is_set) or "N"
 
 

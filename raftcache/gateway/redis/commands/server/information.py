@@ -62,7 +62,7 @@ def _sections(server: ServerState, database: int) -> dict[str, dict[str, object]
         "Clients": {
             "connected_clients": len(server.clients),
             "maxclients": server.settings.connections,
-            "blocked_clients": 0,
+            "blocked_clients": len(server.waiters.roles),
         },
         "Memory": cluster.memory(database),
         "Persistence": {"loading": 0, "rdb_bgsave_in_progress": 0, "aof_rewrite_in_progress": 0},

@@ -12,7 +12,9 @@ from ...channels import Channels, Subscriber
 from ...links import Link
 from ...majority import Majority
 from ...nodes import Nodes
+from ...replies import Reply
 from ..databases import Database
+from ..waits import Blocking
 from .statistics import Statistics
 
 Wait: TypeAlias = Callable[[], Awaitable[object]]
@@ -31,6 +33,15 @@ class Counters:
     errors: int = 0
 
 
+class WaiterState(Protocol):
+    """What commands can see and use of the blocking commands of their gateway."""
+
+    roles: dict[Link, Role]
+
+    async def wait(self, link: Link, database: Database, command: Blocking) -> Reply:
+        """Execute a blocking command."""
+
+
 @dataclass(slots=True)
 class ServerState:
     """What all connections of a gateway share."""
@@ -44,6 +55,7 @@ class ServerState:
     nodes: Nodes
     statistics: Statistics
     channels: Channels
+    waiters: WaiterState
     clients: dict[int, "ClientState"] = field(default_factory=dict)
     counters: Counters = field(default_factory=Counters)
     started: float = field(default_factory=time.monotonic)

@@ -8,7 +8,7 @@ from raftcache.gateway.settings import Address, Settings, SettingsError
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.certificates import make_certificate, trusting
 from tests.support.redis_gateway import RedisGateway, Wire, command
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
 OK, NO_TOKEN = b"+OK\r\n", b"-NOAUTH Authentication required.\r\n"
 
@@ -144,3 +144,19 @@ def test_the_role_read_subscribes_until_its_token_is_revoked(secured, tmp_path, 
             writer.ask("PUBLISH", "a", "secret")
 
         assert reader.is_closed()
+
+
+@pytest.mark.parametrize("pushes", [False, True])
+def test_a_waiter_is_closed_when_its_token_may_no_longer_write(secured, tmp_path, pushes):
+    with secured.wire() as waiter, secured.wire() as admin:
+        assert waiter.ask("AUTH", TOKENS["write"]) == admin.ask("AUTH", TOKENS["admin"]) == OK
+        admin.ask("DEL", "jobs")
+        waiter.send(command("BLPOP", "jobs", 0))
+        wait_until(lambda: b"blocked_clients:1" in admin.ask("INFO", "clients"))
+
+        write_tokens(tmp_path, {"admin": TOKENS["admin"], "read": TOKENS["write"]})
+        if pushes:
+            admin.ask("RPUSH", "jobs", 1)
+
+        assert waiter.is_closed()
+        assert admin.ask("LLEN", "jobs") == b":%d\r\n" % pushes

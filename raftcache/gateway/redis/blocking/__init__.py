@@ -1,0 +1,1 @@
+"""Blocking commands: their order, the watches that wake them, and the elements that they hold."""

@@ -1,0 +1,103 @@
+"""Watches the keys that commands wait for, with a limited number of requests.
+
+Each key gets a watch of its own. If these become too many, similar keys share the watch of their
+common prefix, which also reports other keys.
+"""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable, Collection
+from itertools import pairwise
+from os.path import commonprefix
+from typing import Final, NamedTuple
+
+from ....errors import Compacted, RequestError
+from ..backend import Backend
+from ..watches import Watch
+
+WATCHES_MAX: Final = 32
+REVIEW_SECONDS: Final = 1.0
+"""How often a watch checks that it is still needed."""
+
+
+class _Scope(NamedTuple):
+    start: bytes
+    is_prefix: bool
+
+    def covers(self, key: bytes) -> bool:
+        return key.startswith(self.start) if self.is_prefix else key == self.start
+
+
+class KeyWatches:
+    """Calls ``on_change`` for each of ``keys`` that may have got elements, if it is watched.
+
+    The owner keeps ``keys`` up to date. A key is watched while it ``is_needed``.
+    """
+
+    def __init__(
+        self,
+        backend: Backend,
+        keys: Collection[bytes],
+        is_needed: Callable[[bytes], bool],
+        on_change: Callable[[bytes], None],
+    ) -> None:
+        self._backend = backend
+        self._keys = keys
+        self._is_needed = is_needed
+        self._on_change = on_change
+        self._tasks: dict[_Scope, asyncio.Task[None]] = {}
+
+    def watch(self, key: bytes) -> None:
+        """Watch a key. No change since it was added to ``keys`` goes unreported."""
+        if any(scope.covers(key) for scope in self._tasks):
+            return
+        scope = _Scope(key, is_prefix=False)
+        if len(self._tasks) >= WATCHES_MAX:
+            starts = sorted([key, *(other.start for other in self._tasks)])
+            shared = _Scope(max(map(commonprefix, pairwise(starts)), key=len), is_prefix=True)
+            for other in [other for other in self._tasks if shared.covers(other.start)]:
+                self._tasks.pop(other).cancel()
+            self._start(shared)
+            if shared.covers(key):
+                return
+        self._start(scope)
+
+    def _start(self, scope: _Scope) -> None:
+        self._tasks[scope] = self._backend.start(self._follow(scope))
+
+    def _keys_in(self, scope: _Scope) -> list[bytes]:
+        if scope.is_prefix:
+            return [key for key in self._keys if key.startswith(scope.start)]
+        return [scope.start] if scope.start in self._keys else []
+
+    async def _follow(self, scope: _Scope) -> None:
+        watch = Watch(self._backend, {"prefix" if scope.is_prefix else "key": scope.start})
+        while True:
+            review = time.monotonic() + REVIEW_SECONDS
+            while time.monotonic() < review:
+                with contextlib.suppress(RequestError):
+                    await self._advance(watch, scope)
+            needed = [*filter(self._is_needed, self._keys_in(scope))]
+            may_divide = scope.is_prefix and len(needed) + len(self._tasks) <= WATCHES_MAX // 2
+            if not needed or may_divide:
+                break
+        del self._tasks[scope]
+        for key in needed:
+            self.watch(key)
+
+    async def _advance(self, watch: Watch, scope: _Scope) -> None:
+        if not watch.next_rev:
+            watch.next_rev = await watch.present_rev()
+            changed = self._keys_in(scope)
+        else:
+            try:
+                events, next_rev = await watch.poll()
+            except Compacted:
+                watch.next_rev = 0
+                return
+            watch.next_rev = max(watch.next_rev, next_rev)
+            changed = [event["key"] for event in events if event.get("type")]
+        for key in dict.fromkeys(changed):
+            if key in self._keys:
+                self._on_change(key)

@@ -1,0 +1,179 @@
+"""Decides which waiting command may pop next. It only reads from the cluster.
+
+Commands queue by key, in the order of their arrival. When keys may have got elements, their
+lengths are read, and as many commands as these can serve get their *turn*. A command keeps its
+place until it ends, because another gateway may be faster.
+"""
+
+import asyncio
+from collections import Counter
+from dataclasses import dataclass, field
+
+from ....client.raw import Fields, error_of
+from ....errors import RequestError
+from ..backend import OPERATIONS_MAX, Backend
+from ..commands.waits import Blocking, BlockingPop
+from ..watches import RETRY_SECONDS
+from .key_watches import KeyWatches
+
+
+@dataclass(slots=True, eq=False)
+class Waiter:
+    """A command in the queues. ``changed`` is set whenever it has something to do."""
+
+    command: Blocking
+    changed: asyncio.Event = field(default_factory=asyncio.Event)
+    was_examined: bool = False
+    """Whether its keys were read since it has arrived."""
+    is_blocked: bool = False
+    """Whether they were all missing. Until then it prefers them in its own order."""
+    turn: bytes | None = None
+    """The key from which it may pop."""
+
+
+class Queues:
+    """The waiters of one gateway."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._by_key: dict[bytes, dict[Waiter, None]] = {}
+        self._arrived: dict[Waiter, None] = {}
+        """The pops that are not blocked."""
+        self._readers: dict[bytes, dict[Waiter, None]] = {}
+        """Those of ``_by_key`` that take nothing."""
+        self._changed: dict[bytes, None] = {}
+        self._promised: Counter[bytes] = Counter()
+        """How many elements the present turns may take from each key."""
+        self._is_due = False
+        self._is_examining = False
+        self._watches = KeyWatches(backend, self._by_key, self._has_blocked, self._on_change)
+
+    def add(self, waiter: Waiter) -> None:
+        """Put a command at the end of the queues of its keys."""
+        for key in waiter.command.keys:
+            self._by_key.setdefault(key, {})[waiter] = None
+        if isinstance(waiter.command, BlockingPop):
+            self._arrived[waiter] = None
+            self._examine_soon()
+        else:
+            for key in waiter.command.keys:
+                self._readers.setdefault(key, {})[waiter] = None
+
+    def block(self, waiter: Waiter) -> None:
+        """Let a command wait for writes to its keys."""
+        waiter.is_blocked = True
+        self._arrived.pop(waiter, None)
+        for key in waiter.command.keys:
+            self._watches.watch(key)
+
+    def end_turn(self, waiter: Waiter) -> None:
+        """Record that a command has tried to pop, or will not."""
+        key, waiter.turn = waiter.turn, None
+        if key is None:
+            return
+        assert isinstance(waiter.command, BlockingPop), "only pops have turns"
+        self._promised -= Counter({key: waiter.command.most})
+        if key in self._by_key:
+            for own in waiter.command.keys:  # It has missed their changes meanwhile.
+                self._changed[own] = None
+            self._examine_soon()
+
+    def remove(self, waiter: Waiter) -> None:
+        """Remove a command that has ended."""
+        self._arrived.pop(waiter, None)
+        for key in {*waiter.command.keys}:
+            for queues in (self._by_key, self._readers):
+                if waiter in queues.get(key, ()):
+                    del queues[key][waiter]
+                    if not queues[key]:
+                        del queues[key]
+        self.end_turn(waiter)
+
+    def _has_blocked(self, key: bytes) -> bool:
+        return any(waiter.is_blocked for waiter in self._by_key[key])
+
+    def _on_change(self, key: bytes) -> None:
+        readers = self._readers.get(key, {})
+        for reader in readers:
+            reader.changed.set()
+        if len(readers) < len(self._by_key[key]):
+            self._changed[key] = None
+            self._examine_soon()
+
+    def _examine_soon(self) -> None:
+        self._is_due = True
+        if not self._is_examining:
+            self._is_examining = True
+            self._backend.start(self._examine_all())
+
+    async def _examine_all(self) -> None:
+        try:
+            while self._is_due:
+                self._is_due = False
+                changed, self._changed = self._changed, {}
+                try:
+                    await self._examine([key for key in changed if key in self._by_key])
+                except RequestError:
+                    self._changed = changed | self._changed
+                    self._is_due = True
+                    await asyncio.sleep(RETRY_SECONDS)
+        finally:
+            self._is_examining = False
+
+    async def _examine(self, changed: list[bytes]) -> None:
+        """Read the keys that have changed and those of new commands, and hand out turns."""
+        arrived = [waiter for waiter in self._arrived if waiter.turn is None]
+        # The watches of a command's keys may report in another order than that of the writes.
+        first_waiters = dict.fromkeys(next(iter(self._by_key[key])) for key in changed)
+        others = [key for waiter in (*first_waiters, *arrived) for key in waiter.command.keys]
+        promised = self._promised.copy()  # The read may or may not show their pops.
+        found = await self._read([*dict.fromkeys([*changed, *others])])
+        free = {key: (stat.get("length") or 0) - promised[key] for key, stat in found.items()}
+        for key in sorted(found, key=lambda key: found[key]["mod_rev"]):
+            self._serve_blocked(key, found[key].get("type"), free)
+        for waiter in arrived:
+            if waiter in self._arrived:
+                self._serve_arrived(waiter, found, free)
+
+    async def _read(self, keys: list[bytes]) -> dict[bytes, Fields]:
+        """Return the ``stat`` of those keys that exist."""
+        stats: list[Fields] = []
+        for start in range(0, len(keys), OPERATIONS_MAX):
+            part = keys[start : start + OPERATIONS_MAX]
+            stats += await self._backend.execute([{"op": "stat", "key": key} for key in part])
+        if failure := next((stat for stat in stats if not stat["ok"]), None):
+            raise error_of(failure)
+        return {key: stat for key, stat in zip(keys, stats, strict=True) if stat["found"]}
+
+    def _serve_blocked(self, key: bytes, kind: str | None, free: dict[bytes, int]) -> None:
+        for waiter in self._by_key.get(key, ()):
+            if free[key] <= 0:
+                return
+            command = waiter.command
+            is_ready = waiter.is_blocked and waiter.turn is None
+            if is_ready and isinstance(command, BlockingPop) and command.kind == kind:
+                self._give_turn(waiter, command, key, free)
+
+    def _serve_arrived(
+        self, waiter: Waiter, found: dict[bytes, Fields], free: dict[bytes, int]
+    ) -> None:
+        """Decide by its first key that exists. If others take all of that, it is examined again."""
+        command = waiter.command
+        assert isinstance(command, BlockingPop), "other commands read by themselves"
+        key = next((key for key in command.keys if key in found), None)
+        if key is None:
+            self.block(waiter)
+            waiter.changed.set()
+        elif free[key] > 0 or found[key].get("type") != command.kind:  # Its pop gets the error.
+            self._give_turn(waiter, command, key, free)
+        elif not waiter.was_examined:
+            waiter.changed.set()
+        waiter.was_examined = True
+
+    def _give_turn(
+        self, waiter: Waiter, command: BlockingPop, key: bytes, free: dict[bytes, int]
+    ) -> None:
+        free[key] -= command.most
+        self._promised[key] += command.most
+        waiter.turn = key
+        waiter.changed.set()

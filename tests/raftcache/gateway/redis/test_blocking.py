@@ -1,0 +1,383 @@
+"""Blocking pops: their replies and order, what wakes them, and what becomes of their elements."""
+
+import asyncio
+import logging
+import re
+import shlex
+import socket
+import threading
+from contextlib import ExitStack
+
+import pytest
+
+from raftcache import Client
+from raftcache.errors import OutcomeUnknown
+from raftcache.gateway.redis.blocking import held, key_watches
+from raftcache.operations import HELD_PREFIX
+from tests.support.nodes import Nodes, write_settings
+from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
+from tests.support.waiting import BOUND_S, wait_until
+
+MIB = 1024 * 1024
+NULL = b"*-1\r\n"
+POPS = {
+    "BLPOP a b 0": "RPUSH b 1 2 3",
+    "BRPOP a b 0": "RPUSH b 1 2 3",
+    "BLMPOP 0 2 a b RIGHT COUNT 2": "RPUSH b 1 2 3",
+    "BZPOPMIN a b 0": "ZADD b 1.5 x 2 y",
+    "BZPOPMAX a b 0": "ZADD b 1.5 x 2 y",
+    "BZMPOP 0 2 a b MIN COUNT 2": "ZADD b 1.5 x 2 y 3 z",
+}
+"""Each command that holds its elements, and a write that serves it."""
+COMMANDS = {**POPS, "BLMOVE b c LEFT RIGHT 0": "RPUSH b 1 2", "BRPOPLPUSH b b 0": "RPUSH b 1 2"}
+TIMEOUTS = ["0.001", "1e-9", "0x0.01", "-1", "-0.01", "x", "''", "' 1'", "nan", "inf", "1e17"]
+INVALID = [
+    *(f"BLPOP none {timeout}" for timeout in TIMEOUTS),
+    *("BLPOP a", "BLMOVE a b UP LEFT x", "BLMOVE a b LEFT LEFT x", "BRPOPLPUSH a b -1"),
+    *("BLMPOP x 0 a LEFT", "BLMPOP x 1 a LEFT", "BLMPOP 0 2 a LEFT", "BZMPOP 0 1 a LEFT"),
+    *("BLMPOP 0 1 a LEFT COUNT 0", "BLPOP none text list 0", "BLPOP list text 0"),
+    *("BZPOPMIN list 0", "BLMOVE list text LEFT LEFT 0", "BLMOVE none text LEFT LEFT 0.001"),
+    *("BRPOPLPUSH text list 0", "BLPOP list list 0", "COMMAND GETKEYS BLPOP a b 0"),
+    "COMMAND GETKEYS BLMPOP 0 2 a b LEFT",
+]
+
+
+def run(wire, text):
+    """Send the commands that semicolons separate as a pipeline, and return their replies."""
+    return wire.ask_all([shlex.split(part) for part in text.split("; ")])
+
+
+def blocked_clients(wire):
+    return int(re.search(rb"blocked_clients:(\d+)", wire.ask("INFO", "clients"))[1])
+
+
+def block(waiter, text, observer):
+    """Send a command, and wait until it has its place."""
+    before = blocked_clients(observer)
+    waiter.send(command(*shlex.split(text)))
+    wait_until(lambda: blocked_clients(observer) > before)
+
+
+def contents(wire):
+    """Return the elements of the key `b`."""
+    is_list = wire.ask("TYPE", "b") == b"+list\r\n"
+    return wire.ask(*("LRANGE b 0 -1" if is_list else "ZRANGE b 0 -1 WITHSCORES").split())
+
+
+def holds(endpoints):
+    with Client(endpoints, timeout=BOUND_S) as native:
+        return native.count(HELD_PREFIX)
+
+
+def compare(gateway, real_redis, scenario, connections=2):
+    """Check that a scenario with empty databases has the same result as with Redis."""
+
+    def result(port):
+        with ExitStack() as stack:
+            wires = [stack.enter_context(Wire(port)) for _ in range(connections)]
+            wait_until(lambda: not blocked_clients(wires[0]))
+            wires[0].ask("FLUSHALL")
+            return scenario(*wires)
+
+    assert result(gateway.redis_port) == result(real_redis)
+
+
+class Pops:
+    """Stops the next pop of a gateway after the cluster has applied it, until ``go`` is set."""
+
+    def __init__(self, monkeypatch):
+        self.applied = threading.Event()
+        self.go = threading.Event()
+        self.error = None
+        intercept_requests(monkeypatch, self._handle)
+
+    async def _handle(self, request):
+        reply = await request.send()
+        if "'hold'" in repr(request.fields) and not self.applied.is_set():
+            self.applied.set()
+            await asyncio.to_thread(self.go.wait, BOUND_S)
+            if self.error:
+                raise self.error
+        return reply
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.parametrize("text", COMMANDS)
+def test_replies_are_those_of_redis(gateway, real_redis, protocol, text):
+    push = COMMANDS[text]
+    script = f'EVAL "return redis.call(unpack(ARGV))" 0 {text}'
+
+    def scenario(wire, waiter):
+        waiter.ask("HELLO", protocol)
+        replies = run(waiter, text.replace(" 0", " 0.01"))
+        replies += run(waiter, f"MULTI; {text}; {push}; {text}; EXEC; FLUSHDB")
+        replies += run(waiter, f"{script}; {push}; {script}; FLUSHDB; {push}; {text}; FLUSHDB")
+        block(waiter, text, wire)
+        replies += run(wire, push)
+        return [*replies, waiter.read(), contents(wire), wire.ask("LRANGE", "c", 0, -1)]
+
+    compare(gateway, real_redis, scenario)
+
+
+def test_errors_are_those_of_redis(gateway, real_redis):
+    def scenario(wire):
+        run(wire, "SET text 1; RPUSH list 1 2 3")
+        return [(text, *run(wire, text)) for text in INVALID]
+
+    compare(gateway, real_redis, scenario, 1)
+
+
+def test_waiters_are_served_in_the_order_of_their_arrival(gateway, real_redis):
+    texts = ["BLPOP a b 0", "BZPOPMIN b 0", "BLMPOP 0 1 b LEFT COUNT 2", "BRPOP b 0", "BLPOP b 0"]
+
+    def scenario(wire, *waiters):
+        for waiter, text in zip(waiters, texts, strict=True):
+            block(waiter, text, wire)
+        wire.ask("BLPOP", "none", 0.001)  # Now the keys of the others were found empty too.
+        run(wire, "RPUSH b 1 2 3 4 5")
+        replies = [waiters[position].read() for position in (0, 2, 3, 4)]
+        run(wire, "ZADD b 1 x")
+        return [*replies, waiters[1].read()]
+
+    compare(gateway, real_redis, scenario, 1 + len(texts))
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.parametrize("ids", ["$ $", "1-1 5-0", "$ 1"])
+def test_a_read_waits_for_later_entries_of_its_streams(gateway, real_redis, protocol, ids):
+    text = f"XREAD COUNT 2 BLOCK 0 STREAMS a b {ids}"
+
+    def scenario(wire, *readers):
+        replies = run(wire, f"XADD a 1-1 f v; {text.replace('BLOCK 0', 'BLOCK 1')}")
+        replies += run(wire, f'MULTI; {text}; EXEC; EVAL "redis.call(unpack(ARGV))" 0 {text}')
+        for reader in readers:
+            reader.ask("HELLO", protocol)
+            block(reader, text, wire)
+        wire.ask("XREAD", "BLOCK", 1, "STREAMS", "a", "$")
+        run(wire, "MULTI; XADD a 2-1 f v; DEL a; LPUSH a 1; EXEC")
+        run(wire, "MULTI; XADD b 6-1 f v; XADD b 6-2 f w; XADD b 6-3 f x; EXEC")
+        return replies + [reader.read() for reader in readers]
+
+    compare(gateway, real_redis, scenario, 3)
+
+
+def test_a_move_wakes_the_next_waiter(gateway, real_redis):
+    def scenario(wire, first, second):
+        block(second, "BLMOVE b c LEFT LEFT 0", wire)
+        block(first, "BRPOPLPUSH a b 0", wire)
+        run(wire, "RPUSH a 1")
+        return first.read(), second.read(), run(wire, "KEYS *")
+
+    compare(gateway, real_redis, scenario, 3)
+
+
+@pytest.mark.parametrize(
+    "write",
+    [
+        "LPUSH b 1",
+        "SET b text; DEL b; FLUSHDB; RPUSH b 1",
+        "MULTI; RPUSH b 0; DEL b; EXEC; MULTI; RPUSH b 1; EXEC",
+        """EVAL "redis.call('rpush', 'b', 1)" 0""",
+        "RPUSH x 1; RENAME x b",
+        "RPUSH x 1; COPY x b",
+        "RPUSH x 1; LMOVE x b LEFT LEFT",
+        "SELECT 1; RPUSH b 1; MOVE b 0",
+    ],
+)
+def test_any_write_at_any_gateway_wakes_a_waiter(gateway, endpoints, wire, write):
+    with RedisGateway(endpoints) as other, other.wire() as writer, gateway.wire() as waiter:
+        block(waiter, "BLPOP a b 0", wire)
+        wire.ask("BLPOP", "none", 0.001)
+        run(writer, write)
+        assert waiter.read() == command("b", 1)
+
+
+def test_waiting_writes_nothing(endpoints, monkeypatch):
+    writes = []
+
+    async def record(request):
+        writes.extend([request.fields] * request.writes)
+        return await request.send()
+
+    intercept_requests(monkeypatch, record)
+    with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
+        texts = [re.sub(r"\b([abc])\b", r"no-\1", text).replace(" 0", " 0.01") for text in COMMANDS]
+        assert {*run(wire, "; ".join(texts))} == {NULL}
+    assert not writes
+
+
+def test_many_keys_share_few_watches(gateway, wire):
+    names = [f"{family}{number}" for family in ("job:", "j", "") for number in range(40)]
+    with ExitStack() as stack:
+        waiters = [stack.enter_context(gateway.wire()) for _ in names]
+        for waiter, name in zip(waiters, names, strict=True):
+            waiter.send(command("BLPOP", name, 0))
+        wait_until(lambda: blocked_clients(wire) == len(names))
+        wire.ask("BLPOP", "none", 0.001)
+        watches = gateway._gateway._redis._state.waiters._queues._watches
+        assert len(watches._tasks) <= key_watches.WATCHES_MAX + 1
+        for waiter, name in zip(waiters, names, strict=True):
+            wire.ask("RPUSH", name, 1)
+            assert waiter.read() == command(name, 1)
+
+
+def test_a_pipeline_keeps_its_order_around_waits(gateway, real_redis):
+    def scenario(wire, waiter):
+        text = "RPUSH a 1; BLPOP a 0; BLPOP a 0.01; INCR n; BLPOP b 0; INCR n; LPUSH a 2; BRPOP a 0"
+        waiter.send(b"".join(command(*part.split()) for part in text.split("; ")))
+        replies = [waiter.read() for _ in range(4)]
+        replies += run(wire, "GET n; RPUSH b x")
+        return replies + [waiter.read() for _ in range(4)]
+
+    compare(gateway, real_redis, scenario)
+
+
+@pytest.mark.parametrize(
+    "behind", [b"", command("SET", "x", bytes(MIB)) * 2], ids=["alone", "full"]
+)
+def test_nothing_is_popped_for_a_client_that_has_left(gateway, wire, behind):
+    with gateway.wire() as waiter:
+        block(waiter, "BLMOVE b c LEFT LEFT 0", wire)
+        waiter.socket.setblocking(False)
+        waiter.socket.send(behind[: MIB + 50_000])
+    wait_until(lambda: behind or not blocked_clients(wire))
+    wire.ask("RPUSH", "b", 1)
+    wait_until(lambda: not blocked_clients(wire))
+    assert wire.ask("KEYS", "*") == command("b")
+
+
+@pytest.mark.parametrize("text", POPS)
+def test_elements_return_to_their_place_if_the_client_leaves(endpoints, wire, monkeypatch, text):
+    run(wire, POPS[text])
+    before = contents(wire)
+    pops = Pops(monkeypatch)
+    with RedisGateway(endpoints, unconfirmed_pops="drop") as gateway:
+        with gateway.wire() as waiter:
+            waiter.send(command(*text.split()))
+            assert pops.applied.wait(BOUND_S)
+            assert contents(wire) != before
+        pops.go.set()
+        wait_until(lambda: contents(wire) == before)
+    assert not holds(endpoints)
+
+
+@pytest.mark.parametrize("reads", [False, True])
+def test_elements_are_held_until_the_socket_has_taken_their_reply(gateway, endpoints, wire, reads):
+    for number in range(12):
+        wire.ask("RPUSH", "b", bytes([number]) * MIB)
+    before = contents(wire)
+    with gateway.wire() as waiter:
+        waiter.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65_536)
+        waiter.send(command("BLMPOP", 0, 1, "b", "LEFT", "COUNT", 12))
+        assert waiter.socket.recv(1, socket.MSG_PEEK)
+        assert holds(endpoints) == 1
+        if reads:
+            assert waiter.read().endswith(before)
+    wait_until(lambda: not holds(endpoints))
+    assert contents(wire) == (b"*0\r\n" if reads else before)
+
+
+def test_a_timeout_does_not_discard_a_pop_that_was_sent(endpoints, wire, monkeypatch):
+    pops = Pops(monkeypatch)
+    wire.ask("RPUSH", "b", 1)
+    with RedisGateway(endpoints) as gateway, gateway.wire() as waiter:
+        waiter.send(command("BLPOP", "b", 0.001))
+        assert pops.applied.wait(BOUND_S)
+        assert wire.ask("BLPOP", "none", 0.01) == NULL
+        pops.go.set()
+        assert waiter.read() == command("b", 1)
+
+
+def test_a_pop_with_an_unknown_outcome_is_undone(endpoints, wire, monkeypatch):
+    pops = Pops(monkeypatch)
+    pops.error = OutcomeUnknown("the reply was lost")
+    pops.go.set()
+    wire.ask("RPUSH", "b", 1, 2)
+    with RedisGateway(endpoints) as gateway, gateway.wire() as waiter:
+        assert waiter.ask("BLPOP", "b", 0).startswith(b"-UNCERTAIN")
+        wait_until(lambda: contents(wire) == command(1, 2))
+
+
+def test_a_stop_finishes_its_pops_and_then_closes_waiters(endpoints, wire, monkeypatch):
+    pops = Pops(monkeypatch)
+    wire.ask("RPUSH", "b", 1, 2)
+    with ExitStack() as stack:
+        with RedisGateway(endpoints) as gateway, gateway.wire() as observer:
+            served, idle = (stack.enter_context(gateway.wire()) for _ in range(2))
+            block(idle, "BLPOP a 0", observer)
+            served.send(command("BLPOP", "b", 0) * 2)
+            assert pops.applied.wait(BOUND_S)
+            threading.Thread(target=lambda: idle.is_closed() and pops.go.set()).start()
+        assert served.read() == command("b", 1)
+        assert served.is_closed()
+    assert (contents(wire), holds(endpoints)) == (command(2), 0)
+
+
+def test_a_flush_drops_held_elements(endpoints, wire, monkeypatch):
+    pops = Pops(monkeypatch)
+    wire.ask("RPUSH", "b", 1)
+    with RedisGateway(endpoints) as gateway, gateway.wire() as waiter:
+        waiter.send(command("BLPOP", "b", 0))
+        assert pops.applied.wait(BOUND_S)
+        wire.ask("FLUSHDB")
+        waiter.close()
+        pops.go.set()
+    assert (wire.ask("DBSIZE"), holds(endpoints)) == (b":0\r\n", 0)
+
+
+@pytest.mark.parametrize(("mode", "left"), [("return", (1, 2)), ("drop", (2,))])
+def test_the_end_of_a_gateways_session_follows_the_setting(
+    endpoints, wire, monkeypatch, mode, left
+):
+    monkeypatch.setattr(held.HeldElements, "settle", lambda *_: None)  # as if it had died
+    wire.ask("RPUSH", "b", 1, 2)
+    with RedisGateway(endpoints, unconfirmed_pops=mode) as gateway, gateway.wire() as waiter:
+        assert waiter.ask("BLPOP", "b", 0) == command("b", 1)
+    wait_until(lambda: not holds(endpoints))
+    assert contents(wire) == command(*left)
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+def test_a_full_cache_serves_pops_and_only_other_databases_warn(tmp_path, caplog):
+    with Nodes(tmp_path, 1, durability="memory") as nodes:
+        write_settings(nodes["n1"], cache={"max_bytes": MIB, "never_evict": ["redis/15/"]})
+        nodes.start()
+        with RedisGateway(nodes.endpoints) as gateway, gateway.wire() as wire:
+            wire.ask("SELECT", 15)
+            wait_until(lambda: b"noeviction" in wire.ask("INFO", "memory"))
+            wait_until(lambda: wire.ask("RPUSH", "b", bytes(300_000), 1).startswith(b":"))
+            for size in (50_000, 1_000, 1):
+                number = 0
+                while wire.ask("SET", f"{size}-{number}", bytes(size)) == b"+OK\r\n":
+                    number += 1
+            with caplog.at_level(logging.WARNING):
+                assert wire.ask("BLPOP", "b", 0) == command("b", bytes(300_000))
+                assert "cache.never_evict" not in caplog.text
+                run(wire, "SELECT 3; BLPOP b 0.001; SELECT 4; BLPOP b 0.001")
+            assert caplog.text.count("cache.never_evict") == 1
+            assert "database 3" in caplog.text
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+@pytest.mark.parametrize("fault", ["kill", "pause"])
+def test_a_failover_neither_loses_nor_repeats_an_element(tmp_path, fault):
+    with Nodes(tmp_path) as nodes, ExitStack() as stack:
+        nodes.start()
+        gateways = [stack.enter_context(RedisGateway(nodes.endpoints)) for _ in range(2)]
+        wires = [stack.enter_context(gateway.wire()) for gateway in gateways * 3]
+        pusher, *waiters = wires
+        wait_until(lambda: run(pusher, "RPUSH a 1; DEL a") == [b":1\r\n"] * 2)
+        leader = nodes[nodes.leader()]
+        for waiter in waiters:
+            waiter.send(command("BLPOP", "a", 0) * 20)
+
+        for number in range(20 * len(waiters)):
+            assert pusher.ask("RPUSH", "a", number).startswith(b":")
+            if number == 50:
+                getattr(leader, fault)()
+
+        received = [waiter.read() for waiter in waiters for _ in range(20)]
+        assert {*received} == {command("a", number) for number in range(len(received))}
+        assert pusher.ask("EXISTS", "a") == b":0\r\n"
