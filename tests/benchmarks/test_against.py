@@ -32,5 +32,15 @@ def test_scripts_and_pipelines_are_compared_with_a_commit_and_with_incr():
     assert [*map(len, ratios)] == [2, 2, 2, 1, 1, 1]
 
 
+def test_commands_on_collections_are_compared_with_those_on_strings():
+    require_program("redis-benchmark")
+    options = ["--seconds", "0.01", "--rounds", "1", "--elements", "200"]
+
+    done = run_benchmark("collections_speed", *options)
+
+    ratios = [re.findall(r"\d\.\d+ \[", row) for row in done.stdout.splitlines()[1:]]
+    assert [*map(len, ratios)] == [0, 2, 2, 2, 2, 2, 0, 2, 2, 2]
+
+
 def test_a_commit_that_does_not_exist_is_named():
     assert "no commit 'no-such'" in run_benchmark("against", "no-such", code=1).stderr
