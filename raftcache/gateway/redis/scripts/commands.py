@@ -95,6 +95,7 @@ class Scripts:
             if (step := await self._follower(command, first.role, rights)) is None:
                 break
             steps.append(step)
+        await rights.workers.prepare()
         return await self._transactions.execute_some(steps, rights)
 
     async def _follower(
@@ -145,6 +146,7 @@ class Scripts:
                 steps.append(step_of(constant(error), []))
         role = next(command.role for command in commands if isinstance(command, ScriptCommand))
         rights = self._rights_for(role, writes=any(map(_may_write, steps)))
+        await rights.workers.prepare()
         replies = await self._transactions.execute(steps, conditions, rights)
         return NULL_ARRAY if replies is None else replies
 
@@ -183,6 +185,7 @@ class Scripts:
         if is_new:
             is_read_only = _is_read_only(source, command.row.name.endswith("_ro"))
             rights = self._rights_for(command.role, writes=not is_read_only)
+            await rights.workers.prepare()
             try:
                 async with asyncio.timeout(self._seconds):
                     error = await rights.workers.compile(source)

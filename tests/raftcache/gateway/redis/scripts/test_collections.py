@@ -7,7 +7,7 @@ import pytest
 
 from raftcache.errors import Unsupported
 from raftcache.gateway.redis.backend import Backend, has_writes
-from raftcache.gateway.redis.scripts import commits, forecast
+from raftcache.gateway.redis.scripts import commits, forecast, holds
 from raftcache.gateway.redis.scripts.steps import Answers
 from raftcache.store.collections.actions import Push
 from tests.support.effort import scaled
@@ -143,6 +143,26 @@ def test_a_script_runs_again_if_a_collection_changes_between_its_pages(wire, mon
     reply = wire.ask("EVAL", ALL, 0, "LLEN a", "LINDEX a 1500", "INCR runs")
 
     assert reply == b"*3\r\n:3001\r\n$5\r\nm1499\r\n:1\r\n"
+
+
+def test_a_script_that_only_reads_needs_no_hold_beside_a_writer(wire, monkeypatch):
+    fill(wire)
+    push = {"op": "collection", "key": b"redis/0/a", "type": "list", "action": Push([b"new"])}
+    read = Answers.read
+
+    async def push_first(answers, operations):
+        await answers._backend.execute([push])
+        return await read(answers, operations)
+
+    async def no_hold(*_):
+        pass
+
+    monkeypatch.setattr(Answers, "read", push_first)
+    monkeypatch.setattr(holds.Hold, "acquire", no_hold)
+
+    reply = wire.ask("EVAL_RO", ALL, 0, "LINDEX a 1500", "HGET h m2000", "LINDEX a 500")
+
+    assert reply == b"*3\r\n$5\r\nm1500\r\n$1\r\n1\r\n$4\r\nm500\r\n"
 
 
 def test_a_commit_returns_no_elements_and_has_only_changes(wire, monkeypatch):
