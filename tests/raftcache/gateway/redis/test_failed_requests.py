@@ -14,7 +14,7 @@ from raftcache.gateway.redis.commands.plans import Plan, ok
 from raftcache.gateway.redis.commands.table import command_of
 from raftcache.gateway.redis.connections.pipeline import Pipeline
 from raftcache.gateway.redis.replies import ReplyError
-from raftcache.gateway.redis.scripts import commits, messages, scratch
+from raftcache.gateway.redis.scripts import commits, forecast, messages, scratch
 from raftcache.gateway.redis.scripts.commands import _step_of_plan
 from raftcache.gateway.redis.scripts.sandbox import runs
 from raftcache.gateway.redis.scripts.steps import Answers
@@ -87,6 +87,7 @@ class Cluster(Backend):
     def __init__(self, before=None):
         super().__init__(None, SECONDS, SHARED.value_bytes)
         self.before, self.store = before, empty_store()
+        self.hold_count = 0
         self.transactions = commits.Transactions(self, SHARED)
         self.rights = commits.Rights(Threads(), role_writes=True, may_write=True)
 
@@ -97,6 +98,7 @@ class Cluster(Backend):
         if not self.seconds:
             raise self.too_late()
         if "hold_ms" in fields:
+            self.hold_count += bool(fields["hold_ms"])
             return {}
         operations = fields.get("ops") or fields.get("do") or [fields]
         if self.before and (results := await self.before(operations, writes)):
@@ -432,3 +434,22 @@ def test_a_script_is_stopped_if_it_lists_more_than_a_commit_can_check(monkeypatc
 
     assert listed == [[b"a", b"b", b"c"]]
     assert b"it lists more than 3 keys" in refused.text
+
+
+def test_after_a_conflict_some_runs_with_the_same_keys_begin_with_a_hold(monkeypatch):
+    monkeypatch.setattr(forecast, "HELD_RUNS", 2)
+
+    async def work(cluster):
+        async def change_first(_operations, writes):
+            if writes:
+                cluster.before = None
+                cluster.store(plan("INCR a").operations[0])
+
+        cluster.before = change_first
+        counts = []
+        for _ in range(4):
+            await cluster.script("INCR a")
+            counts.append(cluster.hold_count)
+        return counts, await cluster.script("GET a")
+
+    assert run(work)[0] == ([1, 2, 3, 3], [b"5"])

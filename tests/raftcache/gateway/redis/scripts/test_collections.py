@@ -7,7 +7,7 @@ import pytest
 
 from raftcache.errors import Unsupported
 from raftcache.gateway.redis.backend import Backend, has_writes
-from raftcache.gateway.redis.scripts import commits, forecast, holds
+from raftcache.gateway.redis.scripts import commits, holds
 from raftcache.gateway.redis.scripts.steps import Answers
 from raftcache.store.collections.actions import Push
 from tests.support.effort import scaled
@@ -236,12 +236,3 @@ def test_a_script_publishes_with_its_commit(gateway, wire):
 
         assert reply == b"*3\r\n:1\r\n:1\r\n:0\r\n"
         assert [subscriber.read()[-3:] for _ in range(2)] == [b"a\r\n", b"b\r\n"]
-
-
-def test_runs_with_a_key_of_a_conflict_begin_with_a_hold_for_some_time():
-    guesses = forecast.Forecast()
-    guesses.note_conflict([b"a"])
-
-    contended = [guesses.take_contended([b"a", b"b"]) for _ in range(forecast.HELD_RUNS + 1)]
-
-    assert contended == [[b"a"]] * forecast.HELD_RUNS + [[]]
