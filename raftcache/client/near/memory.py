@@ -370,7 +370,7 @@ class Memory:
         entry = self._entries.get(key)
         if entry is None:
             return
-        if event["kind"] == "set" and value is None:  # A collection, whose read has to fail.
+        if event.get("type"):  # A collection, whose read has to fail.
             self._remove(key)
             return
         if value is None:

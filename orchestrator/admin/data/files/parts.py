@@ -62,13 +62,12 @@ class Part(msgspec.Struct, frozen=True):
 
     def actions(self) -> list[WriteAction]:
         """Return what adds its elements to those of the earlier parts."""
-        match self.type:
-            case "list":
-                return [Push(self.members)]
-            case "set" | "hash":
-                return [Put(self.members, [*self.values])]
-            case "zset":
-                return [PutScores(self.members, [*self.values])]
+        if self.type == "list":
+            return [Push(self.members)]
+        if self.type == "zset":
+            return [PutScores(self.members, [*self.values])]
+        if self.type != "stream":
+            return [Put(self.members, [*self.values])]
         actions: list[WriteAction] = [*map(_add_entry, self.members, self.values)]
         if self.end == self.length and self.members[-1:] != [self.last_id]:
             actions += [_add_entry(self.last_id, b""), Remove([self.last_id])]
