@@ -36,6 +36,17 @@ class PlainGet(msgspec.Struct, gc=False, tag_field="op", tag="get", forbid_unkno
 
 _Plain = Annotated[list[PlainSet | PlainGet], Meta(min_length=1, max_length=BATCH_OPS_MAX)]
 _decode_plain: Final = msgspec.msgpack.Decoder(_Plain).decode
+_Keys = Annotated[list[Key], Meta(max_length=BATCH_OPS_MAX)]
+_decode_keys: Final = msgspec.msgpack.Decoder(_Keys).decode
+
+
+def plain_keys(raw: msgspec.Raw) -> list[bytes] | None:
+    """Decode a MessagePack list of valid keys as bin. Otherwise return None."""
+    try:
+        keys: list[bytes] = _decode_keys(raw)
+    except UNDECODABLE:
+        return None
+    return keys
 
 
 def plain_batch(wire: BatchWire[Any, Any], value_bytes: int) -> Batch | IdempotentBatch | None:

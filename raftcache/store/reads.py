@@ -5,10 +5,11 @@ block a server nor fill its memory.
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Final
+from operator import attrgetter
+from typing import Any, Final
 
 from ..common.progress import report_progress
-from .commands import Get, Range, RangeWithCollections, ReverseRange, Stat
+from .commands import Get, GetMany, Range, RangeWithCollections, ReverseRange, Stat
 from .context import ITEM_OVERHEAD_BYTES, ExecutionContext, Handler
 from .records import Record, Span
 from .results import (
@@ -21,12 +22,15 @@ from .results import (
     RangeResult,
     SingleResult,
     StatResult,
+    ValuesResult,
     wrong_type,
 )
 
 _UNDO_BYTES: Final = 32  # the cost of undoing one change of the history, in bytes of the budget
 
 _MISSING: Final = GetResult()
+_DEADLINE: Final = attrgetter("deadline_ms")
+_STRING_OR_MISSING: Final = frozenset({bytes, type(None)})
 
 
 def get(context: ExecutionContext, query: Get) -> SingleResult:
@@ -55,6 +59,34 @@ def get(context: ExecutionContext, query: Get) -> SingleResult:
         ttl_ms,
         record.session or None,
     )
+
+
+def get_many(context: ExecutionContext, query: GetMany) -> SingleResult:
+    """Read the values of keys, as :func:`get` would one by one."""
+    stats = context.stats
+    on_read = stats.on_read
+    keys = query.keys
+    records = [*map(context.view.get, keys)]
+    found = [*filter(None, records)]
+    stats.hits += len(found)
+    stats.misses += len(keys) - len(found)
+    if on_read is not None and (stats.reports_all_reads or any(map(_DEADLINE, found))):
+        for key, record in zip(keys, records, strict=True):
+            if record is not None and (record.deadline_ms or stats.reports_all_reads):
+                on_read(key, record)
+    values: list[Any] = [None if record is None else record.value for record in records]
+    size = ITEM_OVERHEAD_BYTES * len(found) + sum(map(len, filter(None, values)))
+    if size <= context.reply_budget and {*map(type, values)} <= _STRING_OR_MISSING:
+        return ValuesResult(values, [])
+    errors = []
+    for position, value in enumerate(values):
+        if type(value) not in _STRING_OR_MISSING:
+            errors.append((position, wrong_type(value.type)))
+        elif value is not None and not context.fits_reply(value):
+            errors.append((position, _too_large("this value")))
+    for position, _ in errors:
+        values[position] = None
+    return ValuesResult(values, errors)
 
 
 def stat(context: ExecutionContext, query: Stat) -> SingleResult:
@@ -169,6 +201,7 @@ def _too_large(what: str) -> Failure:
 
 HANDLERS: Final[Mapping[type, Handler]] = {
     Get: get,
+    GetMany: get_many,
     Stat: stat,
     Range: get_range,
     RangeWithCollections: get_range,

@@ -218,6 +218,13 @@ class Failure(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6):
     retry_after_ms: int | None = None
 
 
+class ValuesResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=26):
+    """The values of keys. None: the key is missing, or ``errors`` has its position."""
+
+    values: list[bytes | None]
+    errors: list[tuple[int, Failure]]
+
+
 class SessionResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=9):
     """A session and its remaining time to live; 0: it was closed."""
 
@@ -264,6 +271,7 @@ SingleResult: TypeAlias = (
     | MarkResult
     | ClaimResult
     | NextJobResult
+    | ValuesResult
     | TxnResult
     | SessionResult
     | ReplyNotKept

@@ -9,8 +9,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import ContextVar
 from typing import Any, Final, TypeAlias, TypeVar
 
-from ...errors import RequestError
-from .commands.error_replies import is_unavailable
+from ...errors import InternalError, NoLeader, NotLeader, Overloaded, RequestError, Unreachable
 from .replies import ReplyError
 
 PAUSE_SECONDS: Final = 0.05
@@ -42,6 +41,15 @@ CALLERS: Final[ContextVar[Callers]] = ContextVar("callers", default=())
 def any_stays(callers: Callers) -> bool:
     """Return whether one of them is still connected."""
     return not all(caller.departure.done() for caller in callers)
+
+
+def is_unavailable(error: RequestError | ReplyError, *, writes: bool) -> bool:
+    """Return whether a command has done nothing, only because the cluster has not answered."""
+    if isinstance(error, ReplyError):
+        return error.text.startswith(b"UNAVAILABLE")
+    if error.applied == "no":
+        return isinstance(error, NoLeader | NotLeader | Overloaded | Unreachable)
+    return not writes and not isinstance(error, InternalError)
 
 
 class Outage:

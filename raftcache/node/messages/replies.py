@@ -10,7 +10,7 @@ from typing import Any
 from ...protocol.peer import Answer
 from ...protocol.refusals import Refused
 from ...protocol.replies import ReplyHeader, encode_error, encode_refused, encode_reply
-from ...store.results import BatchResult, Failure, Result, TxnResult, WatchResult
+from ...store.results import BatchResult, Failure, Result, TxnResult, ValuesResult, WatchResult
 from ..monitoring.histograms import FORWARDED, OK, NodeMetrics, Reply
 from .outbox import Outbox
 from .pending import ClientOrigin, Origin, Pending
@@ -58,6 +58,8 @@ class ReplySender:
             code = result.error
         elif type(result) is BatchResult or type(result) is TxnResult:
             self.metrics.on_batch(result.results, is_mutation=pending.request.is_mutation)
+        elif type(result) is ValuesResult:
+            self.metrics.batched.reads += len(result.values)
         reply = encode_reply(pending.request, self.header, result, age_ms=age_ms)
         self._answered.append((pending, code, reply, result))
         self.raw(pending.origin, reply)

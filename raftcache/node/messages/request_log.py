@@ -20,14 +20,18 @@ from ...store.commands import (
     READS,
     Batch,
     Compare,
+    CompareSize,
     Copy,
     Fenced,
+    Get,
+    GetMany,
     Group,
     IdempotentBatch,
     IdempotentCommand,
     ReverseRange,
     Txn,
 )
+from ...store.results import BatchResult, GetResult, ValuesResult
 from .pending import ClientOrigin, Pending
 
 SLOW_OF_KIND: Final = 16
@@ -128,7 +132,7 @@ class RequestLog:
             if result is not None:
                 for op, _ in _executed(pending.request.command or pending.request.query, result):
                     if hasattr(op, "key"):
-                        is_read = type(op) in READS or type(op) in (Compare, Copy)
+                        is_read = type(op) in READS or type(op) in (Compare, CompareSize, Copy)
                         (read if is_read else written).append(op.key)
                     if hasattr(op, "target"):
                         written.append(op.target)
@@ -178,6 +182,8 @@ def _connection_of(pending: Pending) -> tuple[int, bytes]:
 
 
 def _unwrapped(command: Any) -> Any:
+    if type(command) is GetMany:
+        return Batch(tuple(map(Get, command.keys)))
     while type(command) in (IdempotentCommand, Fenced):
         command = command.op
     return command.range if type(command) is ReverseRange else command
@@ -194,6 +200,8 @@ def _parts(command: Any, result: Any) -> tuple[Any, ...]:
 def _executed(command: Any, result: Any) -> Iterator[tuple[Any, Any]]:
     """Yield each single operation of a request with its result; None: that is unknown."""
     command = _unwrapped(command)
+    if type(result) is ValuesResult:
+        result = BatchResult([GetResult(value=value) for value in result.values])
     if type(command) not in _SEQUENCES:
         yield command, result
         return

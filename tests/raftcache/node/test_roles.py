@@ -15,7 +15,7 @@ from tests.support.simulated_nodes import elected
 
 READING = {"get", "stat", "range", "next_job", "watch", "ping", "status", "members", "hash"}
 READING |= {"redis_cursor", "redis_script", "redis_list", "redis_restore", "inspect"}
-READING |= {"collection_read"}
+READING |= {"collection_read", "get_many"}
 WRITING = {"set", "delete", "delete_range", "incr", "expire", "batch", "txn", "group"}
 WRITING |= {
     "incr_float",

@@ -7,18 +7,12 @@ Clients repeat a command after ``LOADING``, ``TRYAGAIN``, ``MASTERDOWN``, ``CLUS
 from typing import Final
 
 from .... import errors
+from ..callers import is_unavailable
 from ..replies import ReplyError
 
 WRONG_TYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
 _OUT_OF_MEMORY: Final = "OOM command not allowed when used memory > 'maxmemory'."
-_NO_MAJORITY: Final = (errors.NoLeader, errors.NotLeader, errors.Overloaded, errors.Unreachable)
-
-
-def is_unavailable(error: errors.RequestError | ReplyError, *, writes: bool) -> bool:
-    """Return whether a command has done nothing, only because the cluster has not answered."""
-    reply = error if isinstance(error, ReplyError) else reply_of(error, writes=writes)
-    return reply.text.startswith(b"UNAVAILABLE")
 
 
 def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
@@ -36,7 +30,7 @@ def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
         return ReplyError(_OUT_OF_MEMORY)
     if isinstance(error, errors.InternalError):
         return ReplyError(f"ERR nothing was changed, because of an internal error ({error})")
-    if error.applied != "no" or isinstance(error, _NO_MAJORITY):
+    if is_unavailable(error, writes=writes):
         outcome = "the write was not applied" if writes else "nothing was read"
         return ReplyError(
             f"UNAVAILABLE no majority of the nodes answered in time, and {outcome}: try again"

@@ -2,7 +2,7 @@
 
 A read that finds no room in its reply is repeated, which is wrong once a later write was applied.
 So the values are measured first. The commands whose values are small then run in one request, on
-condition that nobody has changed these values meanwhile.
+condition that these values have hardly grown meanwhile.
 """
 
 from collections.abc import Iterable, Iterator
@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from ....client.raw import Fields, error_of
-from ....errors import RequestError, Unreachable
+from ....errors import BadRequest, RequestError, Unreachable, Unsupported
 from ....store.collections.actions import Count, LookUp, Sample
 from ..backend import BYTES_MAX, OPERATIONS_MAX, PARTIAL_REFUSALS, Backend, Lane, Outcome
 from ..batches import is_pop
@@ -23,6 +23,7 @@ ELEMENT_BYTES_MAX: Final = 8 * 1024 * 1024
 """The elements that one commit may return: half of what the nodes allow."""
 
 _NUMBER_BYTES: Final = 24
+_GROWTH_BYTES: Final = 1_024
 _ELEMENT_BYTES: Final = 32
 """What a result may need for an element besides its bytes."""
 _KEEP_SIZE: Final = frozenset(
@@ -64,17 +65,24 @@ async def execute(backend: Backend, plans: list[Plan], least: int) -> tuple[int,
     plans, result_bytes = _fitting(plans, {key: _size_of(stat) for key, stat in found.items()})
     if len(plans) <= least:
         return 0, []
-    unchanged = [
-        condition(key, "mod_rev", found[key].get("mod_rev") or 0) for key in _read_keys(plans)
+    keys = _read_keys(plans)
+    small = [
+        {"key": key, "field": "size", "cmp": "<", "to": _grown(found[key]) + 1} for key in keys
     ]
-    outcome = await _commit(backend, plans, unchanged, result_bytes)
-    return (0, []) if outcome is None else (len(plans), outcome)
+    outcome = await _commit(backend, plans, small, result_bytes)
+    if small and isinstance(outcome, BadRequest | Unsupported):
+        # Compatibility with 0.2.0: its nodes cannot compare sizes.
+        unchanged = [condition(key, "mod_rev", found[key].get("mod_rev") or 0) for key in keys]
+        outcome = await _commit(backend, plans, unchanged, result_bytes)
+    if outcome is None or isinstance(outcome, PARTIAL_REFUSALS):
+        return 0, []
+    return len(plans), outcome
 
 
 async def _commit(
     backend: Backend, plans: list[Plan], conditions: list[Fields], result_bytes: int
 ) -> Outcome | None:
-    """Execute plans if the conditions hold. None: they do not, or the request was refused."""
+    """Execute plans if the conditions hold. None: they do not."""
     operations = [operation for plan in plans for operation in plan.operations]
     group = {"op": "group", "compare": conditions, "do": operations}
     # It counts as full with the most results, so that merged requests keep that limit too.
@@ -85,14 +93,22 @@ async def _commit(
         [result] = outcome
         if result["ok"]:
             return result["results"] if result["succeeded"] else None
-        outcome = error_of(result)
-    return None if isinstance(outcome, PARTIAL_REFUSALS) else outcome
+        return error_of(result)
+    return outcome
+
+
+def _grown(stat: Fields) -> int:
+    """Return the size that other clients may give a key before the commit."""
+    size: int = stat.get("size") or 0
+    return size + size // 4 + (_GROWTH_BYTES if stat.get("type") else _NUMBER_BYTES)
 
 
 def _size_of(stat: Fields) -> int:
-    """Return a bound for what reading all of a key returns."""
-    size: int = stat.get("size") or 0
-    length: int = stat.get("length") or 0
+    """Return a bound for what reading all of a key returns. An element has at least a byte."""
+    size = _grown(stat)
+    if not stat.get("type"):
+        return size
+    length: int = stat["length"] + size - stat["size"]
     return size + _ELEMENT_BYTES * length
 
 

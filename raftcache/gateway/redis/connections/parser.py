@@ -66,8 +66,10 @@ def short_command(data: bytes) -> list[bytes] | None:
 def _short_commands(data: bytes) -> tuple[list[list[bytes]], int]:
     """Return the short arrays with which the input begins, and their length in bytes."""
     lines = data.split(b"\r\n")
+    if commands := _equally_long(lines):
+        rest = lines[len(commands) * (2 * len(commands[0]) + 1) :]
+        return commands, len(data) - len(b"\r\n".join(rest))
     headers = [*map(_HEADERS.get, map(len, lines))]
-    commands = []
     last = len(lines) - 1  # It is incomplete.
     start = 0
     while (count := _LINES.get(lines[start])) and (end := start + count - 1) <= last:
@@ -77,6 +79,23 @@ def _short_commands(data: bytes) -> tuple[list[list[bytes]], int]:
         commands.append(lines[start + 2 : end : 2])
         start = end
     return commands, sum(map(len, lines[:start])) + 2 * start
+
+
+def _equally_long(lines: list[bytes]) -> list[list[bytes]]:
+    """Return the complete commands if all are short arrays with the same number of arguments.
+
+    That is common, and then they can be checked in columns.
+    """
+    step = _LINES.get(lines[0], 2) - 1
+    end = (len(lines) - 1) // step * step
+    starts = lines[:end:step]
+    if step == 1 or starts.count(lines[0]) != len(starts):
+        return []
+    columns = [lines[first:end:step] for first in range(2, step, 2)]
+    for number, column in enumerate(columns):
+        if lines[2 * number + 1 : end : step] != [*map(_HEADERS.get, map(len, column))]:
+            return []
+    return [*map(list, zip(*columns, strict=True))]
 
 
 class Parser:

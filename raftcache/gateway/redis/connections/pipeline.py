@@ -8,8 +8,8 @@ between them.
 import logging
 from collections import deque
 from collections.abc import Coroutine
-from itertools import islice
-from operator import methodcaller
+from itertools import chain, islice
+from operator import attrgetter, itemgetter, methodcaller
 from typing import Any, Final, Protocol, TypeAlias
 
 import msgspec
@@ -43,6 +43,12 @@ QueuedCommand: TypeAlias = Plan | ScriptCommand | Waiting
 _SKIPPED: Final = Unreachable("it was not sent, because an earlier command got no answer")
 _DEFECT: Final = "ERR an error in the gateway: see its log; a write may have taken effect"
 _IS_OK: Final = methodcaller("get", "ok")
+_NAME: Final = itemgetter("op")
+_OPERATIONS: Final = attrgetter("operations")
+_COMMON_NAMES: Final = {
+    lane: {name for name, own in COMMON_LANES.items() if own is lane}
+    for lane in COMMON_LANES.values()
+}
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 _log = logging.getLogger("raftcache.gateway")
@@ -159,20 +165,21 @@ class Pipeline:
 
     def _of_lane(self, lane: Lane) -> tuple[list[Plan], list[Fields]]:
         """Return the first plans that can share a request in this lane, and their operations."""
+        steps: Any = self.steps
+        if lane in _COMMON_NAMES and {*map(type, steps)} == {Plan}:  # Mostly, all of them can.
+            operations = [*chain.from_iterable(map(_OPERATIONS, steps))]
+            names = _COMMON_NAMES[lane]
+            if len(operations) <= BATCH_OPS_MAX and names.issuperset(map(_NAME, operations)):
+                return [*steps], operations
         plans: list[Plan] = []
-        operations: list[Fields] = []
+        operations = []
         room = BATCH_OPS_MAX
         for step in self.steps:
             if type(step) is not Plan:
                 break
             own = step.operations
-            if len(own) == 1 and COMMON_LANES.get(own[0]["op"]) is lane:
-                room -= 1
-            elif not own or _can_join(own, lane):
-                room -= len(own)
-            else:
-                break
-            if room < 0 and plans:
+            room -= len(own)
+            if (own and not _can_join(own, lane)) or (room < 0 and plans):
                 break
             plans.append(step)
             operations += own

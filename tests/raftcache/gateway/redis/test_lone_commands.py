@@ -94,3 +94,23 @@ def test_a_failure_is_delivered_once_and_counted_if_it_is_an_outage(error, outag
         return [type(event) for event in events], backend.outages
 
     assert asyncio.run(main()) == ([error], outages)
+
+
+def test_nodes_of_an_earlier_release_get_batches_and_conditions_on_revisions(node, wire):
+    def refuse_newer(request):
+        if request["op"] == "get_many":
+            message = "unknown `op` `get_many`"
+        elif "'size'" in repr(request):
+            message = "`compare[0]`: Invalid enum value 'size'"
+        else:
+            return None
+        return {"ok": False, "error": "bad_request", "message": message, "applied": "no"}
+
+    node.store.refuse = refuse_newer
+    for _ in range(3):
+        assert wire.ask_all([["GET", "a"], ["GET", "b"]]) == [b"$4\r\ntext\r\n", b"$-1\r\n"]
+    replies = wire.ask_all([["INCR", "n"], ["GET", "n"]] * 20)
+
+    assert replies[-1] == b"$2\r\n20\r\n"
+    assert "get_many" in node.store.ops()
+    assert len({request["seq"] for request in node.requests if "seq" in request}) < 10

@@ -7,6 +7,7 @@ import pytest
 
 from raftcache import errors
 from raftcache.gateway.redis.connections import connection, mixed, pipeline
+from raftcache.gateway.redis.majority import Majority
 from tests.support.redis_gateway import Wire, command, intercept_requests
 
 MIB = 1024 * 1024
@@ -137,3 +138,46 @@ def test_commands_share_commits_again_after_a_large_value(wire, commits):
 
     assert replies[-1] == b"$2\r\n53\r\n"
     assert len(commits) <= 15
+
+
+def test_a_busy_key_between_writes_leaves_one_commit(wire, commits, monkeypatch):
+    commit = mixed._commit
+
+    async def write_first(backend, *arguments):
+        await backend.execute([{"op": "set", "key": b"redis/0/busy", "value": b"other"}])
+        return await commit(backend, *arguments)
+
+    monkeypatch.setattr(mixed, "_commit", write_first)
+
+    replies = wire.ask_all([["INCR", "n"], ["GET", "busy"]] * 50)
+
+    assert replies[-2:] == [b":50\r\n", b"$5\r\nother\r\n"]
+    assert len(commits) <= 6
+
+
+def test_large_collections_are_read_between_writes(wire):
+    element = bytes(MIB)
+    wire.ask_all([["RPUSH", "a", element]] * 3)
+
+    replies = wire.ask_all([["INCR", "n"], ["LRANGE", "a", 0, -1]] * 7 + [["DEL", "a"]])
+
+    assert {*replies[1::2]} == {b"*3\r\n" + b"$%d\r\n%b\r\n" % (MIB, element) * 3}
+
+
+@pytest.mark.parametrize("words", [["PING"], ["INFO"], ["SCAN", 0]], ids=lambda words: words[0])
+def test_a_command_that_is_skipped_in_an_outage_aborts_its_transaction(wire, monkeypatch, words):
+    failures = [errors.NoLeader("none")]
+
+    async def fail_once(request):
+        if failures and request.op == "get":
+            raise failures.pop()
+        return await request.send()
+
+    intercept_requests(monkeypatch, fail_once)
+    monkeypatch.setattr(Majority, "has_just_answered", False)
+
+    replies = wire.ask_all([["GET", "a"], ["MULTI"], ["SET", "a", 1], words])
+
+    assert replies[-1].startswith(b"-UNAVAILABLE")
+    assert wire.ask("EXEC").startswith(b"-EXECABORT")
+    assert wire.ask("EXISTS", "a") == b":0\r\n"
