@@ -53,7 +53,8 @@ class Watch:
         except RequestError:
             await asyncio.sleep(RETRY_SECONDS)  # The caller will try again.
             raise
-        former, self._cluster_id = self._cluster_id, reply["cluster_id"]
+        former = self._cluster_id
+        self._cluster_id = reply.get("cluster_id", "")
         if former and former != self._cluster_id:
             raise Compacted("a new cluster has replaced the one that was watched", oldest=1)
         return reply

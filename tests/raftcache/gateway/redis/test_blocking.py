@@ -7,11 +7,13 @@ import shlex
 import socket
 import threading
 from contextlib import ExitStack
+from types import SimpleNamespace
 
 import pytest
 
 from raftcache import Client
 from raftcache.errors import OutcomeUnknown
+from raftcache.gateway import app
 from raftcache.gateway.redis.blocking import held, key_watches
 from raftcache.operations import HELD_PREFIX
 from tests.support.nodes import Nodes, write_settings
@@ -277,6 +279,35 @@ def test_elements_are_held_until_the_socket_has_taken_their_reply(gateway, endpo
     assert contents(wire) == (b"*0\r\n" if reads else before)
 
 
+def test_new_members_leave_an_element_held_and_waiters_waiting(endpoints, wire, monkeypatch):
+    waits = threading.Event()
+    await_settled = held.HeldElements.await_settled
+
+    async def record(self):
+        waits.set()
+        await await_settled(self)
+
+    async def at_once(_seconds):
+        pass
+
+    monkeypatch.setattr(held.HeldElements, "await_settled", record)
+    monkeypatch.setattr(app, "asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": at_once}))
+    pops = Pops(monkeypatch)
+    wire.ask("RPUSH", "b", 1)
+    with RedisGateway(endpoints) as gateway, gateway.wire() as waiter:
+        waiter.send(command("BLPOP", "b", 0) * 2)
+        assert pops.applied.wait(BOUND_S)
+        gateway.use_nodes(endpoints)
+        assert waits.wait(BOUND_S)
+        assert holds(endpoints) == 1
+        pops.go.set()
+        assert waiter.read() == command("b", 1)
+        wait_until(lambda: not gateway._gateway._retiring)
+        wire.ask("RPUSH", "b", 2)
+        assert waiter.read() == command("b", 2)
+    assert (wire.ask("DBSIZE"), holds(endpoints)) == (b":0\r\n", 0)
+
+
 def test_a_timeout_does_not_discard_a_pop_that_was_sent(endpoints, wire, monkeypatch):
     pops = Pops(monkeypatch)
     wire.ask("RPUSH", "b", 1)
@@ -329,7 +360,8 @@ def test_a_flush_drops_held_elements(endpoints, wire, monkeypatch):
 def test_the_end_of_a_gateways_session_follows_the_setting(
     endpoints, wire, monkeypatch, mode, left
 ):
-    monkeypatch.setattr(held.HeldElements, "settle", lambda *_: None)  # as if it had died
+    # As if the gateway had died, it leaves the hold as it is.
+    monkeypatch.setattr(held.HeldElements, "settle", lambda self, number, _: self.forget(number))
     wire.ask("RPUSH", "b", 1, 2)
     with RedisGateway(endpoints, unconfirmed_pops=mode) as gateway, gateway.wire() as waiter:
         assert waiter.ask("BLPOP", "b", 0) == command("b", 1)
@@ -381,3 +413,35 @@ def test_a_failover_neither_loses_nor_repeats_an_element(tmp_path, fault):
         received = [waiter.read() for waiter in waiters for _ in range(20)]
         assert {*received} == {command("a", number) for number in range(len(received))}
         assert pusher.ask("EXISTS", "a") == b":0\r\n"
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+def test_waiters_and_subscribers_of_a_database_for_jobs_outlast_an_outage(tmp_path):
+    with Nodes(tmp_path, 1) as nodes, ExitStack() as stack:
+        write_settings(nodes["n1"], cache={"never_evict": ["redis/15/"]})
+        nodes.start()
+        gateway = stack.enter_context(RedisGateway(nodes.endpoints, timeout_ms=4_000))
+        wires = [stack.enter_context(gateway.wire()) for _ in range(8)]
+        pusher, early, late, gone, subscriber, *others = wires
+        for wire in wires[: -len(others)]:
+            wire.ask("SELECT", 15)
+        wait_until(lambda: b"noeviction" in pusher.ask("INFO", "memory"))
+        block(early, "BLPOP a 0", pusher)
+
+        nodes.kill()
+        late.send(command("BLPOP", "b", 0))
+        gone.send(command("BLMOVE", "b", "c", "LEFT", "LEFT", 0))
+        subscriber.send(command("SUBSCRIBE", "news"))
+        texts = ("BLPOP a 0", "SUBSCRIBE news", "XREAD BLOCK 0 STREAMS a $")
+        for other, text in zip(others, texts, strict=True):
+            other.send(command(*text.split()))
+        assert all(other.read().startswith(b"-UNAVAILABLE") for other in others)
+        gone.close()
+        nodes.start()
+
+        assert b"subscribe" in subscriber.read()
+        run(pusher, "RPUSH a 1; RPUSH b 2 3; PUBLISH news 4")
+        assert (early.read(), late.read()) == (command("a", 1), command("b", 2))
+        assert subscriber.read() == command("message", "news", 4)
+        assert contents(pusher) == command(3)
