@@ -43,7 +43,8 @@ Aggregate: TypeAlias = Callable[[float, float], float]
 
 _EVERYTHING: Final = Slice(Members())
 _FIRST_PART: Final = 128
-"""Parts grow from this size, so that a count with a limit reads little."""
+"""It is small, so that a count with a limit reads little."""
+_LARGEST_PART: Final = 100_000
 _MEMBERS_PER_LOOKUP: Final = 8
 """Reading this many members in order costs about as much as looking one up."""
 
@@ -56,8 +57,6 @@ class _Source:
         self._execute = execute
         self._key = key
         self._kind = kind
-        self._looked_up = 0
-        self._whole: Scored | None = None
         result = self._read(Count())
         if result["collection_type"] not in (None, "set", "zset"):
             raise ReplyError(WRONG_TYPE)
@@ -67,12 +66,12 @@ class _Source:
         result: Fields = self._execute(reading(self._key, self._kind, action, itemgetter(0)))
         return result
 
-    def parts(self, action: Slice = _EVERYTHING) -> Iterator[Scored]:
-        """Yield the selected members."""
+    def parts(self, action: Slice = _EVERYTHING, first: int = _FIRST_PART) -> Iterator[Scored]:
+        """Yield the selected members, in parts that grow from the size ``first``."""
         done = 0
         wanted = self.length if action.limit is None else min(self.length, action.limit)
         while done < wanted:
-            limit = min(wanted - done, ELEMENTS_MAX, _FIRST_PART + done)
+            limit = min(wanted - done, _LARGEST_PART, first + done)
             result = self._read(replace(action, offset=action.offset + done, limit=limit))
             if not (members := result.get("members")):
                 return
@@ -80,17 +79,21 @@ class _Source:
             done += len(members)
 
     def covering(self, candidates: Scored) -> Scored:
-        """Return those of the candidates that are members, and perhaps other members."""
-        self._looked_up += len(candidates)
-        if self._whole is None and self.length <= _MEMBERS_PER_LOOKUP * self._looked_up:
-            self._whole = _joined(self.parts())
-        if self._whole is not None:
-            return self._whole
-        if not candidates:
+        """Return those of the candidates that are members, and perhaps other members.
+
+        The candidates are in order. If few members lie between them, all of these are read.
+        """
+        if not (candidates and self.length):
             return {}
-        result = self._read(LookUp([*candidates]))
+        between = Members(next(iter(candidates)), next(reversed(candidates)))
+        if self._read(Count(between))["count"] <= _MEMBERS_PER_LOOKUP * len(candidates):
+            return _joined(self.parts(Slice(between), _LARGEST_PART))
+        return _joined(map(self._look_up, _within_limit([*candidates])))
+
+    def _look_up(self, members: list[bytes]) -> Scored:
+        result = self._read(LookUp(members))
         scores = result.get("scores") or [None if v is None else 1.0 for v in result["values"]]
-        found = zip(candidates, scores, strict=True)
+        found = zip(members, scores, strict=True)
         return {member: number for member, number in found if number is not None}
 
     def weighted(self, part: Scored) -> Scored:
@@ -119,8 +122,9 @@ def _union(sources: Sequence[_Source], aggregate: Aggregate) -> Iterator[Scored]
     union: Scored = {}
     for source in _by_length(sources):
         for part in map(source.weighted, source.parts()):
-            common = part.keys() & union.keys()
-            union |= part | {member: aggregate(union[member], part[member]) for member in common}
+            for member in part.keys() & union.keys():
+                part[member] = aggregate(union[member], part[member])
+            union |= part
     yield union
 
 
@@ -153,6 +157,12 @@ def _joined(parts: Iterator[Scored]) -> Scored:
     return joined
 
 
+def _within_limit(members: list[bytes]) -> Iterator[list[bytes]]:
+    """Yield as many members at a time as one action can name."""
+    for start in range(0, len(members), ELEMENTS_MAX):
+        yield members[start : start + ELEMENTS_MAX]
+
+
 def _cardinality(sources: Sequence[_Source], limit: int) -> int:
     """Count the members of an intersection, up to a limit unless that is 0."""
     total = 0
@@ -166,9 +176,7 @@ def _cardinality(sources: Sequence[_Source], limit: int) -> int:
 def _store(execute: Execute, key: bytes, kind: CollectionType, result: Scored) -> int:
     """Replace a key of any type, and return the number of its members."""
     execute(Plan([{"op": "delete", "key": key}], ok))
-    ordered = sorted(result)
-    for start in range(0, len(ordered), ELEMENTS_MAX):
-        part = ordered[start : start + ELEMENTS_MAX]
+    for part in _within_limit(sorted(result)):
         action = Put(part) if kind == "set" else PutScores(part, [*map(result.__getitem__, part)])
         execute(writing(key, kind, action, count))
     return len(result)
