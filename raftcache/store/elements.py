@@ -92,7 +92,8 @@ def _handler(function: Handler) -> Handler:
 
 
 def _read(context: ExecutionContext, query: CollectionRead) -> SingleResult:
-    if context.keyspace.command_version < CollectionRead.since:
+    # A new cluster has version 1 for a moment, in which a missing key is the true answer.
+    if 1 < context.keyspace.command_version < CollectionRead.since:
         return _UNSUPPORTED
     reader = query.reader if context.is_query else None
     collection, mod_rev = _collection_to_read(context, query, reader)

@@ -196,6 +196,8 @@ def test_an_element_is_limited_like_a_string():
 
 def test_collections_need_version_7():
     machine = StateMachine()
+    assert Store(machine)(read(b"k"))["length"] == 0
+
     at(machine, 1, RaiseVersion(6))
 
     assert Store(machine)(read(b"k"))["error"] == "unsupported"
