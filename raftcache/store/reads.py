@@ -19,6 +19,7 @@ from .results import (
     GetResult,
     Item,
     ItemWithLifetime,
+    MixedRangeResult,
     RangeResult,
     SingleResult,
     StatResult,
@@ -133,7 +134,9 @@ def get_range(context: ExecutionContext, query: Range, *, reverse: bool = False)
     if query.count_only:
         return RangeResult([], view.count(span, differs), False, at_rev)
     items, more = _page(context, query, view.scan(span, differs, reverse=reverse))
-    return RangeResult(items, len(items), more, at_rev)
+    is_mixed = not context.is_query and CollectionItem in map(type, items)
+    kind: type[RangeResult] = MixedRangeResult if is_mixed else RangeResult
+    return kind(items, len(items), more, at_rev)
 
 
 def get_reverse_range(context: ExecutionContext, query: ReverseRange) -> SingleResult:
@@ -173,7 +176,7 @@ def _page(
         used += size
         if value is None and skips_collections:
             report_progress()
-        elif (record.deadline_ms or record.session or type(stored) is not bytes) and is_query:
+        elif type(stored) is not bytes or ((record.deadline_ms or record.session) and is_query):
             items.append(_detailed_item(key, value, record, context.now_ms))
         else:
             items.append(Item(key, value, record.mod_rev, record.create_rev, record.key_version))

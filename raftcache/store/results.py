@@ -79,12 +79,17 @@ class ItemWithLifetime(Item, frozen=True):
     session: int | None
 
 
-class CollectionItem(ItemWithLifetime, frozen=True):
-    """A key with a collection, its number of elements and its memory. Only queries return it."""
+class CollectionItem(Item, frozen=True):
+    """A key with a collection, its number of elements and its memory.
 
-    type: CollectionType
-    length: int
-    size: int
+    ``type`` is None if it stands for a string, after a :class:`MixedRangeResult` was decoded.
+    """
+
+    ttl_ms: int | None = None
+    session: int | None = None
+    type: CollectionType | None = None
+    length: int = 0
+    size: int = 0
 
 
 class RangeResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=5):
@@ -98,6 +103,12 @@ class RangeResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=5)
     count: int
     more: bool
     at_rev: int
+
+
+class MixedRangeResult(RangeResult, frozen=True, tag=25):
+    """A page with collections in the result of a command. Its items keep their type if saved."""
+
+    items: list[CollectionItem]  # type: ignore[assignment]
 
 
 class ExpireResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=8):
@@ -259,6 +270,7 @@ SingleResult: TypeAlias = (
     | DeleteResult
     | IncrResult
     | RangeResult
+    | MixedRangeResult
     | ExpireResult
     | DeleteRangeResult
     | IncrFloatResult

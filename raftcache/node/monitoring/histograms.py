@@ -16,7 +16,14 @@ from ...operations import BACKGROUND_OPS, OPERATIONS
 from ...raft.messages import AppendEntries, AppendEntriesResponse, Message
 from ...raft.types import ServerId
 from ...status import Batched, Metrics, Resources
-from ...store.results import GetResult, RangeResult, SingleResult, StatResult
+from ...store.results import (
+    CollectionStatResult,
+    GetResult,
+    MixedRangeResult,
+    RangeResult,
+    SingleResult,
+    StatResult,
+)
 
 OK = "ok"
 FORWARDED = "forwarded"
@@ -25,6 +32,7 @@ FORWARDED = "forwarded"
 
 Reply: TypeAlias = tuple[str, str, int]
 """Operation, result, and when the request arrived, in milliseconds."""
+_OF_READS = (GetResult, RangeResult, MixedRangeResult, StatResult, CollectionStatResult)
 _SLOW_SECONDS: Final = SLOW_MS / 1_000
 _MEASURED_OPS: Final = OPERATIONS.keys() - BACKGROUND_OPS
 
@@ -75,7 +83,7 @@ class NodeMetrics:
         reads = len(results)
         if is_mutation:
             kinds = [*map(type, results)]
-            reads = sum(map(kinds.count, (GetResult, RangeResult, StatResult)))
+            reads = sum(map(kinds.count, _OF_READS))
         self.batched.reads += reads
         self.batched.writes += len(results) - reads
 

@@ -24,7 +24,7 @@ MEMORY_BUGS = (
         "thesis §6.3: what was answered is part of the state",
         Edit(
             "raftcache.store.snapshots.sessions:SessionLoader._answers_of",
-            "self._sessions.add_answer(session, seq, digest, answer)",
+            "self._sessions.add_answer(session, seq, digest, answer, size)",
             "pass",
         ),
         *_UNCHECKED,

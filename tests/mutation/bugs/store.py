@@ -47,11 +47,11 @@ STORE_BUGS = (
         "a batch's operations run in order",
         Edit(
             "raftcache.store.transactions:execute_batch",
-            "return BatchResult([handlers[type(op)](context, op) for op in with_progress(ops)])",
+            "results = [context.handlers[type(op)](context, op) for op in with_progress(ops)]",
             "order = range(len(ops))\n"
             "order = sorted(order, key=lambda at: type(ops[at]).__name__ != 'Get')\n"
             "done = {at: handlers[type(ops[at])](context, ops[at]) for at in order}\n"
-            "return BatchResult([done[at] for at in range(len(ops))])",
+            "results = [done[at] for at in range(len(ops))]",
         ),
     ),
     bug(

@@ -175,6 +175,7 @@ def test_a_quiet_write_returns_no_elements(store):
         push(b"k", b"a", others=[b"t"]),
         pop(b"k", others=[b""]),
         push(b"redis/held/1", b"a"),
+        {"op": "txn", "then": [pop(b"k", hold=b"redis/held/1")], "session": 1, "seq": 1},
         pop(b"k", target=b"redis/held/1"),
         pop(b"k", others=[b"redis/held/1"]),
         pop(b"k", hold=b"redis/held/1"),
@@ -212,6 +213,16 @@ def test_a_page_with_values_has_collections_only_on_request(store):
     assert listed() == listed(limit=1) == both[1:]
     assert listed(keys_only=True) == listed(collections=True) == both
     assert store(op="range", prefix=b"", count_only=True)["count"] == 2
+
+
+def test_a_page_in_a_write_has_the_types_also_when_it_is_repeated(store):
+    page = {"op": "range", "prefix": b"", "keys_only": True}
+    request = {"op": "txn", "then": [page], "session": store.open_session(), "seq": 1}
+
+    first, again = store(request), store(request)
+
+    assert first == again
+    assert first["results"][0]["items"] == store(page)["items"]
 
 
 def test_a_page_that_announces_more_is_never_empty():
