@@ -7,6 +7,7 @@ from orchestrator.verification.simulation.run import SWARM
 
 from .bug import Bug
 from .bugs.bounds import BOUND_BUGS
+from .bugs.collections import COLLECTION_BUGS
 from .bugs.conditions import CONDITION_BUGS
 from .bugs.detection import DETECTION_BUGS
 from .bugs.elections import ELECTION_BUGS
@@ -21,6 +22,7 @@ from .bugs.node import NODE_BUGS
 from .bugs.reads import READ_BUGS
 from .bugs.replication import REPLICATION_BUGS
 from .bugs.retries import RETRY_BUGS
+from .bugs.scripts import SCRIPT_BUGS
 from .bugs.sessions import SESSION_BUGS
 from .bugs.simulator import SIMULATOR_BUGS
 from .bugs.storage import STORAGE_BUGS
@@ -52,6 +54,8 @@ BUGS: Sequence[Bug] = (
     *_in("sessions", SESSION_BUGS),
     *_in("sessions", CONDITION_BUGS),
     *_in("jobs", JOB_BUGS),
+    *_in("scripts", SCRIPT_BUGS),
+    *_in("collections", COLLECTION_BUGS),
     *_in("watch", WATCH_BUGS),
     *_in("overload", RETRY_BUGS),
     *_in("bounded", BOUND_BUGS),

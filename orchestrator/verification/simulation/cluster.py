@@ -26,7 +26,7 @@ from .world.network import Network
 from .world.process import Killed, Process
 from .world.scheduler import Scheduler, Trace
 
-FRESH_READS = ("get", "range")
+FRESH_READS = ("get", "range", "collection_read")
 """Linearizable reads, unless they ask for ``local``."""
 NOTICE_US = 5_000
 """How long a connection to a dead process still accepts frames."""

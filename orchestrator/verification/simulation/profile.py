@@ -39,6 +39,8 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """At the end, the state of one node is made to diverge."""
     narrow: bool = False
     """Limits are tiny; see ``world.patches``."""
+    page_items: int = 0
+    """The most items in a page of a collection, whose tree is then deep; 0: as shipped."""
     durability: Durability = "fsync"
 
     append_bytes: int = 1024 * 1024
@@ -117,6 +119,8 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """The probability that such a client uses an invalid sequence number."""
     watchers: int = 0
     """How many clients watch keys; see ``watch_clients``."""
+    script_clients: int = 0
+    """How many clients hold back the writes of others; see ``script_clients``."""
     heavy_writers: int = 0
     """How many clients write large values without a pause; see ``clients``."""
     think_us: tuple[int, int] = (0, 20_000)

@@ -45,7 +45,7 @@ _MIXES = (
     ("batch", "batch", "range", "delete", "set", "range_at_rev"),
 )
 _TRACKED_WRITES = (
-    *(kind for kind in SESSION_KEYS if kind not in {"untracked", "edit", "job"}),
+    *(kind for kind in SESSION_KEYS if kind not in {"untracked", "edit", "job", "collection"}),
     *("lock", "fenced", "txn") * 2,
 )
 """All operations of clients with sessions. Locks need `fenced` operations to be of use."""
@@ -296,6 +296,24 @@ PROFILES: Final[dict[str, Draw]] = {
         eviction=one_of("none", "allkeys-lru"),
     ),
     "jobs": _variant(draw_sessions, clients=0, sessions=one_of(2, 4), watchers=1, deeds=("job",)),
+    "collections": _variant(
+        draw_sessions,
+        clients=0,
+        sessions=one_of(3, 6),
+        watchers=1,
+        deeds=("collection",),
+        page_items=one_of(3, 4, 6),
+        narrow=one_of(False, False, True),
+        cache_bytes=lambda random, profile: random.choice((*[profile.cache_bytes] * 2, 16_000)),
+        eviction=one_of("none", "allkeys-lru"),
+    ),
+    "scripts": _variant(
+        draw_snapshots,
+        clients=1,
+        script_clients=one_of(3, 6),
+        watchers=1,
+        narrow=one_of(False, True),
+    ),
     # Many changes of leader and membership, with late messages. Changes are requested in pairs; the
     # second one must wait.
     "reconfiguration": _variant(

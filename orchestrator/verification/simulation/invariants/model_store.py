@@ -14,12 +14,17 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from raftcache.operations import HELD_PREFIX
 from raftcache.raft.types import Entry, EntryKind
 from raftcache.store import commands as c
 from raftcache.store import flushes, machine
+from raftcache.store.collections import actions
 from raftcache.store.machine import StateMachine
 from raftcache.store.records import Span
 from raftcache.store.sessions import Sessions
+
+from .model_collections import Fields, ModelCollection, execute
+from .stored_collections import as_model
 
 WINDOW: Final = 1024
 """How far a sequence number may be above ``ack``, according to the protocol."""
@@ -36,14 +41,15 @@ _SPACES: Final = b" \t\n\r"
 """The digits of the end of a job's delay, which follows its attempts."""
 _SIGNS: Final[dict[str, Callable[[Any, Any], bool]]] = {"=": eq, "!=": ne, "<": lt, ">": gt}
 
-Event = tuple[str, int, bytes, bytes | None, bytes | None]
+Value = bytes | ModelCollection
+Event = tuple[str, int, bytes, Value | None, Value | None]
 """A change: kind, revision, key, value, and the value before."""
 
 
 class ModelValue(NamedTuple):
     """The record of a key."""
 
-    value: bytes
+    value: Value
     mod_rev: int
     create_rev: int
     key_version: int
@@ -62,6 +68,18 @@ class ModelSession(msgspec.Struct):
     ack: int = 0
     done: set[int] = msgspec.field(default_factory=set)
     """The sequence numbers above ``ack`` that were applied."""
+
+
+class _Origin(NamedTuple):
+    """The first element of a key that holds popped elements."""
+
+    key: bytes
+    type: str
+    last: bool
+    scores: list[float]
+    deadline_ms: int
+    ttl_ms: int
+    drop: bool
 
 
 class RefusedError(Exception):
@@ -89,6 +107,9 @@ class ModelStore:
         self.flush_revs: list[int] = []
         """The revisions of these flushes."""
         self._flush_of: dict[bytes, int] = {}
+        self.outcomes: dict[tuple[int, int], list[Fields]] = {}
+        """Those of the operations on collections in each write, by its session and number."""
+        self._outcomes: list[Fields] = []
         self._last_mark = 0
         self._version = 1
         self._limits = Sessions().limits
@@ -101,10 +122,18 @@ class ModelStore:
         self._changed: dict[bytes, int] | None = None
         """The positions of the events at a revision that several keys share, by key; None: no such
         revision is open."""
-        self._handlers: dict[type, Callable[[Any], None]] = {
+        self._handlers = self._all_handlers()
+
+    def _all_handlers(self) -> dict[type, Callable[[Any], None]]:
+        return {
             **dict.fromkeys(
                 (c.Get, c.Range, c.Stat, c.CheckDigest, c.Compact, c.ResizeHistory), lambda _: None
             ),
+            c.RangeWithCollections: lambda _: None,
+            **dict.fromkeys((c.CollectionRead, c.CollectionWrite), self._on_collection),
+            c.CollectionMove: self._move,
+            c.CollectionPop: self._pop,
+            c.CollectionReturn: self._give_back,
             c.RaiseVersion: self._raise_version,
             c.ClaimJob: self._claim_job,
             **dict.fromkeys((c.Set, c.SetExpiring, c.SetWithOptions, c.SetKeepingTtl), self._set),
@@ -147,7 +176,7 @@ class ModelStore:
         mine_now, its_now = (self.rev, self.time_ms), (store.store_rev, store.time_ms)
         assert mine_now == its_now, f"{where}: revision and time {mine_now}, not {its_now}"
         held = {
-            key: ModelValue(*(getattr(record, field) for field in ModelValue._fields))
+            key: ModelValue(*(as_model(getattr(record, field)) for field in ModelValue._fields))
             for key, record in keyspace.scan(Span(b"", None), {})
         }
         for key in sorted({*self.keys, *held}):
@@ -203,7 +232,7 @@ class ModelStore:
         with self._one_revision():
             for position, job in enumerate(sorted(ready + ended)):
                 key = command.prefix + b"state/jobs/%b~pinned" % job
-                state = self.keys[key].value
+                state = self._string(key)
                 has_data = command.prefix + b"data/%b~pinned" % job in self.keys
                 if is_claimed or position >= JOBS_EXAMINED:
                     if job in ended:
@@ -218,9 +247,9 @@ class ModelStore:
 
     def _free_jobs(self, queue: bytes) -> Iterator[tuple[int, bytes]]:
         """Yield the end of the delay, or 0, and the ID of each job without a claim."""
-        for key, record in self.keys.items():
+        for key in self.keys:
             if job := re.fullmatch(re.escape(queue) + rb"state/jobs/([0-9]{19})~pinned", key):
-                digits = "".join(str(_SPACES.index(space)) for space in record.value[6:])
+                digits = "".join(str(_SPACES.index(space)) for space in self._string(key)[6:])
                 due_ms = int(digits or "0", 4)
                 if queue + b"state/claims/" + job[1] not in self.keys:
                     yield due_ms if due_ms > 1 else 0, job[1]
@@ -251,6 +280,9 @@ class ModelStore:
         """End a session; return how many keys were bound to it."""
         del self.sessions[session]
         bound = sorted(key for key, record in self.keys.items() if record.session == session)
+        for key in sorted(bound, key=lambda key: -self.keys[key].mod_rev):
+            if (origin := self._origin(key)) and not origin.drop:
+                self._put_back(origin, self._held(key))
         for key in bound:
             self._remove(key, kind)
         return len(bound)
@@ -321,10 +353,14 @@ class ModelStore:
         state.ack = max(state.ack, ack)
         state.done = {number for number in state.done if number > state.ack}
         if state.ack < seq <= state.ack + WINDOW and seq not in state.done:
-            self._try(op)
+            self._outcomes = []
+            is_done = self._try(op)
+            self.outcomes[session, seq] = [*self._outcomes] if is_done else []
             state.done.add(seq)
 
     def _check_condition(self, command: Any) -> None:
+        if getattr(command, "prev", False):
+            self._string(command.key)
         record = self.keys.get(command.key)
         value, mod_rev = (None, 0) if record is None else record[:2]
         if command.if_mod_rev not in {None, mod_rev} or command.if_value not in {None, value}:
@@ -350,8 +386,7 @@ class ModelStore:
         return session in self.sessions and len(bound) <= self._limits.bound_keys
 
     def _incr(self, command: c.Incr | c.IncrExpiring | c.IncrStrictly) -> None:
-        record = self.keys.get(command.key)
-        value = b"0" if record is None else record.value
+        value = self._string(command.key, b"0")
         if not _NUMBER.fullmatch(value) or int(value) + command.by not in NUMBERS:
             raise RefusedError
         if isinstance(command, c.IncrStrictly) and int(value) not in NUMBERS:
@@ -361,16 +396,14 @@ class ModelStore:
 
     def _incr_float(self, command: c.IncrFloat) -> None:
         """Add numbers that every binary type represents exactly; the workload has no others."""
-        record = self.keys.get(command.key)
         try:
-            total = float(b"0" if record is None else record.value) + float(command.by)
+            total = float(self._string(command.key, b"0")) + float(command.by)
         except ValueError:
             raise RefusedError from None
         self._replace(command.key, repr(total).removesuffix(".0").encode())
 
     def _append(self, command: c.Append) -> None:
-        record = self.keys.get(command.key)
-        value = bytearray(b"" if record is None else record.value)
+        value = bytearray(self._string(command.key))
         if command.offset is not None and not command.value:
             return
         start = len(value) if command.offset is None else command.offset
@@ -381,7 +414,115 @@ class ModelStore:
         value[start:end] = command.value
         self._replace(command.key, bytes(value))
 
-    def _replace(self, key: bytes, value: bytes, deadline_ms: int = 0) -> None:
+    def _string(self, key: bytes, default: bytes = b"") -> bytes:
+        """Return the value of a key, and refuse a collection."""
+        value = self.keys[key].value if key in self.keys else default
+        if not isinstance(value, bytes):
+            raise RefusedError
+        return value
+
+    def _collection(self, key: bytes, type_name: str) -> ModelCollection | None:
+        """Return the value of a key, and refuse another type."""
+        value = self.keys[key].value if key in self.keys else None
+        if value is not None and (isinstance(value, bytes) or value.type != type_name):
+            raise RefusedError
+        return value
+
+    def _on_collection(self, command: Any) -> None:
+        self._store(command.key, self._execute(command, command.key))
+
+    def _execute(self, command: Any, key: bytes) -> ModelCollection | None:
+        """Record the outcome of a command's action, and return the new value of the key."""
+        after, outcome = execute(
+            command.collection_type, self._collection(key, command.collection_type), command.action
+        )
+        hidden = ("members", "values", "scores") if _is_quiet(command, outcome) else ()
+        self._outcomes.append(outcome | dict.fromkeys(hidden))
+        return after
+
+    def _store(self, key: bytes, value: ModelCollection | None) -> None:
+        if value is None:
+            if key in self.keys:
+                self._remove(key)
+        elif key not in self.keys or value is not self.keys[key].value:
+            self._replace(key, value)
+
+    def _move(self, command: c.CollectionMove) -> None:
+        source = self._collection(command.key, command.collection_type)
+        present = source and self._collection(command.target, command.collection_type)
+        rest = self._execute(command, command.key)
+        is_same_key = command.key == command.target
+        addition: actions.Action
+        if rest is source or (is_same_key and command.collection_type == "set"):
+            return
+        if isinstance(command.action, actions.Remove):
+            addition = actions.Put(command.action.members)
+        else:
+            addition = actions.Push(self._outcomes[-1]["members"], left=command.left)
+        grown, _ = execute(command.collection_type, rest if is_same_key else present, addition)
+        self._store(command.target, grown)
+        if not is_same_key:
+            self._store(command.key, rest)
+
+    def _pop(self, command: c.CollectionPop) -> None:
+        key = next((key for key in (command.key, *command.others) if key in self.keys), command.key)
+        is_held = command.hold is not None and self._collection(key, command.collection_type)
+        if is_held and not self._may_bind(command.session, command.hold or b""):
+            raise RefusedError
+        after = self._execute(command, key)
+        if is_held and command.hold is not None and isinstance(command.action, actions.Pop):
+            popped, record = self._outcomes[-1], self.keys[key]
+            place = (key, command.collection_type, command.action.last, popped.get("scores", []))
+            origin = _Origin(*place, record.deadline_ms, record.ttl_ms, command.drop)
+            elements = [msgspec.msgpack.encode(origin), *popped["members"]]
+            held = ModelCollection("list", tuple((element, None) for element in elements))
+            self._put(command.hold, held, 0, 0, command.session)
+        self._store(key, after)
+
+    def _give_back(self, command: c.CollectionReturn) -> None:
+        count = 0
+        if origin := self._origin(command.key):
+            held = self._held(command.key)
+            self._remove(command.key)
+            count = self._put_back(origin, held)
+        self._outcomes.append({"count": count})
+
+    def _origin(self, key: bytes) -> _Origin | None:
+        """Return from where a key holds elements; None: it holds none."""
+        held = self._collection(key, "list") if key.startswith(HELD_PREFIX) else None
+        return held and msgspec.msgpack.decode(held.elements[0][0], type=_Origin)
+
+    def _held(self, key: bytes) -> list[bytes]:
+        held = self._collection(key, "list")
+        return [element for element, _ in held.elements[1:]] if held else []
+
+    def _put_back(self, origin: _Origin, elements: list[bytes]) -> int:
+        """Return held elements, unless their key has expired or has another type; count them."""
+        try:
+            present = self._collection(origin.key, origin.type)
+        except RefusedError:
+            return 0
+        if present is None and 0 < origin.deadline_ms <= self.time_ms:
+            return 0
+        action: actions.Action = actions.Push(elements[::-1], left=not origin.last)
+        if origin.type == "zset":
+            action = actions.PutScores(elements, origin.scores, only="new")
+        after, _ = execute(origin.type, present, action)
+        if present is None and after is not None:
+            self._put(origin.key, after, origin.deadline_ms, origin.ttl_ms)
+        else:
+            self._store(origin.key, after)
+        return len(elements)
+
+    def _drop_held(self, start: bytes, end: bytes | None) -> None:
+        """Remove the keys that hold elements of a range."""
+        with self._one_revision():
+            for key in sorted(self.keys):
+                origin = self._origin(key)
+                if origin and start <= origin.key and (end is None or origin.key < end):
+                    self._remove(key)
+
+    def _replace(self, key: bytes, value: Value, deadline_ms: int = 0) -> None:
         """Store a value. The key ends as before, or at the deadline if it is new."""
         if record := self.keys.get(key):
             self._put(key, value, record.deadline_ms, record.ttl_ms, record.session)
@@ -454,6 +595,7 @@ class ModelStore:
         with self._one_revision():
             for key in found:
                 self._remove(key)
+        self._drop_held(start, end)
 
     def _flush(self, command: c.Flush) -> None:
         start, end = command.start, command.end
@@ -471,11 +613,12 @@ class ModelStore:
             self.flushed |= ordinary
             self.flush_revs.append(self.rev)
             self._flush_of |= dict.fromkeys(ordinary, self.rev)
+        self._drop_held(start, end)
 
     def _is_kept(self, key: bytes, keep: c.FlushKeeps) -> bool:
         record = self.keys[key]
         namespace, folder, _ = key.partition(b"lock-held/")
-        is_delay = bool(folder) and record.value.startswith(namespace + b"lock/")
+        is_delay = bool(folder) and self._string(key).startswith(namespace + b"lock/")
         is_pinned = key.endswith(b"~pinned") and not record.deadline_ms
         is_bound = record.session > 0
         kept = {"nothing": False, "bound": is_bound, "recipes": is_bound or is_pinned or is_delay}
@@ -516,10 +659,11 @@ class ModelStore:
             return _SIGNS[compare.sign](record is not None, compare.to)
         if record is None:
             return compare.field != "value" and _SIGNS[compare.sign](0, compare.to)
-        return _SIGNS[compare.sign](getattr(record, compare.field), compare.to)
+        found = getattr(record, compare.field)
+        return not isinstance(found, ModelCollection) and _SIGNS[compare.sign](found, compare.to)
 
     def _put(
-        self, key: bytes, value: bytes, deadline_ms: int, ttl_ms: int = 0, session: int = 0
+        self, key: bytes, value: Value, deadline_ms: int, ttl_ms: int = 0, session: int = 0
     ) -> None:
         before = self.keys.get(key)
         rev = self._next_rev()
@@ -538,7 +682,7 @@ class ModelStore:
         return self.rev
 
     def _add_event(
-        self, kind: str, key: bytes, value: bytes | None, before: ModelValue | None
+        self, kind: str, key: bytes, value: Value | None, before: ModelValue | None
     ) -> None:
         self.marks.pop(key, None)
         event = (kind, self.rev, key, value, None if before is None else before.value)
@@ -560,6 +704,11 @@ class ModelStore:
             yield
         finally:
             self._changed = outer
+
+
+def _is_quiet(command: Any, outcome: Fields) -> bool:
+    """Return whether the result of a command leaves out the elements of its outcome."""
+    return getattr(command, "quiet", False) and not outcome.keys().isdisjoint(("members", "values"))
 
 
 def _is_freed_at_once(key: bytes, record: ModelValue, keep: c.FlushKeeps) -> bool:
@@ -585,6 +734,7 @@ def _check_not_evicted(command: Any, going: set[bytes]) -> None:
             | c.SetWithOptions(key=key)
             | c.SetKeepingTtl(key=key)
             | c.Append(key=key)
+            | c.CollectionWrite(key=key)
             | c.Copy(target=key)
         ):
             assert key not in going, f"{key!r} goes to make room for its own write: {command}"

@@ -7,10 +7,12 @@ a future revision is notified when that revision is written.
 """
 
 from raftcache.node.requests.watches import GRACE_MS
+from raftcache.store.collections.actions import Push
 from raftcache.store.machine import StateDiverged
 from raftcache.store.session_replies import Session
 from raftcache.store.sessions import ANSWER_OVERHEAD_BYTES, SESSION_BYTES
 
+from ...generator import Request
 from ..cluster import SimulatedCluster
 from ..profile import Profile
 from ..workload.history import RunHistory
@@ -143,6 +145,8 @@ STRAY_STEP_MS = 15
 """The time between writes while a node's state differs: digests are compared every few entries."""
 CROWD = 12
 CROWD_EVERY_MS = 1
+_SMALL_SET: Request = ("set", {"value": "here"})
+_LARGE_PUSH: Request = ("collection", {"type": "list", "action": Push([b"here" * 30] * 12)})
 QUICK_DISK_US = 5_000
 QUICK_LINK_US = 3_000
 
@@ -274,7 +278,8 @@ def _check_room(cluster: SimulatedCluster) -> None:
     looks = store.data_bytes * 2 > profile.cache_bytes
     most = max(profile.cache_bytes, store.data_bytes)
     for number in range(CROWD):
-        cluster.request(leader, "set", key=f"crowd-{number}", value="here")
+        op, fields = _LARGE_PUSH if "collection" in profile.deeds else _SMALL_SET
+        cluster.request(leader, op, key=f"crowd-{number}", **fields)
         cluster.run_ms(CROWD_EVERY_MS)
     cluster.elect()
     fits = store.data_bytes <= most or not looks

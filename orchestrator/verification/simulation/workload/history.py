@@ -251,4 +251,4 @@ def to_json_value(value: Any) -> Any:
 
 def text_of(value: Any) -> str | None:
     """Return a value or key as text: MessagePack has bytes, JSON strings."""
-    return value.decode() if isinstance(value, bytes) else value
+    return value.decode(errors="backslashreplace") if isinstance(value, bytes) else value

@@ -5,6 +5,7 @@ from random import Random
 from typing import Any, Final
 
 from ...generator import Fields, Request, RequestGenerator
+from .collection_requests import COLLECTIONS, CollectionRequests
 from .jobs import JobRequests
 
 REGISTERS = tuple(f"register-{number}" for number in range(3))
@@ -72,6 +73,7 @@ SESSION_KEYS: Final = {
     "untracked": UNTRACKED,
     "edit": UNTRACKED,
     "job": (),
+    "collection": COLLECTIONS,
 }
 """The same for clients with a session."""
 SESSION_READS = (*BOUND, LOCK, LOCK, LOCK, *FENCED, *WITH_TTL, COUNTED_WITH_TTL)
@@ -96,6 +98,7 @@ class SimulatedRequests(RequestGenerator):
         self._created: dict[str, int] = {}
         """The revision at which this client created each key."""
         self._jobs = JobRequests(random)
+        self.collections = CollectionRequests(random)
 
     def without_session(self, kind: str, new_value: Callable[[], str]) -> Request:
         """Return a request of a kind in ``PLAIN_KEYS``."""
@@ -136,6 +139,8 @@ class SimulatedRequests(RequestGenerator):
             return draw_edit(random, UNTRACKED, self._untracked_write)
         if kind == "job":
             return self._jobs.draw(new_value())
+        if kind == "collection":
+            return self.collections.write(new_value(), self._on_whole_collection)
         if kind == "fenced" and not self.lock_rev:
             kind = "lock"
         key = random.choice(SESSION_KEYS[kind])
@@ -152,6 +157,7 @@ class SimulatedRequests(RequestGenerator):
     def learn(self, op: str, request: Fields, reply: Fields) -> None:
         """Also remember values and the revisions of creation."""
         super().learn(op, request, reply)
+        self.collections.learn(request, reply)
         if op == "claim_job":
             self._jobs.learn(reply)
         self._newest_rev = max(self._newest_rev, reply.get("store_rev", 0))
@@ -200,10 +206,18 @@ class SimulatedRequests(RequestGenerator):
             request["fence"] = {"key": key, "create_rev": self._created.get(key, 1)}
         return op, request
 
-    def _untracked_write(self) -> Request:
+    def _on_whole_collection(self) -> Request:
+        """Return a write that is meant for any key, or for a string."""
+        random = self.random
+        number = random.random()
+        if number < 0.15:
+            return "delete_range", {"prefix": "loose-list", **random.choice(_DELETIONS)}
+        return _edit(random, COLLECTIONS) if number < 0.7 else self._untracked_write(COLLECTIONS)
+
+    def _untracked_write(self, keys: Sequence[str] = UNTRACKED) -> Request:
         """Return a write to one key."""
         random = self.random
-        key = self.random.choice(UNTRACKED)
+        key = self.random.choice(keys)
         op = random.choice(("set", "set", "set", "incr", "incr", "delete", "expire"))
         request: Fields = {"key": key}
         if op == "expire":

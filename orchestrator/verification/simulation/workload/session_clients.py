@@ -11,9 +11,11 @@ import msgspec
 
 from ..invariants.model_store import WINDOW
 from ..nemesis.process_faults import CLOCK_RATES
+from ..verdict.collection_replies import check_read, check_write
 from ..world.calls import SimulatedCall
 from ..world.scheduler import NORMAL_RATE
 from .clients import SimulatedClient, Workload
+from .collection_requests import HELD
 from .history import OpenRequest, to_json_value
 from .requests import LOCK, SESSION_READS, UNTRACKED, SimulatedRequests
 
@@ -46,6 +48,8 @@ class _Numbered(msgspec.Struct):
     fields: dict[str, Any]
     answer: dict[str, Any] | None = None
     """The first answer; all others must be equal."""
+    reply: dict[str, Any] | None = None
+    """The first complete reply, as it came."""
 
 
 class SessionClient(SimulatedClient):
@@ -66,7 +70,19 @@ class SessionClient(SimulatedClient):
         self._ack = 0
         self._numbered: dict[tuple[int, int], _Numbered] = {}
         """All mutations by session and number, since late answers must be equal too."""
+        self._has_collections = "collection" in self._kinds
+        self._collection_reads: list[tuple[dict[str, Any], dict[str, Any]]] = []
+        """Requests with their replies."""
         self.think()
+
+    def check_collections(self) -> None:
+        """Compare the replies with the model, which must have all committed entries."""
+        model = self.cluster.checks.model
+        for numbered in self._numbered.values():
+            if self._has_collections and numbered.reply is not None:
+                check_write(model, numbered.fields, numbered.reply)
+        for request, reply in self._collection_reads:
+            check_read(model, request, reply)
 
     def settle_all(self) -> None:
         """Repeat requests until every number of the present session has its answer."""
@@ -104,6 +120,8 @@ class SessionClient(SimulatedClient):
             self._send_invalid()
         elif "fenced" in self._kinds and random.random() < READS:
             self._read()
+        elif self._has_collections and random.random() < READS:
+            self._read_collection()
         elif len(unanswered) >= UNANSWERED_MAX or (unanswered and number < 0.6):
             again = [random.choice(unanswered)]
             if random.random() < BATCHES:
@@ -166,6 +184,16 @@ class SessionClient(SimulatedClient):
             self._requests.learn("get", request, reply)
 
         operation.node = self._send("get", request, answered)
+
+    def _read_collection(self) -> None:
+        request = self._requests.collections.read()
+
+        def answered(reply: dict[str, Any]) -> None:
+            self._requests.collections.learn(request, reply)
+            if reply["ok"] or reply["error"] == "wrong_type":
+                self._collection_reads.append((request, reply))
+
+        self._send("collection_read", request, answered)
 
     def _draws_invalid(self) -> bool:
         share = self.cluster.profile.invalid_seqs
@@ -245,7 +273,7 @@ class SessionClient(SimulatedClient):
             on_reply(call.reply)
 
         request = {"timeout_ms": timeout_ms, **fields}
-        json = random.random() < 0.2
+        json = random.random() < 0.2 and not self._has_collections  # Elements are base64 there.
         self.send(node, op, request, answered, timeout_ms=timeout_ms, json=json)
         return node
 
@@ -263,12 +291,13 @@ class SessionClient(SimulatedClient):
         operation = numbered.operation
         answer = {name: to_json_value(reply[name]) for name in sorted(reply) if name not in HEADER}
         if reply.get("reply_dropped") or reply.get("value_omitted"):
+            assert operation.op != "collection", f"a result with elements is lost: {numbered}"
             numbered.answer = numbered.answer or DROPPED  # Its result is no longer kept.
         elif numbered.answer is not None and numbered.answer is not DROPPED:
             assert answer == numbered.answer, f"two answers to one number: {numbered}, {reply}"
             return
         else:
-            numbered.answer = answer
+            numbered.answer, numbered.reply = answer, reply
             self.workload.settle(operation, reply)
             self._requests.learn(operation.op, operation.fields, reply)
         if numbered.fields["session"] == self._session:
@@ -294,5 +323,5 @@ class SessionClient(SimulatedClient):
 def _is_untracked(request: dict[str, Any]) -> bool:
     """Return whether an operation uses keys without a history."""
     if first := request.get("key") or request.get("prefix"):
-        return str(first).startswith("loose-")
+        return str(first).startswith(("loose-", HELD))
     return _is_untracked((request.get("do") or request["then"])[0])

@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 from raftcache.raft.types import Entry, EntryKind
 from raftcache.store.machine import StateMachine
 
-from ..invariants.model_store import Event
+from ..invariants.model_collections import ModelCollection
+from ..invariants.model_store import Event, Value
 from ..world.calls import SimulatedCall
 from .clients import SimulatedClient, Workload
 
@@ -56,6 +57,15 @@ def _apply(machine: StateMachine, entry: Entry) -> None:
     else:
         # A new leader restarts the TTL of sessions, here as on the nodes.
         machine.apply_empty(entry.index, begins_term=entry.kind is EntryKind.NOOP)
+
+
+def _value_of(event: dict[str, Any]) -> Any:
+    return (event["type"], event["length"]) if event.get("type") else event["value"]
+
+
+def _as_in_events(value: Value | None) -> Any:
+    """An event has only the type and the length of a collection."""
+    return (value.type, len(value.elements)) if isinstance(value, ModelCollection) else value
 
 
 class WatchClient(SimulatedClient):
@@ -131,7 +141,7 @@ class WatchClient(SimulatedClient):
             self._next_rev = reply.get("next_rev", self._next_rev)
             return
         events = [
-            (event["kind"], event["rev"], event["key"], event["value"], event.get("prev"))
+            (event["kind"], event["rev"], event["key"], _value_of(event), event.get("prev"))
             for event in reply["events"]
         ]
         revs = [event["rev"] for event in reply["events"]]
@@ -180,5 +190,6 @@ class WatchClient(SimulatedClient):
                 key == self._fields.get("key") if prefix is None else key.startswith(prefix)
             )
             if rev < next_rev and is_watched:
-                found.append((kind, rev, key, value, before if "prev" in self._fields else None))
+                has_prev = "prev" in self._fields and isinstance(before, bytes)
+                found.append((kind, rev, key, _as_in_events(value), before if has_prev else None))
         return found[::-1]

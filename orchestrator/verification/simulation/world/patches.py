@@ -19,6 +19,7 @@ from raftcache.node.requests import log_entries, router, watches
 from raftcache.node.retransmissions import decoder
 from raftcache.settings import Limits
 from raftcache.store import flushes, machine, session_replies, sessions, watch_events
+from raftcache.store.collections import pages, tree
 from raftcache.store.context import StoreLimits
 from raftcache.store.sessions import SessionLimits
 from raftcache.store.snapshots import reader
@@ -38,6 +39,7 @@ _SMALL_LIMITS: Final[tuple[tuple[Any, str, int | Callable[..., Any]], ...]] = (
         for module in (machine, reader)
     ),
 )
+_SMALL_TREES: Final = ((pages, "PAGE_BYTES_MAX", 200), (tree, "CHILDREN_MAX", 3))
 _WRITE_LIMITS: Final = (
     (log_entries, "ENTRY_BYTES_MAX"),
     (router, "PROPOSED_BYTES_MAX"),
@@ -71,6 +73,8 @@ def patched(profile: Profile) -> ExitStack:
         changes += [
             (module, name, getattr(module, name) // scale) for module, name in _WRITE_LIMITS
         ]
+    if profile.page_items:
+        changes += [(pages, "PAGE_ITEMS_MAX", profile.page_items), *_SMALL_TREES]
     if profile.cpu_ns_per_byte:
         changes += [
             (module, name, _counted(getattr(module, name), share))

@@ -1,0 +1,46 @@
+"""Compares the replies to operations on collections with those of the model."""
+
+from collections.abc import Iterator
+
+from ...generator import Fields
+from ..invariants.model_collections import ModelCollection, execute
+from ..invariants.model_store import ModelStore
+
+_UNSET: Fields = dict.fromkeys(("members", "values", "scores", "numbers", "unmet"))
+_UNSET |= {"updated": 0, "more": False}
+
+
+def check_write(model: ModelStore, request: Fields, reply: Fields) -> None:
+    """Check the reply to a numbered write, which may have several operations on collections."""
+    expected = model.outcomes[request["session"], request["seq"]]
+    found = [*_outcomes_in(reply)]
+    is_same = len(found) == len(expected) and all(map(_has, found, expected))
+    assert is_same, f"a reply differs from the log: {expected}, not {reply}: {request}"
+
+
+def check_read(model: ModelStore, request: Fields, reply: Fields) -> None:
+    """Check that a read shows the collection at its revision."""
+    rev = request.get("mod_rev", reply["store_rev"])
+    values = [
+        event[3]
+        for event in model.events
+        if event[2] == request["key"].encode() and event[1] <= rev
+    ]
+    value = values[-1] if values else None
+    if value is None or (isinstance(value, ModelCollection) and value.type == request["type"]):
+        _, expected = execute(request["type"], value, request["action"])
+        is_same = reply["ok"] and _has(reply, expected)
+        assert is_same, f"a read differs from the log: {expected}, not {reply}: {request}"
+    else:
+        assert not reply["ok"], f"a read finds another type than {value}: {reply}"
+
+
+def _outcomes_in(reply: Fields) -> Iterator[Fields]:
+    if "members" in reply:
+        yield reply
+    for result in reply.get("results") or ():
+        yield from _outcomes_in(result)
+
+
+def _has(reply: Fields, outcome: Fields) -> bool:
+    return all(reply[name] == value for name, value in (_UNSET | outcome).items())

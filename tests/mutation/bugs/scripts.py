@@ -1,0 +1,34 @@
+"""Mistakes in what nodes do for scripts of Redis: holds, conditions on ranges, and flushes."""
+
+from ..bug import Edit, bug
+
+_HOLDS = "raftcache.node.requests.holds"
+
+SCRIPT_BUGS = (
+    bug(
+        "grants a hold before earlier writes are committed",
+        "the reads of a holder see all writes that were not delayed",
+        Edit(
+            f"{_HOLDS}:Holds.confirm",
+            "node.raft.state.commit_index >= hold.last_index",
+            "True",
+        ),
+    ),
+    bug(
+        "lets the flush of a wider range pass a hold",
+        "a hold delays every write that concerns its databases",
+        Edit(f"{_HOLDS}:_concerns", "any(prefix in span for prefix in prefixes)", "False"),
+    ),
+    bug(
+        "takes as many keys in a range for the same keys",
+        "no key of the range may be newer than `max_create_rev`",
+        Edit("raftcache.store.transactions:_range_holds", "max(part) > newest", "False"),
+        world="edits",
+    ),
+    bug(
+        "leaves the bound keys of a large flush to be freed later",
+        "a flush spares or deletes bound keys at once",
+        Edit("raftcache.store.flushes:_special_keys", "key in span", "False"),
+        world="small_limits",
+    ),
+)
