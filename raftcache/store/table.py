@@ -196,10 +196,18 @@ class RecordTable:
         if key.startswith(self.protected.prefixes):
             self._count_protected(key, shard[key], 1)
 
-    def put_all(  # noqa: C901, PLR0912, PLR0915 - written out for speed
-        self, sets: Sequence[Set | SetExpiring], first_rev: int, time_ms: int
-    ) -> Replaced:
+    def put_all(self, sets: Sequence[Set | SetExpiring], first_rev: int, time_ms: int) -> Replaced:
         """Store the values of ``sets`` at consecutive revisions. Deadlines count from a time."""
+        all_keys = b"".join([command.key for command in sets])
+        protected = self._protected_among(sets, all_keys)
+        self._count_all_protected(protected, -1)
+        replaced = self._put_all(sets, first_rev, time_ms, all_keys)
+        self._count_all_protected(protected, 1)
+        return replaced
+
+    def _put_all(  # noqa: C901, PLR0912, PLR0915 - written out for speed
+        self, sets: Sequence[Set | SetExpiring], first_rev: int, time_ms: int, all_keys: bytes
+    ) -> Replaced:
         dicts = self.packed.dicts
         open_run = self.deadlines.open_run()
         befores, sizes = replaced = Replaced([], [])
@@ -207,10 +215,7 @@ class RecordTable:
         entries: list[tuple[int, bytes]] = []
         digest_sum = payload = timed_payload = 0
         # Looking for the database of each key would take a sixth of the time.
-        all_keys = b"".join([command.key for command in sets])
         has_databases = _REDIS_START in all_keys
-        protected = self._protected_among(sets, all_keys)
-        self._count_all_protected(protected, -1)
         for rev, command in enumerate(sets, first_rev):
             key, value = command.key, command.value
             size = len(key)
@@ -263,7 +268,6 @@ class RecordTable:
             shard[key] = new + value if len(value) <= COPIED_BYTES_MAX else LargeRecord(new, value)
             befores.append(before)
             sizes.append(size)
-        self._count_all_protected(protected, 1)
         self.ordered.add_new(new_keys)
         self.deadlines.add_all(entries)
         self.digest_sum += digest_sum

@@ -76,7 +76,7 @@ def test_export_and_import_keep_elements_last_ids_and_times_to_live(cache, ask, 
     write(ask, b"list", "list")
     imported = json.loads(run_here("import", path, "--json")[1])
 
-    assert exported["keys"] == imported["written"] == len(keys)
+    assert exported.get("keys") == imported.get("written") == len(keys), str([exported, imported])
     assert len(Path(path).read_text().splitlines()) == len(keys) + 2
     assert [read(ask, key) for key in keys] == before
     assert [item.key for item in cache.range("", keys_only=True).items if item.ttl] == [b"long"]
