@@ -115,8 +115,9 @@ class _RestrictedCall(RoutedCall):
     refusal: RequestError | None = None
     """The last error that a node has replied with."""
 
-    def ask_for_members(self, connection: object, now_ms: float) -> None:
+    def ask_for_members(self, connection: object, now_ms: float) -> bool:
         """Do nothing, because the caller knows the members."""
+        return True
 
     def next_step(self, now_ms: float) -> Action:
         if self.routing.leader not in self.routing.endpoints:
