@@ -249,7 +249,7 @@ def test_a_slow_follower_does_not_use_up_the_time_of_the_first(monkeypatch):
     async def slow_read(answers, operations):
         if operations[0]["key"].endswith(b"/slow"):
             loop = asyncio.get_running_loop()
-            for seconds in (SECONDS / 50, 0.6 * SECONDS):
+            for seconds in (SECONDS / 50, SECONDS / 50, 0.6 * SECONDS):
                 loop.time = lambda time=loop.time, seconds=seconds: time() + seconds
                 await asyncio.sleep(0.001)
             await asyncio.Event().wait()
