@@ -115,8 +115,8 @@ class _RestrictedCall(RoutedCall):
     refusal: RequestError | None = None
     """The last error that a node has replied with."""
 
-    def ask_for_members(self, connection: object, now_ms: float) -> bool:
-        """Do nothing, because the caller knows the members."""
+    def ask_for_members(self, connection: object, now_ms: float) -> bool:  # noqa: ARG002
+        """Let the request be sent at once, because the caller knows the members."""
         return True
 
     def next_step(self, now_ms: float) -> Action:
