@@ -222,7 +222,7 @@ def _on_collections(size: int) -> Iterator[Case]:
     search = write("list", actions.RemoveEqual(b"0"))
     scattered = actions.PutScores(members(0, length, 100), [*map(float, range(size))])
     everything = {"op": "collection_read", "key": "0", "action": actions.Slice(actions.Ranks())}
-    requests = {
+    requests: dict[tuple[str, str], Fields] = {
         ("list", "searches"): {"op": "batch", "ops": [search] * min(size, BATCH_OPS_MAX)},
         ("list", "all elements"): everything,
         ("list", "its copy"): {"op": "copy", "key": "0", "target": "1"},
