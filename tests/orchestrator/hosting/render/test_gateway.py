@@ -90,7 +90,7 @@ def test_each_gateway_names_an_address_that_its_clients_reach():
     assert settings_of("kubernetes").names == ["shop-gateway.default.svc"]
     assert settings_of("compose").redis_advertised == Address("127.0.0.1", 9079)
     assert SERVICES["gateway"]["ports"] == ["127.0.0.1:9079:9079", "127.0.0.1:9080:9080"]
-    assert settings_of("compose").host == "0.0.0.0"
+    assert settings_of("compose").host == "0.0.0.0"  # noqa: S104
 
 
 def test_a_rollout_or_a_drain_leaves_a_gateway_that_listens():
