@@ -21,6 +21,7 @@ from ..checker.linearizability import Verdict
 from ..checker.summary import Summary
 from ..report.report import Expectation
 from .faults import Fault
+from .job_load import JobVerdict
 from .near_load import NearVerdict
 from .queue_load import QueueVerdict
 from .scenario import LINK_FAULTS, Limits
@@ -205,6 +206,9 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
     """How many of them were answered from memory."""
     jobs_done: int = 0
     jobs_set_aside: int = 0
+    elements: int = 0
+    """How many elements of ``load.redis_jobs`` were delivered, like ``messages``."""
+    messages: int = 0
 
     @property
     def sentence(self) -> str:
@@ -221,10 +225,14 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
             f" No job was lost: {self.jobs_done:,} wrote their result exactly once, and"
             f" {self.jobs_set_aside:,} were set aside after real attempts."
         )
+        redis_jobs = (
+            f" All {self.elements:,} elements were delivered, and subscribers got"
+            f" {self.messages:,} messages once and in order."
+        )
         return (
             "No acknowledged write was lost, none was applied twice, and all "
             f"{self.operations:,} operations are linearizable.{near if self.near_reads else ''}"
-            f"{jobs if self.jobs_done else ''}"
+            f"{jobs if self.jobs_done else ''}{redis_jobs if self.elements else ''}"
         )
 
 
@@ -235,12 +243,14 @@ def judge(
     heal_failure: str = "",
     near: NearVerdict | None = None,
     jobs: QueueVerdict | None = None,
+    redis_jobs: JobVerdict | None = None,
 ) -> Judgement:
     """Judge a run by its checked history, the states of its nodes, and its recovery."""
     checked = verified.check
     writes = verified.summary.writes
     near = near or NearVerdict()
     jobs = jobs or QueueVerdict()
+    redis_jobs = redis_jobs or JobVerdict()
     invalid = sum(fault.verdict is Verdict.INVALID for fault in checked.faults)
     violations = [
         *_wrong_counts(verified.summary),
@@ -249,11 +259,12 @@ def judge(
         *(f"not linearizable: {violation.sentence}" for violation in verified.violations),
         *near.violations,
         *jobs.violations,
+        *redis_jobs.violations,
     ]
     if invalid > len(verified.violations):
         more = invalid - len(verified.violations)
         violations.append(f"{more} more keys are not linearizable")
-    doubts = [*near.doubts, *jobs.doubts]
+    doubts = [*near.doubts, *jobs.doubts, *redis_jobs.doubts]
     if len(checked.faults) > invalid:
         undecided = len(checked.faults) - invalid
         doubts.append(f"the check of {undecided} keys took too long and was given up")
@@ -275,6 +286,8 @@ def judge(
         near_hits=near.hits,
         jobs_done=jobs.done,
         jobs_set_aside=jobs.set_aside,
+        elements=redis_jobs.elements,
+        messages=redis_jobs.messages,
     )
 
 

@@ -7,7 +7,7 @@ all remaining faults are undone, and the cluster is polled until all nodes are r
 
 import random
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 
 import msgspec
@@ -25,6 +25,7 @@ from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.link_control import LinkPlan
 from ...hosting.membership.commands import begin, try_resolve_interrupted
 from .link_faults import Links, plan
+from .process_pool import ProcessPool
 from .scenario import (
     ADMIN_ACTIONS,
     LINK_FAULTS,
@@ -32,9 +33,8 @@ from .scenario import (
     REVERSIBLE_FAULTS,
     ScheduledStep,
     Step,
-    is_on_worker,
+    is_on_load,
 )
-from .worker_pool import WorkerPool
 
 LEADER_SECONDS_MAX = 1.0
 """How long a step on the leader waits for an election."""
@@ -78,6 +78,7 @@ class FaultInjector:
 
     ``record`` is called before each fault, so that an interrupted one leaves a trace; ``after``
     when it was injected; and both when it was undone. ``run`` starts the command of a step.
+    ``pools`` has the processes of the load, by their selector.
     """
 
     def __init__(
@@ -88,9 +89,9 @@ class FaultInjector:
         record: Callable[[Fault], None] = lambda _: None,
         run: Callable[[str], None] = lambda _: None,
         *,
-        workers: WorkerPool | None = None,
+        pools: Mapping[str, ProcessPool] | None = None,
     ) -> None:
-        self._workers = workers
+        self._pools = pools or {}
         self._run = run
         self.faults: list[Fault] = []
         self._cluster = cluster
@@ -201,14 +202,14 @@ class FaultInjector:
 
     def _resolve(self, fault: Fault, step: Step, prober: Prober) -> None:
         """Resolve the selector of a fault; if no node matches, record why."""
-        if is_on_worker(step.action, step.selector):
-            running = self._workers.running() if self._workers else []
+        if is_on_load(step.action, step.selector):
+            running = self._pools[step.selector].running() if self._pools else []
             turn = sum(
                 (earlier.action, earlier.selector) == (step.action, step.selector)
                 for earlier in self.faults
             )
             fault.targets = [running[turn % len(running)]] if running else []
-            fault.skipped = "" if running else "no worker runs"
+            fault.skipped = "" if running else f"no {step.selector} runs"
             return
         state = self._cluster.state
         deadline = time.monotonic() + LEADER_SECONDS_MAX
@@ -253,8 +254,9 @@ class FaultInjector:
     def _inject(self, fault: Fault) -> None:
         targets = fault.targets
         match fault.action:
-            case action if self._workers and is_on_worker(action, fault.selector):
-                (self._workers.kill if action == "kill" else self._workers.pause)(*targets)
+            case action if is_on_load(action, fault.selector):
+                pool = self._pools[fault.selector]
+                (pool.kill if action == "kill" else pool.pause)(*targets)
             case "kill":
                 fault.at_ms = process_control.kill(self._paths, targets, wait=False).at_ms
             case "stop" | "restart":
@@ -279,8 +281,8 @@ class FaultInjector:
         at_ms = time.monotonic() * 1_000  # Nodes react before the commands return.
         if fault.action in LINK_FAULTS:
             self._links.end(fault.number)
-        elif self._workers and is_on_worker(fault.action, fault.selector):
-            self._workers.restore(*fault.targets)
+        elif is_on_load(fault.action, fault.selector):
+            self._pools[fault.selector].restore(*fault.targets)
         else:
             names = [name for name in fault.targets if self._last_faults.get(name) == fault.number]
             if names:

@@ -35,9 +35,12 @@ from ...hosting.config.validation import (
 from ...hosting.config.yaml_tree import Mapping, Mark, Node, Problem, Scalar, Sequence
 from ...hosting.lifecycle.link_control import plan_link
 from ...units import format_size, parse_duration_ms, parse_size_bytes
+from .collection_commands import TYPES_IN_MIX
 from .scenario import (
     ACTIONS,
+    JOB_DATABASE,
     LINK_FAULTS,
+    LOAD_PROCESSES,
     MIX,
     NATIVE_ONLY,
     OPERATIONS,
@@ -47,7 +50,7 @@ from .scenario import (
     Load,
     Scenario,
     Step,
-    is_on_worker,
+    is_on_load,
 )
 
 EFFECTS = ("drop", "delay", "jitter", "duplicate", "reorder", "bandwidth")
@@ -143,7 +146,16 @@ class _Reading(SpecReader):
             for word in filter(given.get, NATIVE_ONLY):
                 what = f"load.mix.{word}: is only sent with `protocol: native`"
                 self.problem(marks[f"mix_{word}"], what)
-        if size := values.get("work_queue_bytes"):
+        else:
+            for word in filter(given.get, TYPES_IN_MIX):
+                what = f"load.mix.{word}: is only sent with `protocol: redis`"
+                self.problem(marks[f"mix_{word}"], what)
+        if size := values.get("redis_jobs_bytes"):
+            self.shape += f"cache: {{max_bytes: {size}B, never_evict: [{JOB_DATABASE}]}}\n"
+            if "work_queue_bytes" in values:
+                what = "load.redis_jobs: `work_queue` also fills the cache; use only one of them"
+                self.problem(marks["redis_jobs_bytes"], what)
+        elif size := values.get("work_queue_bytes"):
             self.shape += f"cache: {{max_bytes: {size}B}}\n"
         largest = values.get("value_bytes_max", 0)
         if largest > self.spec.value_bytes:
@@ -206,9 +218,11 @@ class _Reading(SpecReader):
         """Check the selectors against all nodes that can exist, including those that steps add."""
         names = [f"n{k}" for k in range(1, self.last_node + 1)]
         for mark, step in self._selectors:
-            if is_on_worker(step.action, step.selector):
-                if "work_queue_bytes" not in self.values:
-                    self.problem(mark, f"{step.action}: there is no worker; set `load.work_queue`")
+            if is_on_load(step.action, step.selector):
+                setting = LOAD_PROCESSES[step.selector]
+                if f"{setting}_bytes" not in self.values:
+                    what = f"there is no {step.selector}; set `load.{setting}`"
+                    self.problem(mark, f"{step.action}: {what}")
             elif problem := _selector_problem(step, names):
                 self.problem(mark, f"{step.action}: {problem}")
 
@@ -442,6 +456,7 @@ _TOP: dict[str, Entry] = {
         "timeout": (quantity("50ms", "1m"), ("timeout_ms",)),
         "near_cache": (quantity("10ms", "1m"), ("near_cache_ms",)),
         "work_queue": (quantity("1MiB", "32MiB"), ("work_queue_bytes",)),
+        "redis_jobs": (quantity("1MiB", "32MiB"), ("redis_jobs_bytes",)),
     },
     "steps": {},
     "expect": {

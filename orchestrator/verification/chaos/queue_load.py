@@ -6,6 +6,7 @@ seen the job.
 
 import asyncio
 import itertools
+import math
 import random
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -162,7 +163,7 @@ class QueueLoad:
         chance = random.Random(f"{self._seed}: producer {producer}")
         fits = partial(self._add_job, _names(producer), chance, put)
         while not self._stop.is_set():
-            size = round(JOB_BYTES_MIN * (JOB_BYTES_MAX / JOB_BYTES_MIN) ** chance.random())
+            size = draw_job_bytes(chance)
             if not await fits(size):
                 while size > JOB_BYTES_MIN and not self._stop.is_set():
                     await fits(size := max(JOB_BYTES_MIN, size // 2))
@@ -192,6 +193,11 @@ class QueueLoad:
             record.outcome = "refused" if isinstance(error, DefiniteError) else "unknown"
             return not isinstance(error, OverQuota)
         return True
+
+
+def draw_job_bytes(chance: random.Random) -> int:
+    """Draw the size of a job; each order of magnitude is as likely as the others."""
+    return round(JOB_BYTES_MIN * math.pow(JOB_BYTES_MAX / JOB_BYTES_MIN, chance.random()))
 
 
 def _names(producer: str) -> Iterator[str]:

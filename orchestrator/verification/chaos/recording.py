@@ -64,11 +64,14 @@ class HistoryRecorder:
 
     @property
     def keys(self) -> list[Text]:
-        """The keys of all operations, in the order of their first use."""
+        """The keys of all operations but those on collections, in the order of their first use."""
         with self._lock:
             singles = [single for whole in self.operations for single in history.executed(whole)]
         found = dict.fromkeys(
-            key for single in singles for key in (single.key, single.args.target) if key
+            key
+            for single in singles
+            for key in (single.key, single.args.target)
+            if key and single.op not in history.ON_COLLECTIONS
         )
         return [key if isinstance(key, str) else key.b64 for key in found]
 

@@ -5,17 +5,18 @@ client repeats nothing: each operation is one command, or one transaction.
 """
 
 import random
-import socket
 from collections.abc import Callable
 from contextlib import suppress
-from io import BufferedRWPair
 from typing import Any, Final
 
-from raftcache.errors import DefiniteError, OutcomeUnknown, RequestError, Unreachable
+from raftcache.errors import DefiniteError, RequestError
 
+from ..checker.collection_model import COMMANDS
 from ..checker.history import Arguments, Part, Result, text
+from .collection_commands import TYPES_IN_MIX, WHOLE_READS, draw_command
 from .operations import TTLS_MS, draw_key, draw_kind, unique_values
 from .recording import HistoryRecorder
+from .redis_connection import RedisConnection
 from .scenario import Load
 
 PREFIX: Final = "redis/0/"
@@ -31,68 +32,6 @@ class _Aborted(DefiniteError):  # noqa: N818 - as the other errors: the fact
     """A watched key has changed, perhaps back to the same value."""
 
     code = "aborted"
-
-
-class RedisConnection:
-    """Sends commands in RESP2, and connects again after an error."""
-
-    def __init__(self, address: str, timeout: float) -> None:
-        host, _, port = address.rpartition(":")
-        self._address = (host, int(port))
-        self._timeout = timeout
-        self._file: BufferedRWPair | None = None
-
-    def send(self, *commands: tuple[str | int, ...]) -> Any:
-        """Send commands together; return the reply to the last one."""
-        try:
-            file = self._file = self._file or self._connect()
-        except OSError as error:
-            raise Unreachable(str(error)) from error
-        try:
-            for command in commands:
-                words = [str(word).encode() for word in command]
-                file.write(b"*%d\r\n" % len(words))
-                file.writelines(b"$%d\r\n%b\r\n" % (len(word), word) for word in words)
-            file.flush()
-            return [_read(file) for _ in commands][-1]
-        except OSError as error:
-            self.close()
-            raise OutcomeUnknown(str(error)) from error
-        except RequestError:
-            self.close()
-            raise
-
-    def close(self) -> None:
-        """Close the connection."""
-        file, self._file = self._file, None
-        if file is not None:
-            with suppress(OSError):
-                file.close()
-
-    def _connect(self) -> BufferedRWPair:
-        with socket.create_connection(self._address, self._timeout) as connection:
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            return connection.makefile("rwb")
-
-
-def _read(file: BufferedRWPair) -> Any:
-    line = file.readline()
-    kind = line[:1]
-    rest = line[1:-2]
-    if not line.endswith(b"\r\n"):
-        raise OutcomeUnknown("the gateway has closed the connection")
-    if kind == b"-":
-        # The checker also verifies the claim of this code: that nothing was applied.
-        is_definite = rest.startswith(b"UNAVAILABLE")
-        raise (Unreachable if is_definite else OutcomeUnknown)(rest.decode(errors="replace"))
-    if kind == b"+":
-        return rest
-    number = int(rest)
-    if kind == b":":
-        return number
-    if number < 0:
-        return None
-    return file.read(number + 2)[:-2] if kind == b"$" else [_read(file) for _ in range(number)]
 
 
 class RedisOperations:
@@ -116,9 +55,26 @@ class RedisOperations:
     def perform(self) -> None:
         """Do the next operation."""
         kind, write = draw_kind(self._chance, self._load)
-        key = draw_key(self._chance, self._load, write)
         with suppress(RequestError):
-            getattr(self, f"_{kind}")(key)
+            if type_name := TYPES_IN_MIX.get(write):
+                key = f"{type_name}/{self._chance.randrange(self._load.keys)}"
+                command = draw_command(self._chance, type_name, self._new_value())
+                self._on_collection(key, WHOLE_READS[type_name] if kind == "get" else command)
+            else:
+                getattr(self, f"_{kind}")(draw_key(self._chance, self._load, write))
+
+    def read_collections(self) -> None:
+        """Read each collection of the load completely."""
+        for word, type_name in TYPES_IN_MIX.items():
+            for number in range(self._load.keys if self._load.mix.get(word) else 0):
+                with suppress(RequestError):
+                    self._on_collection(f"{type_name}/{number}", WHOLE_READS[type_name])
+
+    def _on_collection(self, key: str, words: tuple[str, ...]) -> None:
+        op = "collection" if COMMANDS[words[0]].writes else "collection_read"
+        command = (words[0], key, *words[1:])
+        args = Arguments(command=words)
+        self._record(op, key, args, lambda: Result(reply=_decoded(self._send(command))))
 
     def _get(self, key: str) -> Result:
         return self._record("get", key, Arguments(), lambda: _found(self._send(("GET", key))))
@@ -184,6 +140,12 @@ class RedisOperations:
     def _record(self, op: str, key: str, args: Arguments, call: Callable[[], Result]) -> Result:
         native = key and PREFIX + key
         return self._recorder.record(self._name, op, native, args, call)
+
+
+def _decoded(reply: Any) -> Any:
+    if isinstance(reply, list):
+        return [*map(_decoded, reply)]
+    return reply.decode(errors="replace") if isinstance(reply, bytes) else reply
 
 
 def _found(value: bytes | None) -> Result:

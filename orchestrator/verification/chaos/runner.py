@@ -32,6 +32,7 @@ from .analysis import (
 from .event_log import EventLog
 from .faults import Fault, FaultInjector, drive
 from .html_report import write_chaos_report
+from .job_load import JobLoad, JobVerdict
 from .near_load import NearLoad, NearVerdict
 from .printer import Printer
 from .queue_load import QueueLoad, QueueVerdict
@@ -94,6 +95,7 @@ class _Run:
         """Operations that contradict each other."""
         self._near = NearVerdict()
         self._jobs = QueueVerdict()
+        self._redis_jobs = JobVerdict()
 
     def perform(self) -> Results:
         """Start the cluster, run the load with its faults, and judge the history."""
@@ -101,7 +103,12 @@ class _Run:
             self.observer.begin(self.scenario, self.seed)
             self._log.start()
             self.site.up()
-            results = self._run_load()
+            logs = self.folder / files.LOGS
+            redis_jobs = JobLoad(self.scenario.load, self.site.endpoints, seed=self.seed, logs=logs)
+            with CleanupStack() as undoing:
+                undoing.callback(redis_jobs.stop)
+                redis_jobs.start()  # The steps count from when the cache is full.
+                results = self._run_load(redis_jobs)
         finally:
             self._log.stop()
             events = msgspec.json.Encoder().encode_lines(self._log.events)
@@ -116,7 +123,7 @@ class _Run:
             write_private(self.folder / files.LOGS / "commands.log", output.encode())
         return results
 
-    def _run_load(self) -> Results:
+    def _run_load(self, redis_jobs: JobLoad) -> Results:
         """Run the load while the steps are executed, heal the cluster, and judge the history."""
         site = self.site
         commands = self._commands
@@ -129,13 +136,13 @@ class _Run:
         servers = [site.cluster.state.redis] if is_redis else endpoints
         load = Workload(self.scenario.load, servers, recorder, seed=self.seed)
         near = NearLoad(self.scenario.load, endpoints, seed=self.seed, began_s=began_ms / 1_000)
-        jobs = QueueLoad(
-            self.scenario.load, endpoints, seed=self.seed, logs=self.folder / files.LOGS
-        )
+        logs = self.folder / files.LOGS
+        jobs = QueueLoad(self.scenario.load, endpoints, seed=self.seed, logs=logs)
+        pools = {"worker": jobs.workers, "gateway": redis_jobs.gateways}
         chance = random_for_targets(self.seed)
         tell = self.observer.fault
         faults = FaultInjector(
-            site.cluster, chance, tell, self._log.add_fault, commands.start, workers=jobs.workers
+            site.cluster, chance, tell, self._log.add_fault, commands.start, pools=pools
         )
         with CleanupStack() as undoing:
             undoing.callback(load.stop)
@@ -163,6 +170,7 @@ class _Run:
             ended_ms = time.monotonic() * 1_000  # Stopping the clients is no unavailability.
             near.end()
             self._jobs = jobs.end()
+            self._redis_jobs = redis_jobs.end(faults.faults)
         load.check()
         self._near = near.verdict()
         healed_s = None if failure else round((healed_ms - healing_ms) / 1_000, 3)
@@ -198,6 +206,7 @@ class _Run:
         self.observer.say("the load has ended; every key is read once more")
         members = endpoints_of(self.site.cluster.state)
         read_back(list(members.values()), recorder, READ_BACK_SECONDS_MAX)
+        load.read_collections(READ_BACK_SECONDS_MAX)
         states = compare_states(members)
         log.stop()
         self.observer.say(f"{len(recorder.operations):,} operations are checked")
@@ -217,7 +226,12 @@ class _Run:
             seconds=seconds,
             began_ms=began_ms,
             judgement=judge(
-                verified, states, heal_failure=heal_failure, near=self._near, jobs=self._jobs
+                verified,
+                states,
+                heal_failure=heal_failure,
+                near=self._near,
+                jobs=self._jobs,
+                redis_jobs=self._redis_jobs,
             ),
             contradictions=len(verified.violations),
             writes=verified.summary.writes,

@@ -11,6 +11,7 @@ from raftcache.protocol.fault_rules import FaultRule
 
 from ...errors import BadConfiguration, UsageError
 from ...hosting.folder.paths import describe_non_file
+from .collection_commands import TYPES_IN_MIX
 
 SHIPPED = Path(__file__).resolve().parent / "scenarios"
 SUFFIXES = (".yaml", ".yml")
@@ -30,9 +31,13 @@ MIXED = ("ttl", "sliding", "bind", "expire", "delete_range", "txn", "fence")
 """Further operations and fields of ``set``, named as in the protocol. They use other keys."""
 EDITS = ("append", "incr_float", "copy", "set_deadline", "group", "mark")
 """Operations that share another set of keys."""
-OPERATIONS = (*MIX, *MIXED, *EDITS)
+OPERATIONS = (*MIX, *MIXED, *EDITS, *TYPES_IN_MIX)
 NATIVE_ONLY = ("sliding", "bind", "delete_range", "fence", *EDITS)
 """What the load does not send through the Redis protocol."""
+JOB_DATABASE = 15
+"""The database of ``load.redis_jobs``."""
+LOAD_PROCESSES = {"worker": "work_queue", "gateway": "redis_jobs"}
+"""The selectors of processes other than nodes, each with the setting of the load that has them."""
 
 
 class Load(msgspec.Struct, frozen=True, kw_only=True):
@@ -55,6 +60,8 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     """The ``max_age`` of further clients with near caches. None: there are none."""
     work_queue_bytes: int | None = None
     """The size of the cache that producers fill with jobs. None: there is no work queue."""
+    redis_jobs_bytes: int | None = None
+    """The size of the cache that Redis clients fill with elements. None: there are none."""
     repeats_writes: bool = False
     """Whether clients repeat unanswered writes in a session, as those of programs do."""
 
@@ -122,9 +129,9 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     """The highest number that a node can get from the steps."""
 
 
-def is_on_worker(action: str, selector: str) -> bool:
-    """Return whether a step affects a worker of ``load.work_queue`` instead of nodes."""
-    return action in {"kill", "pause"} and selector == "worker"
+def is_on_load(action: str, selector: str) -> bool:
+    """Return whether a step affects a process of the load instead of nodes."""
+    return action in {"kill", "pause"} and selector in LOAD_PROCESSES
 
 
 def find(text: str) -> Path:

@@ -15,7 +15,8 @@ from raftcache.client import Client, RequestError
 
 from .operations import RandomOperations
 from .recording import HistoryRecorder, RecordingClient
-from .redis_operations import RedisConnection, RedisOperations
+from .redis_connection import RedisConnection
+from .redis_operations import RedisOperations
 from .scenario import Load
 
 _RATE_SHARE_MIN = 0.8
@@ -75,6 +76,13 @@ class Workload:
             return ""
         return f"{rate:,.0f} of {planned:,g} operations/s"
 
+    def read_collections(self, seconds: float) -> None:
+        """Read every collection once more, through the gateway, and record the reads."""
+        if self._load.protocol == "redis":
+            with closing(RedisConnection(self._endpoints[0], seconds)) as redis:
+                reader = RedisOperations(0, redis, self.recorder, random.Random(), self._load)
+                reader.read_collections()
+
     def _run(self, number: int) -> None:
         chance = random.Random(f"{self._seed}: client {number}")
         with self._operations(number, chance) as operations:
@@ -117,7 +125,7 @@ class Workload:
 def read_back(
     endpoints: Sequence[str], recorder: HistoryRecorder, seconds: float, key_file: str = ""
 ) -> None:
-    """Read every key of the history once more, and record the reads."""
+    """Read every string of the history once more, and record the reads."""
     with Client(endpoints, timeout=seconds, exactly_once=False, key=key_file) as inner:
         client = RecordingClient("final", inner, recorder)
         for key in recorder.keys:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from .history import DERIVING, UNCHANGING, History, Operation, Text, number
+from .history import DERIVING, ON_COLLECTIONS, UNCHANGING, History, Operation, Text, number
 from .projection import by_key
 from .simplify import simplify
 
@@ -71,6 +71,10 @@ def _count(operations: Sequence[Operation]) -> Writes:
     reads = [
         operation for operation in operations if operation.op == "get" and operation.outcome == "ok"
     ]
+    if operations[0].op in ON_COLLECTIONS:
+        answered = [operation for operation in operations if operation.outcome == "ok"]
+        newest = max(answered, key=lambda operation: operation.call_ns, default=None)
+        return Writes(unread=newest is not None and newest.mutates)
     if not reads:
         return Writes(unread=bool(writes))
     last = max(reads, key=lambda read: read.call_ns)

@@ -163,6 +163,7 @@ def _text(operation: Operation) -> str:
     """Describe the arguments and the result."""
     shown = operation.args.value if operation.op == "set" else operation.result.value
     text = "" if shown is None else f"= {show(shown)}"
+    text = text or " ".join(map(show, operation.args.command))
     if len(text) > _TEXT_MAX:
         text = text[: _TEXT_MAX - 1] + "…"
     if operation.outcome != "ok" and operation.error:

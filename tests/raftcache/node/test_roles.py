@@ -10,6 +10,7 @@ from raftcache.common.key_files import ClientRole
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET
 from raftcache.protocol.schema import OPERATION_WIRES, REQUEST_WIRES
 from raftcache.protocol.senders import AuthenticatedClient
+from raftcache.store.collections.actions import Pop
 from tests.support.protocol_page import examples
 from tests.support.simulated_nodes import elected
 
@@ -41,6 +42,7 @@ REQUESTS = {
     **{one.op: one.request for one in reversed(examples()) if not one.reply.get("error")},
     "batch": {"op": "batch", "ops": [{"op": "set", "key": "k", "value": "v"}]},
     "group": {"op": "group", "do": [{"op": "group", "do": [{"op": "delete", "key": "k"}]}]},
+    "collection": {"op": "collection", "key": "k", "type": "list", "action": Pop()},
     "watch": {"op": "watch", "key": "k", "wait_ms": 0},
 }
 """A valid request for each operation."""

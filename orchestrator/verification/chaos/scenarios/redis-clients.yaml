@@ -12,7 +12,8 @@ load:
   protocol: redis
   clients: 8
   rate: 300/s
-  mix: {get: 6, set: 2, cas: 2, incr: 3, delete: 1, ttl: 1, expire: 1, txn: 2}
+  mix: {get: 6, set: 2, cas: 2, incr: 3, delete: 1, ttl: 1, expire: 1, txn: 2,
+        list: 2, hash: 2, members: 2, sorted_set: 2}
   keys: 5
   timeout: 10s
 

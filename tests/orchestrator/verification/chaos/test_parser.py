@@ -119,6 +119,15 @@ REFUSALS = [
     ("seed: -1\nsteps: []", "1:7: seed: -1 is not allowed; expected a whole number from 0 to 42"),
     ("duration: 30\nsteps: []", "1:11: duration: 30 of what? Write 30ms or 30s"),
     ("duration: 2h\nsteps: []", "1:11: duration: 2h is not allowed; use 1s to 1h"),
+    ("steps: [{at: 1s, kill: gateway}]", "1:24: kill: there is no gateway; set `load.redis_jobs`"),
+    (
+        "load: {mix: {hash: 1}}\nsteps: []",
+        "1:20: load.mix.hash: is only sent with `protocol: redis`",
+    ),
+    (
+        "load: {redis_jobs: 1MiB, work_queue: 1MiB}\nsteps: []",
+        "1:20: load.redis_jobs: `work_queue` also fills the cache",
+    ),
     ("steps: [{at: 1s, kill: worker}]", "1:24: kill: there is no worker; set `load.work_queue`"),
     (
         "load: {work_queue: 33MiB}\nsteps: []",

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from orchestrator.verification.chaos import faults
 from orchestrator.verification.chaos.parser import read_scenario
 from orchestrator.verification.chaos.scenario import EDITS, REVERSIBLE_FAULTS, SHIPPED, shipped
+from orchestrator.verification.checker.history import ON_COLLECTIONS
 from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes
@@ -57,6 +58,7 @@ def test_scenario_injects_its_faults_and_passes(run, name):
     timed = [number for number, step in enumerate(scenario.steps, 1) if step.for_ms]
     wanted = {kind for kind in NAMED_AS_IN_THE_MIX if scenario.load.mix.get(kind)}
     wanted |= {"fence"} if scenario.load.mix.get("fence") else set()
+    wanted |= ON_COLLECTIONS if scenario.load.mix.get("list") else set()
 
     def missing(progress):
         done = [one for one in list(progress.recorder.operations) if one.outcome == "ok"]
@@ -76,5 +78,7 @@ def test_scenario_injects_its_faults_and_passes(run, name):
     assert not missing(run.progress)
     assert (results.judgement.near_reads > 0) == (scenario.load.near_cache_ms is not None)
     assert (results.judgement.jobs_done > 0) == (scenario.load.work_queue_bytes is not None)
+    has_redis_jobs = scenario.load.redis_jobs_bytes is not None
+    assert (results.judgement.elements > 0) == (results.judgement.messages > 0) == has_redis_jobs
     if any(one.action == "kill" and one.leader in one.targets for one in results.faults):
         assert results.elections

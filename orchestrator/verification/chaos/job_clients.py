@@ -1,0 +1,171 @@
+"""The clients of ``load.redis_jobs``. Each method runs in a thread, and uses one gateway."""
+
+import itertools
+import random
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from threading import Event
+from typing import Final
+
+from raftcache.errors import DefiniteError, OverQuota, RequestError
+
+from ..checker.redis_jobs import Delivery, JobHistory, Sent, Subscription
+from .queue_load import FULL_PAUSE_S, JOB_BYTES_MIN, draw_job_bytes
+from .redis_connection import RedisConnection, Words
+
+LISTS: Final = ("waiting", "moved")
+SORTED: Final = "scheduled"
+DONE: Final = "done"
+"""The list of the names of the elements that scripts have taken."""
+CHANNEL: Final = "news"
+PAUSE_S_MAX: Final = 0.2
+_PUSH_SCRIPT: Final = """
+redis.call('LPUSH', KEYS[1], ARGV[1])
+return redis.call('PUBLISH', ARGV[2], ARGV[1])
+"""
+_TAKE_SCRIPT: Final = """
+local element = redis.call('LINDEX', KEYS[1], -1)
+if element then
+  redis.call('RPUSH', KEYS[2], string.match(element, '^%S+'))
+  redis.call('RPOP', KEYS[1])
+end
+return element
+"""
+
+
+def value_of(name: str, size: int) -> bytes:
+    """Return the element or the message with this name."""
+    head = f"{name} {size} ".encode()
+    return head + random.Random(name).randbytes(size - len(head))
+
+
+def receive(history: JobHistory, value: bytes) -> str:
+    """Return the name of an element or a message, and record if it is damaged."""
+    name, _, rest = value[:JOB_BYTES_MIN].decode(errors="replace").partition(" ")
+    if not rest.startswith(f"{len(value)} ") or value != value_of(name, len(value)):
+        history.damaged.append(name)
+    return name
+
+
+class JobClient:
+    """One connection, whose commands are recorded in ``history`` until ``stop`` is set."""
+
+    def __init__(
+        self,
+        name: str,
+        gateway: str,
+        connection: RedisConnection,
+        history: JobHistory,
+        chance: random.Random,
+    ) -> None:
+        self._names: Iterator[str] = (f"{name}.{number}" for number in itertools.count(1))
+        self._gateway = gateway
+        self.connection = connection
+        self._history = history
+        self._chance = chance
+        self.stop = Event()
+        self.has_filled = Event()
+        """Set when the cache has refused one of its elements."""
+        self.last_message = ""
+
+    def repeat(self, step: Callable[["JobClient"], None]) -> None:
+        """Do a step and pause, until it is stopped."""
+        try:
+            while not self.stop.is_set():
+                with suppress(RequestError):
+                    step(self)
+                self.stop.wait(self._chance.uniform(0, PAUSE_S_MAX))
+        finally:
+            self.connection.close()
+
+    def fill(self) -> None:
+        """Add elements of all sizes. If one does not fit, fill the rest of the cache, and pause."""
+        size = draw_job_bytes(self._chance)
+        while self._push(size) and not self.stop.is_set():
+            size = draw_job_bytes(self._chance)
+        while size > JOB_BYTES_MIN and not self.stop.is_set():
+            self._push(size := max(JOB_BYTES_MIN, size // 2))
+        self.stop.wait(FULL_PAUSE_S)
+
+    def publish(self) -> None:
+        """Publish a message, which must also work in a full cache."""
+        name = next(self._names)
+        command = ("PUBLISH", CHANNEL, value_of(name, draw_job_bytes(self._chance)))
+        self._send(name, command, is_element=False, is_message=True)
+
+    def pop(self) -> None:
+        """Wait for an element."""
+        self._take(self._blocking_pop(self._chance.choice(("0.05", "1"))), lambda: None)
+
+    def pop_and_leave(self) -> None:
+        """Wait for an element, and leave meanwhile. An element that was on its way counts."""
+
+        def leave() -> None:
+            time.sleep(self._chance.choice((0, 0.002, 0.05)))
+            self.connection.stop_sending()
+
+        try:
+            self._take(self._blocking_pop("0"), leave)
+        finally:
+            self.connection.close()
+
+    def move(self) -> None:
+        """Move an element to the second list, or take one with a script."""
+        if self._chance.random() < 0.5:
+            value = self.connection.send(("BLMOVE", *LISTS, "RIGHT", "LEFT", "0.05"))
+        else:
+            value = self.connection.send(
+                ("EVAL", _TAKE_SCRIPT, 2, self._chance.choice(LISTS), DONE)
+            )
+        if value is not None:
+            receive(self._history, value)
+
+    def subscribe(self) -> None:
+        """Receive messages until the gateway closes the connection."""
+        self.connection.send((self._chance.choice(("SUBSCRIBE", "PSUBSCRIBE")), CHANNEL))
+        subscription = Subscription(time.monotonic())
+        self._history.subscriptions.append(subscription)
+        while True:
+            self.last_message = receive(self._history, self.connection.read()[-1])
+            subscription.names.append(self.last_message)
+
+    def _blocking_pop(self, timeout: str) -> Words:
+        commands = (("BRPOP", *LISTS), ("BLPOP", *LISTS[::-1]), ("BZPOPMIN", SORTED))
+        return (*self._chance.choice(commands), timeout)
+
+    def _take(self, command: Words, meanwhile: Callable[[], None]) -> None:
+        asked_s = time.monotonic()
+        self.connection.write(command)
+        meanwhile()
+        if reply := self.connection.read():
+            name = receive(self._history, reply[1])
+            delivery = Delivery(name, self._gateway, asked_s, time.monotonic())
+            self._history.deliveries.append(delivery)
+
+    def _push(self, size: int) -> bool:
+        """Add an element. False: the cache has no room for it."""
+        name = next(self._names)
+        value = value_of(name, size)
+        commands: tuple[Words, ...] = (
+            ("LPUSH", LISTS[0], value),
+            ("ZADD", SORTED, self._chance.randrange(100), value),
+            ("EVAL", _PUSH_SCRIPT, 1, LISTS[0], value, CHANNEL),
+        )
+        [command] = self._chance.choices(commands, (4, 1, 1))
+        try:
+            self._send(name, command, is_element=True, is_message=command[0] == "EVAL")
+        except OverQuota:
+            self.has_filled.set()
+            return False
+        return True
+
+    def _send(self, name: str, command: Words, *, is_element: bool, is_message: bool) -> None:
+        sent = self._history.sent[name] = Sent(is_element, is_message, time.monotonic())
+        try:
+            self.connection.send(command)
+        except DefiniteError:
+            sent.outcome = "refused"
+            raise
+        sent.answered_s = time.monotonic()
+        sent.outcome = "accepted"

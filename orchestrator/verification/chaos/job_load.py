@@ -1,0 +1,241 @@
+"""The load of ``load.redis_jobs``: two gateways, their clients, and the count of what was sent."""
+
+import math
+import random
+import subprocess
+import time
+import zlib
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, closing, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from raftcache.client.requests.sessions import TTL_S
+from raftcache.errors import RequestError
+from raftcache.gateway.settings import SETTINGS_FORMAT, Address, NodeAddress, Settings
+
+from ...errors import BadConfiguration
+from ...hosting.processes.ports import reserve_ports
+from ..checker.redis_jobs import (
+    Delivery,
+    Interruption,
+    JobHistory,
+    check_redis_jobs,
+    missing_elements,
+)
+from .faults import Fault
+from .job_clients import DONE, LISTS, SORTED, JobClient, receive
+from .process_pool import ProcessPool
+from .redis_connection import RedisConnection, Words
+from .scenario import JOB_DATABASE, LINK_FAULTS, Load
+
+GATEWAYS: Final = ("first-gateway", "second-gateway")
+PROGRAM: Final = ("-m", "raftcache.gateway")
+END_S: Final = 60.0
+"""How long a gateway may take to answer, at the start and at the end."""
+LOST_S: Final = 60.0
+"""An element is lost if none at all is delivered for this long."""
+_REPLY_S: Final = 3_600.0
+"""A client that stopped waiting for a reply could not tell whether it was written."""
+_POLL_S: Final = 0.1
+_HOST: Final = "127.0.0.1"
+_Step: TypeAlias = Callable[[JobClient], None]
+_TAKING: Final = (JobClient.pop, JobClient.pop, JobClient.pop_and_leave, JobClient.move)
+_ERRORS: Final[Mapping[_Step, tuple[str, ...]]] = {
+    JobClient.fill: ("OOM", "UNCERTAIN"),
+    JobClient.move: ("OOM", "UNCERTAIN"),
+}
+"""The error replies that are allowed, if they are more than ``UNCERTAIN``."""
+
+
+class JobVerdict(msgspec.Struct, frozen=True):
+    """The result of the check."""
+
+    elements: int = 0
+    messages: int = 0
+    violations: tuple[str, ...] = ()
+    doubts: tuple[str, ...] = ()
+
+
+class JobLoad:
+    """The Redis jobs of a load, from :meth:`start` to :meth:`stop`; none unless it has them."""
+
+    def __init__(self, load: Load, endpoints: Mapping[str, str], *, seed: int, logs: Path) -> None:
+        self._load = load
+        self._nodes = [NodeAddress(name, endpoint) for name, endpoint in endpoints.items()]
+        self._seed = seed
+        self._logs = logs
+        self._addresses: dict[str, str] = {}
+        self._clients: list[tuple[_Step, JobClient, Future[None]]] = []
+        self._cleanup = ExitStack()
+        programs = {name: (*PROGRAM, str(logs / f"{name}.json")) for name in GATEWAYS}
+        self.gateways = ProcessPool(programs, logs, logs / "gateways.log")
+        self.history = JobHistory()
+
+    def start(self) -> None:
+        """Start gateways, subscribers and senders, and those who pop once the cache is full."""
+        if not self._load.redis_jobs_bytes:
+            return
+        self._start_gateways()
+        self._start_clients(JobClient.subscribe, JobClient.publish, JobClient.fill)
+        _await_with_progress(self._was_full, self._count_added, END_S)
+        self._start_clients(*_TAKING)
+
+    def stop(self) -> None:
+        """Stop the clients and the gateways. Repeated calls are harmless."""
+        for _, client, _ in self._clients:
+            client.stop.set()
+        self.gateways.stop()
+        self._cleanup.close()
+
+    def end(self, faults: Sequence[Fault]) -> JobVerdict:
+        """Stop the senders, wait until all that they sent has arrived, and check it."""
+        if not self._clients:
+            return JobVerdict()
+        history = self.history
+        history.interruptions = [*_interruptions(faults)]
+        try:
+            self._finish()
+        except (RequestError, TimeoutError, subprocess.TimeoutExpired) as error:
+            violations = self.gateways.stop() or [f"the load could not be ended: {error}"]
+        else:
+            violations = [*self.gateways.stop(), *check_redis_jobs(history)]
+        violations += sorted({*self._unexpected_errors()})
+        return JobVerdict(
+            len({delivery.name for delivery in history.deliveries}),
+            len({name for subscription in history.subscriptions for name in subscription.names}),
+            tuple(f"Redis jobs: {violation}" for violation in violations),
+            () if self._was_full() else ("the elements did not fill the cache",),
+        )
+
+    def _start_gateways(self) -> None:
+        offsets = range(1, len(GATEWAYS) + 1)
+        ports = reserve_ports(_HOST, offsets, start=zlib.crc32(bytes(self._logs)))
+        if ports is None:
+            raise BadConfiguration("found no free range of ports on this host")
+        self._cleanup.callback(ports.close)
+        self._logs.mkdir(exist_ok=True)
+        for port, name in enumerate(GATEWAYS, ports.base + 1):
+            settings = Settings(
+                format=SETTINGS_FORMAT,
+                cluster="",
+                host=_HOST,
+                port=None,
+                nodes=self._nodes,
+                redis=Address(_HOST, port),
+            )
+            (self._logs / f"{name}.json").write_bytes(msgspec.json.encode(settings))
+            self._addresses[name] = f"{_HOST}:{port}"
+            self.gateways.restore(name)
+
+    def _start_clients(self, *steps: _Step) -> None:
+        """Start a client for each step at each gateway."""
+        threads = ThreadPoolExecutor(len(steps) * len(GATEWAYS), "Redis jobs")
+        self._cleanup.enter_context(threads)
+        for gateway, address in self._addresses.items():
+            for step in steps:
+                name = f"{step.__name__}{len(self._clients)}"
+                connection = RedisConnection(address, _REPLY_S, JOB_DATABASE)
+                chance = random.Random(f"{self._seed}: {name}")
+                client = JobClient(name, gateway, connection, self.history, chance)
+                self._clients.append((step, client, threads.submit(client.repeat, step)))
+
+    def _was_full(self) -> bool:
+        return any(client.has_filled.is_set() for client in self._doing(JobClient.fill))
+
+    def _count_added(self) -> int:
+        sent = [*self.history.sent.values()]
+        return sum(item.is_element and item.outcome == "accepted" for item in sent)
+
+    def _doing(self, *steps: _Step) -> list[JobClient]:
+        return [client for step, client, _ in self._clients if step in steps]
+
+    def _stop_clients(self, *steps: _Step) -> None:
+        """Stop these clients, and wait until each has its last reply."""
+        for client in self._doing(*steps):
+            client.stop.set()
+        for step, _, running in self._clients:
+            if step in steps:
+                try:
+                    running.result(END_S)
+                except TimeoutError:
+                    raise TimeoutError(f"`{step.__name__}` gets no reply") from None
+
+    def _finish(self) -> None:
+        """Record the rest. Elements that a gateway has forgotten return when it stops."""
+        history = self.history
+        self._stop_clients(JobClient.fill, JobClient.move)
+        history.deliveries += [
+            Delivery(name.decode()) for name in self._ask(("LRANGE", DONE, 0, -1))
+        ]
+        self._await_messages()
+        self._stop_clients(JobClient.publish)
+        missing = partial(missing_elements, history)
+        _await_with_progress(lambda: not missing(), missing, LOST_S)
+        self._stop_clients(*_TAKING)
+        for client in self._doing(JobClient.subscribe):
+            client.stop.set()
+        for name in GATEWAYS:
+            self.gateways.terminate(name, END_S)
+        self._stop_clients(JobClient.subscribe)
+        self.gateways.restore(GATEWAYS[0])
+        for command in (*(("LRANGE", key) for key in LISTS), ("ZRANGE", SORTED)):
+            values = self._ask((*command, 0, -1))
+            history.deliveries += [Delivery(receive(history, value)) for value in values]
+
+    def _await_messages(self) -> None:
+        """Wait until each subscriber has a message that was sent from now on."""
+        before = {"", *self.history.sent}
+        subscribers = self._doing(JobClient.subscribe)
+
+        def have_new_messages() -> bool:
+            return before.isdisjoint(client.last_message for client in subscribers)
+
+        if not _await_with_progress(have_new_messages, lambda: None, END_S):
+            raise TimeoutError("a subscriber gets no more messages")
+
+    def _ask(self, command: Words) -> Any:
+        """Return the reply of the first gateway, which may still be starting."""
+        deadline = time.monotonic() + END_S
+        address = self._addresses[GATEWAYS[0]]
+        with closing(RedisConnection(address, END_S, JOB_DATABASE)) as connection:
+            while time.monotonic() < deadline:
+                with suppress(RequestError):
+                    return connection.send(command)
+                time.sleep(_POLL_S)
+            return connection.send(command)
+
+    def _unexpected_errors(self) -> Iterator[str]:
+        for step, client, _ in self._clients:
+            for error in [*client.connection.errors]:
+                if not error.startswith(_ERRORS.get(step, ("UNCERTAIN",))):
+                    yield f"`{step.__name__}` got the error {error}"
+
+
+def _await_with_progress(
+    condition: Callable[[], bool], progress: Callable[[], object], seconds: float
+) -> bool:
+    """Return whether a condition holds before ``progress`` has stayed the same for this long."""
+    last = progress()
+    deadline = time.monotonic() + seconds
+    while not (holds := condition()) and time.monotonic() < deadline:
+        time.sleep(_POLL_S)
+        if (now := progress()) != last:
+            last = now
+            deadline = time.monotonic() + seconds
+    return holds
+
+
+def _interruptions(faults: Sequence[Fault]) -> Iterator[Interruption]:
+    """Yield the faults of gateways, and those of links that may have ended their sessions."""
+    for fault in faults:
+        begin_s = fault.at_ms / 1_000
+        end_s = math.inf if fault.undone_ms is None else fault.undone_ms / 1_000
+        is_long = fault.action in LINK_FAULTS and end_s - begin_s > TTL_S / 2
+        for gateway in GATEWAYS:
+            if is_long or gateway in fault.targets:
+                yield Interruption(gateway, begin_s, end_s)

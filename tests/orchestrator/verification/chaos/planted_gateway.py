@@ -1,0 +1,37 @@
+"""A gateway with three planted bugs. It prints the name of one whenever that has had an effect."""
+
+import itertools
+import os
+import sys
+
+from raftcache.common.parent_watch import ParentWatch
+from raftcache.gateway.main import main
+from raftcache.gateway.redis.blocking.held import HeldElements
+from raftcache.gateway.redis.channels import Channels
+
+DELIVERIES, MESSAGES = itertools.count(1), itertools.count(1)
+
+
+def settle(held, number, is_delivered, original=HeldElements.settle):
+    """The element of a client that has left is dropped, and some delivered ones return."""
+    if not is_delivered:
+        os.write(1, b"lost\n")
+        original(held, number, True)
+    elif next(DELIVERIES) % 5 == 0:
+        os.write(1, b"repeated\n")
+        original(held, number, False)
+    else:
+        original(held, number, True)
+
+
+def deliver(channels, event, original=Channels._deliver):
+    """Some messages are passed over."""
+    if event.get("value") is not None and next(MESSAGES) % 5 == 0:
+        os.write(1, b"skipped\n")
+        return 1
+    return original(channels, event)
+
+
+if __name__ == "__main__":
+    HeldElements.settle, Channels._deliver = settle, deliver
+    sys.exit(main(sys.argv[1:], ParentWatch()))
