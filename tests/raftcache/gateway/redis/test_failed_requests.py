@@ -94,7 +94,9 @@ class Cluster(Backend):
     def send_now(self, *_arguments, **_options):
         return False
 
-    async def send(self, _op, fields, _seconds, *, writes):
+    async def send(self, op, fields, _seconds, *, writes):
+        if op == "get_many":
+            raise errors.Unsupported("`before` sees the operations of a batch")
         if not self.seconds:
             raise self.too_late()
         if "hold_ms" in fields:
