@@ -13,8 +13,6 @@ HOLD_MS: Final = 1_000
 hangs or is cut off."""
 RETRY_SECONDS: Final = 0.05
 
-_PATIENCE_SECONDS: Final = 2.0
-
 
 class Watch:
     """The position of a watch. ``keys`` has its field ``key`` or ``prefix``."""
@@ -45,7 +43,7 @@ class Watch:
         return reply["events"], reply["next_rev"]
 
     async def _request(self, fields: Fields, hold_ms: int) -> Fields:
-        seconds = _PATIENCE_SECONDS + hold_ms / 1_000
+        seconds = self._backend.seconds + hold_ms / 1_000
         try:
             reply = await raw.poll(self._backend.client, self._keys | fields, hold_ms, seconds)
         except Compacted:

@@ -55,7 +55,8 @@ class KeyWatches:
         scope = _Scope(key, is_prefix=False)
         if len(self._tasks) >= WATCHES_MAX:
             starts = sorted([key, *(other.start for other in self._tasks)])
-            shared = _Scope(max(map(commonprefix, pairwise(starts)), key=len), is_prefix=True)
+            longest = max(map(commonprefix, pairwise(starts)), key=len)
+            shared = _Scope(longest or b"", is_prefix=True)
             for other in [other for other in self._tasks if shared.covers(other.start)]:
                 self._tasks.pop(other).cancel()
             self._start(shared)

@@ -6,6 +6,7 @@ place until it ends, because another gateway may be faster.
 """
 
 import asyncio
+import time
 from collections import Counter
 from dataclasses import dataclass, field
 
@@ -35,6 +36,8 @@ class Queues:
     """The waiters of one gateway."""
 
     def __init__(self, backend: Backend) -> None:
+        self.answered = 0.0
+        """When the cluster has last answered a read."""
         self._backend = backend
         self._by_key: dict[bytes, dict[Waiter, None]] = {}
         self._arrived: dict[Waiter, None] = {}
@@ -141,6 +144,7 @@ class Queues:
         for start in range(0, len(keys), OPERATIONS_MAX):
             part = keys[start : start + OPERATIONS_MAX]
             stats += await self._backend.execute([{"op": "stat", "key": key} for key in part])
+            self.answered = time.monotonic()
         if failure := next((stat for stat in stats if not stat["ok"]), None):
             raise error_of(failure)
         return {key: stat for key, stat in zip(keys, stats, strict=True) if stat["found"]}
