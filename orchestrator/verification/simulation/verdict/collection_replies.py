@@ -20,7 +20,7 @@ def check_write(model: ModelStore, request: Fields, reply: Fields) -> None:
 
 def check_read(model: ModelStore, request: Fields, reply: Fields) -> None:
     """Check that a read shows the collection at its revision."""
-    rev = request.get("mod_rev", reply["store_rev"])
+    rev = request.get("mod_rev") or reply["store_rev"]
     values = [
         event[3]
         for event in model.events
@@ -32,7 +32,7 @@ def check_read(model: ModelStore, request: Fields, reply: Fields) -> None:
         is_same = reply["ok"] and _has(reply, expected)
         assert is_same, f"a read differs from the log: {expected}, not {reply}: {request}"
     else:
-        assert not reply["ok"], f"a read finds another type than {value}: {reply}"
+        assert not reply["ok"], f"a read finds another type than {value!r}: {reply}"
 
 
 def _outcomes_in(reply: Fields) -> Iterator[Fields]:

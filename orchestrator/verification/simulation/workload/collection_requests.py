@@ -65,7 +65,7 @@ class CollectionRequests:
     def learn(self, request: Fields, reply: Fields) -> None:
         """Remember holds, keys of another type, and reads that can be continued."""
         if reply.get("error") == "wrong_type" and "action" in request:
-            self._of_other_type.append(request.get("target", request["key"]))
+            self._of_other_type.append(request.get("target") or request["key"])
         elif "hold" in request and reply.get("members"):
             self._holds.append(request["hold"])
         elif "reader" in request and reply.get("mod_rev") and self._random.random() < 0.7:
