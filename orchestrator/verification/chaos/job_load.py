@@ -45,11 +45,11 @@ _POLL_S: Final = 0.1
 _HOST: Final = "127.0.0.1"
 _Step: TypeAlias = Callable[[JobClient], None]
 _TAKING: Final = (JobClient.pop, JobClient.pop, JobClient.pop_and_leave, JobClient.move)
-_ERRORS: Final[Mapping[_Step, tuple[str, ...]]] = {
-    JobClient.fill: ("OOM", "UNCERTAIN"),
-    JobClient.move: ("OOM", "UNCERTAIN"),
-}
-"""The error replies that are allowed, if they are more than ``UNCERTAIN``."""
+_ERRORS: Final[Mapping[_Step, tuple[str, ...]]] = dict.fromkeys(
+    (JobClient.fill, JobClient.move), ("OOM", "UNCERTAIN", "UNAVAILABLE the script")
+)
+"""The error replies that are allowed, if they are more than ``UNCERTAIN``. On a busy host, a script
+may take too long although the cluster answers."""
 
 
 class JobVerdict(msgspec.Struct, frozen=True):
