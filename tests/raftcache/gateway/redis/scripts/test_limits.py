@@ -451,7 +451,8 @@ def test_a_script_ends_at_the_timeout_of_the_gateway(endpoints, wire, held):
 
 def test_processes_start_with_the_first_script_and_end_with_the_gateway(endpoints, held):
     others = {*interpreters()}
-    with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
+    # The stop waits for the timeout of the script.
+    with RedisGateway(endpoints, timeout_ms=4_000) as gateway, gateway.wire() as wire:
         wire.ask("GET", "a")
         assert {*interpreters()} <= others
         wire.send(command("EVAL", WAITING, 0))
