@@ -70,7 +70,7 @@ class Outage:
         self._start = start
         self._seconds = seconds
         self._checking: asyncio.Task[None] | None = None
-        self._failed_checks = 0
+        self.failed_checks = 0
 
     @property
     def is_on(self) -> bool:
@@ -109,10 +109,10 @@ class Outage:
         async def prolong() -> float:
             nonlocal left
             on_timeout()
-            failed_checks = self._failed_checks
+            failed_checks = self.failed_checks
             if not await self.wait(callers):
                 return 0
-            left = left - 1 if self._failed_checks == failed_checks else PROLONGATIONS_MAX
+            left = left - 1 if self.failed_checks == failed_checks else PROLONGATIONS_MAX
             return self._seconds if left >= 0 else 0
 
         return prolong
@@ -124,7 +124,7 @@ class Outage:
                 try:
                     await self._check()
                 except RequestError as error:
-                    self._failed_checks += 1
+                    self.failed_checks += 1
                     if is_unavailable(error, writes=False):
                         continue
                 return

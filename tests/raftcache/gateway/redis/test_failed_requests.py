@@ -9,6 +9,7 @@ import pytest
 
 from raftcache import errors
 from raftcache.gateway.redis.backend import LARGE_READS_MAX, Backend
+from raftcache.gateway.redis.callers import CALLERS, Caller
 from raftcache.gateway.redis.commands.databases import Database, Shared
 from raftcache.gateway.redis.commands.plans import Plan, ok
 from raftcache.gateway.redis.commands.table import command_of
@@ -455,3 +456,30 @@ def test_after_a_conflict_some_runs_with_the_same_keys_begin_with_a_hold(monkeyp
         return counts, await cluster.script("GET a")
 
     assert run(work)[0] == ([1, 2, 3, 3], [b"5"])
+
+
+@pytest.mark.parametrize(("is_outage", "start"), [(True, b"1"), (False, b"UNAVAILABLE")])
+def test_a_script_with_a_caller_outlasts_any_number_of_outages(monkeypatch, is_outage, start):
+    outcome_of = commits.Transactions._outcome_of
+    late = [*range(commits.REPETITIONS_MAX + 3)]
+
+    async def time_out_first(transactions, transaction):
+        if not late:
+            return await outcome_of(transactions, transaction)
+        late.pop()
+        return transaction.time_out()
+
+    async def work(cluster):
+        async def wait(_callers):
+            cluster.outage.failed_checks += is_outage
+            return True
+
+        cluster.outage.wait = wait
+        CALLERS.set((Caller(),))
+        return await cluster.script("INCR a")
+
+    monkeypatch.setattr(commits.Transactions, "_outcome_of", time_out_first)
+
+    reply, _ = run(work)
+
+    assert (b"%d" % reply[0] if is_outage else reply).startswith(start)
