@@ -7,6 +7,7 @@ from ..access.guard import Guard
 from ..api.context import Context
 from ..settings import Settings
 from .events import LiveEvents
+from .last_hour import LastHour
 
 
 class LiveContext(Context):
@@ -15,6 +16,7 @@ class LiveContext(Context):
     def __init__(self, settings: Settings, guard: Guard, client: AsyncClient) -> None:
         super().__init__(settings, guard, client)
         self.events = LiveEvents(self)
+        self.last_hour = LastHour(self)
         self.scan_turn = asyncio.Lock()
         """Many pages together load the cluster with one scan at a time."""
         self.recording_turn = asyncio.Lock()

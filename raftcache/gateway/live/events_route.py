@@ -43,6 +43,11 @@ async def events(context: LiveContext, call: RouteCall) -> StreamResponse:
     return await context.streams.send(call, _frames(context, after, call.query.watch))
 
 
+async def last_hour(context: LiveContext, _: RouteCall) -> list[msgspec.Raw]:
+    """Return the samples that the gateway takes also while no page is open."""
+    return context.last_hour.events
+
+
 async def _frames(context: LiveContext, after: int, prefix: bytes | None) -> Events:
     """Yield the frames after this one. Changes of keys travel in the next frame."""
     changes: list[StreamEvent] = []

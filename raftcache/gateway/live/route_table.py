@@ -75,6 +75,14 @@ LIVE_ROUTES: Final = (
         responses={OK: Content("Arrays of events.", EVENTS)},
     ),
     Route(
+        "GET",
+        "/api/v1/events/last-hour",
+        events_route.last_hour,
+        "List the health and the load of the last hour",
+        role=Role.READ,
+        responses={OK: Content("An array of the events `health` and `load`, oldest first.")},
+    ),
+    Route(
         "POST",
         "/api/v1/events/judge",
         recordings.post,

@@ -1,5 +1,7 @@
 """The JavaScript modules of the live page that only compute. They need no cluster."""
 
+from itertools import product
+
 import pytest
 
 from tests.support.nowhere import NOWHERE
@@ -224,3 +226,83 @@ def test_the_axes_of_charts_have_round_values(tab):
     }""")
 
     assert axes == ["0 1", "0 0.2 0.4 0.6 0.8", "0 10,000 20,000 30,000", "60 MiB"]
+
+
+def health(t_ms: int, leader: str = "n1", term: int = 1, **fields: int) -> dict:
+    roles = {name: "leader" if name == leader else "follower" for name in ("n1", "n2", "n3")}
+    nodes = [{"id": name, "role": role, "term": term} for name, role in roles.items()]
+    judged = {"verdict": "ok", "leader": leader, "term": term, "nodes": nodes}
+    return {"t_ms": t_ms, "kind": "health", **judged, **fields}
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_samples_fill_the_times_without_live_events(tab, order):
+    members = {"t_ms": 20_000, "kind": "members", "nodes": []}
+    live = [members, *(health(t_ms, "n2", 2) for t_ms in range(20_000, 24_000, 1_000))]
+    times = (0, 5_000, 10_000, 15_000, 21_500, 21_500)
+    samples = [health(t_ms, valid_ms=15_000) for t_ms in times]
+    late = [health(60_000, "n2", 2, valid_ms=15_000)]
+    script = """async (parts) => {
+        const recording = new (await import("./static/recording.js")).Recording();
+        for (const events of parts) recording.addAll(events);
+        const periods = recording.periods().map(({ leader, from, to }) => [leader, from, to]);
+        return [recording.first_ms, periods];
+    }"""
+
+    first_ms, periods = tab.evaluate(script, [live, samples, late][::order])
+
+    assert first_ms == 0
+    assert periods == [["n1", 0, 20_000], ["n2", 20_000, 23_000], ["n2", 60_000, 60_000]]
+
+
+def test_details_are_kept_for_ten_minutes_and_the_rest_for_an_hour(tab):
+    times = range(0, 70 * 60_000 + 1, 60_000)
+    states = [{"t_ms": t_ms, "kind": "state", "node": "n1"} for t_ms in times]
+    script = """async (events) => {
+        const recording = new (await import("./static/recording.js")).Recording();
+        recording.addAll(events);
+        recording.trim();
+        const firsts = [recording.healths[0].t_ms, recording.node("n1").states[0].t_ms];
+        return [recording.first_ms, ...firsts].map((t) => t / 60000);
+    }"""
+
+    assert tab.evaluate(script, [*map(health, times), *states]) == [10, 10, 60]
+
+
+def states_at(t_ms: int, per_ms: int) -> dict[str, dict]:
+    """Return the states of a cluster that appends entries steadily. Its last node is slow."""
+
+    def state(name: str, last: int, commit: int, **fields: object) -> dict:
+        log = [[index, 1, "commands"] for index in range(last - 11, last + 1)]
+        positions = {"last_index": last, "commit": commit, "applied": commit, "log": log}
+        return {"t_ms": t_ms, "kind": "state", "node": name, "term": 1, **positions, **fields}
+
+    last = 100 + t_ms * per_ms
+    return {
+        "n1": state("n1", last, last - 2, role="leader", match={"n2": last - 2, "n3": last - 5}),
+        "n2": state("n2", last - 1, last - 3, role="follower"),
+        "n3": state("n3", last - 4, last - 4, role="follower"),
+    }
+
+
+@pytest.mark.parametrize("per_ms", [1, 50])
+def test_states_of_different_moments_never_show_what_raft_forbids(tab, per_ms):
+    script = """async (runs) => {
+        const { Recording } = await import("./static/recording.js");
+        return runs.map((events) => {
+            const recording = new Recording();
+            recording.addAll(events);
+            return recording.at(10).nodes;
+        });
+    }"""
+    runs = [
+        [health(0), *(states_at(t_ms, per_ms)[f"n{n}"] for n, t_ms in enumerate(times, 1))]
+        for times in product((0, 1, 4, 9), repeat=3)
+    ]
+
+    for leader, *followers in tab.evaluate(script, runs):
+        for node in followers:
+            assert leader["match"][node["id"]] <= node["last_index"] <= leader["last_index"]
+            assert node["applied"] <= node["commit"] <= min(leader["commit"], node["last_index"])
+            assert all(index <= node["last_index"] for index, *_ in node["log"])
+        assert any(node["last_index"] >= leader["commit"] for node in followers)

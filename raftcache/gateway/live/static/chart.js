@@ -2,11 +2,11 @@
 
 import { colours, prepare } from "./canvas.js";
 import { element, reconcile, set, write } from "./dom.js";
-import { VALID_MS } from "./recording.js";
+import { areAdjacent } from "./recording.js";
 import { drawMark } from "./time_axis.js";
 
 const [LEFT, RIGHT, TOP, BOTTOM] = [58, 6, 10, 20];
-const TIME_STEPS_MS = [10e3, 15e3, 30e3, 60e3, 120e3, 300e3, 600e3];
+const TIME_STEPS_MS = [10e3, 15e3, 30e3, 60e3, 120e3, 300e3, 600e3, 900e3, 1800e3];
 const TOOLTIP_LINES = 8;
 
 export class Chart {
@@ -131,12 +131,12 @@ function drawLine({ pen, colour, x, y }, points, curve) {
   pen.lineWidth = curve.colour ? 2 : 0.7;
   pen.lineJoin = pen.lineCap = "round";
   pen.beginPath();
-  let before = -Infinity;
+  let before = null;
   for (const point of points) {
     const value = curve.of(point);
-    if (value !== null && point.t_ms - before >= VALID_MS) pen.moveTo(x(point.t_ms) - 0.1, y(value));
+    if (value !== null && !(before && areAdjacent(before, point))) pen.moveTo(x(point.t_ms) - 0.1, y(value));
     if (value !== null) pen.lineTo(x(point.t_ms), y(value));
-    before = value === null ? -Infinity : point.t_ms;
+    before = value === null ? null : point;
   }
   pen.stroke();
 }

@@ -67,6 +67,7 @@ function drawRow(row, y, height, first) {
       shape("text", { x: x + (CELL - 2) / 2, y: y + height / 2 }, term < 100 ? String(term) : `'${String(term).slice(-2)}`));
   });
   if (row.last < first) cells.push(shape("text", { class: "name off", x: LABEL, y: y + height / 2 }, `${row.isUp ? "ends" : "last seen"} at entry ${row.last}`));
+  if (row.isUp && row.last === undefined) cells.push(shape("text", { class: "name off", x: LABEL, y: y + height / 2 }, "not recorded"));
   if (row.match !== null && row.match >= first) {
     const x = LABEL + (row.match - first + 1) * CELL;
     cells.push(shape("path", { class: "match", d: `M${x} ${y + 1} v${height - 2}` }, shape("title", {}, `the leader knows that ${row.id} has stored the log up to entry ${row.match}`)));

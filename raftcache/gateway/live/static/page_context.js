@@ -5,6 +5,7 @@ import { Connection } from "./connection.js";
 import { confirm } from "./dialogs.js";
 import { Player } from "./player.js";
 import { Recording } from "./recording.js";
+import { ask, Failure } from "./requests.js";
 import { Tabs } from "./tabs.js";
 
 const NOT_CONNECTED = {
@@ -60,7 +61,8 @@ export class PageContext {
   view() {
     const { recording, player } = this;
     if (this.isPast) return recording.at(Math.max(recording.first_ms, Math.min(player.time(), recording.last_ms)));
-    return recording.at(player.time(), !this.outage);
+    const now = player.time();
+    return recording.at(now, !this.outage && !recording.isSampled(now));
   }
 
   /* Calls a function whenever tab, token, connection or the way of playing have changed. */
@@ -99,10 +101,22 @@ export class PageContext {
     for (const listener of this.eventListeners) listener(events);
   }
 
+  /* Adds what the gateway has sampled while this page was closed, hidden or disconnected. */
+  async addLastHour() {
+    try {
+      const events = await ask(this.access, "GET", "events/last-hour");
+      if (!this.isRecording) this.recording.addAll(events);
+      this.changed();
+    } catch (error) {
+      if (!(error instanceof Failure)) throw error; // otherwise the next connection tries again
+    }
+  }
+
   setState(state) {
     if (state === this.connectionState) return;
     this.connectionState = state;
     if (state === "connected") this.access.check(); // a gateway that has restarted may have other tokens
+    if (state === "connected") this.addLastHour();
     this.changed();
   }
 

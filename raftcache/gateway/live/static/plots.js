@@ -2,11 +2,10 @@
 
 import { Chart } from "./chart.js";
 import { byteUnit, bytes, count, milliseconds, percent, share } from "./format.js";
-import { VALID_MS } from "./recording.js";
+import { KEPT_MS, VALID_MS } from "./recording.js";
 import { countUntil } from "./search.js";
 import { signOfVerdict } from "./signs.js";
 
-const SPAN_MS = 10 * 60 * 1000;
 const SPAN_MS_MIN = 60 * 1000;
 const COLOURS = 6;
 const WHOLE_STEPS = 3; // an axis that is so long has no fractions
@@ -42,11 +41,11 @@ export class Plots {
   draw(recording, view) {
     const { loads, feed } = recording;
     const to = view.t;
-    const points = loads.slice(countUntil(loads, to - SPAN_MS), countUntil(loads, to));
+    const points = loads.slice(countUntil(loads, to - KEPT_MS), countUntil(loads, to));
     const from = Math.min(points[0]?.t_ms ?? to, to - SPAN_MS_MIN);
     const marks = feed.filter((event) => event.is_fault && event.t_ms >= from && event.t_ms <= to).map((event) => event.t_ms);
     const gaps = recording.periods().filter((period) => signOfVerdict(period.verdict).tone === "bad" && period.to > from && period.from < to);
-    const latest = view.summary && to - points.at(-1)?.t_ms < VALID_MS ? points.at(-1) : null;
+    const latest = view.summary && to - points.at(-1)?.t_ms < (points.at(-1)?.valid_ms ?? VALID_MS) ? points.at(-1) : null;
     for (const { kind, chart } of this.charts) chart.draw({ recording, points, from, to, marks, gaps, latest, series: this.seriesOf(kind, view) });
   }
 

@@ -1,18 +1,28 @@
 /* Keeps the events of a cluster, and looks up what was the case at any time.
 
-   Nothing is judged here: verdicts, conditions and rates are those of the events `health` and `load`. */
+   Nothing is judged here: verdicts, conditions and rates are those of the events `health` and `load`.
+   Those with `valid_ms` are samples, which the gateway takes every few seconds, also while no page is open. */
 
 import { timeOfDay } from "./format.js";
+import { agreeingStates } from "./log_agreement.js";
 import { Messages } from "./messages.js";
 import { countUntil, insert, lastUntil } from "./search.js";
 
-const KEPT_MS = 10 * 60 * 1000;
+export const KEPT_MS = 60 * 60 * 1000;
+const DETAILS_KEPT_MS = 10 * 60 * 1000;
+const SUMMARIES = new Set(["health", "load", "members", "history", "election", "transfer"]); // all else is a detail
+const NEAR_MS = 1500; // a sample is not needed this near to another event of its kind
 export const VALID_MS = 5000; // the gateway repeats `health` and `load` every second
 const LOG_ENTRIES = 12; // as many as a state has
 const CANDIDATES = new Set(["candidate", "pre_candidate"]);
 const LISTS = { health: "healths", load: "loads", members: "members", vote_granted: "votes", history: "feed", election: "feed", transfer: "feed" };
 const LISTS_OF_NODE = { state: "states", status: "statuses", role: "roles" };
 const NO_HEALTH = { verdict: "unknown", summary: "", tolerance: "", leader: null, may_fail: null, quorum: null, groups: [], links: [] };
+
+const isSample = (event) => event?.valid_ms !== undefined;
+
+/* Tells whether nothing is missing between two events `health` or `load`. */
+export const areAdjacent = (earlier, later, valid_ms = VALID_MS) => later.t_ms - earlier.t_ms < (earlier.valid_ms ?? later.valid_ms ?? valid_ms);
 
 export class Recording {
   constructor() {
@@ -23,6 +33,7 @@ export class Recording {
     this.messages = new Messages();
     this.first_ms = null;
     this.last_ms = null;
+    this.trimmed_ms = -Infinity;
     this.cluster = "";
     this.wallOffset_ms = null;
   }
@@ -38,6 +49,7 @@ export class Recording {
     if (typeof t_ms !== "number") return;
     // A gateway that has restarted tells the last election again.
     if (kind === "election" && this.feed.some((earlier) => earlier.kind === kind && earlier.term === event.term && Math.abs(earlier.t_ms - t_ms) < 1000)) return;
+    if (["health", "load"].includes(kind) && !this.makeRoom(this[LISTS[kind]], event)) return;
     insert(this.events, event);
     if (kind === "log") insert(this.logs, event);
     if (kind === "messages") this.messages.add(event);
@@ -51,6 +63,20 @@ export class Recording {
     if (event === this.healths[0]) this.first_ms = t_ms;
     else this.first_ms ??= t_ms;
     this.last_ms = Math.max(this.last_ms ?? t_ms, t_ms);
+  }
+
+  /* Live events replace samples, whichever arrive first. Returns whether an event belongs into its list. */
+  makeRoom(list, event) {
+    const from = countUntil(list, event.t_ms - NEAR_MS);
+    const near = list.slice(from, countUntil(list, event.t_ms + NEAR_MS));
+    if (isSample(event)) return !near.length;
+    list.splice(from, near.length, ...near.filter((other) => !isSample(other)));
+    return true;
+  }
+
+  /* Tells whether only a sample describes a time. */
+  isSampled(t) {
+    return isSample(lastUntil(this.healths, t));
   }
 
   /* A state may be 100 ms old, so a candidate would seem to be behind its voters. Their events tell the ends of their logs. */
@@ -73,14 +99,17 @@ export class Recording {
     return this.nodes.get(id);
   }
 
-  /* Forgets what is older than ten minutes. */
+  /* Forgets details after ten minutes, and the rest after an hour. */
   trim() {
-    const from = this.last_ms - KEPT_MS;
-    if (this.first_ms === null || this.first_ms >= from - 10000) return;
-    const lists = [this.events, this.logs, ...Object.values(LISTS).map((name) => this[name])];
-    for (const node of this.nodes.values()) lists.push(node.states, node.statuses, node.roles);
-    for (const list of lists) list.splice(0, Math.max(0, countUntil(list, from) - 1));
-    this.first_ms = from;
+    if (this.first_ms === null || this.last_ms < this.trimmed_ms + 10000) return;
+    this.trimmed_ms = this.last_ms;
+    const [from, detailsFrom] = [this.last_ms - KEPT_MS, this.last_ms - DETAILS_KEPT_MS];
+    const cut = (list, t) => list.splice(0, Math.max(0, countUntil(list, t) - 1));
+    for (const list of [this.healths, this.loads, this.members, this.feed]) cut(list, from);
+    for (const list of [this.logs, this.votes]) cut(list, detailsFrom);
+    for (const node of this.nodes.values()) for (const list of [node.states, node.statuses, node.roles]) cut(list, detailsFrom);
+    this.events = this.events.filter(({ kind, t_ms }) => t_ms >= (SUMMARIES.has(kind) ? from : detailsFrom));
+    this.first_ms = Math.max(this.first_ms, from);
   }
 
   /* How long a judgement holds. Recordings that no gateway has made only have its changes. */
@@ -97,13 +126,15 @@ export class Recording {
   /* Returns the cluster as it was at a time. Unless `isKnown`, it only has the names of the nodes. */
   at(t, isKnown = true) {
     const last = lastUntil(this.healths, t);
-    const health = isKnown && last && t - last.t_ms < this.valid_ms ? last : null;
+    const health = isKnown && last && t - last.t_ms < (last.valid_ms ?? this.valid_ms) ? last : null;
     const members = lastUntil(this.members, t) ?? this.members[0];
     const load = lastUntil(this.loads, t);
     const unknown = (id) => ({ id, condition: "unknown", label: "", role: null, term: null, lag: null, alarms: null });
     const judged = health?.nodes ?? ((last ?? this.healths[0] ?? members)?.nodes ?? []).map(({ id }) => unknown(id));
+    const reported = isSample(last) ? [] : judged.map(({ id }) => [id, lastUntil(this.node(id).states, t)]);
+    const states = agreeingStates(reported, judged.find(({ id, role }) => id === health?.leader && role === "leader") ?? null);
     const nodes = judged.map((node) => ({
-      ...this.nodeAt(node, t),
+      ...this.nodeAt(node, t, states.get(node.id) ?? null),
       address: members?.nodes.find(({ id }) => id === node.id)?.address,
       load: (node.role !== null && load?.nodes[node.id]) || {},
     }));
@@ -111,10 +142,11 @@ export class Recording {
   }
 
   /* Adds to the judgement of a node what it has last reported. */
-  nodeAt(judged, t) {
-    const { states, statuses, roles } = this.node(judged.id);
+  nodeAt(judged, t, state = lastUntil(this.node(judged.id).states, t)) {
+    const { statuses, roles } = this.node(judged.id);
+    const status = this.isSampled(t) ? null : lastUntil(statuses, t);
     const votes = CANDIDATES.has(judged.role) ? this.votesFor(judged.id, judged.role, lastUntil(roles, t)?.t_ms ?? t, t) : [];
-    return { log: [], match: {}, ...lastUntil(states, t), ...judged, votes, isUp: judged.role !== null, status: lastUntil(statuses, t) };
+    return { log: [], match: {}, ...state, ...judged, votes, isUp: judged.role !== null, status };
   }
 
   /* Returns the votes that a candidate has so far: its own, and those that have reached it. A
@@ -129,16 +161,17 @@ export class Recording {
     return [...new Set([candidate, ...voters])];
   }
 
-  /* Returns the times in which verdict and leader stayed the same, without those of which nothing is known. */
+  /* Returns the times in which verdict, leader and term stayed the same, without those of which nothing is known. */
   periods() {
     const found = [];
-    for (const { t_ms, verdict, leader } of this.healths) {
+    for (const [n, health] of this.healths.entries()) {
+      const { t_ms, verdict, leader, term } = health;
       const last = found.at(-1);
-      const follows = last && t_ms - last.to < this.valid_ms;
+      const follows = last && areAdjacent(this.healths[n - 1], health, this.valid_ms);
       if (follows) last.to = t_ms;
-      if (!follows || last.verdict !== verdict || last.leader !== leader) found.push({ verdict, leader, from: t_ms, to: t_ms });
+      if (!follows || last.verdict !== verdict || last.leader !== leader || last.term !== term) found.push({ verdict, leader, term, from: t_ms, to: t_ms });
     }
-    if (found.length) found.at(-1).to = Math.min(this.last_ms, found.at(-1).to + this.valid_ms);
+    if (found.length) found.at(-1).to = Math.min(this.last_ms, found.at(-1).to + (this.healths.at(-1).valid_ms ?? this.valid_ms));
     return found;
   }
 
@@ -149,7 +182,7 @@ export class Recording {
     const last = periods.findLastIndex((period) => period.leader !== null);
     const without = periods.slice(last + 1);
     const isKnown = last >= 0 && without.every((period, n) => period.verdict !== "unknown" && period.from === periods[last + n].to);
-    return isKnown && without[0]?.from <= began_ms + 1 ? without[0].from : null;
+    return isKnown && without[0]?.from <= began_ms + 1 && !this.isSampled(without[0].from) ? without[0].from : null;
   }
 
   /* Returns the next or previous event of the feed, seen from a time. */

@@ -1,0 +1,104 @@
+"""Samples health and load all the time, so that a page has the last hour when it is opened.
+
+It asks the nodes for their status. Their live events would cost an idle cluster much more.
+"""
+
+import asyncio
+import logging
+import time
+from collections import deque
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from ...monitoring.health.load import LoadMeter
+from ...monitoring.health.observations import (
+    SILENT,
+    UNREACHABLE,
+    Observation,
+    latest_leader,
+    state_of,
+)
+from ...monitoring.health.verdict import assess
+from ...status import Status
+from ..api.context import Context
+from .processes import ProcessWatch
+
+KEPT_MS: Final = 3_600_000
+SAMPLE_SECONDS: Final = 5.0
+"""The least time between two samples."""
+NODE_SECONDS: Final = 1.0
+"""That time for each node, so that a large cluster needs no more memory and processor time."""
+VALID_SAMPLES: Final = 3
+"""If this many samples in a row are missing, the page shows a gap."""
+
+_PROCESS_STATES: Final = {"ended": "down", "paused": "paused"}
+_log = logging.getLogger("raftcache.gateway")
+
+
+class LastHour:
+    """The events ``health`` and ``load`` of the last hour, every few seconds."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._is_local = not context.settings.is_remote
+        self._meter = LoadMeter()
+        self._processes = ProcessWatch()
+        self._events: deque[tuple[float, msgspec.Raw]] = deque()
+        """Each with its time. As JSON, they are small, and the garbage collector skips them."""
+
+    @property
+    def events(self) -> list[msgspec.Raw]:
+        """All of them, oldest first."""
+        return [event for _, event in self._events]
+
+    @property
+    def _interval_seconds(self) -> float:
+        return max(SAMPLE_SECONDS, NODE_SECONDS * len(self._context.nodes))
+
+    async def record(self) -> None:
+        """Take samples until this is cancelled."""
+        while True:
+            began = time.monotonic()
+            try:
+                await self._sample()
+            except Exception:  # noqa: BLE001 - clients are served without it
+                _log.exception("a sample is left out because of an error in the gateway")
+            await asyncio.sleep(began + self._interval_seconds - time.monotonic())
+
+    async def _sample(self) -> None:
+        if nodes := self._context.nodes:
+            at_ms = time.monotonic() * 1_000
+            replies = await asyncio.gather(*map(self._context.status_of, nodes))
+            self.add(at_ms, {node.id: reply for node, reply in zip(nodes, replies, strict=True)})
+
+    def add(self, at_ms: float, replies: Mapping[str, Mapping[str, Any] | None]) -> None:
+        """Add a sample, given each node's reply to ``status``; None: it has not answered."""
+        statuses = {name: Status.of(reply) for name, reply in replies.items() if reply is not None}
+        absent = self._states_of_absent(at_ms, [*replies], statuses)
+        nodes = [Observation(name, state_of(status), status) for name, status in statuses.items()]
+        nodes += [Observation(name, state) for name, state in absent.items()]
+        leader = latest_leader(nodes, is_local=self._is_local)
+        health = assess(nodes, leader, is_local=self._is_local)
+        header = {"t_ms": round(at_ms), "valid_ms": VALID_SAMPLES * self._interval_seconds * 1_000}
+        for kind, fields in (("health", health), ("load", self._meter.measure(statuses, health))):
+            event = {**header, "kind": kind, **msgspec.to_builtins(fields)}
+            self._events.append((at_ms, msgspec.Raw(msgspec.json.encode(event))))
+        while self._events[0][0] < at_ms - KEPT_MS:
+            self._events.popleft()
+
+    def _states_of_absent(
+        self, at_ms: float, names: list[str], statuses: Mapping[str, Status]
+    ) -> dict[str, str]:
+        """Return why the nodes without a status have not answered, as far as that is known."""
+        absent = [name for name in names if name not in statuses]
+        if not self._is_local:
+            return dict.fromkeys(absent, UNREACHABLE)
+        for name, status in statuses.items():
+            if status.pid is not None:
+                event = {"t_ms": at_ms, "node": name, "kind": "status", "pid": status.pid}
+                self._processes.on_event(event)
+        self._processes.look(names, at_ms)
+        states = self._processes.states
+        return {name: _PROCESS_STATES.get(states[name].state, SILENT) for name in absent}
