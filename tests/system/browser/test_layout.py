@@ -124,7 +124,7 @@ def test_cluster_and_all_controls_are_visible_at_1440_by_900(
     assert viewer.tab.evaluate(BOXES, PARTS) == before
 
 
-def test_the_logs_of_nine_nodes_and_the_legend_fit_a_laptop(
+def test_traffic_latency_and_the_logs_of_nine_nodes_fit_a_laptop(
     viewer: LivePage, tmp_path: Path
 ) -> None:
     viewer.tab.set_viewport_size({"width": 1366, "height": 768})
@@ -137,6 +137,8 @@ def test_the_logs_of_nine_nodes_and_the_legend_fit_a_laptop(
         bottom - top for _, top, _, bottom in viewer.tab.evaluate(BOXES, "#entries, #selection")
     ]
     assert heights[0] > heights[1]
+    *shown, time = viewer.tab.evaluate(BOXES, "#traffic figure, #ring, #controls, #time")
+    assert [0 <= top < bottom <= time[1] for _, top, _, bottom in shown] == [True] * 4
     for part in viewer.tab.locator(":is(#entries, #selection) .scroll").all():
         assert part.evaluate("(part) => part.scrollHeight <= part.clientHeight")
     assert viewer.tab.locator("#ring .message.pre-vote").count() > 0
@@ -150,6 +152,23 @@ def test_a_phone_shows_the_lost_writes_with_the_picture(viewer: LivePage) -> Non
     *shown, time = viewer.tab.evaluate(BOXES, '#ring, [data-counter="lost"], #time')
 
     assert [0 <= top < bottom <= time[1] for _, top, _, bottom in shown] == [True, True]
+
+
+def test_a_phone_shows_every_field_of_a_node(viewer: LivePage, tmp_path: Path) -> None:
+    viewer.tab.set_viewport_size({"width": 390, "height": 844})
+    show(viewer, tmp_path, names_of(3))
+    seek(viewer, "healthy")
+    viewer.open_tab("Nodes")
+    viewer.see("#nodes td.role", "follower")
+
+    cells = viewer.tab.evaluate(BOXES, "#nodes td")
+    lines = viewer.tab.locator("#nodes td span").evaluate_all(
+        "(texts) => texts.map((text) => text.getClientRects().length)"
+    )
+    viewer.open_tab("Cluster")
+
+    assert all(0 <= left < right <= 390 for left, _, right, _ in cells)
+    assert set(lines) == {1}
 
 
 def test_the_groups_of_a_partition_move_apart(viewer: LivePage, tmp_path: Path) -> None:

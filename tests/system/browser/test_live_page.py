@@ -306,7 +306,7 @@ def test_page_is_operable_by_keyboard(page: LivePage) -> None:
     page.node("n3").press("Shift+Enter")
     page.see("#selection-title", "2 nodes")
     page.node("n3").press("Escape")
-    page.see("#selection-title", "Nothing selected")
+    page.see("#selection-title", "Overview")
 
     page.tab.get_by_role("tab", name="Cluster").press("ArrowLeft")
 

@@ -29,7 +29,7 @@ def test_the_page_shows_the_cluster_with_a_token_and_nothing_without(
         page = brought["page"]
 
         with LivePage(browser, f"{page}#token={tokens['admin']}", ignore_https_errors=True) as own:
-            own.see("#command", "Break the cluster")
+            own.see("#command", "Select a node")
             own.see("#connection", "live")
 
         stranger = LivePage(browser, page, ignore_https_errors=True)

@@ -33,7 +33,7 @@ const ADD = { verb: "add", label: "Add a node", done: "Added a node", effects: [
 const REPAIR = { label: "Repair everything", done: "Resumed and started all nodes, and healed all links", effects: ["resumed", "started", "healed"] };
 const NOISE = ["alarm", "alarm ended", "silent", "answers", "election", "transfer"]; // these may follow any action
 const REPORT_MS = 30000; // a page that was hidden or disconnected has missed changes
-const INVITATION = "Break the cluster, and watch what it does. Select a node for more actions.";
+const INVITATION = "Select a node for its details and more actions.";
 const REMOTE = "The nodes run on other hosts, so their processes and links can't be controlled here.";
 
 export class Controls {
@@ -43,7 +43,7 @@ export class Controls {
     this.selection = selection;
     this.isRunning = false;
     this.report = null; // of the last command: its state, a sentence, the command line, and what it has done since when
-    this.killLeader = this.button({ class: "primary" }, "Kill the leader", () => this.perform(KILL, [this.presentLeader()]));
+    this.killLeader = this.button({ class: "danger" }, "Kill the leader", () => this.perform(KILL, [this.presentLeader()]));
     this.repair = this.button({}, REPAIR.label, () => this.repairAll());
     this.add = this.button({ "data-verb": "add" }, ADD.label, () => this.perform(ADD, []));
     byId("controls").append(this.killLeader, this.repair, this.add);

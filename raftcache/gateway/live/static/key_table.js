@@ -20,6 +20,7 @@ export class KeyTable {
     this.measured = 0;
     this.body = element("tbody");
     this.element = table(this.body, ["Name"], ["Keys", "number"], ["Size", "number"], ["Expires", "expires"]);
+    this.element.tHead.rows[0].cells[2].title = "Of the values. The memory in the tab Cache also counts the keys and their records.";
   }
 
   clear() {

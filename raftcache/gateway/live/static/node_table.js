@@ -24,6 +24,7 @@ export class NodeTable {
       const cell = (name) => row.cells[COLUMNS.indexOf(name) + 1].firstChild;
       for (const name of COLUMNS) write(cell(name), NODE_FIELDS[name](node));
       set(cell("state"), { class: `badge ${signOfCondition(node.condition).tone}` });
+      set(cell("role"), { "data-role": node.role });
       set(cell("alarms"), { class: node.alarms?.length ? "bad" : null });
     });
   }
@@ -31,7 +32,7 @@ export class NodeTable {
   row(id) {
     const button = element("button", { type: "button", class: "quiet", title: "Select it in the picture" }, id);
     button.addEventListener("click", () => this.onChoose(id));
-    const cells = COLUMNS.map((name) => element("td", { class: classOf(name) }, element("span")));
+    const cells = COLUMNS.map((name) => element("td", { class: classOf(name), "data-label": name }, element("span")));
     return element("tr", {}, element("th", { scope: "row" }, button), ...cells);
   }
 }

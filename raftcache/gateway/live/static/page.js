@@ -12,7 +12,7 @@ import { LogPicture } from "./log_picture.js";
 import { mount } from "./mounts.js";
 import { NodeTable } from "./node_table.js";
 import { PageContext } from "./page_context.js";
-import { CACHE_CHARTS, CLUSTER_CHARTS, Plots } from "./plots.js";
+import { CACHE_CHARTS, CLUSTER_CHARTS, Plots, TRAFFIC_CHARTS } from "./plots.js";
 import { Selection } from "./selection.js";
 import { TimeControls } from "./time_controls.js";
 
@@ -28,7 +28,10 @@ const time = new TimeControls(page);
 const ring = new ClusterPicture(byId("ring"), selection);
 const log = new LogPicture(byId("log"));
 const feed = new Feed(byId("feed"), page);
-const plots = { cluster: new Plots(byId("plots"), CLUSTER_CHARTS, selection), cache: new Plots(byId("cache-plots"), CACHE_CHARTS) };
+const plots = {
+  cluster: [new Plots(byId("traffic"), TRAFFIC_CHARTS), new Plots(byId("plots"), CLUSTER_CHARTS, selection)],
+  cache: [new Plots(byId("cache-plots"), CACHE_CHARTS)],
+};
 const lines = new LogLines(byId("logs"), page);
 const table = new NodeTable(byId("nodes"), (id) => {
   selection.select([id]);
@@ -84,7 +87,7 @@ function drawTexts(view) {
 
 function drawCharts(view) {
   time.drawAxis();
-  plots[page.tab]?.draw(page.recording, view);
+  for (const group of plots[page.tab] ?? []) group.draw(page.recording, view);
   if (page.tab === "logs") lines.draw(view.t);
 }
 

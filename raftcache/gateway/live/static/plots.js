@@ -11,9 +11,12 @@ const COLOURS = 6;
 const WHOLE_STEPS = 3; // an axis that is so long has no fractions
 
 /* A chart has lines for `fields` of the whole cluster, or a line for a field `ofNodes`. */
-export const CLUSTER_CHARTS = [
+export const TRAFFIC_CHARTS = [
   { title: "Operations per second", format: count, fields: { reads: "reads", writes: "writes" } },
   { title: "Latency of requests", format: milliseconds, fields: { median: "p50_ms", "99th percentile": "p99_ms" } },
+];
+
+export const CLUSTER_CHARTS = [
   { title: "Lag: committed entries not yet applied", format: count, least: WHOLE_STEPS, ofNodes: "lag" },
   { title: "Keys", format: count, least: WHOLE_STEPS, fields: { keys: "keys" } },
   { title: "Processor time", format: percent, ofNodes: "cpu_percent" },

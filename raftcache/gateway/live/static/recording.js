@@ -138,7 +138,7 @@ export class Recording {
       address: members?.nodes.find(({ id }) => id === node.id)?.address,
       load: (node.role !== null && load?.nodes[node.id]) || {},
     }));
-    return { ...(health ?? NO_HEALTH), t, nodes, leader: nodes.find((node) => node.id === health?.leader) ?? null };
+    return { ...(health ?? NO_HEALTH), t, nodes, load: (health && load) || {}, leader: nodes.find((node) => node.id === health?.leader) ?? null };
   }
 
   /* Adds to the judgement of a node what it has last reported. */

@@ -1,10 +1,11 @@
-/* The selected nodes or the selected message, and the panel with their fields. */
+/* The selected nodes or the selected message, and the panel with their fields, or else with an overview. */
 
 import { byId, element, reconcile, shape, write } from "./dom.js";
-import { milliseconds } from "./format.js";
+import { UNKNOWN, count, milliseconds, percent, share } from "./format.js";
 import { describeMessage, detailsOf } from "./messages.js";
 import { NODE_FIELDS } from "./node_fields.js";
 import { dotOf } from "./signs.js";
+import { counted } from "./widgets.js";
 
 export class Selection {
   constructor(page) {
@@ -43,11 +44,11 @@ export class Selection {
 
   draw(view) {
     const nodes = this.nodesIn(view);
-    const [title, fields] = this.message ? [this.message.type, this.fieldsOf(this.message)] : describeNodes(nodes);
+    const [title, fields] = this.message ? [this.message.type, this.fieldsOf(this.message)] : nodes.length ? describeNodes(nodes) : ["Overview", overviewOf(view)];
     write(byId("selection-title"), title);
     byId("actions").hidden = !nodes.length;
     byId("fields").classList.toggle("of-node", nodes.length === 1);
-    byId("legend").hidden = fields.length > 0;
+    byId("symbols").hidden = Boolean(this.message) || nodes.length > 0;
     const cells = fields.flatMap(([name, value]) => [[`dt ${name}`, name], [`dd ${name}`, String(value)]]);
     reconcile(byId("fields"), new Map(cells), (_, key) => element(key.slice(0, 2), { "data-field": key.slice(3) }), write);
   }
@@ -65,7 +66,18 @@ export class Selection {
 function describeNodes(nodes) {
   if (nodes.length === 1) return [`Node ${nodes[0].id}`, Object.entries(NODE_FIELDS).map(([name, field]) => [name, field(nodes[0])])];
   const fields = nodes.map((node) => [node.id, `${NODE_FIELDS.role(node)}, ${NODE_FIELDS.state(node)}`]);
-  return [nodes.length ? `${nodes.length} nodes` : "Nothing selected", fields];
+  return [`${nodes.length} nodes`, fields];
+}
+
+function overviewOf({ leader, summary, may_fail, load }) {
+  const { keys, cache_bytes, cache_bytes_max, hit_percent } = load;
+  return Object.entries({
+    leader: leader ? `${leader.id}, term ${leader.term ?? UNKNOWN}` : summary ? "none" : UNKNOWN,
+    "may fail": may_fail === null ? UNKNOWN : counted(may_fail, "node"),
+    keys: count(keys),
+    fill: cache_bytes_max ? share(cache_bytes, cache_bytes_max) : UNKNOWN,
+    "hit ratio": percent(hit_percent),
+  });
 }
 
 /* Returns what explains the signs of the picture. */
