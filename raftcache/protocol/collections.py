@@ -111,6 +111,8 @@ def _held_key(raw: Any, *, json: bool, name: str) -> bytes:
 def _action(raw: msgspec.Raw, kind: CollectionType | None, *, writes: bool, json: bool) -> Any:
     try:
         action = _DECODERS[writes, json](raw)
+        if json:  # Its integers may have more than the 64 bits of those in the log.
+            msgspec.msgpack.encode(action)
         check(kind, action)
     except UNDECODABLE as error:
         what = "changes" if writes else "reads"

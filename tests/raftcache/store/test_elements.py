@@ -6,6 +6,8 @@ from itertools import pairwise
 import pytest
 
 from raftcache.common.progress import listen_to_progress
+from raftcache.protocol.refusals import Refused
+from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
 from raftcache.store import kept_collections
 from raftcache.store.collections.actions import (
@@ -186,6 +188,27 @@ def test_a_quiet_write_returns_no_elements(store):
 )
 def test_an_invalid_request_is_refused(store, request_):
     assert store(request_)["error"] == "bad_request"
+
+
+@pytest.mark.parametrize(
+    ("op", "kind", "action"),
+    [
+        ("collection", "list", "[17, NUMBER]"),
+        ("collection", "hash", '[21, "YQ==", NUMBER]'),
+        ("collection", "stream", '[28, "YQ==", NUMBER]'),
+        ("collection", "stream", '[28, "YQ==", 1, 1, false, false, [23, [1, 0, NUMBER]]]'),
+        ("collection_read", "list", "[2, [1, NUMBER]]"),
+    ],
+)
+@pytest.mark.parametrize("number", [2**64, -(2**63) - 1, 10**30])
+def test_an_action_in_json_has_no_integer_that_the_log_cannot_hold(op, kind, action, number):
+    request = f'{{"op": "{op}", "key": "k", "type": "{kind}", "action": {action}}}'
+    decode_request(request.replace("NUMBER", str(2**64 - 1)).encode(), Limits())
+
+    with pytest.raises(Refused) as refused:
+        decode_request(request.replace("NUMBER", str(number)).encode(), Limits())
+
+    assert refused.value.code == "bad_request"
 
 
 def test_an_element_is_limited_like_a_string():
