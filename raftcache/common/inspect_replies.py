@@ -14,6 +14,7 @@ LOCK_KEY: Final = re.compile(rb"(%b)/(/?[^/]+)/[0-9a-f]+-[0-9a-f]+\Z" % b"|".joi
 """The end of the key of a client that holds a place or waits for one: the kind and the name."""
 
 _SEPARATOR: Final = re.compile(rb"[/:]")
+_QUEUE: Final = re.compile(rb"(.*)queue/(/?[^/]+)/", re.DOTALL)
 
 
 def folder_of(prefix: bytes, key: bytes) -> bytes:
@@ -34,6 +35,19 @@ def common_folder(first: bytes, last: bytes) -> bytes:
 def recipe_name(folder: bytes) -> bytes:
     """Return the name of a lock or a queue, given the part of its keys that stands for it."""
     return unquote_to_bytes(folder[1:]) if folder.startswith(b"/") else folder
+
+
+class QueueName(msgspec.Struct, frozen=True):
+    """The name of a work queue, and the prefix of its namespace."""
+
+    name: bytes
+    namespace: bytes
+
+
+def queue_name(prefix: bytes) -> QueueName | None:
+    """Return the work queue with this prefix; None: it is not the prefix of one."""
+    found = _QUEUE.fullmatch(prefix)
+    return found and QueueName(recipe_name(found[2]), found[1])
 
 
 class Usage(msgspec.Struct):
@@ -62,6 +76,8 @@ class KeySize(msgspec.Struct, frozen=True, omit_defaults=True):
     type: str = "string"
     length: int | None = None
     """The number of elements of a collection."""
+    queue: QueueName | None = None
+    """The work queue whose keys are summed up. Then ``key`` is its prefix."""
 
 
 class MemoryPage(msgspec.Struct, frozen=True):
@@ -72,6 +88,7 @@ class MemoryPage(msgspec.Struct, frozen=True):
     direct: Usage
     """The keys that are in no folder below the prefix."""
     largest: list[KeySize]
+    """The largest keys, and the sum of each work queue, which the next page may continue."""
     count: int | None
     """How many keys have the prefix; only in the first page."""
     next: bytes | None
@@ -81,11 +98,13 @@ class MemoryPage(msgspec.Struct, frozen=True):
     eviction: str
 
 
-class KeyCount(msgspec.Struct, frozen=True):
+class KeyCount(msgspec.Struct, frozen=True, omit_defaults=True):
     """How often a key was used."""
 
     key: bytes
     count: int
+    queue: QueueName | None = None
+    """The work queue whose keys are summed up. Then ``key`` is its prefix."""
 
 
 class Sample(msgspec.Struct, frozen=True):

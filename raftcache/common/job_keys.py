@@ -27,6 +27,8 @@ STATE: Final = b"state/"
 JOBS: Final = STATE + b"jobs/"
 CLAIMS: Final = STATE + b"claims/"
 ERRORS: Final = b"errors/"
+IMPORT_PROGRESS: Final = STATE + b"import" + PINNED_SUFFIX
+"""A queue has this key while `import` writes it, and after that was interrupted."""
 ID_DIGITS: Final = 19
 
 DUE: Final = 1
@@ -35,6 +37,7 @@ DUE: Final = 1
 _END: Final = re.compile(
     rb"/(?:(data/|state/jobs/|errors/)(\d{19})~pinned|(state/claims/)(\d{19}))\Z"
 )
+_QUEUE: Final = re.compile(rb"queue//?[^/]+/\Z")
 _END_BYTES: Final = 1 + len(JOBS) + ID_DIGITS + len(PINNED_SUFFIX)
 _STATE: Final = re.compile(rb"(\d{6})([ \t\n\r]{22})?")
 _SPACES: Final = b" \t\n\r"
@@ -54,6 +57,15 @@ def parse_key(key: bytes) -> tuple[bytes, bytes, int] | None:
     if match is None or b"queue/" not in key:
         return None
     return key[: match.start() + 1], match[1] or match[3], int(match[2] or match[4])
+
+
+def prefix_of_queue(key: bytes) -> bytes:
+    """Return the prefix of the work queue that has this key; empty for all other keys."""
+    if b"queue/" not in key:
+        return b""
+    job = parse_key(key)
+    prefix = job[0] if job else key.removesuffix(COUNTER).removesuffix(IMPORT_PROGRESS)
+    return prefix if prefix != key and _QUEUE.search(prefix) else b""
 
 
 def encode_state(attempts: int, due_ms: int) -> bytes:

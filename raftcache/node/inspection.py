@@ -4,8 +4,8 @@ Each request does a bounded amount of work, and tells where the next one continu
 returned but the errors of jobs, and nothing counts as a use of a key.
 """
 
-import re
 from bisect import bisect_right
+from collections import Counter
 from heapq import nlargest
 from itertools import filterfalse, groupby, islice
 from typing import Any, Final
@@ -19,13 +19,14 @@ from ..common.inspect_replies import (
     KeySize,
     MemoryPage,
     QueueInfo,
+    QueueName,
     SessionInfo,
     Usage,
     common_folder,
     folder_of,
-    recipe_name,
+    queue_name,
 )
-from ..common.job_keys import CLAIMS, DATA, ERRORS, JOBS, job_key, parse_key
+from ..common.job_keys import CLAIMS, DATA, ERRORS, JOBS, job_key, parse_key, prefix_of_queue
 from ..common.progress import with_progress
 from ..operations import PINNED_SUFFIX
 from ..settings import Limits
@@ -38,6 +39,8 @@ from .messages.pending import Pending
 PAGE_KEYS: Final = 1_000
 """About how many keys one request examines. That takes a few milliseconds."""
 LARGEST_KEYS: Final = 10
+LONGEST_COLLECTIONS: Final = 20
+"""This many lists, and this many sorted sets, are shown of each database for jobs."""
 BOUND_KEYS_SHOWN: Final = 10
 ERRORS_READ: Final = 500
 """Of this many jobs of a queue the errors are read."""
@@ -45,7 +48,6 @@ REASONS_SHOWN: Final = 5
 REASON_BYTES: Final = 200
 _ROW_WORK: Final = 10
 """A session or a queue is as much work as this many keys."""
-_QUEUE: Final = re.compile(rb"(.*)queue/(/?[^/]+)/", re.DOTALL)
 
 
 def answer_inspect(node: NodeContext, pending: Pending) -> None:
@@ -62,6 +64,9 @@ def answer_inspect(node: NodeContext, pending: Pending) -> None:
             found = _memory(keyspace, prefix, after, node.limits, time_ms)
         case "queues":
             found = _queues(keyspace, after, time_ms)
+        case "backlog":
+            backlog = keyspace.table.backlog(node.limits.protected_prefixes)
+            found = {"items": backlog and [*backlog.longest(LONGEST_COLLECTIONS)]}
         case "sessions":
             found = _sessions(keyspace, arguments["after_session"], time_ms)
         case "slow":
@@ -101,18 +106,36 @@ def _memory(
         if folder:
             folders.append(usage := Usage(common_folder(members[0], members[-1])))
         sizes += [(_count(keyspace, key, usage, limits), key) for key in members]
-    largest = []
-    for size, key in nlargest(LARGEST_KEYS, sizes):
+    largest = _largest(keyspace, prefix, sizes, time_ms)
+    count = None if after else keyspace.count(_span(prefix), {})
+    last = keys[-1] if len(keys) == PAGE_KEYS else None
+    cache = keyspace.data_bytes, limits.cache_bytes, limits.eviction
+    return MemoryPage(folders, direct, largest, count, last, *cache)
+
+
+def _largest(
+    keyspace: Keyspace, prefix: bytes, sizes: list[tuple[int, bytes]], time_ms: int
+) -> list[KeySize]:
+    """Return the sum of each work queue below ``prefix``, and the largest of the other keys."""
+    queues: Counter[bytes] = Counter()
+    others = []
+    for size, key in sizes:
+        if len(queue := prefix_of_queue(key)) > len(prefix):
+            queues[queue] += size
+        else:
+            others.append((size, key))
+    largest = [
+        KeySize(queue, size, None, "queue", queue=queue_name(queue))
+        for queue, size in queues.items()
+    ]
+    for size, key in nlargest(LARGEST_KEYS, others):
         record = _record(keyspace, key)
         ttl_ms = max(0, record.deadline_ms - time_ms) if record.deadline_ms else None
         if isinstance(value := record.value, bytes):
             largest.append(KeySize(key, size, ttl_ms))
         else:
             largest.append(KeySize(key, size, ttl_ms, value.type, value.length))
-    count = None if after else keyspace.count(_span(prefix), {})
-    last = keys[-1] if len(keys) == PAGE_KEYS else None
-    cache = keyspace.data_bytes, limits.cache_bytes, limits.eviction
-    return MemoryPage(folders, direct, largest, count, last, *cache)
+    return largest
 
 
 def _count(keyspace: Keyspace, key: bytes, usage: Usage, limits: Limits) -> int:
@@ -164,17 +187,16 @@ def _queues(keyspace: Keyspace, after: bytes, time_ms: int) -> dict[str, Any]:
         if work >= PAGE_KEYS:
             return {"items": items, "next": after}
         errors = [*islice(keyspace.keys_in(_span(prefix + ERRORS), reverse=True), ERRORS_READ)]
-        if named := _QUEUE.fullmatch(prefix):
-            items.append(_queue(keyspace, named, errors, time_ms))
+        if named := queue_name(prefix):
+            items.append(_queue(keyspace, prefix, named, errors, time_ms))
         after = prefix
         work += _ROW_WORK + 2 * len(errors)
     return {"items": items, "next": None}
 
 
 def _queue(
-    keyspace: Keyspace, named: re.Match[bytes], errors: list[bytes], time_ms: int
+    keyspace: Keyspace, prefix: bytes, named: QueueName, errors: list[bytes], time_ms: int
 ) -> QueueInfo:
-    prefix, namespace, name = named[0], named[1], named[2]
     jobs, unfinished, claimed = (
         keyspace.count(_span(prefix + folder), {}) for folder in (DATA, JOBS, CLAIMS)
     )
@@ -188,8 +210,8 @@ def _queue(
     if unknown > 0 and len(errors) < ERRORS_READ:
         reasons.append(FailureReason(None, unknown))
     return QueueInfo(
-        recipe_name(name),
-        namespace,
+        named.name,
+        named.namespace,
         prefix,
         max(0, unfinished - claimed - delayed),
         delayed,

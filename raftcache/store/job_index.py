@@ -20,8 +20,9 @@ from ..common.job_keys import (
     parse_state,
 )
 from ..common.progress import with_progress
+from ..status import JobCounts
 from .containers import OrderedKeys, ShardedDict
-from .records import Packed, unpack
+from .records import HEADER_BYTES, Packed, header_of, unpack
 
 _ID_BITS: Final = 64
 _ID_MASK: Final = 2**_ID_BITS - 1
@@ -41,13 +42,24 @@ class JobIndex:
         self.removed: set[tuple[bytes, int]] = set()
         """The queues and IDs of the jobs whose data :meth:`update` has found missing."""
         self._last_due_ms: int | None = 0
+        self._key_counts = {DATA: 0, JOBS: 0}
+        """The pinned keys in these folders. This and the next two are of all queues together."""
+        self._unclaimed_count = 0
+        self._delayed = OrderedKeys()
+        """The entries with the end of a delay."""
 
     def update(self) -> None:
         """Apply the changes."""
         changed, self.changed = self.changed, {}
         self._list_queues(changed)
         jobs = set()
-        for queue, folder, job_id in filter(None, map(parse_key, with_progress([*changed]))):
+        for key in with_progress([*changed]):
+            if (parsed := parse_key(key)) is None:
+                continue
+            queue, folder, job_id = parsed
+            if folder in self._key_counts:
+                was_pinned = changed[key] is not None
+                self._key_counts[folder] += _is_pinned(self._records.get(key)) - was_pinned
             if folder not in (DATA, ERRORS):
                 jobs.add((queue, job_id))
             elif folder == DATA and job_key(queue, DATA, job_id) in self._records:
@@ -55,19 +67,7 @@ class JobIndex:
             elif folder == DATA:
                 self.removed.add((queue, job_id))
         for queue, job_id in with_progress([*jobs]):
-            self._last_due_ms = None
-            if (entries := self._queues.get(queue)) is None:
-                entries = self._queues[queue] = OrderedKeys()
-            key = job_key(queue, JOBS, job_id)
-            state = self._records.get(key)
-            claim = self._records.get(job_key(queue, CLAIMS, job_id))
-            if (before := _entry(job_id, changed.get(key, state))) is not None:
-                entries.discard(before)
-            is_claimed = claim is not None and unpack(claim).session
-            if not is_claimed and (entry := _entry(job_id, state)) is not None:
-                entries.add(entry)
-            if not len(entries):
-                del self._queues[queue]
+            self._update_job(queue, job_id, changed)
 
     def ready(self, queue: bytes, count: int) -> list[int]:
         """Return the lowest IDs of the jobs without a delay."""
@@ -85,7 +85,18 @@ class JobIndex:
     def count_delayed(self, queue: bytes, time_ms: int) -> int:
         """Return the number of jobs whose delay ends after ``time_ms``."""
         entries = self._queues.get(queue)
-        return len(entries) - entries.bisect_left(time_ms + 1 << _ID_BITS) if entries else 0
+        return _count_after(entries, time_ms) if entries else 0
+
+    def totals(self, time_ms: int) -> JobCounts:
+        """Return the number of jobs in each state, of all queues together."""
+        delayed = _count_after(self._delayed, time_ms)
+        unfinished = self._key_counts[JOBS]
+        return JobCounts(
+            waiting=self._unclaimed_count - delayed,
+            delayed=delayed,
+            claimed=unfinished - self._unclaimed_count,
+            failed=max(0, self._key_counts[DATA] - unfinished),
+        )
 
     def last_due_ms(self) -> int:
         """Return when the last delay of any queue ends; 0: no job has one."""
@@ -96,6 +107,7 @@ class JobIndex:
 
     def free(self, count: int) -> bool:
         """Free about this many jobs of an index that is no longer used; True: all are freed."""
+        self._delayed.drop_greatest(count)
         while self._queues and count > 0:
             queue, entries = self._queues.popitem()
             size = len(entries)
@@ -103,7 +115,28 @@ class JobIndex:
             count -= size
             if len(entries):
                 self._queues[queue] = entries
-        return not self._queues
+        return not self._queues and not self._delayed
+
+    def _update_job(self, queue: bytes, job_id: int, changed: dict[bytes, Packed | None]) -> None:
+        self._last_due_ms = None
+        if (entries := self._queues.get(queue)) is None:
+            entries = self._queues[queue] = OrderedKeys()
+        key = job_key(queue, JOBS, job_id)
+        state = self._records.get(key)
+        claim = self._records.get(job_key(queue, CLAIMS, job_id))
+        self._unclaimed_count -= len(entries)
+        if (before := _entry(job_id, changed.get(key, state))) is not None:
+            if before >> _ID_BITS and before in entries:
+                self._delayed.remove(before)
+            entries.discard(before)
+        is_claimed = claim is not None and unpack(claim).session
+        if not is_claimed and (entry := _entry(job_id, state)) is not None:
+            entries.add(entry)
+            if entry >> _ID_BITS:
+                self._delayed.add(entry)
+        self._unclaimed_count += len(entries)
+        if not len(entries):
+            del self._queues[queue]
 
     def _list_queues(self, changed: Iterable[bytes]) -> None:
         for key in changed:
@@ -119,6 +152,19 @@ class JobIndex:
             return []
         entries = self._queues[queue].irange(first_ms << _ID_BITS, last_ms << _ID_BITS | _ID_MASK)
         return [entry & _ID_MASK for entry in islice(entries, count)]
+
+
+def _count_after(entries: OrderedKeys, time_ms: int) -> int:
+    position: int = entries.bisect_left(time_ms + 1 << _ID_BITS)
+    return len(entries) - position
+
+
+def _is_pinned(packed: Packed | None) -> bool:
+    """Return whether a record exists, and has neither a deadline nor a session."""
+    if packed is None:
+        return False
+    _, _, _, _, deadline_ms, _, _, length = header_of(packed)
+    return not deadline_ms and not (length > HEADER_BYTES and unpack(packed).session)
 
 
 def _entry(job_id: int, packed: Packed | None) -> int | None:

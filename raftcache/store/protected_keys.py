@@ -6,6 +6,7 @@ time. So the keys that exist are counted in steps, and changes count as far as t
 
 from collections.abc import Sequence
 
+from .backlog import BacklogIndex
 from .records import Span, prefix_end
 
 
@@ -16,6 +17,7 @@ class ProtectedKeys:
         self.prefixes = prefixes
         self.counts, self.payloads = [0, 0], [0, 0]
         """Of the keys without a deadline, and of those with one."""
+        self.backlog = BacklogIndex(prefixes)
         self.uncounted = [
             Span(prefix, prefix_end(prefix))
             for prefix in sorted({*prefixes})
@@ -23,11 +25,10 @@ class ProtectedKeys:
         ]
         """The ranges whose keys are not in the totals yet, in order."""
 
-    def count(self, key: bytes, size: int, sign: int, *, timed: bool) -> None:
-        """Count a key with one of the prefixes that is added (1) or removed (-1)."""
-        if not self.uncounted or key < self.uncounted[0].start:
-            self.counts[timed] += sign
-            self.payloads[timed] += sign * size
+    def count(self, size: int, sign: int, *, timed: bool) -> None:
+        """Count a key before the uncounted ones that is added (1) or removed (-1)."""
+        self.counts[timed] += sign
+        self.payloads[timed] += sign * size
 
     def advance(self, keys: Sequence[bytes], *, is_last: bool) -> None:
         """Let the first keys of the first uncounted range count from now on."""

@@ -12,6 +12,8 @@ from typing import Final, NamedTuple
 from zlib import crc32
 
 from ..operations import PINNED_SUFFIX, REDIS_PREFIXES
+from .backlog import BacklogIndex
+from .collections.values import Collection
 from .commands import Set, SetExpiring
 from .containers import BUCKET_MASK, SHARED, OrderedKeys, ShardedDict
 from .expiry import DeadlineIndex
@@ -26,6 +28,7 @@ from .records import (
     Packed,
     Record,
     RecordColumns,
+    Span,
     digest_with_lifetime,
     fields_digest,
     header_of,
@@ -141,6 +144,16 @@ class RecordTable:
             for key in keys:
                 self._count_protected(key, self.packed[key], 1)
             keys_max -= len(keys)
+
+    def backlog(self, prefixes: tuple[bytes, ...]) -> BacklogIndex | None:
+        """Return the index for these protected prefixes; None while keys are counted or freed."""
+        protected = self.protected
+        if prefixes != protected.prefixes or protected.uncounted:
+            return None
+        spans = [Span(start, prefix_end(start)) for start in protected.backlog.databases]
+        if any(flush.span.overlaps(span) for flush in self.flushed.unfinished for span in spans):
+            return None
+        return protected.backlog
 
     def count_evictable(self, *, timed: bool) -> int:
         """Return how many keys are not bound, pinned or protected; if ``timed``, and expire."""
@@ -344,7 +357,7 @@ class RecordTable:
         """Free about this many keys of a table that is no longer used; True: all are freed."""
         records_gone = self.packed.free(keys_max)
         deadlines_gone = self.deadlines.free(keys_max)
-        jobs_gone = self.jobs.free(keys_max)
+        jobs_gone = self.jobs.free(keys_max) and self.protected.backlog.free(keys_max)
         flushed_gone = self.flushed.free(keys_max)
         self.ordered.drop_greatest(keys_max)
         return records_gone and deadlines_gone and jobs_gone and flushed_gone and not self.ordered
@@ -400,11 +413,16 @@ class RecordTable:
 
     def _count_protected(self, key: bytes, packed: Packed, sign: int) -> None:
         """Count a record under a protected prefix, unless it counts as bound or pinned."""
+        protected = self.protected
+        if protected.uncounted and key >= protected.uncounted[0].start:
+            return
+        if type(packed) is LargeRecord and type(packed.value) is Collection:
+            protected.backlog.count(key, packed.value, sign)
         _, _, _, _, deadline_ms, _, _, length = header_of(packed)
         is_bound = length > HEADER_BYTES and unpack(packed).session
         if not is_bound and (deadline_ms or not key.endswith(PINNED_SUFFIX)):
             size = len(key) + len(packed) - length
-            self.protected.count(key, size, sign, timed=bool(deadline_ms))
+            protected.count(size, sign, timed=bool(deadline_ms))
 
     def _count_deadline(self, key: bytes, deadline_ms: int, sign: int) -> None:
         """Count a deadline that is added (1) or removed (-1), if its key is in a database."""

@@ -3,7 +3,7 @@
 import re
 from typing import Any, Final
 
-from ...common.job_keys import COUNTER, parse_key
+from ...common.job_keys import COUNTER, prefix_of_queue
 from ...operations import PINNED_SUFFIX
 from .value_codecs import Codec
 
@@ -16,18 +16,11 @@ _PATTERN: Final = re.compile(
 )
 """It may follow the prefix of any namespace."""
 JOB_COUNTER: Final = COUNTER
-IMPORT_PROGRESS: Final = b"state/import" + PINNED_SUFFIX
-"""A queue has this key while `import` writes it, and after that was interrupted."""
-_QUEUE: Final = re.compile(rb"queue//?[^/]+/\Z")
 
 
 def queue_of(key: bytes) -> bytes:
     """Return the prefix of the work queue that has this pinned key; empty for all other keys."""
-    if not key.endswith(PINNED_SUFFIX):
-        return b""
-    job = parse_key(key)
-    prefix = job[0] if job else key.removesuffix(JOB_COUNTER).removesuffix(IMPORT_PROGRESS)
-    return prefix if _QUEUE.search(prefix) else b""
+    return prefix_of_queue(key) if key.endswith(PINNED_SUFFIX) else b""
 
 
 def is_skipped(codec: Codec[Any], key: bytes, stored: bytes | None, prefix: bytes = b"") -> bool:

@@ -21,11 +21,14 @@ from prometheus_client.registry import Collector
 from ...alarms import Alarm
 from ...metrics import BOUNDS_SECONDS, Durations, counter_descriptions
 from ...operations import WRITE_OPS
-from ...status import Status
+from ...status import CollectionLength, Status
 
 T = TypeVar("T")
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
+NAMED_COLLECTIONS: Final = 20
+"""This many of the longest lists, and of the longest sorted sets, have a series with their key."""
+KEY_LABEL_BYTES: Final = 200
 Read: TypeAlias = Callable[[Status], T | None]
 """Returns a value of a status; None if the node does not report it."""
 
@@ -192,7 +195,13 @@ class _Collector(Collector):
     ``redis`` is what the Redis gateway of this process has counted.
     """
 
-    def __init__(self, nodes: Mapping[str, Status | None], redis: Mapping[str, int]) -> None:
+    def __init__(
+        self,
+        nodes: Mapping[str, Status | None],
+        redis: Mapping[str, int],
+        longest: Sequence[CollectionLength],
+    ) -> None:
+        self._longest = longest
         self._nodes = nodes
         self._redis = redis
         self._up = {name: status for name, status in nodes.items() if status is not None}
@@ -222,6 +231,9 @@ class _Collector(Collector):
         yield policy
         yield from self._requests()
         yield from self._peers()
+        yield from self._jobs()
+        if self._longest:
+            yield _named_lengths(self._longest)
         for field, count in self._redis.items():
             family, name, text = _REDIS[field]
             yield family(name, text, value=count)
@@ -271,16 +283,59 @@ class _Collector(Collector):
                 contact.add_metric([node, peer.id], peer.contact_ms / 1_000)
         return lag, contact
 
+    def _jobs(self) -> Iterable[Metric]:
+        """Return the jobs of work queues, and the backlog in the databases for jobs."""
+        jobs = GaugeMetricFamily(
+            "raftcache_jobs", "Jobs of all work queues.", labels=["node", "state"]
+        )
+        labels = ["node", "database", "type"]
+        elements = GaugeMetricFamily(
+            "raftcache_backlog_elements",
+            "Elements of all lists or sorted sets in a database for jobs.",
+            labels=labels,
+        )
+        longest = GaugeMetricFamily(
+            "raftcache_backlog_longest",
+            "Length of the longest list or sorted set in a database for jobs.",
+            labels=labels,
+        )
+        for node, counts in self._values(lambda status: status.jobs):
+            for state in ("waiting", "delayed", "claimed", "failed"):
+                jobs.add_metric([node, state], getattr(counts, state))
+            for totals in counts.collections or ():
+                group = [node, str(totals.database), totals.type]
+                elements.add_metric(group, totals.elements)
+                longest.add_metric(group, totals.longest)
+        return jobs, elements, longest
+
+
+def _named_lengths(longest: Sequence[CollectionLength]) -> Metric:
+    """Return the first lengths of each type. Of keys with the same label, the first one counts."""
+    lengths: dict[tuple[str, str, str], int] = {}
+    for kind in sorted({item.type for item in longest}):
+        for item in [item for item in longest if item.type == kind][:NAMED_COLLECTIONS]:
+            key = item.key[:KEY_LABEL_BYTES].decode(errors="backslashreplace")
+            lengths.setdefault((str(item.database), kind, key), item.length)
+    metric = GaugeMetricFamily(
+        "raftcache_backlog_length",
+        "Length of one of the longest lists and sorted sets in the databases for jobs.",
+        labels=["database", "type", "key"],
+    )
+    for labels, length in lengths.items():
+        metric.add_metric(labels, length)
+    return metric
+
 
 def exposition(
     nodes: Mapping[str, Status | None],
     *,
     is_gateway: bool = False,
     redis: Mapping[str, int] | None = None,
+    longest: Sequence[CollectionLength] = (),
 ) -> bytes:
     """Return the metrics of these nodes and of this process in the text format of Prometheus."""
     registry = CollectorRegistry(auto_describe=False)
-    registry.register(_Collector(nodes, redis or {}))
+    registry.register(_Collector(nodes, redis or {}, longest))
     ProcessCollector(registry=registry)
     if is_gateway:
         Info(

@@ -14,12 +14,14 @@ from aiohttp.web import Response
 from ...client import RequestError
 from ...common.build import running_build
 from ...common.names import natural_key
+from ...monitoring.inspection.topics import longest_collections
 from ...status import Status
 from ..http import responses
 from ..http.call import RouteCall
 from ..http.responses import HttpError, error_of
 from ..settings import NodeAddress
 from .context import Context
+from .inspection import collect
 
 _READY_KEY = b"\0ready"
 """Reading this key needs a leader and a majority. It does not have to exist."""
@@ -50,7 +52,11 @@ async def metrics(context: Context, _: RouteCall) -> Response:
         node.id: None if reply is None else Status.of(reply)
         for node, reply in zip(asked, replies, strict=True)
     }
-    body = module.exposition(nodes, is_gateway=True, redis=context.redis_metrics())
+    answered = {node: status for node, status in nodes.items() if status is not None}
+    longest = await collect(context, longest_collections(answered))
+    body = module.exposition(
+        nodes, is_gateway=True, redis=context.redis_metrics(), longest=longest or ()
+    )
     return responses.content(body, module.CONTENT_TYPE)
 
 

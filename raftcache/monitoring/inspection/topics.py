@@ -7,7 +7,7 @@ tells which nodes are missing in it, and why.
 import secrets
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from operator import attrgetter
 from typing import Final
 
@@ -27,10 +27,13 @@ from ...common.inspect_replies import (
     Usage,
     common_folder,
     folder_of,
+    queue_name,
     recipe_name,
 )
+from ...common.job_keys import prefix_of_queue
 from ...errors import Unsupported
-from .steps import Collection, PageReader, ask_all, ask_statuses
+from ...status import CollectionLength, Status
+from .steps import Ask, Collection, PageReader, ask_all, ask_statuses
 
 LARGEST_KEYS: Final = 10
 _SIZE: Final = attrgetter("size_bytes")
@@ -64,6 +67,8 @@ class Queues(msgspec.Struct, frozen=True):
 
     node: str
     queues: list[QueueInfo]
+    longest: list[CollectionLength] | None = None
+    """See :func:`longest_collections`."""
 
 
 def memory(
@@ -78,6 +83,7 @@ def memory(
     report = Memory(prefix=prefix, total=Usage(prefix), other=Usage(prefix), direct=Usage(prefix))
     last: list[Usage] = []  # The next page may continue this folder.
     after: bytes | None = b""
+    queue_sizes: Counter[bytes] = Counter()
     while after is not None:
         reply = yield from reader.page("memory", prefix=prefix, after=after)
         page = msgspec.convert(reply, MemoryPage)
@@ -89,13 +95,26 @@ def memory(
         for usage in (page.direct, *page.folders):
             report.total.add(usage)
         report.direct.add(page.direct)
-        report.largest = sorted(report.largest + page.largest, key=_SIZE)[::-1][:LARGEST_KEYS]
+        report.largest = _largest(report.largest, page.largest, queue_sizes)
         folders = _joined(prefix, last, page.folders)
         last = [folders.pop()] if folders and after is not None else []
         _rank(report, folders, limit)
         if on_progress is not None:
             on_progress(msgspec.structs.replace(report, folders=report.folders + last))
     return report
+
+
+def _largest(
+    earlier: list[KeySize], added: list[KeySize], queue_sizes: Counter[bytes]
+) -> list[KeySize]:
+    """Return the largest keys after one more page, whose queues are added to ``queue_sizes``."""
+    found = {(item.key, item.type): item for item in earlier + added}
+    for item in added:
+        if item.queue:
+            queue_sizes[item.key] += item.size_bytes
+            summed = msgspec.structs.replace(item, size_bytes=queue_sizes[item.key])
+            found[item.key, item.type] = summed
+    return sorted(found.values(), key=_SIZE)[::-1][:LARGEST_KEYS]
 
 
 def _joined(prefix: bytes, last: list[Usage], folders: list[Usage]) -> list[Usage]:
@@ -117,11 +136,38 @@ def _rank(report: Memory, folders: list[Usage], limit: int) -> None:
 
 
 def queues() -> Collection[Queues]:
-    """List the queues that have ever had a job."""
+    """List the queues that have ever had a job, and the backlog in the databases for jobs."""
     statuses, _ = yield from ask_statuses()
     reader = PageReader(statuses)
     found = yield from reader.items("queues", "after", QueueInfo)
-    return Queues(reader.node, found)
+    return Queues(reader.node, found, (yield from longest_collections(statuses)))
+
+
+def longest_collections(
+    statuses: Mapping[str, Status] | None = None,
+) -> Collection[list[CollectionLength] | None]:
+    """List the longest lists and sorted sets in the databases for jobs, in descending order.
+
+    None: they are unknown, because the nodes still count them or have stopped answering.
+    """
+    if statuses is None:
+        statuses, _ = yield from ask_statuses()
+    # Compatibility with 0.2.0: its nodes report no jobs, and their cluster has no collections.
+    if not any(status.jobs for status in statuses.values()):
+        return []
+    counted = {
+        node: status.jobs.collections
+        for node, status in statuses.items()
+        if status.jobs and status.jobs.collections is not None
+    }
+    for node in sorted(counted, key=lambda node: -statuses[node].store_rev):
+        if not any(totals.elements for totals in counted[node]):
+            return []
+        reply = (yield Ask({"op": "inspect", "topic": "backlog"}, [node]))[node]
+        if reply and reply.get("items") is not None:
+            found = msgspec.convert(reply["items"], list[CollectionLength])
+            return sorted(found, key=lambda item: (-item.length, item.database, item.key))
+    return None
 
 
 class Hot(msgspec.Struct, frozen=True):
@@ -205,8 +251,9 @@ def hot(seconds: float = 3.0, limit: int = 10) -> Collection[Hot]:
 def _most_used(counts: Iterable[KeyCount], limit: int) -> list[KeyCount]:
     sums: Counter[bytes] = Counter()
     for counted in counts:
-        sums[counted.key] += counted.count
-    return [KeyCount(*item) for item in sums.most_common(limit)]
+        # Compatibility with 0.2.0: its nodes do not sum up the keys of a queue.
+        sums[prefix_of_queue(counted.key) or counted.key] += counted.count
+    return [KeyCount(key, count, queue_name(key)) for key, count in sums.most_common(limit)]
 
 
 def slow() -> Collection[Slow]:

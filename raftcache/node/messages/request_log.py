@@ -14,11 +14,16 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from ...common.inspect_replies import SLOW_MS, KeyCount, Sample, SlowRequest
+from ...common.job_keys import prefix_of_queue
 from ...common.progress import with_progress
 from ...operations import BACKGROUND_OPS, OPERATIONS
+from ...store.collections.execute import result_bytes, stored_items
 from ...store.commands import (
     READS,
     Batch,
+    ClaimJob,
+    CollectionPop,
+    CollectionWrite,
     Compare,
     CompareSize,
     Copy,
@@ -31,7 +36,7 @@ from ...store.commands import (
     ReverseRange,
     Txn,
 )
-from ...store.results import BatchResult, GetResult, ValuesResult
+from ...store.results import BatchResult, CollectionResult, GetResult, ValuesResult
 from .pending import ClientOrigin, Pending
 
 SLOW_OF_KIND: Final = 16
@@ -61,7 +66,7 @@ class _Sample:
     def add(self, keys: list[bytes], *, are_read: bool) -> None:
         self.totals[are_read] += len(keys)
         counts = self.counts[are_read]
-        counts.update(keys)
+        counts.update([prefix_of_queue(key) or key for key in keys])
         if len(counts) >= COUNTED_KEYS_MAX:
             self.counts[are_read] = Counter(dict(counts.most_common(KEPT_KEYS)))
 
@@ -130,10 +135,11 @@ class RequestLog:
         written: list[bytes] = []
         for pending, _, _, result in answered if running else ():
             if result is not None:
-                for op, _ in _executed(pending.request.command or pending.request.query, result):
-                    if hasattr(op, "key"):
+                whole = pending.request.command or pending.request.query
+                for op, op_result in _executed(whole, result):
+                    if (key := _key_of(op, op_result)) is not None:
                         is_read = type(op) in READS or type(op) in (Compare, CompareSize, Copy)
-                        (read if is_read else written).append(op.key)
+                        (read if is_read else written).append(key)
                     if hasattr(op, "target"):
                         written.append(op.target)
         for sample in running:
@@ -157,15 +163,15 @@ class RequestLog:
         count = len(_parts(whole, result)) if is_sequence else 1
         executed = _executed(whole, result)
         if size >= LARGE_OPERATION_BYTES * count:
-            op, _ = max(executed, key=_value_bytes, default=(whole, None))
+            op, op_result = max(executed, key=_value_bytes, default=(whole, None))
         else:
-            op, _ = next(executed, (whole, None))
-        keys = (getattr(op, name) for name in ("key", "start", "prefix") if hasattr(op, name))
+            op, op_result = next(executed, (whole, None))
+        starts = (getattr(op, name) for name in ("start", "prefix") if hasattr(op, name))
         return SlowRequest(
             now_ms,
             now_ms - pending.deadline_ms + request.timeout_ms,
             (is_sequence and _operation_of(type(op).__name__)) or request.op,
-            next(keys, None),
+            next(starts, _key_of(op, op_result)),
             size,
             self._names.get(_connection_of(pending)),
             self._node,
@@ -210,8 +216,22 @@ def _executed(command: Any, result: Any) -> Iterator[tuple[Any, Any]]:
         yield from _executed(part, next(results))
 
 
+def _key_of(op: Any, result: Any) -> bytes | None:
+    """Return the key that an operation has used, or the prefix of its queue; None: it has none."""
+    if type(op) is ClaimJob:
+        return op.prefix
+    if type(op) is CollectionPop and type(result) is CollectionResult:
+        return (op.key, *op.others)[result.position]
+    return getattr(op, "key", None)
+
+
 def _value_bytes(executed: tuple[Any, Any]) -> int:
-    """Return the size of the value that an operation has stored or returned."""
+    """Return the size of the value or the elements that an operation has stored or returned."""
+    op, result = executed
+    if type(result) is CollectionResult and (returned := result_bytes(result.outcome)):
+        return returned
+    if isinstance(op, CollectionWrite):
+        return sum(map(len, chain(*stored_items(op.action))))
     values = (getattr(part, "value", None) for part in executed)
     return sum(len(value) for value in values if type(value) is bytes)
 

@@ -10,7 +10,7 @@ import pytest
 
 from orchestrator.admin.data import queues
 from raftcache import AsyncClient, Client
-from raftcache.gateway.live.cache import _collect
+from raftcache.gateway.api import inspection
 from raftcache.gateway.settings import NodeAddress
 from raftcache.limits import KEY_BYTES_MAX
 from raftcache.monitoring.inspection import topics
@@ -108,7 +108,7 @@ def test_the_same_steps_run_with_asyncio(endpoints, client):
     async def collect(steps):
         async with AsyncClient(endpoints) as asking:
             nodes = [NodeAddress(*one) for one in zip("abc", endpoints, strict=True)]
-            return await _collect(SimpleNamespace(client=asking, nodes=nodes), steps)
+            return await inspection.collect(SimpleNamespace(client=asking, nodes=nodes), steps)
 
     assert asyncio.run(collect(topics.memory(b"asyncio/"))).total.keys == 1
     assert asyncio.run(collect(topics.hot(0.01))).seconds == 0.01

@@ -58,7 +58,7 @@ def _sample_seconds(text: str) -> float:
         type=number(1, 1_000),
         default=20,
         metavar="N",
-        help="the most prefixes, hot keys, slow requests or sessions to print (default: 20)",
+        help="the most prefixes, keys, slow requests or sessions to print (default: 20)",
     ),
 )
 def run_inspect(call: CommandCall) -> None:
@@ -73,7 +73,7 @@ def run_inspect(call: CommandCall) -> None:
         bin/cluster inspect hot --for 10s  # the most read and written keys
         bin/cluster inspect slow           # the latest slow requests
         bin/cluster inspect clients        # sessions, locks and connections
-        bin/cluster inspect queues         # jobs, and why they have failed
+        bin/cluster inspect queues         # jobs, their errors, and the longest lists
         bin/cluster inspect settings       # those in force on each node
     """
     topic = call.options.topic

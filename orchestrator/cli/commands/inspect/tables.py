@@ -6,9 +6,17 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
 
-from raftcache.common.inspect_replies import KeyCount, KeySize, QueueInfo, SlowRequest, Usage
+from raftcache.common.inspect_replies import (
+    KeyCount,
+    KeySize,
+    QueueInfo,
+    QueueName,
+    SlowRequest,
+    Usage,
+)
 from raftcache.common.program import PROGRAM
 from raftcache.monitoring.inspection.topics import Clients, ClientSession, Hot, Memory, Queues, Slow
+from raftcache.status import CollectionLength
 
 from ....display import counted, describe_collection, shell_word
 from ....units import format_size
@@ -50,9 +58,13 @@ def print_memory(console: Console, report: Memory, _limit: int) -> None:
     console.table(["memory", "expires", "largest keys"], largest, "rrl")
 
 
+def _key_or_queue(item: KeySize | KeyCount) -> str:
+    return f"()queue {_queue_name(item.queue)} (all its keys)" if item.queue else _cell(item.key)
+
+
 def _name_with_type(key: KeySize) -> str:
     if key.length is None:
-        return _cell(key.key)
+        return _key_or_queue(key)
     return f"{_cell(key.key)}  {describe_collection(key.type, key.length)}"
 
 
@@ -79,7 +91,7 @@ def print_hot(console: Console, report: Hot, _limit: int) -> None:
             f"{count.count:,}",
             f"{count.count / report.seconds:,.1f}",
             *share,
-            _cell(count.key),
+            _key_or_queue(count),
         ]
 
     for noun, title, counts, total in (
@@ -163,11 +175,38 @@ def _session_rows(session: ClientSession) -> list[list[str]]:
     return [[*about, first], *(["", "", "", "", line] for line in others)]
 
 
-def print_queues(console: Console, report: Queues, _limit: int) -> None:
-    """Print the jobs of each queue by their states, and the errors."""
-    if not report.queues:
+def print_queues(console: Console, report: Queues, limit: int) -> None:
+    """Print the work queues, and the backlog in the databases for jobs."""
+    if report.queues:
+        _print_work_queues(console, report)
+    elif report.longest == []:
         console.say("no queues")
-        return
+    if report.longest:
+        if report.queues:
+            console.say()
+        _print_longest(console, report.longest, limit)
+    elif report.longest is None:
+        note = "the lists in databases for jobs are not counted yet: try again in a few seconds"
+        console.say(console.paint(note, "yellow"))
+
+
+def _print_longest(console: Console, longest: list[CollectionLength], limit: int) -> None:
+    rows = [
+        [
+            f"{item.length:,}",
+            _bar(item.length, longest[0].length),
+            item.type,
+            str(item.database),
+            _cell(item.key),
+        ]
+        for item in longest[:limit]
+    ]
+    console.say(console.paint("the longest lists and sorted sets in databases for jobs", "bold"))
+    console.table(["length", "", "type", "database", "key"], rows, "rllrl")
+
+
+def _print_work_queues(console: Console, report: Queues) -> None:
+    """Print the jobs of each queue by their states, and the errors."""
     longest = max(queue.waiting for queue in report.queues)
     head = ["waiting", "", "delayed", "claimed", "failed", "oldest", "queue"]
     console.table(head, [_queue_row(queue, longest) for queue in report.queues], "rlrrrrl")
@@ -246,7 +285,7 @@ def _error(error: str | None) -> str:
     return _UNKNOWN if error is None else f"(){one_line(error.encode())}"
 
 
-def _queue_name(queue: QueueInfo) -> str:
+def _queue_name(queue: QueueInfo | QueueName) -> str:
     return _text(queue.name) + _namespace(queue.namespace)
 
 

@@ -1,7 +1,7 @@
 /* The lists of the tab Cache: memory, hot keys, slow requests and queues. Nothing is asked while another tab is shown. */
 
 import { MemoryPanel } from "./cache_memory.js";
-import { asOf, bar, grid, keyText, nothing, Panel } from "./cache_panel.js";
+import { asOf, bar, grid, keyOrQueue, keyText, nothing, Panel } from "./cache_panel.js";
 import { byId, element, write } from "./dom.js";
 import { bytes, count, duration, elapsed, share, timeOfDay, UNKNOWN } from "./format.js";
 import { ask, Failure, Poll } from "./requests.js";
@@ -80,7 +80,7 @@ class HotPanel {
     const sentence = `${counted(reads, "read")} and ${counted(writes, "write")} in ${count(seconds)} s.`;
     if (!reads && !writes) return [sentence, nothing("No use of a key was counted.")];
     const list = (title, keys, all) => grid([[title, "name"], ["Share", "number"]],
-      keys.slice(0, HOT_SHOWN).map((hot) => [bar(element("span", { class: "mono" }, keyText(hot.key)), hot.count, all), share(hot.count, all)]));
+      keys.slice(0, HOT_SHOWN).map((hot) => [bar(element("span", { class: "mono" }, keyOrQueue(hot)), hot.count, all), share(hot.count, all)]));
     return [sentence, element("div", { class: "pair" }, list("Most read", most_read, reads), list("Most written", most_written, writes))];
   }
 }

@@ -2,7 +2,7 @@
 
 import { messageOf } from "./access.js";
 import { escaped, fromJson, NOTHING, percentEncoded } from "./bytes.js";
-import { asOf, bar, grid, keyText, nothing, Panel } from "./cache_panel.js";
+import { asOf, bar, grid, keyOrQueue, nothing, Panel } from "./cache_panel.js";
 import { element, set, write } from "./dom.js";
 import { bytes, count, duration, share } from "./format.js";
 import { eventsOf, Failure } from "./requests.js";
@@ -101,7 +101,7 @@ export class MemoryPanel {
         parts.filter(([, part]) => part.keys).sort((a, b) => b[1].bytes - a[1].bytes)
           .map(([label, part]) => [bar(label, part.bytes, total.bytes), bytes(part.bytes), share(part.bytes, total.bytes), count(part.keys)])),
       grid([["Largest keys", "name mono"], ["Size", "number"], ["TTL", "number"]],
-        largest.slice(0, LARGEST_SHOWN).map((item) => [keyText(item.key), bytes(item.bytes), item.ttl_ms === null ? "none" : duration(item.ttl_ms)])),
+        largest.slice(0, LARGEST_SHOWN).map((item) => [keyOrQueue(item), bytes(item.bytes), item.ttl_ms === null ? "none" : duration(item.ttl_ms)])),
     ];
   }
 }

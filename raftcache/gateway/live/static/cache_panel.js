@@ -28,6 +28,8 @@ export class Panel {
 }
 
 export const keyText = (key) => (key === null ? UNKNOWN : escaped(fromJson(key)));
+export const queueText = ({ name, namespace }) => keyText(name) + (namespace ? ` in ${keyText(namespace)}` : "");
+export const keyOrQueue = ({ key, queue }) => (queue ? `queue ${queueText(queue)} (all its keys)` : keyText(key));
 export const asOf = (recording) => (recording.last_ms === null ? "" : `As of ${recording.clock(recording.last_ms, 0)}.`);
 export const nothing = (text) => element("p", { class: "empty" }, text);
 

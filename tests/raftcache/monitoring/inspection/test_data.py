@@ -76,6 +76,26 @@ def test_the_report_does_not_depend_on_where_pages_end(monkeypatch, page_keys):
     assert b"secret" not in msgspec.msgpack.encode(asked)
 
 
+@pytest.mark.parametrize("page_keys", [1, 13, 1_000])
+def test_the_keys_of_a_queue_are_one_large_key(monkeypatch, page_keys):
+    monkeypatch.setattr(pages, "PAGE_KEYS", page_keys)
+    cluster, leader, _ = ready()
+    store(cluster, leader, jobs(range(1, 30), error=b"no"))
+    store(
+        cluster,
+        leader,
+        {b"%b%d" % (start, n): bytes(900) for start in (b"a", b"z") for n in range(12)},
+    )
+
+    report = collect(cluster, topics.memory())
+
+    queue, *others = report.largest
+    (folder,) = report.folders
+    assert (queue.key, queue.queue.name, queue.size_bytes) == (MAIL, b"mail", folder.size_bytes)
+    assert [item.queue for item in others] == [None] * 9
+    assert not any(item.queue for item in collect(cluster, topics.memory(MAIL)).largest)
+
+
 def test_a_follower_is_read_and_its_keys_do_not_count_as_used():
     cluster, leader, followers = ready()
     store(cluster, leader, {b"a": b"1"})

@@ -6,7 +6,8 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from raftcache.common.inspect_replies import SLOW_MS, KeyCount
+from raftcache.common.inspect_replies import SLOW_MS, KeyCount, QueueName
+from raftcache.common.job_keys import COUNTER, DATA, JOBS, encode_state, job_key
 from raftcache.monitoring.inspection import topics
 from raftcache.monitoring.inspection.topics import Place
 from raftcache.node.messages import request_log
@@ -17,7 +18,9 @@ from raftcache.node.monitoring.histograms import NodeMetrics
 from raftcache.protocol.replies import ReplyHeader
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
-from raftcache.store.results import BatchResult, GetResult
+from raftcache.store.collections.outcome import Outcome
+from raftcache.store.results import BatchResult, CollectionResult, GetResult
+from tests.raftcache.store import elements
 from tests.support.simulated_nodes import ready
 
 from .simulated import collect, store
@@ -55,6 +58,50 @@ def test_each_use_of_a_key_counts_once(at_leader, request_, read, written):
     assert {one.key: one.count for one in report.most_read} == read
     assert {one.key: one.count for one in report.most_written} == written
     assert (report.reads, report.writes) == (sum(read.values()), sum(written.values()))
+
+
+@pytest.mark.parametrize(
+    ("request_", "read", "written"),
+    [
+        (elements.read(b"jobs"), {b"jobs": 1}, {}),
+        (elements.push(b"jobs", b"1"), {}, {b"jobs": 1}),
+        (elements.pop(b"empty", others=[b"jobs"]), {}, {b"jobs": 1}),
+        (elements.pop(b"empty", others=[b"missing"]), {}, {b"empty": 1}),
+        (elements.pop(b"jobs", target=b"done", left=True), {}, {b"jobs": 1, b"done": 1}),
+        (
+            {"op": "group", "do": [elements.read(b"a"), elements.pop(b"jobs")]},
+            {b"a": 1},
+            {b"jobs": 1},
+        ),
+    ],
+)
+def test_each_use_of_a_collection_counts_once(request_, read, written):
+    cluster, leader, _ = ready()
+    assert cluster.ask(leader, **elements.push(b"jobs", b"1", b"2"))["ok"]
+
+    report = collect(cluster, topics.hot(), during_pause=lambda: cluster.ask(leader, **request_))
+
+    assert {used.key: used.count for used in report.most_read} == read
+    assert {used.key: used.count for used in report.most_written} == written
+
+
+def test_the_keys_of_a_queue_are_one_hot_key(monkeypatch):
+    monkeypatch.setattr(request_log, "KEPT_KEYS", 2)
+    cluster, leader, _ = ready()
+    session = cluster.ask(leader, "session_open", ttl_ms=60_000)["session"]
+    prefix = b"shop:queue//a%2Fb/"
+    keys = [job_key(prefix, folder, job) for folder in (DATA, JOBS) for job in range(1, 6)]
+
+    def use():
+        store(cluster, leader, dict.fromkeys([*keys, prefix + COUNTER], encode_state(0, 0)))
+        store(cluster, leader, {b"queue/mail/notes": b""})
+        claim = {"prefix": prefix, "token": b"t", "max_attempts": 1, "session": session, "seq": 1}
+        assert cluster.ask(leader, "claim_job", **claim)["ok"]
+
+    assert collect(cluster, topics.hot(), during_pause=use).most_written == [
+        KeyCount(prefix, 12, QueueName(b"a/b", b"shop:")),
+        KeyCount(b"queue/mail/notes", 1),
+    ]
 
 
 def test_a_hot_key_stands_out_among_more_keys_than_a_sample_keeps(monkeypatch):
@@ -141,6 +188,22 @@ def test_small_requests_that_waited_do_not_hide_the_large_one(node):
             {"op": "batch", "ops": [GET, {**GET, "key": b"large"}]},
             BatchResult([GetResult(), GetResult(True, bytes(9_000))]),
             ("get", b"large", "batch", 2),
+        ),
+        (elements.push(b"jobs", b"1"), None, ("collection", b"jobs", None, 1)),
+        (
+            {"op": "group", "do": [GET, elements.push(b"jobs", bytes(9_000))]},
+            None,
+            ("collection", b"jobs", "group", 2),
+        ),
+        (
+            {"op": "batch", "ops": [GET, elements.read(b"jobs")]},
+            BatchResult([GetResult(), CollectionResult(Outcome(members=[bytes(9_000)]))]),
+            ("collection_read", b"jobs", "batch", 2),
+        ),
+        (
+            elements.pop(b"empty", others=[b"jobs"]),
+            CollectionResult(Outcome(members=[b"1"]), position=1),
+            ("collection", b"jobs", None, 1),
         ),
     ],
 )
