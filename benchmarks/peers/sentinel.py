@@ -68,6 +68,8 @@ class RedisWithSentinel(System):
         ports = free_ports(6)
         self._first, *replicas = servers = ports[:3]
         self._relay = relay = _Relay(self._first)
+        self.relay_and_primary_ports = relay.port, self._first
+        self.sentinel_ports = ports[3:]
         for port in servers:
             self._start(
                 port,
@@ -76,7 +78,7 @@ class RedisWithSentinel(System):
                 + (f"replicaof {HOST} {relay.port}\n" if port in replicas else ""),
             )
         self._wait(lambda: all(_follows(port) for port in replicas))
-        for port in ports[3:]:
+        for port in self.sentinel_ports:
             self._start(
                 port,
                 f"sentinel monitor {_NAME} {HOST} {relay.port} 2\n"
@@ -84,13 +86,17 @@ class RedisWithSentinel(System):
                 f"sentinel failover-timeout {_NAME} {self._down_after_ms * 2}\n",
                 "--sentinel",
             )
-        self._sentinels = [*map(connect, ports[3:])]
+        self._sentinels = [*map(connect, self.sentinel_ports)]
         self._wait(lambda: all(map(_knows_all, self._sentinels)))
 
     def primary_port(self) -> int:
         """Ask a Sentinel where clients shall write."""
         port: int = self._sentinels[0].sentinel_master(_NAME)["port"]
         return self._first if port == self._relay.port else port
+
+    def kill(self) -> None:
+        """Kill the first primary."""
+        self.processes[0].kill()
 
     def cut(self) -> None:
         """Cut the first primary off from replicas and Sentinels."""
