@@ -35,7 +35,10 @@ steps:
   - {at: 7s, pause: leader, for: 1s}
 """
 SIZE = {"width": 1280, "height": 945}
-PAGE_SIZE = {"width": 1280, "height": 720}
+FILM_SIZE = {"width": 480, "height": 900}
+FILM_SCALE = 1.5
+FILM_PARTS = ("#ring", "#caption", "#proof .tiles")
+FILM_MARGIN = 12
 FRAME_SECONDS = 0.1
 ANIMATION_BYTES_MAX = 1_000_000
 PATIENCE_MS = 300_000
@@ -68,11 +71,12 @@ def run(folder: Path, *arguments: str) -> dict[str, object]:
 
 
 class Film:
-    """Screenshots of a page, each with the time at which it was taken."""
+    """Screenshots of parts of a page, each with the time at which it was taken."""
 
     def __init__(self, page: Page) -> None:
         self._page = page
         self._shots: list[tuple[float, bytes]] = []
+        self._boxes = [page.locator(part).bounding_box() for part in FILM_PARTS]
 
     def record(self, seconds: float, after: str = "body") -> None:
         """Take screenshots until this many seconds after an element has appeared."""
@@ -87,9 +91,23 @@ class Film:
         self._shots.append((began, self._page.screenshot()))
         time.sleep(max(0, began + FRAME_SECONDS - time.monotonic()))
 
+    def _cut(self, shot: bytes) -> Image.Image:
+        """Return the parts of a screenshot, one below the other."""
+        whole = Image.open(io.BytesIO(shot)).convert("RGB")
+        edges = [(b["x"], b["y"], b["x"] + b["width"], b["y"] + b["height"]) for b in self._boxes]
+        parts = [whole.crop([round(FILM_SCALE * edge) for edge in box]) for box in edges]
+        width = max(part.width for part in parts) + 2 * FILM_MARGIN
+        height = sum(part.height + FILM_MARGIN for part in parts)
+        frame = Image.new("RGB", (width, height), "white")
+        top = 0
+        for part in parts:
+            frame.paste(part, ((width - part.width) // 2, top))
+            top += part.height + FILM_MARGIN
+        return frame
+
     def save(self, path: Path) -> None:
         """Write an animation at the real speed. With one palette, only changes take space."""
-        frames = [Image.open(io.BytesIO(shot)).convert("RGB") for _, shot in self._shots]
+        frames = [self._cut(shot) for _, shot in self._shots]
         width, height = frames[0].size
         sample = Image.new("RGB", (width, height * len(frames[::5])))
         for number, frame in enumerate(frames[::5]):
@@ -113,9 +131,9 @@ def palette_of(picture: Image.Image) -> Image.Image:
     return palette
 
 
-def open_page(browser: Browser, address: str, size: dict[str, int]) -> Page:
+def open_page(browser: Browser, address: str, size: dict[str, int], scale: float = 1) -> Page:
     """Open a page in a window of this size."""
-    page = browser.new_context(viewport=size).new_page()
+    page = browser.new_context(viewport=size, device_scale_factor=scale).new_page()
     page.set_default_timeout(PATIENCE_MS)
     page.goto(address)
     return page
@@ -124,10 +142,11 @@ def open_page(browser: Browser, address: str, size: dict[str, int]) -> Page:
 def picture_failover(browser: Browser, folder: Path) -> None:
     """Film a failover under writes. Then stop its replay while a vote is on its way."""
     try:
-        page = open_page(browser, str(run(folder, "up")["page"]), PAGE_SIZE)
-        film = Film(page)
+        page = open_page(browser, str(run(folder, "up")["page"]), FILM_SIZE, FILM_SCALE)
         page.locator('#verdict[data-verdict="ok"]').wait_for()
         page.get_by_label("Send writes").check()
+        page.get_by_text("read back. Keys").wait_for()
+        film = Film(page)
         film.record(3)
         page.get_by_role("button", name="Kill the leader").click()
         film.record(3.5, after='#feed [data-what="down"]')
@@ -137,9 +156,9 @@ def picture_failover(browser: Browser, folder: Path) -> None:
         page.set_viewport_size({"width": 1440, "height": 820})
         page.get_by_text("The keys are deleted").wait_for()
         page.evaluate(STOP_AT_VOTE)
-        page.screenshot(path=HERE / "live-page.png")
+        page.screenshot(path=HERE / "live-page.png", scale="css")
         page.emulate_media(color_scheme="dark")
-        page.screenshot(path=HERE / "live-page-dark.png")
+        page.screenshot(path=HERE / "live-page-dark.png", scale="css")
         page.close()
     finally:
         run(folder, "down")

@@ -147,6 +147,14 @@ class BoundKey(msgspec.Struct, frozen=True):
     create_rev: int
 
 
+class LockHolder(msgspec.Struct, frozen=True):
+    """How long ago the first client of a lock has asked for it, and got it. None: unknown."""
+
+    create_rev: int
+    asked_ms: int | None
+    held_ms: int | None
+
+
 class SessionInfo(msgspec.Struct, frozen=True):
     """A session. Its client and age are None if the client has not given its name."""
 

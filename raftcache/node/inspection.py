@@ -34,6 +34,7 @@ from ..store.keyspace import Keyspace
 from ..store.records import Record, Span, prefix_end
 from ..store.session_replies import BINDER_BYTES
 from .context import NodeContext
+from .lock_holders import lock_holders
 from .messages.pending import Pending
 
 PAGE_KEYS: Final = 1_000
@@ -69,6 +70,8 @@ def answer_inspect(node: NodeContext, pending: Pending) -> None:
             found = {"items": backlog and [*backlog.longest(LONGEST_COLLECTIONS)]}
         case "sessions":
             found = _sessions(keyspace, arguments["after_session"], time_ms)
+        case "locks":
+            found = {"items": lock_holders(keyspace, prefix, time_ms)}
         case "slow":
             found = {"items": log.slow_requests(node.now_ms)}
         case _:

@@ -233,6 +233,11 @@ class ChangedKeys:
         self._kinds = bytearray()
         self._size_bytes = 0
 
+    @property
+    def oldest_rev(self) -> int | None:
+        """The first revision that is kept."""
+        return self._revs[0] if self._revs else None
+
     def append(self, rev: int, key: bytes, kind: int) -> None:
         """Add a change."""
         self._revs.append(rev)

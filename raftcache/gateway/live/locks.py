@@ -4,14 +4,18 @@
 """
 
 from collections import defaultdict
+from contextlib import suppress
 from operator import attrgetter
 from typing import Final
 
 import msgspec
 
 from ...client import Item
-from ...common.inspect_replies import LOCK_KEY, LOCK_KINDS, recipe_name
+from ...client.raw import ask_node
+from ...common.inspect_replies import LOCK_KEY, LOCK_KINDS, LockHolder, recipe_name
+from ...errors import RequestError
 from ...limits import RANGE_LIMIT_MAX
+from ...monitoring.inspection.steps import ANSWER_SECONDS
 from ..api.context import Context
 from ..http.call import RouteCall
 from ..http.json_text import Text, text_of
@@ -35,6 +39,10 @@ class LockQueue(msgspec.Struct, frozen=True):
     kind: str
     name: Text
     contenders: list[Contender]
+    asked_ms: int | None
+    """How long ago the first one has asked for it; null: unknown."""
+    held_ms: int | None
+    """For how long the first one has held it; null: unknown."""
 
 
 class LockQueues(msgspec.Struct, frozen=True):
@@ -66,8 +74,24 @@ async def locks(context: Context, call: RouteCall) -> LockQueues:
             more = True
             if cut := LOCK_KEY.match(page.items[-1].key, len(namespace)):
                 del queues[kind, cut[2]]  # Its holder may be among the keys that follow.
-    shown = [_queue(*names, items) for names, items in queues.items()]
+    holders = await _holders(context, namespace) if queues else {}
+    shown = [_queue(*names, items, holders) for names, items in queues.items()]
     return LockQueues(shown, more)
+
+
+async def _holders(context: Context, namespace: bytes) -> dict[int, LockHolder]:
+    """Return the holders by the revisions of their keys; none if no node tells them."""
+    request = {"topic": "locks", "prefix": namespace}
+    for node in context.nodes:
+        # Compatibility with 0.2.0: its nodes refuse this topic.
+        with suppress(RequestError):
+            reply = await ask_node(
+                context.client, node.client, "inspect", request, ANSWER_SECONDS, reconnects=False
+            )
+            if reply["leader"]:  # Otherwise its state may be old.
+                holders = msgspec.convert(reply["items"], list[LockHolder])
+                return {holder.create_rev: holder for holder in holders}
+    return {}
 
 
 async def namespaces(context: Context, call: RouteCall) -> LockNamespaces:
@@ -85,9 +109,13 @@ async def namespaces(context: Context, call: RouteCall) -> LockNamespaces:
     return LockNamespaces(names, text_of(after) if after else None)
 
 
-def _queue(kind: bytes, folder: bytes, items: list[Item[bytes]]) -> LockQueue:
+def _queue(
+    kind: bytes, folder: bytes, items: list[Item[bytes]], holders: dict[int, LockHolder]
+) -> LockQueue:
     contenders = [
         Contender(text_of(item.value[:_LABEL_BYTES]), item.session, item.create_rev)
         for item in sorted(items, key=attrgetter("create_rev"))
     ]
-    return LockQueue(kind.decode(), text_of(recipe_name(folder)), contenders)
+    holder = holders.get(contenders[0].create_rev)
+    ages = (holder.asked_ms, holder.held_ms) if holder else (None, None)
+    return LockQueue(kind.decode(), text_of(recipe_name(folder)), contenders, *ages)

@@ -8,7 +8,7 @@ from msgspec.structs import asdict
 
 from ...metrics import BOUNDS_SECONDS
 from ...operations import BACKGROUND_OPS, OPERATIONS
-from ...status import Metrics, Status
+from ...status import JobCounts, Metrics, Status
 from .model import Health
 
 _EXECUTED: Final = frozenset({"ok", "conflict"})
@@ -50,6 +50,12 @@ class Load(LoadStats, frozen=True, kw_only=True):
     evictions: float | None = None
     """Keys per second."""
     expiries: float | None = None
+    waiting_jobs: int | None = None
+    """Of all work queues, like the next field."""
+    failed_jobs: int | None = None
+    list_elements: int | None = None
+    """In the databases for jobs, like the next field."""
+    sorted_set_elements: int | None = None
 
 
 class _Rates(NamedTuple):
@@ -108,6 +114,7 @@ class LoadMeter:
             "cache_bytes_max": status.sizes.bytes_max,
             "evictions": counts.get("evictions"),
             "expiries": counts.get("expiries"),
+            **_backlog_fields(status.jobs),
         }
 
     def _rates(self, name: str, new: Status) -> _Rates | None:
@@ -119,6 +126,16 @@ class LoadMeter:
             return rates
         # In a container, a new process has the number of the previous one.
         return _between(old, new, seconds) if seconds > 0 else None
+
+
+def _backlog_fields(jobs: JobCounts | None) -> dict[str, int]:
+    if jobs is None:
+        return {}
+    fields = {"waiting_jobs": jobs.waiting, "failed_jobs": jobs.failed}
+    if jobs.collections is not None:
+        for name, kind in (("list_elements", "list"), ("sorted_set_elements", "zset")):
+            fields[name] = sum(found.elements for found in jobs.collections if found.type == kind)
+    return fields
 
 
 def _between(before: Status, after: Status, seconds: float) -> _Rates | None:

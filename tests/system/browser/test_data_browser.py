@@ -1,5 +1,6 @@
 """The tabs Data and Locks of the live page."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -269,6 +270,7 @@ def test_locks_are_shown_with_their_holders_and_waiters(page, cache):
 
         assert found.locator(".holder .badge").inner_text() == "<b>holder"
         assert found.locator(".waiters .badge").all_inner_texts() == ["second", "third"]
+        found.locator(".held", has_text=re.compile(r"^\d+ (s|min)$")).wait_for()
         cache.delete_range("lock/report/0-")
     page.see("#lock-list .empty", "Nobody holds a lock")
 

@@ -97,10 +97,10 @@ export class MemoryPanel {
     const tile = (size, text) => element("div", { class: "tile" }, element("b", {}, bytes(size)), element("span", {}, text));
     return [
       element("div", { class: "tiles" }, tile(total.expiring_bytes, "expires"), tile(total.evictable_bytes, "may be evicted"), tile(total.pinned_bytes, "is pinned")),
-      grid([["Prefix", "name"], ["Size", "number"], ["Share", "number extra"], ["Keys", "number"]],
+      grid([["Prefix", "name"], ["Memory", "number"], ["Share", "number extra"], ["Keys", "number"]],
         parts.filter(([, part]) => part.keys).sort((a, b) => b[1].bytes - a[1].bytes)
           .map(([label, part]) => [bar(label, part.bytes, total.bytes), bytes(part.bytes), share(part.bytes, total.bytes), count(part.keys)])),
-      grid([["Largest keys", "name mono"], ["Size", "number"], ["TTL", "number"]],
+      grid([["Largest keys", "name mono"], ["Memory", "number"], ["TTL", "number"]],
         largest.slice(0, LARGEST_SHOWN).map((item) => [keyOrQueue(item), bytes(item.bytes), item.ttl_ms === null ? "none" : duration(item.ttl_ms)])),
     ];
   }

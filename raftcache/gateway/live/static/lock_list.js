@@ -2,7 +2,7 @@
 
 import { escaped, fromJson, NOTHING } from "./bytes.js";
 import { element, set, write } from "./dom.js";
-import { count } from "./format.js";
+import { UNKNOWN, count, duration } from "./format.js";
 import { ask, Failure, Poll } from "./requests.js";
 import { counted, table } from "./widgets.js";
 
@@ -21,7 +21,7 @@ export class LockList {
     this.filter = element("input", { type: "search", "aria-label": "Search locks", placeholder: "Search names and clients" });
     this.filter.addEventListener("input", () => this.draw());
     this.body = element("tbody");
-    this.table = table(this.body, ["Name"], ["Kind", "kind"], ["Holder"], ["Waiters, in order"]);
+    this.table = table(this.body, ["Name"], ["Kind", "kind"], ["Holder"], ["Held for", "held"], ["Waiters, in order"]);
     this.empty = element("p", { class: "empty" }, "Loading…");
     this.total = element("p", { class: "hint" });
     this.content = element("div", {}, element("div", { class: "scroll" }, this.table), this.empty, this.total);
@@ -78,8 +78,9 @@ export class LockList {
     const found = this.queues.filter(({ namespace, name, contenders }) =>
       [namespace + name, ...contenders.map((contender) => contender.label)].some((text) => text.toLowerCase().includes(wanted)));
     const shown = found.slice(0, QUEUES_SHOWN);
-    const state = JSON.stringify(shown);
+    const state = JSON.stringify(shown.map((queue) => ({ ...queue, held: "" })));
     if (state !== this.drawn) this.body.replaceChildren(...shown.map(row));
+    shown.forEach((queue, n) => write(this.body.rows[n].querySelector(".held"), queue.held));
     this.drawn = state;
     this.table.hidden = !shown.length;
     this.empty.hidden = shown.length > 0;
@@ -87,15 +88,17 @@ export class LockList {
     const notes = [
       shown.length && `${counted(found.length, "name")} in use${shown.length < found.length ? `; the first ${count(shown.length)} are shown` : ""}.`,
       this.more && "There are more than can be read at once.",
+      shown.some((queue) => queue.held.startsWith("up to")) && "“Up to” includes the time for which the holder may have waited.",
       shown.some((queue) => queue.kind === "semaphore") && "Only the clients of a semaphore know how many places it has, so its next clients may be holders, too.",
     ];
     set(write(this.total, notes.filter(Boolean).join(" ")), { class: "hint" });
   }
 }
 
-function readable({ kind, name, contenders }, namespace) {
+function readable({ kind, name, contenders, asked_ms, held_ms }, namespace) {
   const named = contenders.map((contender) => ({ ...contender, label: escaped(fromJson(contender.label)) || "(no name)" }));
-  return { kind, namespace, name: escaped(fromJson(name)), contenders: named };
+  const held = held_ms !== null ? duration(held_ms) : asked_ms !== null ? `up to ${duration(asked_ms)}` : UNKNOWN;
+  return { kind, namespace, name: escaped(fromJson(name)), contenders: named, held };
 }
 
 function row({ kind, namespace, name, contenders: [holder, ...waiters] }) {
@@ -105,7 +108,8 @@ function row({ kind, namespace, name, contenders: [holder, ...waiters] }) {
   const remarks = [rest > 0 && `and ${count(rest)} more`, !waiters.length && "none", kind === "semaphore" && waiters.length > 0 && "holding or waiting"];
   return element("tr", {},
     element("td", { class: "mono" }, element("span", { class: "hint" }, namespace), name),
-    element("td", {}, kind),
+    element("td", { class: "kind" }, kind),
     element("td", { class: "holder" }, badge(holder, "good"), element("span", { class: "hint" }, ` fence ${holder.create_rev}`)),
+    element("td", { class: "held" }),
     element("td", { class: "waiters" }, queue, element("span", { class: "hint" }, remarks.filter(Boolean).join("; "))));
 }

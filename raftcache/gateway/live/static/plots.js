@@ -16,7 +16,13 @@ export const TRAFFIC_CHARTS = [
   { title: "Latency of requests", format: milliseconds, fields: { median: "p50_ms", "99th percentile": "p99_ms" } },
 ];
 
+export const BACKLOG_CHARTS = [
+  { title: "Backlog of queues", format: count, least: WHOLE_STEPS, fields: { "waiting jobs": "waiting_jobs", failed: "failed_jobs" } },
+  { title: "Backlog of the databases for jobs", format: count, least: WHOLE_STEPS, fields: { "in lists": "list_elements", "in sorted sets": "sorted_set_elements" } },
+];
+
 export const CLUSTER_CHARTS = [
+  ...BACKLOG_CHARTS,
   { title: "Lag: committed entries not yet applied", format: count, least: WHOLE_STEPS, ofNodes: "lag" },
   { title: "Keys", format: count, least: WHOLE_STEPS, fields: { keys: "keys" } },
   { title: "Processor time", format: percent, ofNodes: "cpu_percent" },

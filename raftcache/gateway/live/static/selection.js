@@ -70,13 +70,15 @@ function describeNodes(nodes) {
 }
 
 function overviewOf({ leader, summary, may_fail, load }) {
-  const { keys, cache_bytes, cache_bytes_max, hit_percent } = load;
+  const { keys, cache_bytes, cache_bytes_max, hit_percent, waiting_jobs, failed_jobs, list_elements } = load;
   return Object.entries({
     leader: leader ? `${leader.id}, term ${leader.term ?? UNKNOWN}` : summary ? "none" : UNKNOWN,
     "may fail": may_fail === null ? UNKNOWN : counted(may_fail, "node"),
     keys: count(keys),
     fill: cache_bytes_max ? share(cache_bytes, cache_bytes_max) : UNKNOWN,
     "hit ratio": percent(hit_percent),
+    queues: typeof waiting_jobs === "number" ? `${count(waiting_jobs)} waiting, ${count(failed_jobs)} failed` : UNKNOWN,
+    "lists for jobs": typeof list_elements === "number" ? counted(list_elements, "element") : UNKNOWN,
   });
 }
 

@@ -12,6 +12,7 @@ from raftcache.gateway.live.last_hour import KEPT_MS, LastHour
 from raftcache.metrics import BOUNDS_SECONDS
 
 NAMES = ("n1", "n2", "n3")
+LISTS = [{"database": number, "type": "list", "elements": 4, "longest": 3} for number in (14, 15)]
 
 
 def recorder(*, is_remote=False):
@@ -23,7 +24,7 @@ def replies(at_ms, leader="n1", term=1):
 
     def reply(name):
         writes = at_ms // 10 if name == leader else 0
-        latency = {"counts": [writes] + [0] * len(BOUNDS_SECONDS), "seconds": 0}
+        latency = {"counts": [writes] + [0] * len(BOUNDS_SECONDS), "sum_seconds": 0}
         return {
             "role": "leader" if name == leader else "follower",
             "leader": {"id": leader},
@@ -33,6 +34,7 @@ def replies(at_ms, leader="n1", term=1):
             "pid": os.getpid(),
             "uptime_ms": at_ms,
             "sizes": {"bytes": 10, "bytes_max": 40},
+            "jobs": {"waiting": 3, "delayed": 0, "claimed": 0, "failed": 1, "collections": LISTS},
             "metrics": {"requests": [["set", "ok", writes]], "latency": latency},
         }
 
@@ -54,6 +56,7 @@ def test_samples_have_the_load_and_the_leader():
     load = events_of(hour, "load")[1]
     assert (load["writes"], load["cache_bytes"], load["cache_bytes_max"]) == (100, 10, 40)
     assert load["p99_ms"] > 0
+    assert (load["waiting_jobs"], load["failed_jobs"], load["list_elements"]) == (3, 1, 8)
     leaders = [(event["leader"], event["term"]) for event in events_of(hour, "health")]
     assert leaders == [("n1", 1), ("n1", 1), ("n2", 2)]
 

@@ -161,6 +161,7 @@ def test_locks_are_listed_with_their_clients_in_order_of_arrival(running, cache)
 
     assert (queue["kind"], queue["name"], other["name"]) == ("lock", "jobs/50%", "report")
     assert [one["label"] for one in queue["contenders"]] == ["first", "second"]
+    assert 0 <= other["held_ms"] == other["asked_ms"]
 
 
 def test_a_queue_that_was_read_in_part_is_left_out(running, cache, monkeypatch):
