@@ -178,7 +178,7 @@ def test_many_subscribers_get_every_message_and_a_stop_closes_them(endpoints):
 
 @pytest.mark.slow
 @pytest.mark.processes
-def test_a_full_cache_delivers_messages(tmp_path):
+def test_a_full_cache_delivers_messages_and_evicts_nothing_for_them(tmp_path):
     with Nodes(tmp_path, 1, durability="memory") as nodes:
         write_settings(nodes["n1"], cache={"max_bytes": MIB})
         nodes.start()
@@ -188,14 +188,17 @@ def test_a_full_cache_delivers_messages(tmp_path):
                 number = 0
                 while wire.ask("SET", f"{size}-{number}", bytes(size)) == b"+OK\r\n":
                     number += 1
+            wire.ask("DEL", "1000-0")
+            assert wire.ask("EXPIRE", "50000-0", 3_600) == b":1\r\n"
             script = "return redis.call('publish', 'a', ARGV[1])"
             with subscribed(gateway, "a") as subscriber:
-                for size in (1, MIB):
+                for size in (1, 20_000, MIB):
                     assert wire.ask("PUBLISH", "a", bytes(size)) == b":1\r\n"
                     assert wire.ask("EVAL", script, 0, bytes(size)) == b":1\r\n"
                     replies = wire.ask_all([("MULTI",), ("PUBLISH", "a", bytes(size)), ("EXEC",)])
                     assert replies[-1] == b"*1\r\n:1\r\n"
                     assert {subscriber.read() for _ in range(3)} == {message(b"a", bytes(size))}
+            assert wire.ask("EXISTS", "50000-0") == b":1\r\n"
 
 
 @pytest.mark.slow
