@@ -3,11 +3,16 @@
 Commands queue by key, in the order of their arrival. When keys may have got elements, their
 lengths are read, and as many commands as these can serve get their *turn*. A command keeps its
 place until it ends, because another gateway may be faster.
+
+In Redis, a write and the pops that it serves are one step. Here they are several, so a later
+command on these keys lets the pops go first (:meth:`Queues.serve`).
 """
 
 import asyncio
+import contextlib
 import time
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from ....client.raw import Fields, error_of
@@ -23,6 +28,7 @@ class Waiter:
     """A command in the queues. ``changed`` is set whenever it has something to do."""
 
     command: Blocking
+    arrival: float = field(default_factory=time.monotonic)
     changed: asyncio.Event = field(default_factory=asyncio.Event)
     was_examined: bool = False
     """Whether its keys were read since it has arrived."""
@@ -44,6 +50,9 @@ class Queues:
         """The pops that are not blocked."""
         self._readers: dict[bytes, dict[Waiter, None]] = {}
         """Those of ``_by_key`` that take nothing."""
+        self._sources: dict[bytes, Counter[bytes]] = {}
+        """By the targets of moves, the keys that they wait for."""
+        self._has_removed = asyncio.Event()
         self._changed: dict[bytes, None] = {}
         self._promised: Counter[bytes] = Counter()
         """How many elements the present turns may take from each key."""
@@ -57,6 +66,10 @@ class Queues:
             self._by_key.setdefault(key, {})[waiter] = None
         if isinstance(waiter.command, BlockingPop):
             self._arrived[waiter] = None
+            if waiter.command.target is not None:
+                self._sources.setdefault(waiter.command.target, Counter()).update(
+                    waiter.command.keys
+                )
             self._examine_soon()
         else:
             for key in waiter.command.keys:
@@ -75,7 +88,7 @@ class Queues:
         if key is None:
             return
         assert isinstance(waiter.command, BlockingPop), "only pops have turns"
-        self._promised -= Counter({key: waiter.command.most})
+        _subtract(self._promised, key, waiter.command.most)
         if key in self._by_key:
             for own in waiter.command.keys:  # It has missed their changes meanwhile.
                 self._changed[own] = None
@@ -90,7 +103,60 @@ class Queues:
                     del queues[key][waiter]
                     if not queues[key]:
                         del queues[key]
+        command = waiter.command
+        if isinstance(command, BlockingPop) and command.target is not None:
+            _subtract(self._sources[command.target], command.keys[0], 1)
+            if not self._sources[command.target]:
+                del self._sources[command.target]
         self.end_turn(waiter)
+        self._has_removed.set()
+        self._has_removed = asyncio.Event()
+
+    def may_change(self, key: bytes) -> bool:
+        """Return whether a waiting pop takes elements from a key, or moves one to it."""
+        return key in self._sources or len(self._by_key.get(key, ())) > len(
+            self._readers.get(key, ())
+        )
+
+    async def serve(self, keys: Iterable[bytes], before: float) -> None:
+        """Wait until no pop that has arrived ``before`` has elements to take for these keys.
+
+        Pops that keep failing hold it up only for a part of the time limit of a command.
+
+        Raises:
+            RequestError: The keys could not be read.
+        """
+        deadline = time.monotonic() + self._backend.seconds / 4
+        while (sources := self._with_sources(keys)) and time.monotonic() < deadline:
+            has_removed = self._has_removed
+            found = await self._read(sources)
+            due = [key for key, stat in found.items() if self._has_pop(key, stat, before)]
+            # A move that has ended during the read may have served another one.
+            if not due and all(key in self._by_key for key in found):
+                return
+            for key in due:
+                self._on_change(key)
+            if due:
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(has_removed.wait(), RETRY_SECONDS)
+
+    def _with_sources(self, keys: Iterable[bytes]) -> list[bytes]:
+        """Return the keys that are waited for among these, and those whose moves lead to them."""
+        reached = [*keys]
+        known = {*reached}
+        for key in reached:
+            sources = self._sources.get(key, {}).keys() - known
+            reached += sources
+            known |= sources
+        return [key for key in known if key in self._by_key]
+
+    def _has_pop(self, key: bytes, stat: Fields, before: float) -> bool:
+        return any(
+            isinstance(waiter.command, BlockingPop)
+            and waiter.command.kind == stat.get("type")
+            and waiter.arrival <= before
+            for waiter in self._by_key.get(key, ())
+        )
 
     def _has_blocked(self, key: bytes) -> bool:
         return any(waiter.is_blocked for waiter in self._by_key[key])
@@ -181,3 +247,10 @@ class Queues:
         self._promised[key] += command.most
         waiter.turn = key
         waiter.changed.set()
+
+
+def _subtract(counts: Counter[bytes], key: bytes, amount: int) -> None:
+    """Lower a count and drop it at zero. ``-=`` would visit all others."""
+    counts[key] -= amount
+    if not counts[key]:
+        del counts[key]

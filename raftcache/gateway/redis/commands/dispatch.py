@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from ...access.roles import Role
 from ..replies import OK, QUEUED, Reply, ReplyError
 from . import large, pubsub
-from .collections import large_reads, large_writes
+from .collections import large_reads, large_writes, lists, sorted_sets
 from .collections.stream_arguments import asks_to_block
 from .command import Command
 from .databases import Database
@@ -28,6 +28,12 @@ _NOT_IN_SCRIPTS: Final = "ERR This Redis command is not allowed from script"
 _QUEUED: Final = constant(QUEUED)
 _FALLBACKS: Final = (large_reads.run, large.values)
 """The runners of reads, which first try to share a request."""
+_AFTER_POPS: Final = frozenset(
+    {row.name for row in (*lists.ROWS, *sorted_sets.ROWS) if row.plan is not None}
+    - {"lpush", "rpush", "zadd"}
+    | {"del", "unlink", "exists", "type", "rename", "renamenx", "copy", "move"}
+)
+"""These could see or remove an element that is due to a waiting pop. Senders of jobs never wait."""
 _WRITE: Final = Role.WRITE  # Members of an enum are slow to look up.
 _Work_co = TypeVar("_Work_co", covariant=True)
 _Work = TypeVar("_Work")
@@ -80,6 +86,8 @@ def begin(
     if session.in_multi and command.is_queued:
         return _enqueue(client, session, command, arguments)
     if command.needs is not None and (wait := command.needs(client, arguments)):
+        return _execute_after(wait, client, session, command, arguments)
+    if command.name in _AFTER_POPS and (wait := _needs_earlier_pops(client, command, arguments)):
         return _execute_after(wait, client, session, command, arguments)
     if command.block is not None and (blocking := command.block(session.database, arguments)):
         return client.server.waiters.wait(client.link, session.database, blocking)
@@ -140,6 +148,17 @@ async def reply_to_script(client: ClientState, arguments: Arguments) -> Reply:
     if command.needs is not None and (wait := command.needs(client, arguments)):
         await wait()
     return _server_plan(client, command, arguments).answer([])
+
+
+def _needs_earlier_pops(client: ClientState, command: Command, arguments: Arguments) -> Wait | None:
+    waiters = client.server.waiters
+    if not waiters.roles:
+        return None
+    try:
+        names = command.keys_in(arguments)
+    except ReplyError:  # Its plan has the right error.
+        return None
+    return waiters.needs_earlier_pops(map(client.session.database.prefix.__add__, names))
 
 
 def _with_runner(

@@ -163,6 +163,30 @@ def test_a_read_waits_for_later_entries_of_its_streams(gateway, real_redis, prot
     compare(gateway, real_redis, scenario, 3)
 
 
+@pytest.mark.parametrize("text", ["LPOP b", "LLEN b", "DEL a b", "RENAME b c", "LMPOP 1 b LEFT"])
+def test_a_waiter_is_served_before_the_next_command(gateway, real_redis, text):
+    def scenario(wire, waiter):
+        block(waiter, "BLPOP b 0", wire)
+        replies = run(wire, f"RPUSH b 1; {text}; RPUSH b 2")
+        return replies[:2], waiter.read()
+
+    compare(gateway, real_redis, scenario)
+
+
+def test_linked_moves_are_served_before_the_next_command(gateway, real_redis):
+    def scenario(wire, watcher, first, second):
+        block(second, "BLMOVE b c LEFT LEFT 0", wire)
+        block(first, "BRPOPLPUSH a b 0", wire)
+        replies = run(wire, "RPUSH a 1; LRANGE c 0 -1")
+        first.read()
+        block(first, "BRPOPLPUSH a b 0", wire)
+        run(watcher, "WATCH b; MULTI; GET x")
+        run(wire, "RPUSH a 2")
+        return replies, watcher.ask("EXEC")
+
+    compare(gateway, real_redis, scenario, 4)
+
+
 def test_a_move_wakes_the_next_waiter(gateway, real_redis):
     def scenario(wire, first, second):
         block(second, "BLMOVE b c LEFT LEFT 0", wire)

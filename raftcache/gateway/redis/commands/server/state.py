@@ -1,7 +1,7 @@
 """What the commands about connections and the server can see and change."""
 
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Protocol, TypeAlias
 
@@ -40,6 +40,9 @@ class WaiterState(Protocol):
 
     async def wait(self, link: Link, database: Database, command: Blocking) -> Reply:
         """Execute a blocking command."""
+
+    def needs_earlier_pops(self, keys: Iterable[bytes]) -> Wait | None:
+        """Return what lets waiting pops take their elements before a command on these keys."""
 
 
 @dataclass(slots=True)
