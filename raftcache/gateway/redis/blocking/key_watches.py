@@ -7,8 +7,8 @@ common prefix, which also reports other keys.
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Collection
-from itertools import pairwise
+from collections.abc import Callable, Collection, Iterable
+from itertools import islice, pairwise
 from os.path import commonprefix
 from typing import Final, NamedTuple
 
@@ -67,9 +67,9 @@ class KeyWatches:
     def _start(self, scope: _Scope) -> None:
         self._tasks[scope] = self._backend.start(self._follow(scope))
 
-    def _keys_in(self, scope: _Scope) -> list[bytes]:
+    def _keys_in(self, scope: _Scope) -> Iterable[bytes]:
         if scope.is_prefix:
-            return [key for key in self._keys if key.startswith(scope.start)]
+            return (key for key in self._keys if key.startswith(scope.start))
         return [scope.start] if scope.start in self._keys else []
 
     async def _follow(self, scope: _Scope) -> None:
@@ -79,7 +79,8 @@ class KeyWatches:
             while time.monotonic() < review:
                 with contextlib.suppress(RequestError):
                     await self._advance(watch, scope)
-            needed = [*filter(self._is_needed, self._keys_in(scope))]
+            needed = [*islice(filter(self._is_needed, self._keys_in(scope)), WATCHES_MAX // 2)]
+            # If that is cut short, they are too many for watches of their own.
             may_divide = scope.is_prefix and len(needed) + len(self._tasks) <= WATCHES_MAX // 2
             if not needed or may_divide:
                 break

@@ -15,6 +15,7 @@ from raftcache import Client
 from raftcache.errors import OutcomeUnknown
 from raftcache.gateway import app
 from raftcache.gateway.redis.blocking import held, key_watches
+from raftcache.gateway.redis.blocking.waiters import POPS_MAX
 from raftcache.operations import HELD_PREFIX
 from tests.support.nodes import Nodes, write_settings
 from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
@@ -245,6 +246,27 @@ def test_many_keys_share_few_watches(gateway, wire):
         for waiter, name in zip(waiters, names, strict=True):
             wire.ask("RPUSH", name, 1)
             assert waiter.read() == command(name, 1)
+
+
+def test_many_waiters_pop_in_order_and_a_few_at_a_time(endpoints, monkeypatch):
+    in_flight = [0]
+
+    async def count(request):
+        is_pop = "'hold'" in repr(request.fields)
+        in_flight.append(in_flight[-1] + is_pop)
+        reply = await request.send()
+        in_flight.append(in_flight[-1] - is_pop)
+        return reply
+
+    intercept_requests(monkeypatch, count)
+    numbers = range(2 * POPS_MAX + 1)
+    with RedisGateway(endpoints) as gateway, ExitStack() as stack:
+        wire, *waiters = (stack.enter_context(gateway.wire()) for _ in range(len(numbers) + 1))
+        for waiter in waiters:
+            block(waiter, "BLPOP many 0", wire)
+        wire.ask("RPUSH", "many", *numbers)
+        assert [waiter.read() for waiter in waiters] == [command("many", n) for n in numbers]
+    assert max(in_flight) <= POPS_MAX
 
 
 def test_a_pipeline_keeps_its_order_around_waits(gateway, real_redis):
