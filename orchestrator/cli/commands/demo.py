@@ -70,7 +70,13 @@ def _failover(call: CommandCall) -> int:
     printer.report(results)
     code = EXIT_OK if results.exit_code == EXIT_OK else EXIT_CHECK_FAILED
     lines = [
-        {"at_ms": line.at_ms, "text": line.text, "rule": line.rule} for line in printer.printed
+        {
+            "at_ms": float(line.at_ms),
+            "at_s": results.since_s(line.at_ms),
+            "text": line.text,
+            "rule": line.rule,
+        }
+        for line in sorted(printer.printed, key=lambda line: line.at_ms)
     ]
     console.document(ok=code == EXIT_OK, **demo.as_json(results), lines=lines)
     return code

@@ -7,19 +7,22 @@ changes.
 
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any
 
 import msgspec
 
 from raftcache.monitoring.health.tracker import DECISIVE
 from raftcache.monitoring.narration.elections import Election, Elections
-from raftcache.monitoring.narration.stream import order_of, time_of
+from raftcache.monitoring.narration.stream import order_of
 
-from ...admin.observe.events import HOLD_MS, EventQueue, subscribe
+from ...admin.observe.events import EventQueue, subscribe
 from .faults import Fault
 
 _POLL_MS = 10
+_HOLD_MS = 500.0
+"""Delay of events, so that earlier ones can be sorted before them. The load slows the host."""
 _TOPICS = (b"raft", b"live")
 
 
@@ -27,6 +30,7 @@ class EventLog:
     """Collects all events of a run in ``events``, from a thread of its own.
 
     ``on_event`` gets each event when it is recorded, and ``on_election`` each election.
+    ``on_complete`` gets the time up to which all events are recorded.
     """
 
     def __init__(
@@ -34,12 +38,15 @@ class EventLog:
         endpoints: Sequence[str],
         on_event: Callable[[dict[str, Any]], None] = lambda _: None,
         on_election: Callable[[Election], None] = lambda _: None,
+        on_complete: Callable[[float], None] = lambda _: None,
     ) -> None:
         self.events: list[dict[str, Any]] = []
         self.elections: list[Election] = []
         self._endpoints = endpoints
         self._on_event = on_event
         self._on_election = on_election
+        self._on_complete = on_complete
+        self._held_from_ms = float("inf")
         self._collected = Elections()
         self._lock = threading.Lock()
         self._queue = EventQueue()
@@ -64,6 +71,15 @@ class EventLog:
         self._record(float("inf"))
         self.events.sort(key=order_of)
 
+    @contextmanager
+    def hold(self) -> Iterator[None]:
+        """Record no later event during the block, which may add their cause at its end."""
+        self._held_from_ms = time.monotonic() * 1_000
+        try:
+            yield
+        finally:
+            self._held_from_ms = float("inf")
+
     def add(self, at_ms: float, kind: str, **fields: Any) -> None:
         """Add an event of the run itself."""
         with self._lock:
@@ -79,9 +95,11 @@ class EventLog:
         try:
             for event in subscribe(self._endpoints, _POLL_MS, topics=_TOPICS):
                 self._ready.set()
+                read_ms = min(time.monotonic() * 1_000, self._held_from_ms)
                 if event is not None and isinstance(event.get("t_ms"), int | float):
                     self._receive(event)
-                self._record(time.monotonic() * 1_000 - HOLD_MS)
+                    read_ms = min(read_ms, event["t_ms"])  # Others of that time may be unread.
+                self._record(read_ms - _HOLD_MS)
                 if self._end.is_set():
                     return
         finally:
@@ -107,7 +125,7 @@ class EventLog:
     def _record(self, until_ms: float) -> None:
         with self._lock:
             for event in self._queue.take(until_ms):
-                at_s = round((time_of(event) - self.zero_ms) / 1_000, 3)
+                at_s = round((event["t_ms"] - self.zero_ms) / 1_000, 3)
                 timed = {"at_s": at_s, **event}
                 self.events.append(msgspec.to_builtins(timed, str_keys=True, enc_hook=str))
                 self._on_event(event)
@@ -115,3 +133,4 @@ class EventLog:
                 if election is not None:
                     self.elections.append(election)
                     self._on_election(election)
+            self._on_complete(until_ms)

@@ -5,10 +5,11 @@ before the fault is injected. If two faults affect a node, the later one is undo
 all remaining faults are undone, and the cluster is polled until all nodes are ready.
 """
 
+import math
 import random
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing
+from contextlib import AbstractContextManager, closing, nullcontext
 
 import msgspec
 
@@ -39,13 +40,16 @@ from .scenario import (
 LEADER_SECONDS_MAX = 1.0
 """How long a step on the leader waits for an election."""
 HEAL_SECONDS_MAX = 60.0
-_SLOW = {"stop", "restart"}
-"""Actions that take a while: they are reported when they start."""
 _LOOK_SECONDS = 0.15
 _POLL_SECONDS = 0.02
 _TURN_SECONDS = 0.1
 ADD_SECONDS_MAX = 30.0
 """How long a new node may take to catch up. Later steps wait meanwhile."""
+
+
+def whole_ms_now() -> int:
+    """Return the time as nodes report it. Differences of such times need no rounding."""
+    return time.monotonic_ns() // 1_000_000
 
 
 class Fault(msgspec.Struct, kw_only=True):
@@ -90,8 +94,11 @@ class FaultInjector:
         run: Callable[[str], None] = lambda _: None,
         *,
         pools: Mapping[str, ProcessPool] | None = None,
+        hold: Callable[[], AbstractContextManager[None]] = nullcontext,
     ) -> None:
         self._pools = pools or {}
+        self._hold = hold
+        """Delays the events of the nodes until their cause and its time are reported."""
         self._run = run
         self.faults: list[Fault] = []
         self._cluster = cluster
@@ -117,10 +124,15 @@ class FaultInjector:
         Raises:
             OrchestratorError: the fault could not be injected.
         """
-        step = planned.step
-        fault = self._new_fault(planned)
-        with closing(Prober(endpoints(self._cluster.state))) as prober:
-            self._resolve(fault, step, prober)
+        with self._hold():
+            fault = self._new_fault(planned)
+            with closing(Prober(endpoints(self._cluster.state))) as prober:
+                self._resolve(fault, planned.step, prober)
+            self._execute(fault, planned.step)
+            self._after(fault)
+        return fault
+
+    def _execute(self, fault: Fault, step: Step) -> None:
         if not fault.skipped and step.action in ADMIN_ACTIONS:
             self._administer(fault)
         elif not fault.skipped:
@@ -128,11 +140,10 @@ class FaultInjector:
                 self._due_ms[fault.number] = float("inf")
                 if step.action not in LINK_FAULTS:
                     self._last_faults.update(dict.fromkeys(fault.targets, fault.number))
-            fault.at_ms = time.monotonic() * 1_000
-            self._record(fault)
-            if step.action in _SLOW:
-                self._after(fault)
+            fault.at_ms = whole_ms_now()
             self._inject(fault)
+            fault.at_ms = math.floor(fault.at_ms)
+            self._record(fault)
             if step.for_ms is not None:
                 self._due_ms[fault.number] = fault.at_ms + step.for_ms
             if step.action not in (*REVERSIBLE_FAULTS, "heal"):
@@ -140,9 +151,6 @@ class FaultInjector:
             # A heal or another partition may have ended earlier faults.
             for number in self._links.take_ended():
                 self._end(self.faults[number - 1], fault.at_ms)
-        if fault.skipped or step.action not in _SLOW:
-            self._after(fault)
-        return fault
 
     def skip(self, planned: ScheduledStep, reason: str) -> None:
         """Record a step that is not executed."""
@@ -154,7 +162,8 @@ class FaultInjector:
         """Undo the faults whose time is over."""
         now_ms = time.monotonic() * 1_000
         for number in [number for number, due_ms in self._due_ms.items() if due_ms <= now_ms]:
-            self._undo(self.faults[number - 1])
+            with self._hold():
+                self._undo(self.faults[number - 1])
 
     def undo_all(self) -> None:
         """Undo all remaining faults, the last first, without waiting for the nodes.
@@ -164,7 +173,8 @@ class FaultInjector:
         failures = []
         for number in reversed(list(self._due_ms)):
             try:
-                self._undo(self.faults[number - 1])
+                with self._hold():
+                    self._undo(self.faults[number - 1])
             except OrchestratorError as error:
                 failures.append(error)
         if failures:
@@ -195,7 +205,7 @@ class FaultInjector:
             action=planned.step.action,
             selector=planned.step.selector,
             planned_ms=planned.at_ms,
-            at_ms=time.monotonic() * 1_000,
+            at_ms=whole_ms_now(),
         )
         self.faults.append(fault)
         return fault
@@ -240,7 +250,7 @@ class FaultInjector:
 
     def _administer(self, fault: Fault) -> None:
         """Change the members or the leader. The nodes are only known afterwards."""
-        fault.at_ms = time.monotonic() * 1_000
+        fault.at_ms = whole_ms_now()
         try:
             fault.targets = administer(self._paths, fault.action, fault.selector, fault.targets)
         except OrchestratorError as error:
@@ -278,7 +288,7 @@ class FaultInjector:
                 fault.at_ms = self._links.apply(fault.number, self._change)
 
     def _undo(self, fault: Fault) -> None:
-        at_ms = time.monotonic() * 1_000  # Nodes react before the commands return.
+        at_ms = whole_ms_now()  # Nodes react before the commands return.
         if fault.action in LINK_FAULTS:
             self._links.end(fault.number)
         elif is_on_load(fault.action, fault.selector):

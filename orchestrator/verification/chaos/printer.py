@@ -1,14 +1,16 @@
 """Prints a run at 80 columns: a line for each event, the progress, and the report.
 
 Events and the report go to stdout. The progress goes to stderr, where it overwrites itself on a
-terminal.
+terminal. Times count from the start of the load, as in the results; earlier lines have none.
 """
 
+import bisect
 import sys
 import textwrap
 import threading
 import time
 from collections.abc import Callable
+from operator import itemgetter
 from typing import Any
 
 from raftcache.common.names import join_names
@@ -17,7 +19,7 @@ from raftcache.monitoring.narration.elections import Election
 from ...display import counted, from_here
 from ..report.narration import after_fault
 from .analysis import Judgement, describe, describe_end, describe_expectation
-from .faults import Fault
+from .faults import Fault, whole_ms_now
 from .html_report import REPORT, faults_of_report
 from .recording import HistoryRecorder
 from .results import WIDTH, Results, summary_row, summary_rows
@@ -46,7 +48,11 @@ class Printer:
         self._progress_at = 0.0
         self._faults: list[Fault] = []
         """The faults since the last election."""
-        self._lock = threading.Lock()
+        self._waiting: list[tuple[float, list[str]]] = []
+        """Lines with their times, in order. Earlier events may still arrive."""
+        self._complete_ms = float("inf")
+        self._is_pipe_closed = False
+        self._lock = threading.RLock()
 
     def begin(self, scenario: Scenario, seed: int) -> None:
         """Print what the run consists of."""
@@ -102,7 +108,16 @@ class Printer:
 
     def say(self, text: str) -> None:
         """Print a line with the time of now."""
-        self._line(time.monotonic() * 1_000, text)
+        self._line(whole_ms_now(), text)
+
+    def print_until(self, at_ms: float) -> None:
+        """Print the lines up to this time. Later ones wait for the next call."""
+        with self._lock:
+            self._complete_ms = at_ms
+            count = bisect.bisect_right(self._waiting, at_ms, key=itemgetter(0))
+            due = [line for _, lines in self._waiting[:count] for line in lines]
+            del self._waiting[:count]
+            self._print(due)
 
     def progress(self, recorder: HistoryRecorder, seconds: float, total_seconds: float) -> None:
         """Print the progress from time to time; called about ten times a second."""
@@ -146,30 +161,39 @@ class Printer:
         ]
         return [f"  {self._paint(line, colour)}" for line in lines]
 
-    def _line(self, at_ms: float, text: str, colour: str = "") -> None:
+    def _line(self, at_ms: float, text: str, colour: str = "", remark: str = "") -> None:
         parts = textwrap.wrap(text, WIDTH - _INDENT) or [""]
         if colour:
             parts = [self._paint(part, colour) for part in parts]
+        if remark:
+            parts.append(self._paint(remark, "dim"))
         times = [self._time(at_ms), *[""] * (len(parts) - 1)]
-        self._print([f"{at:>9}  {part}" for at, part in zip(times, parts, strict=True)])
+        lines = [f"{at:>9}  {part}" for at, part in zip(times, parts, strict=True)]
+        with self._lock:
+            bisect.insort(self._waiting, (at_ms, lines), key=itemgetter(0))
+            self.print_until(self._complete_ms)
 
     def _time(self, at_ms: float) -> str:
-        return f"{(at_ms - self._zero_ms) / 1_000:7.2f} s"
+        return "" if at_ms < self._zero_ms else f"{(at_ms - self._zero_ms) / 1_000:7.3f} s"
 
     def _print(self, lines: list[str]) -> None:
-        if not self._lines:
-            return
+        if self._lines and lines:
+            try:
+                self._write(lines)
+            except BrokenPipeError:
+                self._is_pipe_closed = True
+        # The next line of the main thread ends the run; the event log must continue.
+        if self._is_pipe_closed and threading.current_thread() is threading.main_thread():
+            self._lines = self._is_pipe_closed = False  # Lines of the clean-up must not end it.
+            raise BrokenPipeError
+
+    def _write(self, lines: list[str]) -> None:
         with self._lock:
             if self._terminal:
                 sys.stderr.write(_CLEAR_LINE)
                 sys.stderr.flush()
-            try:
-                sys.stdout.write("".join(f"{line}\n" for line in lines))
-                sys.stdout.flush()
-            except BrokenPipeError:
-                # The next line of the main thread ends the run; the event log must continue.
-                if threading.current_thread() is threading.main_thread():
-                    raise
+            sys.stdout.write("".join(f"{line}\n" for line in lines))
+            sys.stdout.flush()
 
 
 def timeline(scenario: Scenario, planned: list[ScheduledStep]) -> list[str]:

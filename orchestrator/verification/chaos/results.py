@@ -216,7 +216,7 @@ def _cause(window: Window) -> str:
     until = " until the end" if window.end_s is None else ""
     cause = window.cause or "no fault was near"
     leader = "" if window.elected_ms is None else f"; a new leader after {window.elected_ms:.0f} ms"
-    return f"from {window.begin_s:.2f} s{until}: {cause}{leader}"
+    return f"from {window.begin_s:.3f} s{until}: {cause}{leader}"
 
 
 def summary_row(name: str, figure: str, note: str) -> list[str]:

@@ -30,7 +30,7 @@ from .analysis import (
     longest_gap_ms,
 )
 from .event_log import EventLog
-from .faults import Fault, FaultInjector, drive
+from .faults import Fault, FaultInjector, drive, whole_ms_now
 from .html_report import write_chaos_report
 from .job_load import JobLoad, JobVerdict
 from .near_load import NearLoad, NearVerdict
@@ -88,7 +88,7 @@ class _Run:
         self.folder = folder
         self.observer = observer
         sources = site.events_up_to(scenario.last_node)
-        self._log = EventLog(sources, observer.event, observer.election)
+        self._log = EventLog(sources, observer.event, observer.election, observer.print_until)
         self._commands = StepCommands(site.environment)
         self._history = io.BytesIO()
         self._blamed: list[Operation] = []
@@ -127,8 +127,8 @@ class _Run:
         """Run the load while the steps are executed, heal the cluster, and judge the history."""
         site = self.site
         commands = self._commands
-        began_ns = time.monotonic_ns()
-        began_ms = began_ns / 1_000_000
+        began_ms = whole_ms_now()
+        began_ns = began_ms * 1_000_000
         header = Header(name=self.scenario.name, started_ns=began_ns, early_ms=EARLY_MS)
         recorder = HistoryRecorder(header, self._history)
         endpoints = list(site.endpoints.values())
@@ -141,8 +141,9 @@ class _Run:
         pools = {"worker": jobs.workers, "gateway": redis_jobs.gateways}
         chance = random_for_targets(self.seed)
         tell = self.observer.fault
+        log = self._log
         faults = FaultInjector(
-            site.cluster, chance, tell, self._log.add_fault, commands.start, pools=pools
+            site.cluster, chance, tell, log.add_fault, commands.start, pools=pools, hold=log.hold
         )
         with CleanupStack() as undoing:
             undoing.callback(load.stop)
@@ -150,7 +151,7 @@ class _Run:
             undoing.callback(jobs.stop)
             undoing.callback(faults.undo_all)
             undoing.callback(commands.close)
-            self._log.zero_ms = began_ms
+            log.zero_ms = began_ms
             self.observer.load_started(began_ms)
             load.start()
             near.start()

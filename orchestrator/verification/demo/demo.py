@@ -3,7 +3,6 @@
 import shutil
 import tempfile
 import textwrap
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -12,7 +11,7 @@ from raftcache.monitoring.narration.elections import Election
 from raftcache.monitoring.narration.sentences import Line, Rules, narrate
 
 from ...errors import OrchestratorError, TryAgain
-from ..chaos.faults import Fault
+from ..chaos.faults import Fault, whole_ms_now
 from ..chaos.html_report import REPORT
 from ..chaos.printer import Printer
 from ..chaos.recording import HistoryRecorder
@@ -33,10 +32,7 @@ SCENARIO = Scenario(
 
 
 class DemoPrinter(Printer):
-    """Prints what the nodes do, with the rule of the Raft paper if ``explain`` is set.
-
-    Times are seconds since the start; while the old leader is down, milliseconds since the kill.
-    """
+    """Prints what the nodes do, with the rule of the Raft paper if ``explain`` is set."""
 
     def __init__(
         self, paint: Callable[[str, str], str], *, lines: bool = True, explain: bool = False
@@ -48,12 +44,12 @@ class DemoPrinter(Printer):
 
     def begin(self, scenario: Scenario, seed: int) -> None:  # noqa: ARG002 - the same in each demo
         """Print what will happen."""
-        self._zero_ms = time.monotonic() * 1_000
         self._print([*textwrap.wrap(scenario.about, WIDTH), ""])
         self.say(f"{scenario.nodes} nodes start", Rules.QUORUM)
 
     def load_started(self, at_ms: float) -> None:
-        """Print that the clients start."""
+        """Print that the clients start, and count times from now on."""
+        self._zero_ms = at_ms
         clients = SCENARIO.load.clients
         text = f"{clients} clients read and write; all replies are recorded"
         self._add(Line(at_ms, text, Rules.COMMIT))
@@ -63,22 +59,23 @@ class DemoPrinter(Printer):
         line = narrate(event)
         if line is None:
             return
-        if event.get("role") == "leader" and self._killed_ms is not None:
+        if event["kind"] == "fault":
+            self._killed_ms = line.at_ms
+        elif event.get("role") == "leader" and self._killed_ms is not None:
             after = f", {line.at_ms - self._killed_ms:.0f} ms after the kill"
             line = Line(line.at_ms, line.text + after, line.rule, headline=True)
             self._killed_ms = None
         self._add(line)
 
     def fault(self, fault: Fault) -> None:
-        """Note the time of the kill, to tell how long the failover takes."""
-        self._killed_ms = fault.at_ms if fault.undone_ms is None else None
+        """Print nothing: the event of the fault is printed."""
 
     def election(self, election: Election) -> None:
         """Print nothing: the events of the election are printed."""
 
     def say(self, text: str, rule: str = "") -> None:
         """Print a line with the time of now."""
-        self._add(Line(time.monotonic() * 1_000, text, rule))
+        self._add(Line(whole_ms_now(), text, rule))
 
     def report(self, results: Results) -> None:
         """Print the rules behind the report, if they are wanted, and the report."""
@@ -92,12 +89,8 @@ class DemoPrinter(Printer):
 
     def _add(self, line: Line) -> None:
         self.printed.append(line)
-        self._line(line.at_ms, line.text, "bold" if line.headline else "")
-        if self._explain and line.rule:
-            self._print([f"{'':11}{self._paint(line.rule, 'dim')}"])
-
-    def _time(self, at_ms: float) -> str:
-        return f"{(at_ms - self._zero_ms) / 1_000:7.3f} s"  # An election takes milliseconds.
+        rule = line.rule if self._explain else ""
+        self._line(line.at_ms, line.text, "bold" if line.headline else "", rule)
 
 
 def run_demo(printer: DemoPrinter) -> Results:
@@ -144,7 +137,7 @@ def as_json(results: Results) -> dict[str, Any]:
         "twice": writes.twice,
         "wrong": results.contradictions,
         "unavailable_ms": results.longest_gap_ms,
-        "elected_ms": round(elected[0].won_ms - kill.at_ms, 1) if elected else None,
+        "elected_ms": float(elected[0].won_ms - kill.at_ms) if elected else None,
         "killed": ", ".join(kill.targets),
         "leader": elected[-1].leader if elected else None,
         "term": elected[-1].term if elected else 0,

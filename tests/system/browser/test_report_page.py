@@ -77,6 +77,17 @@ def test_every_fault_has_a_label_and_no_two_overlap(
         assert is_beside or one["y"] != other["y"] or other["x"] + other["width"] <= one["x"]
 
 
+@pytest.mark.parametrize("width", [1400, 390])
+def test_the_longest_outage_has_its_label(browser, tmp_path: Path, width: int) -> None:
+    gaps = [(2_000, 2_008), (2_010, 2_426), (2_430, 2_440)]
+
+    with opened(browser, tmp_path, recorded([], gaps=gaps), width) as tab:
+        labels = {label["text"] for label in tab.evaluate("drawn")}
+
+    assert "416 ms" in labels
+    assert "8 ms" not in labels
+
+
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 def test_one_colour_has_one_meaning(browser, tmp_path: Path, scheme: str) -> None:
     names = "good bad unsure fault step gap leader follower candidate cut-off paused down"

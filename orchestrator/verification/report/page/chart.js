@@ -204,18 +204,22 @@ function paintGaps(height) {
   }
 }
 
+/* Where labels would meet, the longer gap gets its own. */
 function paintGapLabels(y, height) {
   pen.textBaseline = "middle";
-  let free = GUTTER;
-  for (const gap of run.gaps) {
+  const taken = [];
+  const length = (gap) => gap.to - gap.from;
+  for (const gap of [...run.gaps].sort((first, second) => length(second) - length(first))) {
     const [left, right] = [Math.max(GUTTER, x(gap.from)), x(gap.to)];
-    if (right < GUTTER) continue;
-    const label = milliseconds(gap.to - gap.from);
+    if (right < GUTTER || left > GUTTER + width()) continue;
+    const label = milliseconds(length(gap));
     pen.fillStyle = colour("text");
     pen.fillRect(left, y + height - 3, right - left, 2);
-    if (left < free) continue;
-    pen.fillText(label, left + 2, y + height / 2 - 2);
-    free = left + pen.measureText(label).width + 10;
+    const room = pen.measureText(label).width + 10;
+    const from = Math.min(left, GUTTER + width() - room);
+    if (taken.some((other) => from < other.to && other.from < from + room)) continue;
+    pen.fillText(label, from + 2, y + height / 2 - 2);
+    taken.push({ from, to: from + room });
   }
 }
 
@@ -253,7 +257,7 @@ function paintRoles(spans, y, height) {
       pen.fillStyle = colour("back");
       pen.fillRect(left + 3, y + 4, pen.measureText(label).width + 6, height - 8);
     }
-    pen.fillStyle = colour({ leader: "back", down: "on-down", candidate: "on-candidate" }[bar.name] || "text");
+    pen.fillStyle = colour({ leader: "back", down: "on-down", candidate: "back" }[bar.name] || "text");
     pen.fillText(label, left + 6, y + height / 2);
   }
 }

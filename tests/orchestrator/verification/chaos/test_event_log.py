@@ -1,6 +1,12 @@
 """The event log of a run: every event once, in the order of time."""
 
+import time
+
+import pytest
+
+from orchestrator.verification.chaos import event_log
 from orchestrator.verification.chaos.event_log import EventLog
+from tests.support.waiting import wait_until
 
 
 def test_late_events_are_sorted_into_place_on_stop() -> None:
@@ -18,3 +24,23 @@ def test_late_events_are_sorted_into_place_on_stop() -> None:
         (4, "role"),
         (5, "fault"),
     ]
+
+
+def test_events_wait_for_a_fault_that_is_being_injected(monkeypatch: pytest.MonkeyPatch) -> None:
+    complete_ms: list[float] = []
+    kinds: list[str] = []
+    log = EventLog([], lambda event: kinds.append(event["kind"]), on_complete=complete_ms.append)
+    monkeypatch.setattr(event_log, "_HOLD_MS", 1.0)
+    log.start()
+    try:
+        with log.hold():
+            began_ms = time.monotonic() * 1_000
+            log.add(began_ms + 1, "role")
+            rounds = len(complete_ms)
+            wait_until(lambda: len(complete_ms) > rounds + 3)
+            log.add(began_ms, "fault")
+        wait_until(lambda: len(kinds) == 2)
+    finally:
+        log.stop()
+
+    assert kinds == ["fault", "role"]

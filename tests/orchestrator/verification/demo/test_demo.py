@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -36,7 +37,12 @@ def test_a_demo_loses_nothing_and_leaves_only_its_report(
     assert results.exit_code == 0, text
     assert document["acknowledged"] > 0
     assert (document["lost"], document["caught_up"], document["hashes_equal"]) == (0, True, True)
-    assert "leads in term" in text
+    kill = results.as_json()["faults"][0]
+    assert f"{kill['at_s']:.3f} s  kill {document['killed']}" in text
+    words = " ".join(text.split())
+    won = re.search(r"([\d.]+) s n\d leads in term \d+, by [^,]+, (\d+) ms after the kill", words)
+    assert won, text
+    assert round((float(won[1]) - kill["at_s"]) * 1_000) == int(won[2]) == document["elected_ms"]
     assert "No acknowledged write was lost" in text
     assert max(len(line) for line in text.splitlines() if str(tmp_path) not in line) < 80
     (report,) = [path for path in tmp_path.rglob("*") if path.is_file()]
