@@ -17,7 +17,6 @@ from ...admin.selectors import HELP
 from ...display import from_here
 from ...errors import UsageError
 from ...hosting.config.spec import NODES_MAX
-from ...hosting.folder.state import load
 from ...hosting.membership.commands import begin
 from ..command import CommandCall, argument, command, number, switch, to_seconds
 from ..console import Console
@@ -183,23 +182,11 @@ def _begin(call: CommandCall, verb: str, given_up: Sequence[str] = ()) -> Iterat
 def _reported(
     call: CommandCall, beginning: AbstractContextManager[_Operation]
 ) -> Iterator[_Operation]:
-    """Report what an operation has changed, or what an interruption leaves unfinished."""
-    console = call.console
+    """Report what an operation has changed."""
     began = time.monotonic()
-    try:
-        with beginning as operation:
-            yield operation
-    except KeyboardInterrupt:
-        if call.remote is not None:
-            raise
-        state = load(call.paths)
-        if state is None or state.change is None:
-            console.note("\ninterrupted; nothing is left unfinished")
-        else:
-            words = state.change.words
-            console.note(f"\ninterrupted: the next command completes or undoes `{words}`")
-        raise
-    _report(console, operation, time.monotonic() - began)
+    with beginning as operation:
+        yield operation
+    _report(call.console, operation, time.monotonic() - began)
 
 
 def _report(console: Console, operation: Operation, seconds: float) -> None:
