@@ -4,6 +4,8 @@ import contextlib
 import errno
 import json
 import os
+import re
+import shutil
 import sys
 from collections.abc import Sequence
 from typing import Any
@@ -15,7 +17,20 @@ SCHEMA = 1
 closed_streams: set[str] = set()
 """Which standard streams were closed at the start. They lead to /dev/null now."""
 
-_COLOURS = {"red": "31", "green": "32", "yellow": "33", "dim": "2", "bold": "1"}
+ROLE_COLOURS = {"leader": "blue", "candidate": "magenta", "pre_candidate": "cyan"}
+"""As on the live page and in reports."""
+_COLOURS = {
+    "red": "31",
+    "green": "32",
+    "yellow": "33",
+    "blue": "1;34",
+    "magenta": "35",
+    "cyan": "36",
+    "dim": "2",
+    "bold": "1",
+}
+_COLOUR_CODE = re.compile(r"\033\[[0-9;]*m")
+_PIPE_COLUMNS = 80
 
 
 class Console:
@@ -34,6 +49,21 @@ class Console:
         """Print a line of the result, except with ``--json``."""
         if not self.as_json:
             sys.stdout.write(text + "\n")
+
+    def say_wrapped(self, text: str) -> None:
+        """Print a line. If it is too long for the terminal, break it between words."""
+        if not sys.stdout.isatty() and "COLUMNS" not in os.environ:
+            self.say(text)
+            return
+        width = columns()
+        line = ""
+        for word in re.findall(r" *[^ ]+", text):
+            if line and len(_COLOUR_CODE.sub("", line + word)) > width:
+                self.say(line)
+                line = f"    {word.lstrip()}"
+            else:
+                line += word
+        self.say(line)
 
     def say_now(self, text: str) -> None:
         """Print a line and flush it. It is lost if the disk is full."""
@@ -92,22 +122,39 @@ class Console:
         """Colour a text on a terminal; without a colour, return it unchanged."""
         return f"\033[{_COLOURS[colour]}m{text}\033[0m" if self._coloured and colour else text
 
-    def table(self, head: Sequence[str], rows: Sequence[Sequence[str]], right: str) -> None:
+    def table(
+        self,
+        head: Sequence[str],
+        rows: Sequence[Sequence[str]],
+        right: str,
+        *,
+        optional: Sequence[str] = (),
+    ) -> None:
         """Print rows in columns.
 
-        ``right`` has an ``r`` for each column that is aligned to the right.
+        ``right`` has an ``r`` for each column that is aligned to the right. The columns with
+        the titles in ``optional`` are left out, in that order, while the table is too wide.
 
         Colours are written as ``(colour)text`` in a cell, so that they don't count for the width.
         """
         lines = [[("dim", cell) for cell in head]]
         lines += [[_split_colour(cell) for cell in row] for row in rows]
         widths = [max(len(text) for _, text in column) for column in zip(*lines, strict=True)]
+        shown = dict(enumerate(widths))
+        for title in optional:
+            if sum(shown.values()) + 2 * (len(shown) - 1) > columns():
+                del shown[head.index(title)]
         for line in lines:
             cells = [
                 self.paint(text.rjust(width) if side == "r" else text.ljust(width), colour)
                 for (colour, text), width, side in zip(line, widths, right, strict=True)
             ]
-            self.say("  ".join(cells).rstrip())
+            self.say("  ".join(cells[column] for column in shown).rstrip())
+
+
+def columns() -> int:
+    """Return the width of the terminal."""
+    return shutil.get_terminal_size((_PIPE_COLUMNS, 0)).columns
 
 
 def printable(data: bytes) -> str:

@@ -10,24 +10,24 @@ from ..admin.observe.view import ClusterView, NodeView
 from ..display import counted
 from ..hosting.supervision.gateway import GatewayView
 from ..units import format_size
-from .console import Console
+from .console import ROLE_COLOURS, Console
 
-_COLOURS = {"ready": "green", "down": "red", "cut off": "red"}
+_COLOURS = {"ready": "green", "down": "red"}
 """By the condition of a node; the others are yellow."""
 
 
 def print_nodes(console: Console, view: ClusterView) -> None:
     """Print a line for each node, within 80 columns."""
-    head = ["node", "role", "term", "commit", "applied", "state", "clients", "pid", "memory"]
+    head = ["node", "role", "term", "commit", "applied", "state", "endpoint", "pid", "memory"]
     rows = [_row(view.node(node.id), node) for node in view.assess().nodes]
-    console.table(head, rows, "llrrrllrr")
+    console.table(head, rows, "llrrrllrr", optional=("pid", "memory", "applied"))
 
 
 def _row(node: NodeView, health: NodeHealth) -> list[str]:
     role = (health.role or "-").replace("_", "-")
     return [
         node.name,
-        f"(bold){role}" if role == "leader" else role,
+        f"({ROLE_COLOURS.get(health.role or '', '')}){role}",
         _number(node.term),
         _number(node.commit),
         _number(node.applied),
@@ -70,14 +70,15 @@ def key_count(view: ClusterView) -> int | None:
     return max((status.sizes.keys or 0 for status in view.reported.values()), default=None)
 
 
-def cache_in_short(view: ClusterView) -> str:
+def cache_in_short(view: ClusterView) -> list[str]:
     """Return how full the cache is and how it is used; nothing if no node answers.
 
-    Each node counts the reads that it has answered. Evictions are the same on all nodes.
+    Each node counts the reads that it has answered, so the sum falls when a node ends. Evictions
+    are the same on all nodes.
     """
     keys = key_count(view)
     if keys is None:
-        return ""
+        return []
     statuses = view.reported.values()
     counts = [status.counts for status in statuses if status.counts]
     hits = sum(count.hits for count in counts)
@@ -89,6 +90,8 @@ def cache_in_short(view: ClusterView) -> str:
     size = f"cache: {counted(keys, 'key')}, {format_size(used)}"
     if most:  # a node that asks to join does not know its limit
         size += f" of {format_size(most)}"
-    if not any((hits, misses, expiries, evictions)):
-        return size
-    return f"{size}; hits {hits:,}, misses {misses:,}, expired {expiries:,}, evicted {evictions:,}"
+    if expiries or evictions:
+        size += f"; expired {expiries:,}, evicted {evictions:,}"
+    if not hits and not misses:
+        return [size]
+    return [size, f"hits {hits:,}, misses {misses:,} (running nodes, since each started)"]

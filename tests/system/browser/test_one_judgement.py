@@ -211,7 +211,7 @@ def watched(browser, tmp_path):
         log = EventLog([node.events for node in cluster.state.nodes], events.append)
         stack.callback(log.stop)
         log.start()
-        injector = FaultInjector(cluster, random.Random(SEED), record=log.add_fault)
+        injector = FaultInjector(cluster, random.Random(SEED), record=log.add_fault, hold=log.hold)
         yield Observers(shell, page, top, events), injector
 
 

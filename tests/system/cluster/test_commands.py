@@ -38,7 +38,7 @@ def test_cluster_lifecycle_from_first_up_to_wipe(shell: Shell) -> None:
     code, out, _ = shell("up")
     assert code == 0
     assert "cluster demo is up: " in out
-    assert "from raftcache import Client" in out
+    assert 'raftcache.Client("127.0.0.1:' in out
     assert all(len(line) <= 80 for line in out.splitlines() if line.startswith(("node", "n")))
 
     assert shell("set", "greeting", "hello") == (0, "created at revision 1\n", "")

@@ -96,7 +96,8 @@ def test_a_second_up_leaves_the_gateway_alone(running: Shell) -> None:
     code, out, _ = running("up")
 
     assert code == 0
-    assert f"curl {seen(running).url}/api/v1/key/greeting" in out
+    assert f"open    {seen(running).url}/#token=" in out
+    assert out.count(running.document("up")["token"]) == 1
     assert running.pids() == before
 
 
