@@ -75,6 +75,10 @@ class Wire:
             return line + self._file.read(length + 2)
         return line + b"".join([self.read() for _ in range(length * (2 if kind == b"%" else 1))])
 
+    def read_to_end(self) -> bytes:
+        """Return all bytes up to the end of the connection."""
+        return self._file.read()
+
     def is_closed(self) -> bool:
         """Wait for the end of the connection; False if more bytes come instead."""
         try:

@@ -11,7 +11,9 @@ import zmq
 
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.shared.connection import Connection
+from raftcache.client.connections.shared.wrong_ports import identify
 from raftcache.common.names import in_order
+from raftcache.protocol.replies import WRONG_PORT
 from raftcache.status import Status, statuses_of
 
 from ...errors import NoCluster, UsageError
@@ -133,14 +135,17 @@ def _why_unreachable(endpoint: str, key: ClientKey | None) -> str:
         return "does not answer"
     except OSError as error:
         return error.strerror or str(error)
-    return _handshake_failure(endpoint, key) or (
-        "accepts connections, but does not answer requests of clients"
-    )
+    return _refusal(endpoint, key) or "accepts connections, but does not answer requests of clients"
 
 
-def _handshake_failure(endpoint: str, key: ClientKey | None) -> str:
-    """Connect once more; return why the node refuses that, or nothing."""
+def _refusal(endpoint: str, key: ClientKey | None) -> str | None:
+    """Connect once more; return why that or a request is refused, if it is."""
+    wait_ms = _CONNECT_SECONDS * 1_000
     with zmq.Context() as context, closing(Connection(context, endpoint, key=key)) as connection:
-        if connection.wait(_CONNECT_SECONDS * 1_000) and connection.has_ended():
+        if connection.send(msgspec.msgpack.encode({"op": "status", "id": 1}), wait_ms):
+            reply = connection.receive() if connection.wait(wait_ms) else None
+            return WRONG_PORT if WRONG_PORT.encode() in (reply or b"") else None
+        found = identify(endpoint)
+        if found is None and connection.has_ended():
             return connection.failure().replace("key=FILE", "--key FILE")
-    return ""
+        return found

@@ -23,7 +23,7 @@ from ....common.monitors import open_monitor
 from ...client_key import KEY_VARIABLE, ClientKey
 from ...forks import generation
 from ...requests.clock import now_ms
-from . import descriptors, http_ports
+from . import descriptors, wrong_ports
 from .connector import Connector
 from .threads import new_poll
 
@@ -38,10 +38,10 @@ _ENDED: Final = zmq.Event.CLOSED | zmq.Event.DISCONNECTED | _HANDSHAKE_FAILED
 MONITOR_EVENT: Final = struct.Struct("=HI")
 """The kind and the value of an event. pyzmq's own parser imports asyncio, which is slow."""
 _NO_GREETING: Final = {int(zmq.Event.HANDSHAKE_FAILED_NO_DETAIL), int(zmq.Event.DISCONNECTED)}
-"""How the connection to an HTTP server ends if that stays silent, and if it responds."""
+"""How the connection to a wrong port ends if that stays silent, and if it responds."""
 _NO_KEY: Final = (
-    f"no handshake: the node may require a credential (key=FILE or {KEY_VARIABLE}), or this is an"
-    " HTTP port"
+    f"no handshake: the node may require a credential (key=FILE or {KEY_VARIABLE}), or this is"
+    " not its port for clients"
 )
 
 _HANDSHAKE_MS = 2_000
@@ -223,7 +223,7 @@ class Connection:
             return descriptors.SHORTAGE
         if self._connector.address is None:
             return "the host name was not found in time"
-        return http_ports.explanation(self._connector.address) or "no connection in time"
+        return wrong_ports.explanation(self._connector.address) or "no connection in time"
 
     def failure(self) -> str:
         """Return why the connection has ended before a request could be sent. Call this once."""
@@ -232,8 +232,8 @@ class Connection:
             return "the host name was not found"
         kind, value = MONITOR_EVENT.unpack(self._monitor.recv_multipart(zmq.NOBLOCK)[0])
         if kind in _NO_GREETING and not self._was_ready and self._connector.address is not None:
-            http_ports.examine(self._connector.address)
-        return http_ports.explanation(self._connector.address) or self._reason(kind, value)
+            wrong_ports.examine(self._connector.address)
+        return wrong_ports.explanation(self._connector.address) or self._reason(kind, value)
 
     def _reason(self, kind: int, value: int) -> str:
         if not kind & _HANDSHAKE_FAILED:
@@ -242,11 +242,17 @@ class Connection:
             return _NO_KEY
         if kind == zmq.Event.HANDSHAKE_FAILED_AUTH:
             path = self._key.path
-            return f"the node does not accept the credential in {path}: it is new or was revoked"
+            return (
+                f"the node does not accept the credential in {path}: it is new or was revoked,"
+                " or this is the port for peers"
+            )
         if value == zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH:
             return "the node has no credentials: connect without one"
         self._key.on_failure(self.endpoint, self._cluster_key)
-        return f"no handshake: the cluster may have another key than {self._key.path} names"
+        return (
+            f"no handshake: the cluster may have another key than {self._key.path} names,"
+            " or this is not a port for clients"
+        )
 
     @property
     def descriptors(self) -> tuple[int, int]:

@@ -25,7 +25,10 @@ _LINES: Final = {b"*%d" % count: 2 * count + 2 for count in range(1, 17)}
 _HEADERS: Final = {length: b"$%d" % length for length in range(_SHORT_BYTES)}
 _SPLIT_BYTES: Final = 32 * 1024
 """This much of the input is split into lines at once."""
-_OTHER_PROTOCOL: Final = re.compile(rb"\x16\x03|(?i:post\s|host:)|\S++ (/|\*|\w+://)\S* HTTP/\d")
+_OTHER_PROTOCOL: Final = re.compile(
+    rb"\x16\x03|\xff\0{7}\x01\x7f|(?P<http>(?i:post\s|host:)|\S++ (/|\*|\w+://)\S* HTTP/\d)"
+)
+"""The beginnings of TLS, of ZeroMQ and of HTTP."""
 _WORD: Final = re.compile(
     rb"""\s*+([^\s"']*+)(?:"((?:\\.|[^"\\])*+)"|'((?:\\'|[^'])*+)')?(?=\s|\Z)""", re.DOTALL
 )
@@ -38,7 +41,11 @@ class ProtocolError(Exception):
 
 
 class OtherProtocolError(ProtocolError):
-    """The input is HTTP or TLS, with which a web page could send commands to this host."""
+    """The input is ZeroMQ; or HTTP or TLS, with which a web page could send commands here."""
+
+    def __init__(self, *, is_http: bool) -> None:
+        super().__init__()
+        self.is_http = is_http
 
 
 class Limits(NamedTuple):
@@ -332,8 +339,8 @@ class Parser:
 
     def _parse_line(self) -> list[bytes] | None:
         data, start = self._data, self._position
-        if _OTHER_PROTOCOL.match(data, start, start + LINE_BYTES_MAX):
-            raise OtherProtocolError
+        if other := _OTHER_PROTOCOL.match(data, start, start + LINE_BYTES_MAX):
+            raise OtherProtocolError(is_http=bool(other["http"]))
         end = data.find(b"\n", start, start + LINE_BYTES_MAX + 1)
         if end < 0:
             if len(data) - start > LINE_BYTES_MAX:

@@ -9,7 +9,7 @@ import zmq
 from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.blocking.transport import BlockingTransport
-from raftcache.client.connections.shared import http_ports
+from raftcache.client.connections.shared import wrong_ports
 from raftcache.client.connections.shared.connection import Connection
 from raftcache.common.key_files import read_node_keys
 from tests.support.waiting import wait_until
@@ -18,7 +18,7 @@ from tests.support.waiting import wait_until
 @pytest.fixture
 def node(tmp_path, monkeypatch):
     """Listen with the new key of the cluster, which is the second one that clients know."""
-    monkeypatch.setattr(http_ports, "examine", lambda _address: None)
+    monkeypatch.setattr(wrong_ports, "examine", lambda _address: None)
     folder = CredentialFolder.create(tmp_path, ["n1"])
     folder.replace("cluster", proceed=False)
     folder.replace("cluster", proceed=True)

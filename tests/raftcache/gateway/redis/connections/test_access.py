@@ -4,6 +4,7 @@ import pytest
 import redis
 
 from raftcache.gateway.redis.commands.table import COMMANDS
+from raftcache.gateway.redis.connections.connection import NOT_HTTP
 from raftcache.gateway.settings import Address, Settings, SettingsError
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.certificates import make_certificate, trusting
@@ -125,7 +126,7 @@ def test_a_connection_without_a_token_is_closed_after_a_while(secured):
 def test_the_body_of_an_http_request_is_not_executed(gateway, method):
     with gateway.wire() as wire:
         wire.send(method + b" / HTTP/1.1\r\nHost: a\r\n\r\nSET page 1\r\n")
-        assert wire.is_closed()
+        assert wire.read_to_end() == NOT_HTTP
     with gateway.wire() as wire:
         assert wire.ask("GET", "page") == b"$-1\r\n"
 

@@ -1,0 +1,69 @@
+"""Finds out what listens at an endpoint at which the handshake fails."""
+
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from ...requests.clock import now_ms
+from ...requests.specs import CLIENT_PORT_ADVICE
+from .threads import original, start
+
+_VALID_MS: Final = 10_000
+"""For how long an endpoint is not asked again, and its answer counts."""
+_ANSWER_S: Final = 2.0
+_PING: Final = b"PING\r\n\r\n"
+"""Redis answers it, and an HTTP server refuses it. ZeroMQ sends its greeting in any case."""
+_GREETING: Final = b"\xff\0\0\0\0\0\0\0\1\x7f\3\0NULL".ljust(64, b"\0")
+"""That of ZMTP 3.0. The other side answers with its own, and then names its type of socket."""
+_EVENTS_SOCKET: Final = b"Socket-Type\0\0\0\4XPUB"
+
+_asked_ms: Final[dict[str, float]] = {}
+_found: Final[dict[str, tuple[float, str]]] = {}
+"""By address: when it was found to be a wrong port, and the explanation."""
+
+
+def examine(address: str) -> None:
+    """Identify a resolved endpoint in another thread, unless that was just done."""
+    is_recent = address in _asked_ms and now_ms() - _asked_ms[address] < _VALID_MS
+    if address.startswith("tcp://") and not is_recent:
+        _asked_ms[address] = now_ms()
+        start(partial(_remember, address), "raftcache-port-check", once=True)
+
+
+def explanation(address: str | None) -> str | None:
+    """Return what to tell the user if :func:`examine` has found a wrong port."""
+    found = None if address is None else _found.get(address)
+    return found[1] if found and now_ms() - found[0] < _VALID_MS else None
+
+
+def identify(address: str) -> str | None:
+    """Return what to tell the user if this is a port for HTTP, Redis or events."""
+    answer = _exchange(address, _PING, len(b"HTTP/"))
+    if answer.startswith(b"HTTP/"):
+        return f"this is an HTTP port: {CLIENT_PORT_ADVICE}"
+    if answer.startswith((b"+", b"-")):
+        return f"this is a Redis port: {CLIENT_PORT_ADVICE}"
+    if answer.startswith(_GREETING[:1]):
+        size = len(_GREETING) + len(b"\4\0\5READY\x0b") + len(_EVENTS_SOCKET)
+        if _exchange(address, _GREETING, size).endswith(_EVENTS_SOCKET):
+            return f"this is a node's port for events: {CLIENT_PORT_ADVICE}"
+    return None
+
+
+def _remember(address: str) -> None:
+    if found := identify(address):
+        _found[address] = now_ms(), found
+
+
+def _exchange(address: str, request: bytes, size: int) -> bytes:
+    """Send a request over a new connection; return at most ``size`` bytes of the answer."""
+    host, _, port = address.removeprefix("tcp://").rpartition(":")
+    family = original("socket", "AF_INET6" if ":" in host else "AF_INET")
+    answer = b""
+    with suppress(OSError), original("socket", "socket")(family) as connection:
+        connection.settimeout(_ANSWER_S)
+        connection.connect((host.strip("[]"), int(port)))
+        connection.sendall(request)
+        while len(answer) < size and (received := connection.recv(size - len(answer))):
+            answer += received
+    return answer
