@@ -145,7 +145,8 @@ def _refusal(endpoint: str, key: ClientKey | None) -> str | None:
         if connection.send(msgspec.msgpack.encode({"op": "status", "id": 1}), wait_ms):
             reply = connection.receive() if connection.wait(wait_ms) else None
             return WRONG_PORT if WRONG_PORT.encode() in (reply or b"") else None
+        has_ended = connection.has_ended()
         found = identify(endpoint)
-        if found is None and connection.has_ended():
+        if found is None and has_ended:
             return connection.failure().replace("key=FILE", "--key FILE")
         return found
