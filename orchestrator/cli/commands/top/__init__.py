@@ -10,7 +10,7 @@ from ...command import CommandCall, command
 
 @command()
 def run_top(call: CommandCall) -> None:
-    """Show nodes, load, events and logs, and cause faults with a key.
+    """Show nodes, load, queues, locks, hot keys, events and logs, and cause faults with a key.
 
     The arrow keys choose a node. The keys below the screen are commands for it, such as k for
     `bin/cluster kill`. ? shows all keys, and q ends.

@@ -3,6 +3,7 @@
 import time
 from collections import deque
 from collections.abc import Sequence
+from itertools import zip_longest
 from textwrap import wrap
 
 import msgspec
@@ -11,9 +12,11 @@ from raftcache.monitoring.health.load import Load, LoadStats
 from raftcache.monitoring.health.model import Health, NodeHealth
 
 from ....units import format_size
+from .usage import Usage, panels
 
 HISTORY = 120
 """How many past rates are drawn."""
+REFRESH_SECONDS = 0.5
 KEYS = (
     ("k", "kill", "kill the chosen node with SIGKILL"),
     ("s", "start", "start it again"),
@@ -35,20 +38,25 @@ _HELP = (
     "behind   committed log entries that the node lacks",
     "ops/s    operations that it executes; those of a batch count one by one",
     "p99      99 % of its requests were answered within this time",
+    "others   sessions that wait for a lock, or share a semaphore",
     "-        not known",
 )
-_BARS = " ▁▂▃▄▅▆▇█"
+_BARS = "▁▂▃▄▅▆▇█"
+_SCALE_CHARACTERS = len("ops/s   0 to 1,000,000, last 60 s")
 _VERDICT_STYLES = {"ok": "good", "degraded": "warning", "unknown": "warning"}
-_NODE_STYLES = {"ready": "", "down": "bad", "cut off": "bad"}
+_NODE_STYLES = {"ready": "", "down": "bad"}
+_PANEL_GAP = "   "
+_PANEL_WIDTH_MAX = 60
 _EVENT_LINES_MIN = 3
 """The table of nodes scrolls rather than leaving less room."""
 
 
 class Part(msgspec.Struct, frozen=True):
-    """A text. Styles: ``bold``, ``dim``, ``good``, ``warning``, ``bad`` and ``chosen``."""
+    """A text. Styles: ``bold``, ``dim``, ``good``, ``warning``, ``bad``, and the roles."""
 
     text: str
     style: str = ""
+    is_chosen: bool = False
 
 
 class Screen(msgspec.Struct, kw_only=True):
@@ -61,6 +69,7 @@ class Screen(msgspec.Struct, kw_only=True):
     """Operations per second of the last moments."""
     chosen: str
     """The node that keys apply to."""
+    usage: Usage = Usage()
     events: Sequence[str] = ()
     log: Sequence[str] | None = None
     """Lines of the chosen node's log; None: the events are shown."""
@@ -77,7 +86,7 @@ class Screen(msgspec.Struct, kw_only=True):
         else:
             top = self._content(width, room)[:room]
         lines = [*top, *[Part("")] * (room - len(top)), *bottom][-height:]
-        return [Part(part.text[:width], part.style) for part in lines]
+        return [msgspec.structs.replace(part, text=part.text[:width]) for part in lines]
 
     def _content(self, width: int, height: int) -> list[Part]:
         summary = self._summary(width)
@@ -86,14 +95,33 @@ class Screen(msgspec.Struct, kw_only=True):
             title, texts = "events", self.events
         else:
             title, texts = f"log of {self.chosen}", self.log
-        top = [*summary, *table, Part(""), Part(title, "bold")]
+        top = [*summary, *table]
+        if self.log is None:
+            free = height - len(top) - 2
+            top += self._usage(width, free - max(1, min(len(texts), max(2, free // 4))))
+        top += [Part(""), Part(title, "bold")]
         room = height - len(top)
         if room <= 0:
             return top
         wrapped = [
             line for text in texts[-room:] for line in wrap(text, width, subsequent_indent=" " * 2)
         ]
-        return [*top, *map(Part, wrapped[-room:])]
+        return [*top, *map(Part, wrapped[-room:] or ["  none yet"])]
+
+    def _usage(self, width: int, height: int) -> list[Part]:
+        """Return as many pairs of panels as there is room for. They share it equally."""
+        half = min(_PANEL_WIDTH_MAX, (width - len(_PANEL_GAP)) // 2)
+        pairs = panels(self.usage)[: max(0, height // 3)]
+        parts: list[Part] = []
+        for number, pair in enumerate(pairs):
+            room = (height - len(parts)) // (len(pairs) - number) - 1
+            columns = [panel.lines(half, room) for panel in pair]
+            head, *rows = (
+                f"{left:{max(1, half)}}{_PANEL_GAP}{right}"
+                for left, right in zip_longest(*columns, fillvalue="")
+            )
+            parts += [Part(""), Part(head, "bold"), *map(Part, rows)]
+        return parts
 
     def _summary(self, width: int) -> list[Part]:
         health = self.health
@@ -129,14 +157,14 @@ class Screen(msgspec.Struct, kw_only=True):
             for row in rows
         ]
         parts = [
-            Part(f"> {text}", "chosen")
+            Part(f"> {text}", _style(node), is_chosen=True)
             if node.id == self.chosen
-            else Part(f"  {text}", _NODE_STYLES.get(node.condition, "warning"))
+            else Part(f"  {text}", _style(node))
             for node, text in zip(nodes, texts, strict=True)
         ]
         if len(parts) >= height:
             count = height - 2
-            chosen = next((place for place, part in enumerate(parts) if part.style == "chosen"), 0)
+            chosen = next((place for place, part in enumerate(parts) if part.is_chosen), 0)
             first = max(0, min(chosen - count // 2, len(parts) - count))
             more = Part(f"  {len(parts) - count} more nodes: ↑ ↓", "dim")
             parts = [*parts[first : first + count], more]
@@ -155,6 +183,13 @@ class Screen(msgspec.Struct, kw_only=True):
             "-" if load.cpu_percent is None else f"{load.cpu_percent:.0f}%",
             "-" if load.memory_bytes is None else format_size(load.memory_bytes),
         )
+
+
+def _style(node: NodeHealth) -> str:
+    """Return the style of a node's condition; if it is ready or a candidate, that of its role."""
+    style = _NODE_STYLES.get(node.condition, "warning")
+    is_candidate = node.role in {"candidate", "pre_candidate"} and node.condition != "cut off"
+    return (node.role or "") if is_candidate or not style else style
 
 
 def _keys(width: int) -> str:
@@ -183,9 +218,8 @@ def _time(ms: float | None) -> str:
 
 
 def _sparkline(history: Sequence[float], width: int) -> str:
-    """Draw the last rates as bars, relative to the highest one."""
-    shown = [*history][-min(width, HISTORY) :]
+    """Draw the last rates as bars, with their scale."""
+    shown = [*history][-max(1, min(width - _SCALE_CHARACTERS, HISTORY)) :]
     highest = max(shown, default=0.0)
-    if not highest:
-        return ""
-    return "".join(_BARS[round(rate / highest * (len(_BARS) - 1))] for rate in shown)
+    bars = "".join(_BARS[round(rate / (highest or 1) * (len(_BARS) - 1))] for rate in shown)
+    return f"ops/s {bars}  0 to {highest:,.0f}, last {len(shown) * REFRESH_SECONDS:.0f} s"

@@ -7,8 +7,9 @@ import curses
 import threading
 import time
 from collections import deque
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Iterable
+from contextlib import closing, suppress
+from functools import partial
 
 from raftcache.monitoring.health.history import History
 from raftcache.monitoring.health.load import Load, LoadMeter
@@ -24,9 +25,12 @@ from ....hosting.cluster import Cluster
 from ....hosting.folder.logs import last_lines
 from ....hosting.membership.commands import begin
 from ....hosting.supervision.gateway import read_status
-from .screen import HISTORY, Screen
+from ...console import ROLE_COLOURS
+from .screen import HISTORY, REFRESH_SECONDS, Screen
+from .usage import collect
 
-_REFRESH_SECONDS = 0.5
+_USAGE_PAUSE = 2
+"""After asking for the usage, it pauses this many times as long, to spare the nodes."""
 _KEY_MS = 50
 _ESCAPE = 27
 _EVENTS_KEPT = 200
@@ -35,6 +39,7 @@ _STYLES = {
     "good": curses.COLOR_GREEN,
     "warning": curses.COLOR_YELLOW,
     "bad": curses.COLOR_RED,
+    **{role: getattr(curses, f"COLOR_{name.upper()}") for role, name in ROLE_COLOURS.items()},
 }
 
 
@@ -47,6 +52,7 @@ class Monitor:
         self._prober = Prober(endpoints(self._state))
         self._events: deque[tuple[float, str]] = deque(maxlen=_EVENTS_KEPT)
         """Sentences with their times on the monotonic clock, in milliseconds."""
+        self._answering: list[str] = []
         self._history = History()
         self._meter = LoadMeter()
         self._asked_ms = time.monotonic() * 1_000
@@ -61,12 +67,13 @@ class Monitor:
             chosen=health.leader or health.nodes[0].id,
         )
         self._shows_log = False
-        self._is_closed = False
+        self._closed = threading.Event()
         threading.Thread(target=self._listen, daemon=True).start()
+        threading.Thread(target=self._follow_usage, daemon=True).start()
 
     def close(self) -> None:
         """Close the connections to the nodes."""
-        self._is_closed = True
+        self._closed.set()
         self._prober.close()
 
     def refresh(self) -> None:
@@ -95,6 +102,7 @@ class Monitor:
         # before the election that it has caused.
         since_ms, self._asked_ms = self._asked_ms, time.monotonic() * 1_000
         view = observe(paths, state, self._prober)
+        self._answering = [*view.statuses]
         gateway = read_status(paths, state)
         health = view.assess(has_problem=gateway is not None and gateway.state != "ready")
         self._history.add(since_ms, health)
@@ -147,11 +155,23 @@ class Monitor:
             self.screen.message = f"{words}: done"
         self._done_ms = time.monotonic() * 1_000
 
+    def _follow_usage(self) -> None:
+        pause_seconds = 0.0
+        while not self._closed.wait(pause_seconds):
+            began = time.monotonic()
+            places = endpoints(self._state)
+            with closing(Prober(places)) as prober:
+                self.screen.usage = collect(prober, partial(self._answering_of, places))
+            pause_seconds = max(REFRESH_SECONDS, (time.monotonic() - began) * _USAGE_PAUSE)
+
+    def _answering_of(self, names: Iterable[str]) -> list[str]:
+        return [name for name in names if name in self._answering]
+
     def _listen(self) -> None:
         """Collect the elections as sentences."""
         elections = Elections()
         queue = EventQueue()
-        while not self._is_closed:
+        while not self._closed.is_set():
             nodes = self._state.nodes
             names = [node.name for node in nodes]
             ports = [node.events for node in nodes]
@@ -161,7 +181,7 @@ class Monitor:
                 for due in queue.take(time.monotonic() * 1_000 - HOLD_MS):
                     if won := elections.add(due):
                         self._events += [(won.won_ms, text) for text in explain(won, names)[:2]]
-                if self._is_closed or ports != [node.events for node in self._state.nodes]:
+                if self._closed.is_set() or ports != [node.events for node in self._state.nodes]:
                     break
 
 
@@ -188,18 +208,19 @@ def _loop(window: curses.window, monitor: Monitor) -> None:
             continue
         if time.monotonic() >= due:
             monitor.refresh()
-            due = time.monotonic() + _REFRESH_SECONDS
+            due = time.monotonic() + REFRESH_SECONDS
         _draw(window, monitor.screen, styles)
 
 
 def _styles() -> dict[str, int]:
     """Return the attributes of the styles; without colours, letters and signs still tell all."""
-    found = {"bold": curses.A_BOLD, "dim": curses.A_DIM, "chosen": curses.A_REVERSE}
+    found = {"bold": curses.A_BOLD, "dim": curses.A_DIM}
     if curses.has_colors():
         curses.use_default_colors()
         for number, (name, colour) in enumerate(_STYLES.items(), 1):
             curses.init_pair(number, colour, -1)
             found[name] = curses.color_pair(number)
+    found["leader"] = found.get("leader", 0) | curses.A_BOLD
     return found
 
 
@@ -208,5 +229,7 @@ def _draw(window: curses.window, screen: Screen, styles: dict[str, int]) -> None
     window.erase()
     for row, part in enumerate(screen.lines(width - 1, height)):
         text = "".join(letter if letter.isprintable() else "?" for letter in part.text)
-        window.addstr(row, 0, text, styles.get(part.style, 0))
+        marking = curses.A_REVERSE if part.is_chosen else 0
+        with suppress(curses.error):  # Wide characters may reach beyond the screen.
+            window.addstr(row, 0, text, styles.get(part.style, 0) | marking)
     window.refresh()

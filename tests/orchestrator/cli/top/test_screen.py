@@ -5,12 +5,42 @@ from collections import deque
 import pytest
 
 from orchestrator.cli.commands.top.screen import KEYS, Screen
+from orchestrator.cli.commands.top.usage import Usage
+from raftcache.common.inspect_replies import CollectionLength, KeyCount, QueueInfo, QueueName
 from raftcache.monitoring.health.links import cuts_between
 from raftcache.monitoring.health.load import Load, LoadStats
+from raftcache.monitoring.inspection.topics import Clients, ClientSession, Hot, Place, Queues
 from tests.raftcache.monitoring.health.clusters import judged, names
 
 BUSY = {"operations": 1234567.0, "reads": 1234000.0, "writes": 567.0, "p99_ms": 1234.5}
 CACHE = {"cache_bytes": 2**27, "cache_bytes_max": 2**29, "hit_percent": 99.9, "evictions": 12.0}
+
+USAGE = Usage(
+    Queues(
+        "n1",
+        [
+            QueueInfo(name, b"", b"", 1_200, 0, 4, failed, None, [], has_more_reasons=False)
+            for name, failed in [*((b"q%d" % number, 0) for number in range(50)), (b"mail", 17)]
+        ],
+        [CollectionLength(15, b"celery", "list", 5_000)],
+    ),
+    Clients(
+        [
+            ClientSession(place, f"web{place}", 0, 0, [Place("lock", b"report", b"", place)], 1, [])
+            for place in (2, 1)
+        ],
+        [],
+        {},
+    ),
+    Hot(
+        2.0,
+        0,
+        0,
+        [KeyCount(b"user:\x1b1", 800)],
+        [KeyCount(b"queue/mail/", 90, QueueName(b"mail", b""))],
+        {},
+    ),
+)
 
 
 def shown(health, width=79, height=24, **changes):
@@ -30,7 +60,7 @@ def shown(health, width=79, height=24, **changes):
 @pytest.mark.parametrize("height", [1, 5, 12, 40])
 @pytest.mark.parametrize("width", [1, 14, 79, 200])
 def test_the_screen_fits_any_terminal_and_says_how_to_quit(width, height, shows_help):
-    lines = shown(judged(25, n2="killed"), width, height, shows_help=shows_help)
+    lines = shown(judged(25, n2="killed"), width, height, shows_help=shows_help, usage=USAGE)
 
     assert len(lines) == height
     assert all(len(line) <= width for line in lines)
@@ -69,6 +99,31 @@ def test_a_long_table_shows_the_chosen_node_and_leaves_room_for_events(chosen):
     assert any(line.startswith(f"> {chosen} ") for line in lines)
     assert any("more nodes" in line for line in lines)
     assert "event 99" in lines
+
+
+@pytest.mark.parametrize("height", [24, 50])
+def test_the_screen_shows_queues_locks_hot_keys_and_the_scale_of_the_load(height):
+    lines = [" ".join(line.split()) for line in shown(judged(3), height=height, usage=USAGE)]
+
+    assert "ops/s ▃▁█ 0 to 3, last 2 s" in lines
+    assert any(line.startswith("queues (") and " of 51) waiting" in line for line in lines)
+    assert "mail 1,200 4 17 celery 15 5,000" in lines
+    assert "report web1 1 user:\\x1b1 400 0" in lines
+    assert "queue mail 0 45" in lines or height == 24
+    assert "event 99" in lines
+
+
+def test_rows_have_the_colours_of_roles_and_conditions():
+    health = judged(3, n2="killed")
+    screen = Screen(cluster="demo", health=health, load=Load(), history=deque(), chosen="n1")
+
+    rows = [part for part in screen.lines(79, 24) if part.text[2:4] in names(3)]
+
+    assert [(row.style, row.is_chosen) for row in rows] == [
+        ("leader", True),
+        ("bad", False),
+        ("follower", False),
+    ]
 
 
 def test_the_help_explains_every_key():

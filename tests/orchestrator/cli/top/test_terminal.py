@@ -70,3 +70,17 @@ def test_the_message_of_a_key_ends_with_the_next_change(raft_cluster: RaftCluste
         raft_cluster.pause(monitor.screen.chosen)
 
         wait_until(lambda: not message(), "the message is gone")
+
+
+def test_queues_and_locks_of_the_cluster_are_shown(raft_cluster: RaftCluster) -> None:
+    client = raft_cluster.client()
+    client.queue("mail").put(b"job")
+    cluster = Cluster.at(raft_cluster.folder / "cluster.yaml")
+
+    with client.lock("report"), contextlib.closing(Monitor(cluster)) as monitor:
+
+        def names() -> set[str]:
+            monitor.refresh()
+            return {part.text[:10].strip() for part in monitor.screen.lines(79, 40)}
+
+        assert wait_until(lambda: {"mail", "report"} <= names())

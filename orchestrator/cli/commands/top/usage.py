@@ -1,0 +1,151 @@
+"""Asks the nodes for queues, backlog, locks and hot keys, and lays them out as small tables."""
+
+import os
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import msgspec
+
+from raftcache.client.requests.steps import Pause, run_steps
+from raftcache.common.inspect_replies import KeyCount
+from raftcache.errors import RequestError
+from raftcache.monitoring.inspection import topics
+from raftcache.monitoring.inspection.steps import ANSWER_SECONDS, Ask
+
+from ....admin.observe.probe import Prober
+from ...console import one_line
+
+_SAMPLE_SECONDS = 1.0
+_HOT_KEYS = 20
+_NAME_CHARACTERS_MAX = 200
+_HOLDER_CHARACTERS_MAX = 16
+
+Row = tuple[str, ...]
+
+
+class Usage(msgspec.Struct, frozen=True):
+    """What clients do with a cluster. None: it is not known."""
+
+    queues: topics.Queues | None = None
+    clients: topics.Clients | None = None
+    hot: topics.Hot | None = None
+
+
+class Panel(msgspec.Struct, frozen=True):
+    """A table with names in its first column, the most important first. No rows: not known."""
+
+    head: Row
+    rows: list[Row] | None
+
+    def lines(self, width: int, height: int) -> list[str]:
+        """Return the head and the first rows. Names are shortened to fit."""
+        title, *units = self.head
+        if not self.rows:
+            return [title, "  not known" if self.rows is None else "  none"]
+        rows = [(f"  {name}", *cells) for name, *cells in self.rows[: height - 1]]
+        if len(rows) < len(self.rows):
+            title += f" ({len(rows)} of {len(self.rows):,})"
+        table = [(title, *units), *rows]
+        widths = [max(map(len, column)) + 1 for column in zip(*table, strict=True)][1:]
+        room = max(1, width - sum(widths))
+        return [
+            _shortened(name, room).ljust(room) + "".join(map(str.rjust, cells, widths))
+            for name, *cells in table
+        ]
+
+
+def collect(prober: Prober, answering: Callable[[], Sequence[str]]) -> Usage:
+    """Ask the nodes that answer now. This takes at least the time of a sample of hot keys."""
+
+    def perform(step: Ask | Pause) -> object:
+        if isinstance(step, Pause):
+            time.sleep(step.seconds)
+            return None
+        return prober.ask(step.nodes or answering(), step.request, ANSWER_SECONDS)
+
+    def report(steps: Any) -> Any:
+        try:
+            return run_steps(steps, perform)
+        except RequestError:
+            return None
+
+    hot = report(topics.hot(_SAMPLE_SECONDS, _HOT_KEYS))
+    return Usage(report(topics.queues()), report(topics.clients()), hot)
+
+
+def panels(usage: Usage) -> list[tuple[Panel, Panel]]:
+    """Return the tables, in pairs that stand side by side."""
+    return [
+        (
+            Panel(("queues", "waiting", "claimed", "failed"), _queues(usage.queues)),
+            Panel(("Redis backlog", "db", "length"), _backlog(usage.queues)),
+        ),
+        (
+            Panel(("locks", "holder", "others"), _locks(usage.clients)),
+            Panel(("hot keys", "reads/s", "writes/s"), _hot_keys(usage.hot)),
+        ),
+    ]
+
+
+def _queues(report: topics.Queues | None) -> list[Row] | None:
+    if report is None:
+        return None
+    return [
+        (
+            _name(queue.namespace + queue.name),
+            *(f"{count:,}" for count in (queue.waiting, queue.claimed, queue.failed)),
+        )
+        for queue in sorted(report.queues, key=lambda queue: (-queue.failed, -queue.waiting))
+    ]
+
+
+def _backlog(report: topics.Queues | None) -> list[Row] | None:
+    if report is None or report.longest is None:
+        return None
+    return [(_name(item.key), str(item.database), f"{item.length:,}") for item in report.longest]
+
+
+def _locks(report: topics.Clients | None) -> list[Row] | None:
+    """Return each lock, semaphore and election with its first holder, and how many follow it."""
+    if report is None or report.sessions is None:
+        return None
+    counts: Counter[tuple[bytes, str]] = Counter()
+    holders = {}
+    for session in report.sessions:
+        for place in session.locks:
+            lock = place.namespace + place.name, place.kind
+            counts[lock] += 1
+            if place.position == 1:
+                holder = _name(os.fsencode(session.client or f"session {session.id}"))
+                holders[lock] = _shortened(holder, _HOLDER_CHARACTERS_MAX)
+    return [
+        (_name(lock[0]), holders[lock], f"{count - 1:,}") for lock, count in counts.most_common()
+    ]
+
+
+def _hot_keys(report: topics.Hot | None) -> list[Row] | None:
+    if report is None:
+        return None
+    reads, writes = (
+        Counter({_hot_name(item): item.count for item in items})
+        for items in (report.most_read, report.most_written)
+    )
+    return [
+        (name, *(f"{counts[name] / report.seconds:,.0f}" for counts in (reads, writes)))
+        for name, _ in (reads + writes).most_common()
+    ]
+
+
+def _hot_name(item: KeyCount) -> str:
+    queue = item.queue
+    return _name(item.key) if queue is None else f"queue {_name(queue.namespace + queue.name)}"
+
+
+def _name(name: bytes) -> str:
+    return one_line(name, characters_max=_NAME_CHARACTERS_MAX)
+
+
+def _shortened(text: str, width: int) -> str:
+    return text if len(text) <= width else f"{text[: width - 1]}…"
