@@ -154,6 +154,8 @@ def _leaves_role_and_term(target: Target) -> bool:
 
         # Three messages of many frames are dropped by the socket, before anything is counted.
         wait_until(lambda: dropped() >= len(messages) - 3, "all of it was read")
+        assert dealer.poll(BOUND_S * 1_000)
+        assert b"port for peers" in dealer.recv_multipart()[-1], "the request of a client"
         assert dealer.poll(0) == 0, "a stranger gets no answer"
     after = _status(target)
     assert {"malformed", "other_cluster", "other_target", "stranger"} <= set(after["dropped"])

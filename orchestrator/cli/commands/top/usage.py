@@ -46,7 +46,7 @@ class Panel(msgspec.Struct, frozen=True):
             return [title, "  not known" if self.rows is None else "  none"]
         rows = [(f"  {name}", *cells) for name, *cells in self.rows[: height - 1]]
         if len(rows) < len(self.rows):
-            title += f" ({len(rows)} of {len(self.rows):,})"
+            title += f" ({len(self.rows):,})"
         table = [(title, *units), *rows]
         widths = [max(map(len, column)) + 1 for column in zip(*table, strict=True)][1:]
         room = max(1, width - sum(widths))

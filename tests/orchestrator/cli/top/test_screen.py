@@ -6,10 +6,11 @@ import pytest
 
 from orchestrator.cli.commands.top.screen import KEYS, Screen
 from orchestrator.cli.commands.top.usage import Usage
-from raftcache.common.inspect_replies import CollectionLength, KeyCount, QueueInfo, QueueName
+from raftcache.common.inspect_replies import KeyCount, QueueInfo, QueueName
 from raftcache.monitoring.health.links import cuts_between
 from raftcache.monitoring.health.load import Load, LoadStats
 from raftcache.monitoring.inspection.topics import Clients, ClientSession, Hot, Place, Queues
+from raftcache.status import CollectionLength
 from tests.raftcache.monitoring.health.clusters import judged, names
 
 BUSY = {"operations": 1234567.0, "reads": 1234000.0, "writes": 567.0, "p99_ms": 1234.5}
@@ -106,7 +107,7 @@ def test_the_screen_shows_queues_locks_hot_keys_and_the_scale_of_the_load(height
     lines = [" ".join(line.split()) for line in shown(judged(3), height=height, usage=USAGE)]
 
     assert "ops/s ▃▁█ 0 to 3, last 2 s" in lines
-    assert any(line.startswith("queues (") and " of 51) waiting" in line for line in lines)
+    assert any(line.startswith("queues (51) waiting claimed failed") for line in lines)
     assert "mail 1,200 4 17 celery 15 5,000" in lines
     assert "report web1 1 user:\\x1b1 400 0" in lines
     assert "queue mail 0 45" in lines or height == 24
