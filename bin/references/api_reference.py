@@ -33,6 +33,8 @@ _SHOWN = {
     "Session": ["id", "ttl_ms", "ended"],
 }
 """The other members of these classes are for the client itself, as is ``fields`` of operations."""
+_SAME_METHODS = {"NearCache": "Client", "Election": "Lock", "Semaphore": "Lock"}
+"""Classes that share methods with another one, under which these are described."""
 _SECTIONS = ("Args:", "Attributes:", "Raises:", "Returns:")
 
 
@@ -84,17 +86,28 @@ def _describe(name: str, value: Any) -> list[str]:
         _markdown(inspect.cleandoc(vars(value)["__doc__"])),
         f"A subclass of {', '.join(bases)}." if bases else "",
     ]
-    if name.startswith("Async") and (twin := _public().get(name.removeprefix("Async"))):
-        shared = [member_name for member_name in members if member_name in _members(twin)]
-        if shared:
-            listed = ", ".join(f"`{member_name}`" for member_name in shared)
-            parts.append(_markdown(f"Described under :class:`{twin.__name__}`: {listed}."))
-        members = {
-            member_name: member
-            for member_name, member in members.items()
-            if member_name not in shared
-        }
+    for owner, shared in _described_elsewhere(name, members).items():
+        listed = ", ".join(f"`{member_name}`" for member_name in shared)
+        parts.append(_markdown(f"Described under :class:`{owner}`: {listed}."))
+        for member_name in shared:
+            del members[member_name]
     return parts + _member_parts(name, members)
+
+
+def _described_elsewhere(name: str, members: dict[str, Member]) -> dict[str, list[str]]:
+    """Return the members that another class describes, by the name of that class."""
+    found = {}
+    if name.startswith("Async") and (twin := _public().get(name.removeprefix("Async"))):
+        theirs = _members(twin)
+        found[twin.__name__] = [member_name for member_name in members if member_name in theirs]
+    elif owner := _SAME_METHODS.get(name):
+        theirs = _members(_public()[owner])
+        found[owner] = [
+            member_name
+            for member_name, member in members.items()
+            if member.is_method and member == theirs.get(member_name)
+        ]
+    return {owner: shared for owner, shared in found.items() if shared}
 
 
 def _member_parts(owner: str, members: dict[str, Member]) -> list[str]:

@@ -91,7 +91,7 @@ def _command(name: str, usage: str) -> str:
     found = find_command(name)
     parser = build_parser(name, found)
     (description, examples) = describe(found)
-    rows = [row for action in _own_actions(parser) if (row := _option(action))]
+    rows = _rows_of_arguments(_own_actions(parser))
     table = ["| argument | meaning |\n| --- | --- |\n" + "".join(rows)] if rows else []
     return "\n".join(
         [
@@ -108,6 +108,23 @@ def _own_actions(parser: argparse.ArgumentParser) -> list[argparse.Action]:
     """Return the arguments that only this command has."""
     common = {"help", "file", "state", "endpoints", "key_file", "json"}
     return [action for action in parser._actions if action.dest not in common]  # noqa: SLF001 - argparse has no public list
+
+
+def _rows_of_arguments(actions: list[argparse.Action]) -> list[str]:
+    """Return a row for each argument, and one for all those that the table of settings explains."""
+    settings = configuration()
+    rows = []
+    flags = []
+    for action in actions:
+        if action.option_strings and action.help and _row(action.help) in settings:
+            flags.append(f"`{action.option_strings[-1]}`")
+        elif row := _option(action):
+            rows.append(row)
+    if flags:
+        rows.append(
+            _row(", ".join(flags), "the [settings](configuration.md#settings) of these names")
+        )
+    return rows
 
 
 def _option(action: argparse.Action) -> str:
