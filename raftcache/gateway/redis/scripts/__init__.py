@@ -1,4 +1,4 @@
-"""Lua scripts (docs/guides/redis.md#scripts).
+"""Lua scripts (docs/reference/redis.md#scripts).
 
 ``commands`` has EVAL and SCRIPT. ``commits`` runs scripts on a ``scratch`` copy of the keys
 that they use, and commits their writes if those keys are unchanged. ``workers`` starts the

@@ -37,7 +37,7 @@ def numbered(count, prefix=b"key:"):
 
 
 def test_the_docs_list_exactly_the_commands_of_the_gateway():
-    page = (ROOT / "docs/guides/redis.md").read_text()
+    page = (ROOT / "docs/reference/redis.md").read_text()
     rows = page.partition("| group | commands |\n")[2].partition("\n\n")[0]
     only_errors = {b"CLUSTER", b"READONLY", b"READWRITE"}
 
