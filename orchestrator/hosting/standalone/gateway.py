@@ -37,6 +37,10 @@ FLAGS: Final = {
     "names": ("A,B,C", "host names by which clients reach the gateway, besides its address"),
     "limits-value": ("SIZE", "largest value, as the nodes have it (default: 1MiB)"),
     "limits-clients": ("COUNT", "connections for Redis' protocol (default: 10000)"),
+    "cache-never-evict": (
+        "A,B,C",
+        "the databases for jobs, as the nodes have them; used until one answers (default: none)",
+    ),
     "large-transactions": (
         "MODE",
         "`split` runs a large Redis transaction of plain writes in parts (default: refuse)",
@@ -89,6 +93,7 @@ def read_gateway_settings(
         connections = _setting("limits.clients", "limits-clients", values)
         large_transactions = _setting("gateway.large_transactions", "large-transactions", values)
         unconfirmed_pops = _setting("gateway.unconfirmed_pops", "unconfirmed-pops", values)
+        never_evict = _setting("cache.never_evict", "cache-never-evict", values)
         seeds = parse_endpoints(values["endpoints"])
         names = parse_names(values["names"]) if values["names"] else ()
     except (RaftCacheError, ValueError) as error:
@@ -110,6 +115,7 @@ def read_gateway_settings(
         connections=connections,
         large_transactions=large_transactions,
         unconfirmed_pops=unconfirmed_pops,
+        never_evict=[*never_evict],
         redis=redis,
         redis_advertised=advertised,
         seeds=[*seeds],

@@ -17,6 +17,7 @@ import msgspec
 from raftcache.client.requests.sessions import TTL_S
 from raftcache.errors import RequestError
 from raftcache.gateway.settings import SETTINGS_FORMAT, Address, NodeAddress, Settings
+from raftcache.operations import REDIS_PREFIXES
 
 from ...errors import BadConfiguration
 from ...hosting.processes.ports import reserve_ports
@@ -127,6 +128,7 @@ class JobLoad:
                 port=None,
                 nodes=self._nodes,
                 redis=Address(_HOST, port),
+                never_evict=[REDIS_PREFIXES[JOB_DATABASE].decode()],
             )
             (self._logs / f"{name}.json").write_bytes(msgspec.json.encode(settings))
             self._addresses[name] = f"{_HOST}:{port}"

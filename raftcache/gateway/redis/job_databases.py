@@ -10,13 +10,17 @@ from ...operations import REDIS_PREFIXES
 
 
 class JobDatabases:
-    """What the nodes have last told. While they differ, it is enough that one names a database."""
+    """What the nodes have last told. While they differ, it is enough that one names a database.
 
-    def __init__(self) -> None:
+    ``never_evict`` counts until the first answer, for a gateway that starts during an outage.
+    """
+
+    def __init__(self, never_evict: Iterable[str] = ()) -> None:
         self.numbers: frozenset[int] = frozenset()
         self.prefixes: tuple[bytes, ...] = ()
         """Those of the keys in these databases."""
         self._told: dict[str, list[int]] = {}
+        self._use([job_databases_of(never_evict)])
 
     @property
     def is_known(self) -> bool:
@@ -26,7 +30,10 @@ class JobDatabases:
     def learn(self, endpoint: str, never_evict: Iterable[str]) -> None:
         """Record the setting of a node."""
         self._told[endpoint] = job_databases_of(never_evict)
-        self.numbers = frozenset().union(*self._told.values())
+        self._use(self._told.values())
+
+    def _use(self, settings: Iterable[list[int]]) -> None:
+        self.numbers = frozenset().union(*settings)
         self.prefixes = tuple(REDIS_PREFIXES[number] for number in sorted(self.numbers))
 
     def keep_only(self, endpoints: Collection[str]) -> None:

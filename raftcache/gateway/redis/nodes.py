@@ -55,7 +55,7 @@ class Nodes:
         self.backend = backend
         self.state = RedisState()
         """The gateway's own copy of the scripts and cursors."""
-        self.job_databases = JobDatabases()
+        self.job_databases = JobDatabases(settings.never_evict)
         self._seeds = settings.seeds
         self.use(settings.nodes)
         self._client = AsyncClient(self.endpoints, exactly_once=False, key=settings.key)

@@ -37,6 +37,14 @@ def test_write_settings_reports_a_change_only_if_they_differ(paths: Paths) -> No
     assert news == [True, False, True, False, True]
 
 
+def test_other_databases_for_jobs_are_written_but_need_no_restart(paths: Paths) -> None:
+    gateway.write_settings(paths, state_of(SPEC), SPEC)
+    spec = msgspec.structs.replace(SPEC, never_evict=("redis/15/",))
+
+    assert not gateway.write_settings(paths, state_of(spec), spec)
+    assert written(paths).never_evict == ["redis/15/"]
+
+
 def test_written_settings_are_readable_by_the_gateway(paths: Paths) -> None:
     state = state_of(SPEC)
     gateway.write_settings(paths, state, SPEC)

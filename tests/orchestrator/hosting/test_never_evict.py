@@ -7,7 +7,8 @@ from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.config.example import example
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.config.table import settings_as_text
-from orchestrator.hosting.render.commands import node_arguments
+from orchestrator.hosting.render.commands import gateway_arguments, node_arguments
+from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from orchestrator.hosting.standalone.options import read_options
 from raftcache.common.redis_databases import job_databases_of
 from raftcache.settings import to_sections
@@ -27,7 +28,7 @@ def spec_with(value):
         ("[redis/]", ("redis/",), [*range(16)]),
     ],
 )
-def test_databases_and_prefixes_reach_standalone_nodes(value, prefixes, databases):
+def test_databases_and_prefixes_reach_standalone_nodes_and_gateways(value, prefixes, databases):
     spec = spec_with(value)
     arguments = node_arguments(spec, ["a"], data="d", keys="k", http="127.0.0.1:1")
     flags = dict(argument.removeprefix("--").split("=", 1) for argument in arguments)
@@ -35,6 +36,10 @@ def test_databases_and_prefixes_reach_standalone_nodes(value, prefixes, database
     assert spec.never_evict == prefixes
     assert job_databases_of(prefixes) == databases
     assert read_options(flags | {"advertise": "a"}, {}, None).spec.never_evict == prefixes
+
+    arguments = gateway_arguments(spec, ["a"], files="f", http_host="127.0.0.1")
+    flags = dict(argument.removeprefix("--").split("=", 1) for argument in arguments)
+    assert read_gateway_settings(flags, {}).never_evict == [*prefixes]
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ import pytest
 
 from raftcache.gateway.redis.job_databases import JobDatabases
 from tests.support.nodes import Nodes, write_settings
-from tests.support.redis_gateway import RedisGateway
+from tests.support.redis_gateway import RedisGateway, command
 from tests.support.waiting import wait_until
 
 
@@ -14,8 +14,8 @@ def configure(node, *prefixes):
 
 
 def test_one_node_is_enough_until_it_is_removed():
-    databases = JobDatabases()
-    assert not databases.is_known
+    databases = JobDatabases(["redis/3/"])
+    assert (databases.is_known, databases.numbers) == (False, {3})
 
     databases.learn("a", ["redis/15/", "other/"])
     databases.learn("b", [])
@@ -48,3 +48,19 @@ def test_it_is_learned_without_a_leader_and_reported_once_all_nodes_have_it(tmp_
             assert b"maxmemory_policy:noeviction" in wire.ask("INFO")
             wire.ask("SELECT", 1)
             assert b"maxmemory_policy:volatile-lru" in wire.ask("INFO")
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+def test_commands_wait_at_a_gateway_that_starts_before_all_nodes(tmp_path):
+    with Nodes(tmp_path, 1, durability="memory") as nodes:
+        configure(nodes["n1"], "redis/15/")
+        gateway = RedisGateway(nodes.endpoints, timeout_ms=4_000, never_evict=["redis/15/"])
+        with gateway, gateway.wire() as worker, gateway.wire() as other:
+            worker.ask("SELECT", 15)
+            worker.send(command("GET", "a"))
+            assert other.ask("GET", "a").startswith(b"-UNAVAILABLE")
+
+            nodes.start()
+
+            assert worker.read() == b"$-1\r\n"
