@@ -32,8 +32,8 @@ TIMEOUT_S_MAX: Final = 2_000_000.0
 """The longest timeout, about three weeks. Its milliseconds fit in a 32-bit integer."""
 _TCP_ENDPOINT: Final = re.compile(r"tcp://[^\s:/]+:(\d{1,5})|tcp://\[[^\s/]+\]:(\d{1,5})")
 CLIENT_PORT_ADVICE: Final = (
-    "use the client endpoint of a node, such as tcp://127.0.0.1:7401; `members` and `status` of the"
-    " command line show them"
+    "use the client endpoint of a node, such as tcp://127.0.0.1:7401; `status` of the command line"
+    " shows them"
 )
 _PORT_MAX: Final = 65_535
 _NAMES: Final = [kind.__name__ for kind in get_args(Operation)]

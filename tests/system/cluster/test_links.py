@@ -94,10 +94,11 @@ def test_link_commands_report_their_effect_and_an_interrupt_undoes_it(
     with shell.running("isolate", "n1", "--for", "1h") as process:
         first_line = process.stdout.readline()
         process.send_signal(signal.SIGINT)
-        rest, _ = process.communicate(timeout=3 * BOUND_S)
+        rest, err = process.communicate(timeout=3 * BOUND_S)
 
     assert first_line.startswith("cut: ")
     assert "healed: no link has a fault" in rest
+    assert "interrupted: the fault is not in effect any more" in err
     assert shell("faults") == (0, "no link has a fault\n", "")
 
     document = shell.document("link", "n1", "n2", "--drop", "0.5", "--type", "answer")

@@ -69,6 +69,8 @@ class Screen(msgspec.Struct, kw_only=True):
     """Operations per second of the last moments."""
     chosen: str
     """The node that keys apply to."""
+    interval_seconds: float = REFRESH_SECONDS
+    """The mean time between those moments. It is longer while nodes answer slowly."""
     usage: Usage = Usage()
     events: Sequence[str] = ()
     log: Sequence[str] | None = None
@@ -139,7 +141,7 @@ class Screen(msgspec.Struct, kw_only=True):
             Part(f"{time.strftime('%H:%M:%S')}   {rates}"),
             Part(f"{_number(load.keys)} keys   {latency}"),
             Part(_cache(load)),
-            Part(_sparkline(self.history, width), "good"),
+            Part(_sparkline(self.history, self.interval_seconds, width), "good"),
         ]
 
     def _nodes(self, width: int, height: int) -> list[Part]:
@@ -217,9 +219,9 @@ def _time(ms: float | None) -> str:
     return "-" if ms is None else f"{ms:.{1 if ms < 10 else 0}f} ms"
 
 
-def _sparkline(history: Sequence[float], width: int) -> str:
+def _sparkline(history: Sequence[float], interval_seconds: float, width: int) -> str:
     """Draw the last rates as bars, with their scale."""
     shown = [*history][-max(1, min(width - _SCALE_CHARACTERS, HISTORY)) :]
     highest = max(shown, default=0.0)
     bars = "".join(_BARS[round(rate / (highest or 1) * (len(_BARS) - 1))] for rate in shown)
-    return f"ops/s {bars}  0 to {highest:,.0f}, last {len(shown) * REFRESH_SECONDS:.0f} s"
+    return f"ops/s {bars}  0 to {highest:,.0f}, last {len(shown) * interval_seconds:.0f} s"

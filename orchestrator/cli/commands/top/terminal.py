@@ -53,6 +53,7 @@ class Monitor:
         self._events: deque[tuple[float, str]] = deque(maxlen=_EVENTS_KEPT)
         """Sentences with their times on the monotonic clock, in milliseconds."""
         self._answering: list[str] = []
+        self._refreshed: deque[float] = deque([time.monotonic()], maxlen=HISTORY)
         self._history = History()
         self._meter = LoadMeter()
         self._asked_ms = time.monotonic() * 1_000
@@ -86,6 +87,9 @@ class Monitor:
             self._prober = Prober(endpoints(self._state))
         screen.health, screen.load = self._assess()
         screen.history.append(screen.load.operations or 0.0)
+        times = self._refreshed
+        times.append(time.monotonic())
+        screen.interval_seconds = (times[-1] - times[0]) / (len(times) - 1)
         self.move(0)
         offset_s = time.time() - time.monotonic()
         screen.events = [
