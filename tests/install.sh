@@ -12,7 +12,7 @@ usage: tests/install.sh [PART...]
 
 Installs what some tests need; without arguments, all parts:
 
-  system          Debian's Redis, HAProxy, Prometheus, Chromium, systemd and others; uses sudo
+  system          Debian's Redis, HAProxy, Prometheus, Chromium, Sidekiq and others; uses sudo
   python          Playwright, schemathesis, pyright and validators of deployment files, in .venv
   node            the npm packages of the tests in JavaScript, in .venv; needs npm
   django          Django's own tests, in .venv
@@ -27,8 +27,8 @@ install_system() {
     packages=
     # program:package
     for pair in chromium:chromium fish:fish haproxy:haproxy ip:iproute2 openssl:openssl \
-        promtool:prometheus redis-server:redis-server strace:strace systemd-analyze:systemd \
-        systemd-nspawn:systemd-container zsh:zsh; do
+        promtool:prometheus redis-server:redis-server sidekiq:ruby-sidekiq strace:strace \
+        systemd-analyze:systemd systemd-nspawn:systemd-container zsh:zsh; do
         command -v "${pair%:*}" >/dev/null || packages="$packages ${pair#*:}"
     done
     [ -n "$packages" ] || return 0

@@ -162,3 +162,17 @@ def test_cached_function_is_computed_by_only_one_worker(
 
     assert [lines[-1] for lines in printed] == ["tea: 314 cents"] * 3
     assert sum(len(lines) for lines in printed) == 4, "only one prints that it computes"
+
+
+@pytest.mark.raft_cluster(settings={"cache": {"never_evict": [15]}})
+def test_the_worker_of_celery_goes_on_after_a_failover(
+    raft_cluster: RaftCluster, start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("JOBS_URL", f"{raft_cluster.redis_url}/15")
+    start("celery_tasks.py", "work", endpoints=[])
+    sender = start("celery_tasks.py", "send", "to be", "or not to", endpoints=[])
+    assert sender.rest() == ["5 words in all"]
+
+    raft_cluster.kill_leader()
+
+    assert start("celery_tasks.py", "send", "to be", endpoints=[]).rest() == ["2 words in all"]

@@ -1,0 +1,22 @@
+const fs = require("fs");
+const readline = require("readline");
+const { Queue, Worker } = require("bullmq");
+
+const connection = { url: process.env.REDIS_URL };
+
+function work() {
+  const recordRun = async (job) => fs.appendFileSync("ran", `${job.name} ${process.env.WORKER}\n`);
+  const lockDuration = process.env.TIMEOUT * 1000;
+  const concurrency = Number(process.env.CONCURRENCY ?? 1);
+  new Worker("jobs", recordRun, { connection, lockDuration, concurrency }).on("error", console.error);
+}
+
+async function send() {
+  const queue = new Queue("jobs", { connection }).on("error", console.error);
+  for await (const name of readline.createInterface({ input: process.stdin })) {
+    await queue.add(name, {});
+    fs.appendFileSync("accepted", `${name}\n`);
+  }
+}
+
+({ work, send })[process.argv[2]]();

@@ -1,0 +1,24 @@
+import threading
+
+import dramatiq
+from dramatiq.brokers.redis import RedisBroker
+
+from .common import TIMEOUT, URL, main, record_run
+
+broker = RedisBroker(url=f"{URL}?socket_timeout={TIMEOUT}", heartbeat_timeout=TIMEOUT * 1000)
+dramatiq.set_broker(broker)
+
+
+@dramatiq.actor
+def task(name: str) -> None:
+    record_run(name)
+
+
+def work() -> None:
+    broker.emit_after("process_boot")
+    dramatiq.Worker(broker, worker_threads=1).start()
+    threading.Event().wait()
+
+
+if __name__ == "__main__":
+    main(work, task.send)

@@ -1,0 +1,99 @@
+"""Runs the workers and the sender of a job system, and reads what they have recorded."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+from collections import Counter
+from pathlib import Path
+
+from tests.support.programs import NODE_MODULES, node_js, program
+
+SYSTEMS = ("celery", "rq", "dramatiq", "huey", "bullmq", "sidekiq")
+PROGRAMS = Path(__file__).with_name("programs")
+TIMEOUT_SECONDS = 600
+SENDER = "sender"
+WORKERS = ("first", "second")
+
+
+def command_of(system: str) -> list[str]:
+    """Return the command that runs the program of a system, or skip the test."""
+    if system == "bullmq":
+        return [node_js(), str(PROGRAMS / "with_bullmq.js")]
+    if system == "sidekiq":
+        program("sidekiq", "system")
+        return [program("ruby", "system"), str(PROGRAMS / "with_sidekiq.rb")]
+    return [sys.executable, "-m", f"programs.with_{system}"]
+
+
+class JobSystem(contextlib.ExitStack):
+    """The processes of a system, which are killed at the end of the block."""
+
+    def __init__(self, system: str, folder: Path) -> None:
+        super().__init__()
+        self._command = command_of(system)
+        self._folder = folder
+        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.sent: list[str] = []
+        for name in ("accepted", "ran"):
+            (folder / name).touch()
+
+    def start(self, name: str, url: str) -> None:
+        """Start the sender or a worker."""
+        variables = {
+            "REDIS_URL": url,
+            "TIMEOUT": str(TIMEOUT_SECONDS),
+            "WORKER": name,
+            "PYTHONPATH": str(PROGRAMS.parent),
+            "NODE_PATH": str(NODE_MODULES),
+            "C_FORCE_ROOT": "1",  # for Celery
+        }
+        with (self._folder / f"{name}.log").open("ab") as log:
+            process = subprocess.Popen(
+                [*self._command, "send" if name == SENDER else "work"],
+                bufsize=0,
+                cwd=self._folder,
+                env=os.environ | variables,
+                stdin=subprocess.PIPE,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+        self._processes[name] = self.enter_context(process)
+        self.callback(_kill_group, process)
+
+    def send(self) -> None:
+        """Let the sender send one more job."""
+        self.sent.append(f"job-{len(self.sent)}")
+        self._processes[SENDER].stdin.write(f"{self.sent[-1]}\n".encode())
+
+    def accepted(self) -> list[str]:
+        """Return the jobs whose sending has ended without an error."""
+        return self._lines("accepted")
+
+    def runs(self) -> Counter[str]:
+        """Return how often each job has run."""
+        return Counter(line.split()[0] for line in self._lines("ran"))
+
+    def workers_of(self, jobs: list[str]) -> set[str]:
+        """Return the workers that have run one of these jobs."""
+        return {worker for job, worker in map(str.split, self._lines("ran")) if job in jobs}
+
+    def exited(self) -> list[str]:
+        """Return the processes that have ended."""
+        return [name for name, process in self._processes.items() if process.poll() is not None]
+
+    def logs(self) -> str:
+        """Return the end of what each process has printed."""
+        ends = {name: self._lines(f"{name}.log")[-30:] for name in self._processes}
+        return "\n".join(f"{name}: {line}" for name, lines in ends.items() for line in lines)
+
+    def _lines(self, name: str) -> list[str]:
+        """Return the complete lines of a file."""
+        return (self._folder / name).read_text(errors="replace").split("\n")[:-1]
+
+
+def _kill_group(process: subprocess.Popen[bytes]) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
