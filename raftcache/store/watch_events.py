@@ -21,6 +21,13 @@ from .results import Event, Failure, Watch, WatchResult
 EVENTS_BYTES_MAX: Final = 1024 * 1024
 """The maximum size of a result; a larger revision gets a result of its own."""
 
+CHANNELS_PREFIX: Final = b"redis/channels/"
+"""The prefix of the keys whose changes are published messages."""
+
+MESSAGES_BYTES_MAX: Final = 8 * 1024 * 1024
+"""The same for the watch of all channels. With one large message for each round trip, it would fall
+behind their publishers, and lose its subscribers."""
+
 PREV_BYTES_MAX: Final = 4 * EVENTS_BYTES_MAX
 """If a single revision is larger than this without two large values, previous values are
 left out."""
@@ -136,7 +143,8 @@ class EventFeed:
             found.append((change, after and summarized(after)))
             after_of[key] = change.before
         found.reverse()
-        return _cut(found, self.store_rev + 1, prev=watch.prev)
+        bytes_max = MESSAGES_BYTES_MAX if watch.key == CHANNELS_PREFIX else EVENTS_BYTES_MAX
+        return _cut(found, self.store_rev + 1, bytes_max, prev=watch.prev)
 
 
 def _compacted(from_rev: int, oldest: int) -> Failure:
@@ -160,7 +168,9 @@ def changes_of(changes: Iterable[Change], key: bytes, *, is_prefix: bool) -> lis
     return [change for change in changes if change.key == key]
 
 
-def _cut(found: Iterable[_AppliedChange], next_rev: int, *, prev: bool) -> WatchResult:
+def _cut(
+    found: Iterable[_AppliedChange], next_rev: int, bytes_max: int, *, prev: bool
+) -> WatchResult:
     """Create events of whole revisions until the result is full."""
     events: list[Event] = []
     used = 0
@@ -171,7 +181,7 @@ def _cut(found: Iterable[_AppliedChange], next_rev: int, *, prev: bool) -> Watch
         with_prev = prev and not omitted
         if omitted:
             size = sum([_size(change, after, prev=False) for change, after in group])
-        if events and used + size > EVENTS_BYTES_MAX:
+        if events and used + size > bytes_max:
             return WatchResult(events, rev, prev, used)
         used += size
         last = len(group) - 1

@@ -204,6 +204,18 @@ def test_watch_reply_is_limited_to_a_megabyte_and_sets_next_rev() -> None:
     assert result.size_bytes <= watch_events.EVENTS_BYTES_MAX
 
 
+def test_the_watch_of_all_channels_gets_several_large_messages_at_once() -> None:
+    model = Model(history_bytes=2**30)
+    prefix = watch_events.CHANNELS_PREFIX
+    for letter in b"0123456789":
+        model.change((prefix + b"a", bytes([letter]) * 2**20, DELETE))
+
+    watch = Watch(prefix, is_prefix=True, from_rev=1, wait_ms=0, prev=False)
+    result = model.feed.events_for(model.feed.past(1), watch)
+
+    assert (len(result.events), result.next_rev) == (7, 8)
+
+
 def test_events_exactly_at_the_size_limits_are_allowed(monkeypatch: pytest.MonkeyPatch) -> None:
     model = Model()
     for value in (b"12", b"34", b"56"):

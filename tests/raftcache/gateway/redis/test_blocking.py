@@ -439,6 +439,27 @@ def test_a_full_cache_serves_pops_and_only_other_databases_warn(tmp_path, caplog
 
 @pytest.mark.slow
 @pytest.mark.processes
+def test_an_element_returns_to_a_cache_that_has_become_full(tmp_path, monkeypatch):
+    pops = Pops(monkeypatch)
+    with Nodes(tmp_path, 1, durability="memory") as nodes:
+        write_settings(nodes["n1"], cache={"max_bytes": MIB})
+        nodes.start()
+        with RedisGateway(nodes.endpoints) as gateway, gateway.wire() as wire:
+            wait_until(lambda: wire.ask("RPUSH", "b", bytes(300_000)).startswith(b":"))
+            with gateway.wire() as waiter:
+                waiter.send(command("BLPOP", "b", 0))
+                assert pops.applied.wait(BOUND_S)
+                for size in (50_000, 1_000, 1):
+                    number = 0
+                    while wire.ask("SET", f"{size}-{number}", bytes(size)) == b"+OK\r\n":
+                        number += 1
+            pops.go.set()
+            wait_until(lambda: not holds(nodes.endpoints))
+            assert contents(wire) == command(bytes(300_000))
+
+
+@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("fault", ["kill", "pause"])
 def test_a_failover_neither_loses_nor_repeats_an_element(tmp_path, fault):
     with Nodes(tmp_path) as nodes, ExitStack() as stack:
