@@ -38,6 +38,10 @@ _FLOAT_ERRORS: Final = {
     "wrong_type": "ERR value is not a valid float",
     "out_of_range": "ERR increment would produce NaN or Infinity",
 }
+_NO_ROOM: Final = (
+    "UNCERTAIN the write was applied, but the previous value does not fit in the reply any more:"
+    " read fewer values at once"
+)
 _NOBODYS_VALUE: Final = secrets.token_bytes(16)
 
 
@@ -156,23 +160,32 @@ def set_(database: Database, arguments: Arguments) -> Plan:
     for option in options.keys() & UNITS.keys():
         operations = _expiring(write, option, options[option], arguments)
     if b"GET" in options:
-        return _after_get(key, _sparing_collections(operations, options))
+        return _set_and_get(operations, options)
     plan = Plan(operations, ok)
     if b"NX" in options or b"XX" in options:
         return guarded([condition(key, "exists", b"XX" in options)], plan, None)
     return plan
 
 
-def _sparing_collections(operations: list[Fields], options: Collection[bytes]) -> Plan:
-    """Return the writes of ``SET`` with ``GET``, which leave a collection as it is."""
+def _set_and_get(operations: list[Fields], options: Collection[bytes]) -> Plan:
+    """Return the plan of ``SET`` with ``GET``, which leaves a collection as it is."""
     write, *endings = operations
     key = write["key"]
     if b"XX" in options:
-        return _if_string(key, operations)
+        return _after_get(key, _if_string(key, operations))
     if b"NX" in options:
-        return guarded([condition(key, "exists", False)], Plan(operations, ok), None)
+        creation = guarded([condition(key, "exists", False)], Plan(operations, ok), None)
+        return _after_get(key, creation)
     # No condition holds both for a string and for no key, but `prev` refuses a collection.
-    return Plan([{**write, "prev": True}, *_if_string(key, endings).operations], ok)
+    ending = _if_string(key, endings)
+
+    def previous(results: Results) -> Reply:
+        if isinstance(reply := ending.answer(results[1:]), ReplyError):
+            return reply
+        return ReplyError(_NO_ROOM) if results[0].get("prev_omitted") else results[0]["prev"]
+
+    # Outside a group, it would be treated as a `set` whose result is small and not needed.
+    return guarded([], Plan([{**write, "prev": True}, *ending.operations], previous), None)
 
 
 def _options(arguments: Arguments, flags: Collection[bytes]) -> dict[bytes, bytes]:

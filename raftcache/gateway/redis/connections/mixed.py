@@ -14,7 +14,7 @@ from ....client.raw import Fields, error_of
 from ....errors import BadRequest, RequestError, Unreachable, Unsupported
 from ....store.collections.actions import Count, LookUp, Sample
 from ..backend import BYTES_MAX, OPERATIONS_MAX, PARTIAL_REFUSALS, Backend, Lane, Outcome
-from ..batches import is_pop
+from ..batches import is_pop, returns_string
 from ..commands.plans import Plan, condition
 
 RESULT_BYTES_MAX: Final = 32 * 1024
@@ -118,7 +118,7 @@ def _fitting(plans: list[Plan], sizes: dict[bytes, int]) -> tuple[list[Plan], in
     for position, plan in enumerate(plans):
         before = total
         for operation in _flattened(plan.operations):
-            if operation["op"] == "get":
+            if returns_string(operation):
                 total += sizes[operation["key"]] + _NUMBER_BYTES
             elif copies := _copies_of_elements(operation):
                 elements += copies * (
@@ -167,7 +167,7 @@ def _up_to_last_write(plans: list[Plan]) -> list[Plan]:
 
 def _read_keys(plans: list[Plan]) -> list[bytes]:
     operations = (operation for plan in plans for operation in _flattened(plan.operations))
-    reads = (op for op in operations if op["op"] == "get" or _copies_of_elements(op))
+    reads = (op for op in operations if returns_string(op) or _copies_of_elements(op))
     return [*dict.fromkeys(key for op in reads for key in _keys(op))]
 
 

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from raftcache import errors
-from raftcache.gateway.redis.backend import LARGE_READS_MAX, Backend
+from raftcache.gateway.redis.backend import LARGE_READS_MAX, Backend, Lane, lane_of
 from raftcache.gateway.redis.callers import CALLERS, Caller
 from raftcache.gateway.redis.commands.databases import Database, Shared
 from raftcache.gateway.redis.commands.plans import Plan, ok
@@ -483,3 +483,24 @@ def test_a_script_with_a_caller_outlasts_any_number_of_outages(monkeypatch, is_o
     reply, _ = run(work)
 
     assert (b"%d" % reply[0] if is_outage else reply).startswith(start)
+
+
+@pytest.mark.parametrize("command", ["GETSET a new", "SET a new GET EX 9", "SET a new GET XX"])
+def test_the_previous_value_is_in_the_saved_result_only_once(command):
+    store, old, swap = empty_store(), b"old value", plan(command)
+    store({"op": "set", "key": b"redis/0/a", "value": old})
+
+    result = store({"op": "group", "do": swap.operations})
+
+    assert swap.answer(result["results"]) == old
+    assert msgspec.msgpack.encode(result).count(old) == 1
+    assert lane_of(swap.operations) is Lane.ALONE
+
+
+def test_a_previous_value_without_room_is_not_taken_for_a_missing_key():
+    store, swap = empty_store(), plan("GETSET a new")
+    store({"op": "set", "key": b"redis/0/a", "value": bytes(1 << 20)})
+
+    result = store({"op": "group", "do": [*plan("MGET a a a a a a").operations, *swap.operations]})
+
+    assert swap.answer(result["results"][6:]).text.startswith(b"UNCERTAIN the write was applied")
