@@ -49,6 +49,8 @@ class Command(msgspec.Struct, frozen=True):
     """Their arities."""
     key_count_at: int = 0
     """The position of an argument that says how many keys follow it; 0: there is none."""
+    find_keys: Callable[[Arguments], Arguments] | None = None
+    """Returns the names of the keys, if their positions depend on options."""
     is_queued: bool = True
     """Whether it waits for ``EXEC`` in a transaction."""
     uses_data: bool = True
@@ -70,8 +72,10 @@ class Command(msgspec.Struct, frozen=True):
         """Return the names of the keys.
 
         Raises:
-            ReplyError: The number of keys is no integer.
+            ReplyError: The number of keys or an option is invalid.
         """
+        if self.find_keys is not None:
+            return self.find_keys(arguments)
         names = []
         if self.first_key:
             names = arguments[self.first_key : self.last_key + 1 or None : self.step]

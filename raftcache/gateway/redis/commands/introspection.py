@@ -30,7 +30,7 @@ def _keys_of(command: Command | None, arguments: Arguments) -> Reply:
         raise ReplyError("ERR Invalid command specified")
     if command.uses_data and not fits(command.arity, arguments):
         raise ReplyError("ERR Invalid number of arguments specified for command")
-    if not (command.first_key or command.key_count_at):
+    if not (command.first_key or command.key_count_at or command.find_keys):
         raise ReplyError("ERR The command has no key arguments")
     return command.keys_in(arguments)
 

@@ -170,7 +170,16 @@ ROWS: Final = (
     Command("xdel", -3, WRITE, *ONE_KEY, xdel, large_writes.run),
     Command("xlen", 2, READ, *ONE_KEY, partial(size, "stream")),
     Command("xrange", -4, READ, *ONE_KEY, xrange, large_reads.run),
-    Command("xread", -4, READ, *NO_KEYS, xread, large_reads.run, block=_blocking_read),
+    Command(
+        "xread",
+        -4,
+        READ,
+        *NO_KEYS,
+        xread,
+        large_reads.run,
+        block=_blocking_read,
+        find_keys=lambda arguments: read_options(arguments[1:]).names,
+    ),
     Command("xrevrange", -4, READ, *ONE_KEY, partial(xrange, reverse=True), large_reads.run),
     Command("xtrim", -4, WRITE, *ONE_KEY, xtrim),
 )

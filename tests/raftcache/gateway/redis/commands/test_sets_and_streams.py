@@ -79,6 +79,14 @@ def test_approximate_trimming_and_the_last_ids_are_those_of_redis(wire, real_red
         assert wire.ask_all(pipeline)[1:] == real.ask_all(pipeline)[1:]
 
 
+@pytest.mark.parametrize("rest", ["STREAMS a 0", "COUNT 2 BLOCK 0 streams a streams 0 $"])
+def test_the_keys_of_xread_are_those_of_redis(wire, real_redis, rest):
+    command = ["COMMAND", "GETKEYS", "XREAD", *rest.split()]
+
+    with Wire(real_redis) as real:
+        assert wire.ask(*command) == real.ask(*command)
+
+
 def test_approximate_trimming_keeps_few_large_entries(r):
     for _ in range(5):
         r.xadd("stream", {"result": bytes(5_000)}, maxlen=2)
