@@ -12,13 +12,10 @@ import msgspec
 from .collections.actions import (
     Action,
     CollectionType,
-    Find,
-    Insert,
     Pop,
     Push,
     Put,
     Remove,
-    RemoveEqual,
     WriteAction,
 )
 from .collections.execute import execute, result_bytes
@@ -33,12 +30,12 @@ from .commands import (
 )
 from .context import ExecutionContext, Handler
 from .held_pops import Origin, held_list, return_held
+from .list_searches import SEARCHES
 from .records import Record
 from .results import CollectionResult, Failure, SingleResult, wrong_type
 from .saved_elements import BATCH_BYTES_MAX, RESULT_BYTES_MAX, SEARCH_DIVISOR, refuse_rest
 from .writes import replace_value
 
-_SEARCHES: Final = frozenset({Find, Insert, RemoveEqual})
 _RETRY_AFTER_MS: Final = 100
 _UNSUPPORTED: Final = Failure(
     "unsupported",
@@ -220,7 +217,7 @@ def _collection_of(record: Record | None, wanted: CollectionType | None) -> Coll
 
 
 def _count_search(context: ExecutionContext, action: Action, collection: Collection | None) -> None:
-    if type(action) in _SEARCHES and context.is_in_batch and collection is not None:
+    if type(action) in SEARCHES and context.is_in_batch and collection is not None:
         context.element_bytes += len(collection) // SEARCH_DIVISOR
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from raftcache.store import list_searches
 from raftcache.store.collections.actions import Count, Find, RemoveEqual
 from raftcache.store.saved_elements import BATCH_BYTES_MAX, RESULT_BYTES_MAX
 
@@ -119,6 +120,28 @@ def test_a_batch_ends_when_it_has_searched_enough():
 
     assert errors(writes) == [None] * 16 + ["results_full"] * 4
     assert errors(reads) == [None] * 16 + ["too_large"] * 4
+
+
+@pytest.mark.parametrize(
+    "together",
+    [
+        lambda ops: {"op": "group", "do": ops},
+        lambda ops: {"op": "group", "do": [{"op": "group", "do": [op]} for op in ops]},
+        lambda ops: {"op": "txn", "then": ops},
+    ],
+    ids=["group", "nested", "txn"],
+)
+@pytest.mark.parametrize("search", [write(b"k", "list", RemoveEqual(b"x")), read(b"k", Find(b"x"))])
+def test_a_transaction_that_searches_too_much_is_refused_whole(monkeypatch, together, search):
+    store, _ = filled(4, 100)
+    size = store(op="stat", key=b"k")["size"]
+    monkeypatch.setattr(list_searches, "SEARCHED_BYTES_MAX", 3 * size)
+
+    assert store(together([INCR, *[search] * 3]))["ok"]
+    assert store(together([INCR, *[search] * 4]))["error"] == "too_large"
+    monkeypatch.setattr(list_searches, "SEARCHED_BYTES_MAX", 1)
+    assert store(together([INCR, search]))["ok"]
+    assert store(INCR)["value"] == 3
 
 
 def test_a_pop_whose_result_is_too_large_removes_nothing():

@@ -8,7 +8,9 @@ import redis
 from raftcache.errors import Compacted, NoLeader, Timeout
 from raftcache.gateway.redis.commands.collections import large_reads
 from raftcache.limits import KEY_BYTES_MAX
+from raftcache.store import list_searches
 from raftcache.store.collections.actions import ELEMENTS_MAX
+from tests.support.memory_node import MemoryNode
 from tests.support.redis_gateway import RedisGateway, intercept_requests
 from tests.support.waiting import BOUND_S
 
@@ -256,3 +258,18 @@ def test_a_scan_with_a_pattern_finds_the_fields_that_redis_finds(r, real_redis, 
             client.hset("hash", mapping={name: name for name in NAMES[:1500]})
 
         assert dict(r.hscan_iter("hash", pattern, 50)) == dict(real.hscan_iter("hash", pattern))
+
+
+@pytest.mark.parametrize(("search", "reply"), [("LREM k 1 a", b":1"), ("LPOS k a", b":0")])
+def test_too_many_searches_fail_in_a_transaction_and_work_in_a_pipeline(monkeypatch, search, reply):
+    monkeypatch.setattr(list_searches, "SEARCHED_BYTES_MAX", 1)
+    searches = [search.split()] * 5
+    with MemoryNode() as node, RedisGateway([node.endpoint]) as gateway, gateway.wire() as wire:
+        wire.ask("RPUSH", "k", *"aaaaab")
+
+        *_, refusal = wire.ask_all([["MULTI"], ["LPOP", "k"], *searches, ["EXEC"]])
+
+        assert refusal.startswith(b"-ERR")
+        assert b"send fewer searches" in refusal
+        assert wire.ask("LLEN", "k") == b":6\r\n"
+        assert wire.ask_all(searches) == [reply + b"\r\n"] * 5
