@@ -11,7 +11,7 @@ cache: clients write values of 100 B to 1 MiB with times to live into a full cac
 lock or watch. Nodes are killed and paused, and backups are taken. Exit code 1: a node used more
 memory or disk space than its formula allows, or a check of the data, the lock, the watches or a
 backup failed. The results are written to FOLDER, by default benchmarks/results: soak.md, soak.svg
-and soak.json. docs/concepts/performance.md describes the method.
+and soak.json. docs/internals/benchmarks.md describes the method.
 """
 
 import argparse

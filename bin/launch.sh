@@ -19,7 +19,7 @@ launch() {
         case $(uname -s) in
             Linux | Darwin) ;;
             *)
-                echo "$command: this runs on Linux and macOS; on Windows, use it inside WSL." >&2
+                echo "$command: this needs Linux; on Windows, use it inside WSL." >&2
                 exit 69
                 ;;
         esac

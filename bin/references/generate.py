@@ -25,6 +25,7 @@ from .api_reference import api
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 BEGIN = "<!-- generated: .venv/bin/python -m bin.references.generate -->"
 COLUMNS = 120
+EXAMPLE_LINES = 3
 END = "<!-- end of the generated part -->"
 _CODE = re.compile(
     r"--[a-z][a-z-]*|RAFTCACHE_[A-Z_]+|Client\.local\(\)|(bin/cluster|cluster\.yaml)\b"
@@ -91,6 +92,7 @@ def _command(name: str, usage: str) -> str:
     found = find_command(name)
     parser = build_parser(name, found)
     (description, examples) = describe(found)
+    first_examples = "\n".join(examples.splitlines()[:EXAMPLE_LINES])
     rows = _rows_of_arguments(_own_actions(parser))
     table = ["| argument | meaning |\n| --- | --- |\n" + "".join(rows)] if rows else []
     return "\n".join(
@@ -99,7 +101,7 @@ def _command(name: str, usage: str) -> str:
             f"`{parser.usage if rows else f'{PROGRAM} {usage}'}`\n",
             textwrap.fill(_marked(description), COLUMNS, break_on_hyphens=False) + "\n",
             *table,
-            f"```sh example\n{examples}\n```\n",
+            f"```sh example\n{first_examples}\n```\n",
         ]
     )
 

@@ -563,7 +563,6 @@ class Commands(
         ``local`` has the same meaning as in :meth:`get`.
 
         Raises:
-            Unsupported: The node is of a release that does not know ``reverse``.
             Compacted: The cluster no longer has the history back to ``at_rev``. Start again without
                 it.
         """
@@ -619,8 +618,7 @@ class Commands(
         """Delete all keys of this namespace, or of the cluster, and return their number.
 
         Bound and pinned keys stay, so locks and work queues are not affected. The others vanish at
-        one revision. A cluster that lacks flushes deletes them in parts, and ``timeout`` applies to
-        each.
+        one revision.
 
         Raises:
             DefiniteError: No key was deleted.

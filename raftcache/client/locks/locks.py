@@ -466,21 +466,7 @@ class AsyncLock(LockBase[AsyncClientBase[Any]], _AsyncLeaseHolder):
         async with AsyncLock(cache, "nightly") as held:
             await cache.set("report", build(), fence=held.fence)
 
-    The lock belongs to the client's session. If the holder fails, the lock is released after
-    ``session_ttl`` seconds. Clients get the lock in the order in which they asked for it.
-
-    A process that was paused for longer than that may still believe that it holds the lock. Pass
-    ``held.fence`` to writes: the cluster then rejects them once the lock is lost. For other side
-    effects, check ``held.check()``, ``held.at_risk`` or ``held.remaining`` first, or pass
-    ``on_risk``. The client calls ``on_risk(held)`` when only a third of the lease is left, and
-    again when the lock is lost.
-
-    If a holder did not release the lock, the next one waits ``delay`` more seconds before it
-    starts.
-
-    With a ``timeout``, a block whose lock is not free within this many seconds raises ``Timeout``,
-    and :meth:`acquire` returns None. :meth:`contenders` shows the ``identifier`` of the holder and
-    of those who wait: by default their host and process.
+    It has the arguments and the guarantees of :class:`Lock`. ``on_risk`` runs in the event loop.
     """
 
 
