@@ -1,8 +1,12 @@
-"""Which databases of the Redis gateway the setting ``cache.never_evict`` names."""
+"""What the nodes know of the keys of the Redis gateway: databases for jobs, and channels."""
 
 from collections.abc import Iterable
+from typing import Final
 
 from ..operations import REDIS_PREFIXES
+
+CHANNELS_PREFIX: Final = b"redis/channels/"
+"""The prefix of the keys whose changes are published messages."""
 
 
 def job_databases_of(never_evict: Iterable[str]) -> list[int]:

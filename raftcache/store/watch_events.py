@@ -14,15 +14,13 @@ from heapq import nlargest
 from itertools import groupby
 from typing import Final
 
+from ..common.redis_databases import CHANNELS_PREFIX
 from .keyspace import Keyspace
 from .records import LARGE_VALUE_BYTES, Change, Record, Span, prefix_end, summarized
 from .results import Event, Failure, Watch, WatchResult
 
 EVENTS_BYTES_MAX: Final = 1024 * 1024
 """The maximum size of a result; a larger revision gets a result of its own."""
-
-CHANNELS_PREFIX: Final = b"redis/channels/"
-"""The prefix of the keys whose changes are published messages."""
 
 MESSAGES_BYTES_MAX: Final = 8 * 1024 * 1024
 """The same for the watch of all channels. With one large message for each round trip, it would fall

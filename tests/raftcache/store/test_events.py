@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftcache.common.redis_databases import CHANNELS_PREFIX
 from raftcache.store import watch_events
 from raftcache.store.keyspace import Keyspace
 from raftcache.store.records import DELETE, EVICT, EXPIRE, Span
@@ -206,7 +207,7 @@ def test_watch_reply_is_limited_to_a_megabyte_and_sets_next_rev() -> None:
 
 def test_the_watch_of_all_channels_gets_several_large_messages_at_once() -> None:
     model = Model(history_bytes=2**30)
-    prefix = watch_events.CHANNELS_PREFIX
+    prefix = CHANNELS_PREFIX
     for letter in b"0123456789":
         model.change((prefix + b"a", bytes([letter]) * 2**20, DELETE))
 
