@@ -16,12 +16,10 @@ def short_help() -> str:
     return f"""\
 {_USAGE}
 Run, use and test a replicated key-value cache.
-
 {_table(EVERYDAY)}
 
 NODES is a name (n1), several (n1,n3), or a word such as leader or all.
-{PROGRAM} COMMAND --help prints all options of a command, with examples.
-{PROGRAM} --help-all lists all commands; --version prints the version.
+COMMAND --help explains a command; --help-all lists all. See also --version.
 documentation: {find_page("README.md")}
 """
 

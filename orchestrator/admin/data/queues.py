@@ -1,4 +1,4 @@
-"""Changes the jobs of a work queue with the steps of the client. Each write is applied once."""
+"""Reads and changes a work queue with the steps of the client. Each write is applied once."""
 
 import sys
 from collections.abc import Iterator
@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from raftcache import errors
-from raftcache.client.queues.job_steps import JobStore
+from raftcache.client.queues.job_steps import FailedRecord, JobStore
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
@@ -21,11 +21,25 @@ JOBS_AT_ONCE = 200
 
 
 class QueueAdmin:
-    """Changes the queue with this prefix."""
+    """Reads and changes the queue with this prefix."""
 
     def __init__(self, client: OneShotClient, prefix: bytes) -> None:
         self._client = client
         self._store = JobStore(prefix)
+
+    def count_failed(self) -> int:
+        """Return how many jobs have failed."""
+        return self._read(self._store.stats()).failed
+
+    def failed_ids(self, limit: int = sys.maxsize) -> list[int]:
+        """Return the IDs of the first failed jobs."""
+        return self._read(self._store.failed(limit, self._client.seconds))
+
+    def describe(self, ids: list[int]) -> Iterator[FailedRecord]:
+        """Yield those of these failed jobs that still exist."""
+        for start in range(0, len(ids), JOBS_AT_ONCE):
+            part = ids[start : start + JOBS_AT_ONCE]
+            yield from self._read(self._store.describe(part, self._client.seconds))
 
     def change(self, action: str, ids: list[int]) -> Iterator[int]:
         """Retry or discard these failed jobs (none: all of them), or clear the queue.
@@ -58,6 +72,19 @@ class QueueAdmin:
             yield from self._change_failed(session, action, ids[:half])
             yield from self._change_failed(session, action, ids[half:])
 
+    def _read(self, steps: Steps[T]) -> T:
+        return run_steps(steps, self._perform_read)
+
+    def _perform_read(self, step: Within | RequestSpec[Any]) -> Any:
+        spec = step.spec if isinstance(step, Within) else step
+        try:
+            return spec.read(self._client.send(spec))
+        except (CheckFailed, UsageError) as error:
+            # The steps read again, or in smaller parts.
+            if isinstance(error.__cause__, errors.Compacted | errors.TooLarge):
+                raise error.__cause__ from None
+            raise
+
     def _run(self, session: Session, steps: Steps[T]) -> T:
         return run_steps(steps, partial(self._perform, session))
 
@@ -66,11 +93,7 @@ class QueueAdmin:
         try:
             if spec.kind is Kind.MUTATION:
                 return self._client.send_once(session, spec)
-            return spec.read(self._client.send(spec))
-        except CheckFailed as error:
-            if isinstance(error.__cause__, errors.Compacted):  # The steps read again.
-                raise error.__cause__ from None
-            raise
+            return self._perform_read(spec)
         except (TryAgain, NoCluster, NoQuorum) as error:
             if isinstance(error.__cause__, errors.OverQuota | errors.NoSpace):
                 raise

@@ -314,7 +314,8 @@ def _named_lengths(longest: Sequence[CollectionLength]) -> Metric:
     lengths: dict[tuple[str, str, str], int] = {}
     for kind in sorted({item.type for item in longest}):
         for item in [item for item in longest if item.type == kind][:NAMED_COLLECTIONS]:
-            key = item.key[:KEY_LABEL_BYTES].decode(errors="backslashreplace")
+            text = item.key[:KEY_LABEL_BYTES].decode(errors="backslashreplace")
+            key = "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
             lengths.setdefault((str(item.database), kind, key), item.length)
     metric = GaugeMetricFamily(
         "raftcache_backlog_length",

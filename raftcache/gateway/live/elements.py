@@ -59,7 +59,7 @@ async def elements(context: Context, call: RouteCall) -> Elements:
         columns.append([*map(_score_text, reply["scores"] or ())])
     elif kind == "hash":
         columns.append(reply["values"] or [])
-    rows = [[*map(_excerpt, cells)] for cells in zip(*columns, strict=True)]
+    rows = [[*map(excerpt_of, cells)] for cells in zip(*columns, strict=True)]
     return Elements(kind, reply["length"], rows)
 
 
@@ -73,7 +73,8 @@ def _entry_text(value: bytes) -> bytes:
     return b", ".join(b"%b=%b" % pair for pair in zip(fields[::2], fields[1::2], strict=False))
 
 
-def _excerpt(data: bytes) -> Excerpt:
+def excerpt_of(data: bytes) -> Excerpt:
+    """Return what the page shows of a value."""
     text = text_of(data)
     return Excerpt(
         text[:SHOWN_BYTES] if isinstance(text, str) else text_of(data[:SHOWN_BYTES]), len(data)

@@ -8,7 +8,7 @@ from ...common.program import PROGRAM
 from ...monitoring.inspection import topics
 from ..access.roles import Role
 from ..api.routes import EVENTS, OK, Content, Route
-from . import cache, commands, events_route, folders, locks, page, proof, recordings
+from . import cache, commands, events_route, folders, jobs, locks, page, proof, recordings
 from .elements import Elements, ElementsQuery, elements
 from .folders import FolderDeleted, FolderList, FolderQuery, FolderSize, ListQuery, PartQuery
 from .locks import LockNamespaces, LockQueues
@@ -19,10 +19,10 @@ _ADDED: Final = "The events `health`, `load`, `history` and `election` that foll
 _SESSION: Final = Content("The session.", type=ProofSession, example=ProofSession(7))
 _WRITE: Final = Content("The write.", type=ProofWrite, example=ProofWrite(7, 1))
 
-_CACHE_TOPICS: Final = (
-    (topics.hot, "sample the most used keys"),
-    (topics.slow, "list slow requests"),
-    (topics.queues, "count the jobs of all queues"),
+_TOPICS: Final = (
+    ("Cache", topics.hot, "sample the most used keys"),
+    ("Cache", topics.slow, "list slow requests"),
+    ("Queues", topics.queues, "count the jobs of all queues"),
 )
 _DATA_BROWSER: Final = (
     ("GET", "folder", folders.entries, "list a folder", ListQuery, FolderList),
@@ -39,6 +39,11 @@ _DATA_BROWSER: Final = (
         PartQuery,
         LockNamespaces,
     ),
+)
+_FAILED_JOBS: Final = (
+    ("GET", "failed-jobs", jobs.failed, "list failed jobs", jobs.JobsQuery, jobs.FailedJobs),
+    ("POST", "retry-jobs", jobs.retry, "retry them", jobs.ChangeQuery, jobs.JobsChanged),
+    ("POST", "discard-jobs", jobs.discard, "discard them", jobs.ChangeQuery, jobs.JobsChanged),
 )
 _TEST_WRITES: Final = (
     ("open", proof.open_session, "open a session", None, ProofOpened),
@@ -128,24 +133,25 @@ LIVE_ROUTES: Final = (
             "GET",
             f"/api/v1/browser/{topic.__name__}",
             partial(cache.report, topic),
-            f"Cache tab of the live page: {summary}",
+            f"{tab} tab of the live page: {summary}",
             role=Role.READ,
             responses={OK: Content(f"As `inspect {topic.__name__} --json`.")},
         )
-        for topic, summary in _CACHE_TOPICS
+        for tab, topic, summary in _TOPICS
     ),
     *(
         Route(
             method,
             f"/api/v1/browser/{name}",
             handler,
-            f"Data browser of the live page: {summary}",
+            f"{part} of the live page: {summary}",
             role=Role.READ if method == "GET" else Role.WRITE,
             query=query,
             responses={OK: Content("The result.", type=result)},
             errors=(HTTPStatus.CONFLICT,) if result is Elements else (),
         )
-        for method, name, handler, summary, query, result in _DATA_BROWSER
+        for part, rows in (("Data browser", _DATA_BROWSER), ("Queues tab", _FAILED_JOBS))
+        for method, name, handler, summary, query, result in rows
     ),
     *(
         Route(

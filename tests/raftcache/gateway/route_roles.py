@@ -15,7 +15,7 @@ READING = {
         f"GET /api/v1/browser/{name}"
         for name in ("folder", "folder-size", "key-size", "elements", "locks", "namespaces")
     ),
-    *(f"GET /api/v1/browser/{name}" for name in ("memory", "hot", "slow", "queues")),
+    *(f"GET /api/v1/browser/{name}" for name in ("memory", "hot", "slow", "queues", "failed-jobs")),
 }
 WRITING_KEYS = {
     "PUT /api/v1/key/{key}",
@@ -28,6 +28,8 @@ WRITING_KEYS = {
 }
 WRITING = WRITING_KEYS | {
     "DELETE /api/v1/browser/folder",
+    "POST /api/v1/browser/retry-jobs",
+    "POST /api/v1/browser/discard-jobs",
     *(f"POST /api/v1/proof/{name}" for name in ("open", "write", "read", "close")),
 }
 ADMINISTRATION = {

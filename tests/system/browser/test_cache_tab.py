@@ -2,12 +2,10 @@
 
 import re
 from collections.abc import Iterator
-from contextlib import suppress
 
 import pytest
 
 from raftcache import Client
-from raftcache.node.inspection import REASONS_SHOWN
 from tests.support import hidden_problems as hidden
 from tests.support.shell import Shell
 from tests.support.waiting import BOUND_S
@@ -41,10 +39,11 @@ def test_the_tab_reveals_what_is_large_hot_slow_and_stuck(page: LivePage, shell:
         assert page.tab.locator("#memory .bar").first.inner_text() == hidden.LARGE_PREFIX
         assert page.tab.locator("#hot .bar").first.inner_text() == hidden.HOT_KEY
         page.see("#slow tbody tr", f"{hidden.SLOW_OP} {hidden.SLOW_KEY}")
-        page.see("#queues tr:has(.badge.bad)", hidden.STUCK_QUEUE)
-        page.see("#queues .reason", hidden.FAILURE)
         for chart in ("Fill", "Hit ratio"):
             page.find("#cache figcaption", re.compile(rf"{chart}.*\d %")).wait_for()
+        page.open_tab("Queues")
+        page.see("#queues tr:has(.badge.bad)", hidden.STUCK_QUEUE)
+        page.see("#queues .reason", hidden.FAILURE)
 
 
 def test_a_folder_is_measured_once_and_its_name_is_only_text(page: LivePage, cache: Client) -> None:
@@ -78,22 +77,8 @@ def test_a_long_name_takes_one_line_and_each_list_gives_its_time(
     page.see("#memory .bar button", "xxx").click()
 
     assert page.see("#memory .path button", "xxx").bounding_box()["height"] < 50
-    for topic in ("memory", "hot", "slow", "queues"):
+    for topic in ("memory", "hot", "slow"):
         page.see(f"#{topic} .state", "As of")
-
-
-def test_the_tab_says_if_some_errors_of_a_queue_are_left_out(page: LivePage, cache: Client) -> None:
-    for name, errors in (("complete", REASONS_SHOWN), ("partial", REASONS_SHOWN + 1)):
-        queue = cache.queue(name, max_attempts=1)
-        queue.put_many(["job"] * errors)
-        for number in range(errors):
-            with suppress(KeyError), queue.get():
-                raise KeyError(number)
-
-    page.open_tab("Cache")
-
-    page.see("#queues .reason", "partial (not all errors are counted)")
-    assert page.find("#queues .reason", "not all errors").count() == 1
 
 
 def test_a_measurement_can_be_stopped(page: LivePage) -> None:

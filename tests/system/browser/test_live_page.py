@@ -209,7 +209,7 @@ def test_log_lines_are_written_out_and_can_be_filtered(page: LivePage, shell: Sh
 
 
 def test_the_page_needs_only_its_gateway_and_one_lasting_connection(page: LivePage) -> None:
-    for name in ("Nodes", "Cache", "Data", "Locks", "Logs"):
+    for name in ("Nodes", "Cache", "Queues", "Data", "Locks", "Logs"):
         page.open_tab(name)
     origin = page.address.partition("#")[0]
 

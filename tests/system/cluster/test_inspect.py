@@ -1,14 +1,18 @@
 """`inspect` reveals what is hidden in a cluster under load, and `queue` changes jobs."""
 
 import asyncio
+import io
 import os
 import shlex
+import sys
+from base64 import b64decode
 from contextlib import suppress
 from types import SimpleNamespace
 
 import pytest
 
 from orchestrator.admin.data import queues
+from orchestrator.cli.commands import queues as queue_command
 from raftcache import AsyncClient, Client
 from raftcache.gateway.api import inspection
 from raftcache.gateway.settings import NodeAddress
@@ -143,6 +147,59 @@ def test_failed_jobs_are_retried_or_discarded_and_a_queue_is_cleared(running, cl
     assert change("clear") == (3, 0, 0)
 
 
+def test_queues_and_their_failed_jobs_are_listed(running, client, monkeypatch):
+    monkeypatch.setattr(queues, "JOBS_AT_ONCE", 2)
+    queue = client.namespace("listed:").queue("mail", max_attempts=2)
+    queue.put_many(["(red)\x1b[2J\n", b"\xff" * 5_000, "released", "waits"])
+    for number in range(4):
+        with suppress(KeyError), queue.get():
+            raise KeyError(number)
+    for _ in range(2):
+        queue.get().release()
+    where = ["--namespace", "listed:"]
+
+    (listed,) = running.document("queue", *where)["queues"]
+    first, second, third = running.document("queue", "mail", *where)["jobs"]
+    lines = screen(running, "queue", "mail", "--limit", "2", *where).splitlines()
+
+    assert (listed["name"], listed["waiting"], listed["failed"]) == ("mail", 1, 3)
+    assert running.document("queue", "list", *where)["queues"][0]["name"] == "mail"
+    assert first == {"id": 1, "value": "(red)\x1b[2J\n", "attempts": 2, "error": "KeyError: 1"}
+    assert b64decode(second["value"]["b64"]) == b"\xff" * 5_000
+    assert third == {"id": 3, "value": "released", "attempts": None, "error": None}
+    assert lines[1].split() == ["1", "2", "(red)\\x1b[2J\\n", "KeyError:", "1"]
+    assert lines[3].startswith("2 of 3 failed jobs")
+    assert all(line.isprintable() and len(line) < 100 for line in lines)
+    queue.clear()
+
+
+@pytest.mark.parametrize(
+    ("options", "answer", "left"),
+    [
+        ([], "\n", 2),
+        ([], "", 2),
+        ([], "no\n", 2),
+        ([], "Y\n", 0),
+        (["--yes"], "", 0),
+        (["{}"], "", 1),
+    ],
+)
+def test_discarding_all_jobs_needs_an_answer_on_a_terminal(
+    running, client, monkeypatch, options, answer, left
+):
+    queue = client.queue("asked", max_attempts=1)
+    ids = queue.put_many(["job"] * 2)
+    options = [option.format(*ids) for option in options]
+    fail_jobs(queue, 2)
+    monkeypatch.setattr(queue_command, "_is_interactive", lambda: True)
+    monkeypatch.setattr(sys, "stdin", io.StringIO(answer))
+
+    code, _, _ = running("queue", "asked", "discard", *options)
+
+    assert (code, queue.stats().failed) == (1 if left == 2 else 0, left)
+    queue.clear()
+
+
 @pytest.mark.parametrize(
     ("namespace", "name"), [("", "-v"), ("", "long" * 25), ("-shop's:", "new mail")]
 )
@@ -159,6 +216,8 @@ def test_the_suggested_command_retries_the_jobs_of_the_inspected_cluster(
     (line,) = [line for line in lines if line.startswith("bin/cluster") and name in line]
     words = shlex.split(line.partition("   ")[0])[1:]
     assert words[:3] == ["queue", *where]
+    (line,) = [line for line in screen(running, *words).splitlines() if " retry " in line]
+    words = shlex.split(line.partition("   ")[0])[1:]
     assert screen(running, *words) == "retried 1 job\n"
     queue.clear()
 
@@ -185,6 +244,7 @@ def test_no_command_is_suggested_for_a_queue_whose_name_is_escaped(running, clie
         (["queue", "\udcff", "retry"], 64, "not the name of a queue"),
         (["queue", "mail", "clear", "1"], 64, "takes no ID"),
         (["queue", "mial", "clear"], 1, "no such queue"),
+        (["queue", "mial"], 1, "no such queue"),
     ],
 )
 def test_mistakes_are_explained(running, arguments, code, message):

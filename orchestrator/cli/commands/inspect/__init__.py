@@ -76,9 +76,12 @@ def run_inspect(call: CommandCall) -> None:
         bin/cluster inspect queues         # jobs, their errors, and the longest lists
         bin/cluster inspect settings       # those in force on each node
     """
-    topic = call.options.topic
-    steps = _steps(call)
-    with _performer(call) as perform:
+    show(call, call.options.topic, _steps(call), call.options.limit)
+
+
+def show(call: CommandCall, topic: str, steps: Collection[Any], limit: int) -> None:
+    """Perform the steps of a topic, and print its report."""
+    with _performer(call, topic) as perform:
         try:
             report = run_steps(steps, perform)
         except errors.Unsupported as error:
@@ -89,8 +92,8 @@ def run_inspect(call: CommandCall) -> None:
     if call.console.as_json:
         call.console.document(topic=topic, **as_json(report))
     else:
-        _PRINTERS[topic](call.console, report, call.options.limit)
-        if topic == "queues" and (hints := "\n".join(tables.retry_hints(report))):
+        _PRINTERS[topic](call.console, report, limit)
+        if topic == "queues" and (hints := "\n".join(tables.failure_hints(report))):
             call.console.say("\n" + (hint_for(call.remote, hints) if call.remote else hints))
 
 
@@ -137,7 +140,7 @@ def _settings() -> Collection[dict[str, Any]]:
 
 
 @contextmanager
-def _performer(call: CommandCall) -> Iterator[Callable[[Ask | Pause], object]]:
+def _performer(call: CommandCall, topic: str) -> Iterator[Callable[[Ask | Pause], object]]:
     """Return the function that performs a step. It asks only nodes that answer now."""
     cluster = call.cluster
     state = cluster.load_running()
@@ -146,7 +149,7 @@ def _performer(call: CommandCall) -> Iterator[Callable[[Ask | Pause], object]]:
 
         def perform(step: Ask | Pause) -> object:
             if isinstance(step, Pause):
-                if call.options.topic == "hot" and not call.console.as_json:
+                if topic == "hot" and not call.console.as_json:
                     call.console.note(f"counting for {step.seconds:g} s")
                 time.sleep(step.seconds)
                 return None

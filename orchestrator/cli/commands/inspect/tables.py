@@ -222,16 +222,20 @@ def _print_work_queues(console: Console, report: Queues) -> None:
             console.table(["failed", "retrying", f"errors of {_queue_name(queue)}"], rows, "rrl")
 
 
-def retry_hints(report: Queues) -> Iterator[str]:
+def failure_hints(report: Queues) -> Iterator[str]:
     """Yield the command for each queue with failed jobs, if its name can be typed."""
     for queue in report.queues:
         name = os.fsdecode(queue.name)
         namespace = os.fsdecode(queue.namespace)
         if queue.failed and (name + namespace).isprintable():
-            options = f"--namespace={shell_word(namespace)} " * bool(namespace)
-            options += "-- " * name.startswith("-")
-            retry = f"{PROGRAM} queue {options}{shell_word(name)} retry"
-            yield f"{retry}   lets the failed jobs wait again"
+            yield f"{queue_command(name, namespace)}   lists the failed jobs"
+
+
+def queue_command(name: str, namespace: str) -> str:
+    """Return the command `queue` for a queue, without an action."""
+    options = f"--namespace={shell_word(namespace)} " * bool(namespace)
+    options += "-- " * name.startswith("-")
+    return f"{PROGRAM} queue {options}{shell_word(name)}"
 
 
 def _queue_row(queue: QueueInfo, longest: int) -> list[str]:

@@ -1,17 +1,13 @@
-/* The lists of the tab Cache: memory, hot keys, slow requests and queues. Nothing is asked while another tab is shown. */
+/* The lists of the tab Cache: memory, hot keys and slow requests. Nothing is asked while another tab is shown. */
 
 import { MemoryPanel } from "./cache_memory.js";
-import { asOf, bar, grid, keyOrQueue, keyText, nothing, Panel } from "./cache_panel.js";
+import { bar, grid, keyOrQueue, keyText, load, nothing, Panel } from "./cache_panel.js";
 import { byId, element, write } from "./dom.js";
-import { bytes, count, duration, elapsed, share, timeOfDay, UNKNOWN } from "./format.js";
-import { ask, Failure, Poll } from "./requests.js";
+import { bytes, count, elapsed, share, timeOfDay, UNKNOWN } from "./format.js";
+import { Poll } from "./requests.js";
 import { button, counted } from "./widgets.js";
 
-const [HOT_SHOWN, SLOW_SHOWN, QUEUES_SHOWN] = [5, 12, 50];
-const TOPICS = [
-  { topic: "slow", title: "Slow requests", describe: describeSlow, idleShare: 1 }, // takes long only if a node is silent
-  { topic: "queues", title: "Queues", describe: describeQueues, idleShare: 10 },
-];
+const [HOT_SHOWN, SLOW_SHOWN] = [5, 12];
 
 export function mountCacheLists(place, page) {
   const [left, right] = [element("div"), element("div")];
@@ -19,41 +15,19 @@ export function mountCacheLists(place, page) {
   const isShown = () => page.tab === "cache" && !page.isRecording;
   const memory = new MemoryPanel(left, page);
   const hot = new HotPanel(right, page);
-  const polls = TOPICS.map(({ topic, title, describe, idleShare }) => {
-    const panel = new Panel(right, topic, title);
-    return new Poll((isCurrent) => load(page, panel, topic, describe, isCurrent), isShown, idleShare);
-  });
+  const slow = new Panel(right, "slow", "Slow requests");
+  const poll = new Poll((isCurrent) => load(page, slow, "slow", describeSlow, isCurrent), isShown, 1); // takes long only if a node is silent
   let before = false;
   page.onChange(() => {
     const shown = isShown() && `${page.access.token}`;
     if (shown && shown !== before) {
       for (const panel of [memory, hot]) panel.begin();
-      for (const poll of polls) poll.now();
+      poll.now();
     }
     before = shown;
     place.hidden = page.isRecording;
     write(byId("cache-note"), page.isRecording ? "A recording has no keys." : "The charts show the past. The lists below do not follow the time bar.").hidden = !page.isPast;
   });
-}
-
-/* Asks for a topic, and shows it. `describe` returns a sentence and the content. Returns whether that has succeeded. */
-async function load(page, panel, topic, describe, isCurrent = () => true) {
-  try {
-    const report = await ask(page.access, "GET", `browser/${topic}`);
-    if (!isCurrent()) return true;
-    const [text, ...content] = describe(report);
-    const sentence = `${text} ${asOf(page.recording)}`.trim();
-    const unknown = Object.entries(report.unknown ?? {}).map(([node, why]) => `${node} ${why}`);
-    panel.say(unknown.length ? `${sentence} This is incomplete: ${unknown.join("; ")}.` : sentence);
-    panel.show(...content);
-    return true;
-  } catch (error) {
-    if (!(error instanceof Failure)) throw error;
-    if (!isCurrent()) return false;
-    panel.say(`Not known: ${error.message}.`, true);
-    panel.show();
-    return false;
-  }
 }
 
 /* Nodes count the uses of keys only while somebody asks. */
@@ -95,22 +69,4 @@ function describeSlow({ threshold_ms, slowest }) {
   const client = (slow) => element("span", { title: `${slow.client ?? "unknown"}, at ${slow.node}` }, slow.client ?? UNKNOWN);
   return [sentence, grid([["Request", "name"], ["Took", "number"], ["Bytes", "number"], ["Client", "client extra"], ["Time", "number extra"]],
     slowest.slice(0, SLOW_SHOWN).map((slow) => [request(slow), elapsed(slow.duration_ms), bytes(slow.bytes), client(slow), timeOfDay(slow.unix_ms, 0)]))];
-}
-
-function describeQueues({ queues }) {
-  if (!queues.length) return ["", nothing("There are no work queues.")];
-  const shown = [...queues].sort((a, b) => b.failed - a.failed || b.waiting - a.waiting).slice(0, QUEUES_SHOWN);
-  const nameOf = (queue) => keyText(queue.namespace) + keyText(queue.name);
-  const failed = (queue) => element("span", { class: queue.failed > 0 && "badge bad" }, count(queue.failed));
-  const reason = (queue, text) => element("span", {}, element("span", { class: "mono" }, nameOf(queue)), ` ${text}`);
-  const reasons = shown.flatMap((queue) => [
-    ...queue.reasons.map((failure) => [reason(queue, failure.error ?? "(not recorded)"), count(failure.failed), count(failure.retried)]),
-    ...(queue.has_more_reasons ? [[reason(queue, "(not all errors are counted)"), "", ""]] : []),
-  ]);
-  return [
-    shown.length < queues.length ? `The ${shown.length} of ${count(queues.length)} queues with the most failed and waiting jobs.` : "",
-    grid([["Queue", "name mono"], ["Waiting", "number"], ["Delayed", "number extra"], ["Claimed", "number"], ["Failed", "number"], ["Oldest", "number"]],
-      shown.map((queue) => [nameOf(queue), count(queue.waiting), count(queue.delayed), count(queue.claimed), failed(queue), duration(queue.oldest_ms)])),
-    reasons.length ? grid([["Reasons of failures", "reason"], ["Failed", "number"], ["Retried", "number"]], reasons) : null,
-  ];
 }

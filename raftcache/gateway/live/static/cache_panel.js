@@ -1,8 +1,9 @@
-/* What the lists of the tab Cache have in common. Keys are only shown as text. */
+/* What the lists of the tabs Cache and Queues have in common. Keys are only shown as text. */
 
 import { escaped, fromJson } from "./bytes.js";
 import { element, set, write } from "./dom.js";
 import { UNKNOWN } from "./format.js";
+import { ask, Failure } from "./requests.js";
 import { table } from "./widgets.js";
 
 /* A panel with a heading, a line about the state of its content, and the content. */
@@ -24,6 +25,26 @@ export class Panel {
     if (content.isEqualNode(this.content)) return;
     this.content.replaceWith(content);
     this.content = content;
+  }
+}
+
+/* Asks for a topic, and shows it. `describe` returns a sentence and the content. Returns whether that has succeeded. */
+export async function load(page, panel, topic, describe, isCurrent = () => true) {
+  try {
+    const report = await ask(page.access, "GET", `browser/${topic}`);
+    if (!isCurrent()) return true;
+    const [text, ...content] = describe(report);
+    const sentence = `${text} ${asOf(page.recording)}`.trim();
+    const unknown = Object.entries(report.unknown ?? {}).map(([node, why]) => `${node} ${why}`);
+    panel.say(unknown.length ? `${sentence} This is incomplete: ${unknown.join("; ")}.` : sentence);
+    panel.show(...content);
+    return true;
+  } catch (error) {
+    if (!(error instanceof Failure)) throw error;
+    if (!isCurrent()) return false;
+    panel.say(`Not known: ${error.message}.`, true);
+    panel.show();
+    return false;
   }
 }
 

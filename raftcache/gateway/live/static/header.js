@@ -2,6 +2,7 @@
 
 import { byId, set, write } from "./dom.js";
 import { icon, signOfVerdict } from "./signs.js";
+import { counted } from "./widgets.js";
 
 const CONNECTION = {
   connecting: ["idle", "connecting"],
@@ -19,6 +20,15 @@ export function drawHeader(page, view) {
   const needsToken = page.connectionState === "refused" || page.access.isReadOnly;
   set(byId("token-button"), { class: needsToken ? "primary" : null });
   drawVerdict(view, sentenceOf(page, view));
+  drawFailedJobs(page, view);
+}
+
+/* The verdict is about the nodes. Failed jobs need attention even if it is OK. */
+function drawFailedJobs(page, { leader, nodes }) {
+  const failed = [leader, ...nodes].find((node) => node?.isUp && node.status?.jobs)?.status.jobs.failed ?? 0;
+  const badge = write(byId("failed-badge"), counted(failed, "failed job"));
+  badge.hidden = !failed;
+  badge.onclick = () => page.tabs.show("queues");
 }
 
 function sentenceOf(page, { summary, tolerance }) {

@@ -162,7 +162,7 @@ def test_metrics_have_a_bounded_number_of_names_and_keep_them_as_text():
     samples = {family.name: family.samples for family in text_string_to_metric_families(text)}
     named = {sample.labels["key"]: sample.value for sample in samples["raftcache_backlog_length"]}
     assert len(named) == NAMED_COLLECTIONS - 1
-    assert (named['a"} 1\n\\{\\xff'], named["x" * 200]) == (99, 98)
+    assert (named['a"} 1\\n\\{\\xff'], named["x" * 200]) == (99, 98)
     assert 'raftcache_jobs{node="n1",state="failed"} 17.0' in text
     assert 'raftcache_backlog_longest{database="15",node="n1",type="list"} 99.0' in text
     assert [sample.value for sample in samples["raftcache_backlog_elements"]] == [500]

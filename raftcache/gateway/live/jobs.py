@@ -1,0 +1,113 @@
+"""Lists, retries and discards the failed jobs of a work queue, for the live page."""
+
+from collections.abc import Callable
+from http import HTTPStatus
+from typing import Annotated, Any, Final
+
+import msgspec
+from msgspec import Meta
+
+from ...client import raw
+from ...client.raw import JobStore
+from ...common.inspect_replies import queue_name
+from ..api.context import Context
+from ..http.call import RouteCall
+from ..http.responses import HttpError, result_of
+from ..http.urls import checked_prefix
+from .elements import Excerpt, excerpt_of
+
+ROWS: Final = 20
+"""The most jobs of a page. Their values are read in full."""
+CHANGED_AT_ONCE: Final = 100
+_ID_MAX: Final = 2**53
+
+
+class JobsQuery(msgspec.Struct, frozen=True):
+    """The next failed jobs of a queue."""
+
+    prefix: Annotated[bytes, Meta(description="The prefix of the queue.")] = b""
+    after: Annotated[int, Meta(ge=0, le=_ID_MAX, description="Begin after this ID.")] = 0
+
+
+class ChangeQuery(JobsQuery, frozen=True):
+    """The next failed jobs of a queue, or one of them."""
+
+    id: Annotated[int, Meta(ge=0, le=_ID_MAX, description="Only this job; 0: the next ones.")] = 0
+
+
+class FailedJobRow(msgspec.Struct, frozen=True):
+    """A failed job. `attempts` counts those that ended with an exception; null: unknown."""
+
+    id: int
+    value: Excerpt
+    attempts: int | None
+    error: str | None
+
+
+class FailedJobs(msgspec.Struct, frozen=True):
+    """Failed jobs. Others follow the ID `next`, unless that is null."""
+
+    jobs: list[FailedJobRow]
+    next: int | None
+
+
+class JobsChanged(msgspec.Struct, frozen=True):
+    """How many jobs were changed. Others may follow the ID `next`, unless that is null."""
+
+    jobs: int
+    next: int | None
+
+
+async def failed(context: Context, call: RouteCall) -> FailedJobs:
+    """Return the next failed jobs."""
+    store = _store_of(call.query)
+    ids = await _next_ids(context, store, call.query.after, ROWS + 1)
+    reading = raw.perform_steps(context.client, store.describe(ids[:ROWS], _seconds(context)))
+    rows = [
+        FailedJobRow(job.id, excerpt_of(job.value), job.attempts, job.error)
+        for job in await result_of(reading, is_read=True)
+    ]
+    return FailedJobs(rows, ids[ROWS - 1] if len(ids) > ROWS else None)
+
+
+async def retry(context: Context, call: RouteCall) -> JobsChanged:
+    """Let failed jobs wait again."""
+    return await _change(context, call.query, JobStore.retry)
+
+
+async def discard(context: Context, call: RouteCall) -> JobsChanged:
+    """Delete failed jobs."""
+    return await _change(context, call.query, JobStore.discard)
+
+
+async def _change(context: Context, query: ChangeQuery, change: Callable[..., Any]) -> JobsChanged:
+    """Change the jobs at once. If that changes none, because one has not failed, singly."""
+    store = _store_of(query)
+
+    async def count_changed(*ids: int) -> int:
+        is_done = await result_of(raw.perform_steps(context.client, change(store, *ids)))
+        return len(ids) if is_done else 0
+
+    if query.id:
+        return JobsChanged(await count_changed(query.id), None)
+    ids = await _next_ids(context, store, query.after, CHANGED_AT_ONCE)
+    if not ids:
+        return JobsChanged(0, None)
+    count = await count_changed(*ids) or sum([await count_changed(job_id) for job_id in ids])
+    return JobsChanged(count, ids[-1] if len(ids) == CHANGED_AT_ONCE else None)
+
+
+async def _next_ids(context: Context, store: JobStore, after: int, limit: int) -> list[int]:
+    steps = store.failed(limit, _seconds(context), after + 1)
+    return await result_of(raw.perform_steps(context.client, steps), is_read=True)
+
+
+def _seconds(context: Context) -> float:
+    return context.settings.timeout_ms / 1_000
+
+
+def _store_of(query: JobsQuery) -> JobStore:
+    if queue_name(checked_prefix(query.prefix)) is None:
+        message = "`prefix` must be that of a work queue, such as queue/mail/"
+        raise HttpError(HTTPStatus.BAD_REQUEST, message)
+    return JobStore(query.prefix)

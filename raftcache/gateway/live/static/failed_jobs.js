@@ -1,0 +1,138 @@
+/* The failed jobs of one work queue, page by page. Values and errors are only shown as text. */
+
+import { equal, escaped, fromJson } from "./bytes.js";
+import { nothing, Panel, queueText } from "./cache_panel.js";
+import { element, set, write } from "./dom.js";
+import { bytes, count } from "./format.js";
+import { ask, Failure } from "./requests.js";
+import { button, counted } from "./widgets.js";
+
+const DONE = { retry: "Retried", discard: "Discarded" };
+
+export class FailedJobs {
+  /* `onChanged` is called after jobs may have changed. */
+  constructor(place, page, onChanged) {
+    Object.assign(this, { page, onChanged, queues: [], queue: null, starts: [0], next: null, round: 0, isBusy: false });
+    this.all = element("div", { class: "buttons", hidden: true },
+      button("Retry all", () => this.change("retry"), { class: "action" }),
+      button("Discard all", () => this.change("discard"), { class: "action danger" }));
+    this.panel = new Panel(place, "failed-jobs", "Failed jobs", this.all);
+    this.note = element("p", { class: "hint refusal" });
+    this.result = element("p", { class: "result", role: "status" });
+    this.back = button("Previous", () => this.turnTo(this.starts.slice(0, -1)), { hidden: true });
+    this.more = button("Next", () => this.turnTo([...this.starts, this.next]), { hidden: true });
+    this.panel.state.after(this.note, this.result);
+    this.panel.content.after(element("div", { class: "buttons" }, this.back, this.more));
+    page.onChange(() => this.drawButtons());
+  }
+
+  /* Takes the present queues, those with the most failed jobs first. The selected one stays while it has any. */
+  take(queues) {
+    this.queues = queues;
+    const kept = this.queue && this.find(this.queue.prefix);
+    if (!kept) this.starts = [0];
+    this.queue = kept ?? queues.find((queue) => queue.failed) ?? null;
+  }
+
+  find(prefix) {
+    return this.queues.find((queue) => queue.failed && equal(fromJson(queue.prefix), fromJson(prefix)));
+  }
+
+  select(prefix) {
+    this.queue = this.find(prefix) ?? this.queue;
+    write(this.result, "");
+    this.panel.heading.scrollIntoView({ block: "nearest" });
+    this.turnTo([0]);
+  }
+
+  turnTo(starts) {
+    this.starts = starts;
+    this.load();
+  }
+
+  /* Shows the page from the last of `starts` on; the others lead back. Returns whether that has succeeded. */
+  async load() {
+    const { queue, starts } = this;
+    const round = ++this.round;
+    try {
+      const query = queue && { prefix: fromJson(queue.prefix), after: starts.at(-1) };
+      const found = queue ? await ask(this.page.access, "GET", "browser/failed-jobs", { query }) : { jobs: [], next: null };
+      if (round !== this.round) return true;
+      if (!found.jobs.length && starts.length > 1) this.turnTo(starts.slice(0, -1));
+      else this.draw(queue, found);
+      return true;
+    } catch (error) {
+      if (!(error instanceof Failure)) throw error;
+      if (round !== this.round) return false;
+      this.draw(null, { jobs: [], next: null });
+      this.panel.say(`Not known: ${error.message}.`, true);
+      this.panel.show();
+      return false;
+    }
+  }
+
+  draw(queue, { jobs, next }) {
+    Object.assign(this, { shownQueue: queue, next });
+    this.all.hidden = !jobs.length;
+    this.panel.say(jobs.length ? `${counted(queue.failed, "job")} in the queue ${queueText(queue)}. Attempts count if they ended with an exception.` : "");
+    const list = jobs.length ? element("ol", { "data-queue": escaped(fromJson(queue.prefix)) }, ...jobs.map((job) => this.row(job))) : nothing("There are no failed jobs.");
+    this.drawButtons(list);
+    this.panel.show(list);
+    this.back.disabled = this.starts.length === 1;
+    this.more.disabled = next === null;
+    this.back.hidden = this.more.hidden = this.back.disabled && this.more.disabled;
+  }
+
+  row({ id, value, attempts, error }) {
+    const shown = fromJson(value.text);
+    const rest = shown.length < value.size ? element("span", { class: "hint" }, ` … ${bytes(value.size)} in all`) : null;
+    return element("li", {},
+      element("div", { class: "buttons" },
+        element("b", {}, `ID ${id}`),
+        element("span", { class: "hint" }, attempts === null ? "attempts unknown" : counted(attempts, "attempt")),
+        button("Retry", () => this.change("retry", id), { class: "action", "aria-label": `Retry job ${id}` }),
+        button("Discard", () => this.change("discard", id), { class: "action danger", "aria-label": `Discard job ${id}` })),
+      element("p", { class: "value mono" }, escaped(shown), rest),
+      element("p", { class: error === null ? "hint" : "error" }, error ?? "No error was recorded."));
+  }
+
+  drawButtons(list = this.panel.content) {
+    const refusal = this.page.refusal();
+    write(this.note, this.all.hidden ? "" : refusal);
+    for (const part of [this.all, list]) for (const action of part.querySelectorAll(".action")) action.disabled = this.isBusy || Boolean(refusal);
+  }
+
+  /* Retries or discards a job of the queue that is shown; without an ID, all its failed jobs. */
+  async change(verb, id = 0) {
+    const queue = this.shownQueue;
+    if (verb === "discard" && !(await this.confirm(queue, id))) return;
+    const say = (text, tone) => set(write(this.result, text), { class: `result ${tone}` });
+    let done = 0;
+    const summary = () => `${DONE[verb]} ${counted(done, "job")} of ${queueText(queue)}`;
+    this.isBusy = true;
+    this.drawButtons();
+    try {
+      for (let after = 0; after !== null;) {
+        const part = await ask(this.page.access, "POST", `browser/${verb}-jobs`, { query: { prefix: fromJson(queue.prefix), id, after } });
+        done += part.jobs;
+        after = part.next;
+        say(`${summary()} so far…`, "");
+      }
+      if (id && !done) say(`Job ${id} is no longer among the failed jobs.`, "warn");
+      else say(`${summary()}.`, "good");
+    } catch (error) {
+      if (!(error instanceof Failure)) throw error;
+      say(`${summary()}, and then: ${error.message}.${error.isUnknown || !id ? " Other jobs may have been changed too." : ""}`, "bad");
+    } finally {
+      this.isBusy = false;
+      this.drawButtons();
+      this.onChanged();
+    }
+  }
+
+  async confirm(queue, id) {
+    const which = id ? `Job ${id} of ${queueText(queue)} will be deleted` : `All failed jobs of ${queueText(queue)} will be deleted, at present ${count(queue.failed)}`;
+    const question = { title: id ? "Discard this job?" : "Discard all failed jobs?", text: `${which}. This can't be undone.`, action: "Discard" };
+    return (await this.page.confirm(question)) && !this.page.refusal();
+  }
+}

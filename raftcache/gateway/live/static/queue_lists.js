@@ -1,0 +1,69 @@
+/* The tab Queues: work queues, their failed jobs, and the backlog in the databases for jobs. */
+
+import { bar, grid, keyText, load, nothing, Panel, queueText } from "./cache_panel.js";
+import { byId, element, write } from "./dom.js";
+import { FailedJobs } from "./failed_jobs.js";
+import { count, duration } from "./format.js";
+import { Poll } from "./requests.js";
+import { button } from "./widgets.js";
+
+const [QUEUES_SHOWN, LONGEST_SHOWN] = [50, 20];
+const IDLE_SHARE = 10;
+
+export class QueueLists {
+  constructor(place, page) {
+    const left = element("div");
+    place.append(left);
+    this.queues = new Panel(left, "work-queues", "Work queues");
+    this.failed = new FailedJobs(place, page, () => this.poll.now());
+    this.backlog = new Panel(left, "backlog", "Longest lists and sorted sets");
+    const isShown = () => page.tab === "queues" && !page.isRecording;
+    this.poll = new Poll((isCurrent) => this.load(page, isCurrent), isShown, IDLE_SHARE);
+    let before = false;
+    page.onChange(() => {
+      const shown = isShown() && `${page.access.token}`;
+      if (shown && shown !== before) this.poll.now();
+      before = shown;
+      place.hidden = page.isRecording;
+      write(byId("queues-note"), page.isRecording ? "A recording has no keys." : "The lists below do not follow the time bar.").hidden = !page.isPast;
+    });
+  }
+
+  async load(page, isCurrent) {
+    const isKnown = await load(page, this.queues, "queues", (report) => this.describe(report), isCurrent);
+    if (!isCurrent()) return isKnown;
+    if (isKnown) return this.failed.load();
+    this.backlog.say("Not known.", true);
+    this.backlog.show();
+    return false;
+  }
+
+  describe({ queues, longest }) {
+    const sorted = [...queues].sort((a, b) => b.failed - a.failed || b.waiting - a.waiting);
+    this.failed.take(sorted);
+    this.drawBacklog(longest);
+    if (!queues.length) return ["", nothing("There are no work queues.")];
+    const shown = sorted.slice(0, QUEUES_SHOWN);
+    const select = (queue) => button(count(queue.failed), () => this.failed.select(queue.prefix),
+      { class: "badge bad", "aria-label": `${count(queue.failed)} failed in ${queueText(queue)}` });
+    const reason = (queue, text) => element("span", {}, element("span", { class: "mono" }, queueText(queue)), ` ${text}`);
+    const reasons = shown.flatMap((queue) => [
+      ...queue.reasons.map((failure) => [reason(queue, failure.error ?? "(not recorded)"), count(failure.failed), count(failure.retried)]),
+      ...(queue.has_more_reasons ? [[reason(queue, "(not all errors are counted)"), "", ""]] : []),
+    ]);
+    return [
+      shown.length < queues.length ? `The ${shown.length} of ${count(queues.length)} queues with the most failed and waiting jobs.` : "",
+      grid([["Queue", "name mono"], ["Waiting", "number"], ["Delayed", "number extra"], ["Claimed", "number"], ["Failed", "number"], ["Oldest", "number"]],
+        shown.map((queue) => [queueText(queue), count(queue.waiting), count(queue.delayed), count(queue.claimed), queue.failed ? select(queue) : "0", duration(queue.oldest_ms)])),
+      reasons.length ? grid([["Errors", "reason"], ["Failed", "number"], ["Retrying", "number"]], reasons) : null,
+    ];
+  }
+
+  drawBacklog(longest) {
+    this.backlog.say("In the Redis databases for jobs, which cache.never_evict names.");
+    if (!longest?.length) return this.backlog.show(nothing(longest ? "There are none." : "The nodes are counting them."));
+    const name = (item) => bar(element("span", { class: "mono" }, keyText(item.key)), item.length, longest[0].length);
+    this.backlog.show(grid([["Key", "name"], ["Database", "number"], ["Type", "number"], ["Length", "number"]],
+      longest.slice(0, LONGEST_SHOWN).map((item) => [name(item), String(item.database), item.type, count(item.length)])));
+  }
+}

@@ -1,0 +1,94 @@
+"""The tab Queues in a browser, with a real cluster."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+
+import pytest
+
+from raftcache import Client
+from raftcache.common.job_keys import JOBS
+from raftcache.gateway.live.jobs import CHANGED_AT_ONCE, ROWS
+from raftcache.node.inspection import REASONS_SHOWN
+from tests.support.shell import Shell
+from tests.support.waiting import BOUND_S
+
+from .page import LivePage
+
+pytestmark = pytest.mark.processes
+
+MARKUP = "<img src=x onerror=alert(1)>"
+
+
+@pytest.fixture
+def cache(shell: Shell) -> Iterator[Client]:
+    with Client(shell.document("up")["endpoints"], timeout=BOUND_S) as client:
+        client.delete_range(b"")
+        yield client
+        client.delete_range(b"")
+
+
+def test_failed_jobs_are_read_retried_and_discarded(page: LivePage, cache: Client) -> None:
+    queue = cache.namespace(b"\xff:").queue(MARKUP, max_attempts=2)
+    queue.put_many([MARKUP, "second", "third"])
+    for _ in range(6):
+        with suppress(OSError), queue.get():
+            raise OSError(MARKUP)
+
+    page.see("#verdict button", "3 failed jobs").click()
+
+    first = page.see("#failed-jobs li", "ID 1")
+    assert first.locator("p").all_inner_texts() == [MARKUP, f"OSError: {MARKUP}"]
+    assert "2 attempts" in first.inner_text()
+    page.button("Discard job 1").click()
+    page.button("Cancel").click()
+    page.button("Retry job 2").click()
+    page.see("#failed-jobs .result", f"Retried 1 job of {MARKUP} in \\xff:.")
+    page.button("Discard job 3").click()
+    page.button("Discard").click()
+    page.see("#verdict button", "1 failed job")
+    assert ([job.id for job in queue.failed()], queue.stats().waiting) == ([1], 1)
+
+
+def test_many_jobs_have_pages_and_are_discarded_together(page: LivePage, cache: Client) -> None:
+    queue = cache.queue("mail")
+    queue.put_many(["job"] * (CHANGED_AT_ONCE + 5))
+    cache.delete_range(b"queue/mail/" + JOBS)
+    queue.put("waits")
+    page.open_tab("Queues")
+
+    page.tab.locator("#failed-jobs").get_by_role("button", name="Next").click()
+    page.see("#failed-jobs li:first-child", f"ID {ROWS + 1}")
+    page.button("Discard all").click()
+    page.button("Discard").click()
+
+    page.see("#failed-jobs .result", f"Discarded {CHANGED_AT_ONCE + 5} jobs of mail.")
+    page.see("#failed-jobs", "There are no failed jobs.")
+    page.tab.locator("#failed-badge").wait_for(state="hidden")
+    assert (queue.stats().waiting, queue.stats().failed) == (1, 0)
+
+
+def test_a_page_without_the_token_only_reads_jobs(browser, page: LivePage, cache: Client) -> None:
+    cache.queue("mail").put("job")
+    cache.delete_range(b"queue/mail/" + JOBS)
+
+    with LivePage(browser, page.address.partition("#")[0]) as reader:
+        reader.open_tab("Queues")
+
+        reader.see("#failed-jobs li", "attempts unknown")
+        reader.see("#failed-jobs .refusal", "Read-only")
+        assert reader.tab.locator("#failed-jobs .action:enabled").count() == 0
+        reader.errors.clear()  # The browser reports that the gateway has refused the commands.
+
+
+def test_the_tab_says_if_some_errors_of_a_queue_are_left_out(page: LivePage, cache: Client) -> None:
+    for name, errors in (("complete", REASONS_SHOWN), ("partial", REASONS_SHOWN + 1)):
+        queue = cache.queue(name, max_attempts=1)
+        queue.put_many(["job"] * errors)
+        for number in range(errors):
+            with suppress(KeyError), queue.get():
+                raise KeyError(number)
+
+    page.open_tab("Queues")
+
+    page.see("#queues .reason", "partial (not all errors are counted)")
+    assert page.find("#queues .reason", "not all errors").count() == 1
