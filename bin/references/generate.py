@@ -133,8 +133,9 @@ def _option(action: argparse.Action) -> str:
     """Return the row of an argument; empty for one that its name explains."""
     value = action.metavar or ("|".join(action.choices) if action.choices else "")
     text = " ".join([", ".join(action.option_strings), str(value)]).strip()
-    help_text = (action.help or "").replace(HELP, "[nodes](#nodes)")
-    return _row(f"`{text}`", _marked(help_text)) if help_text else ""
+    if not action.help or action.help == HELP:
+        return ""
+    return _row(f"`{text}`", _marked(action.help.replace(HELP, "[nodes](#nodes)")))
 
 
 def _row(*cells: str) -> str:
