@@ -26,8 +26,8 @@ GATEWAY_CLIENT_BYTES: Final = 192 * KIB
 """A TLS connection of a gateway whose buffers have grown, without its commands and replies."""
 GATEWAY_DATA_BYTES: Final = (256 + 3 * 256 + 4 * 16) * MIB
 """Commands and replies, three copies of those that run in parts, and scripts and cursors."""
-GATEWAY_LUA_BYTES: Final = (40 * 36 + 8 * 64) * MIB
-"""The Lua processes of all roles, of which eight run a script that holds as much as it may."""
+GATEWAY_LUA_BYTES: Final = (40 * 40 + 8 * (64 + 32)) * MIB
+"""The Lua processes of all roles, of which eight hold as much as a script and its copy may."""
 
 
 def gateway_memory_bytes(connections: int) -> int:

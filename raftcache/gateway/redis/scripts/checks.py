@@ -6,6 +6,7 @@ from ....client.raw import Fields
 from ....errors import InternalError
 from ..channels import PREFIX as CHANNELS
 from ..commands.databases import MISSING_KEY, PREFIXES
+from ..commands.plans import keys_of
 from .listings import end_of
 from .messages import Changes
 
@@ -44,6 +45,11 @@ def check_changes(changes: Changes, *, may_write: bool) -> None:
     _require(all(map(_is_key, changes.only_listed)))
     if changes.revisions is not None:
         _require(all(write["op"] == "delete" for write in changes.writes))
+
+
+def check_written_keys(changes: Changes, allowed: set[bytes]) -> None:
+    """Raise an ``InternalError`` if a commit writes other keys than these."""
+    _require(allowed.issuperset(keys_of(changes.writes)))
 
 
 def _check_operation(operation: Fields, names: frozenset[str]) -> None:

@@ -7,7 +7,7 @@ from typing import Final
 
 from ....client.raw import Fields
 from ...access.roles import Role
-from ..backend import Backend, has_writes
+from ..backend import Backend
 from ..commands.command import Command
 from ..commands.databases import Database, Shared
 from ..commands.large import SMALL_OPERATIONS
@@ -90,7 +90,7 @@ class Scripts:
         if first.row.compute is None or others:
             await self._sources.drop_flushed()
         steps = [await self._step_of(first)]
-        rights = self._rights_for(first.role, writes=_may_write(steps[0]))
+        rights = self._rights_for(first.role, writes=steps[0].may_write)
         for command in others:
             if (step := await self._follower(command, first.role, rights)) is None:
                 break
@@ -120,7 +120,7 @@ class Scripts:
             if known is None or command.role is not role:
                 return None
             step = known
-        own = self._rights_for(role, writes=_may_write(step))
+        own = self._rights_for(role, writes=step.may_write)
         is_harmless = not own.may_write and not isinstance(step.task, Script)
         return step if own is rights or is_harmless else None
 
@@ -145,7 +145,7 @@ class Scripts:
             except ReplyError as error:
                 steps.append(step_of(constant(error), []))
         role = next(command.role for command in commands if isinstance(command, ScriptCommand))
-        rights = self._rights_for(role, writes=any(map(_may_write, steps)))
+        rights = self._rights_for(role, writes=any(step.may_write for step in steps))
         await rights.workers.prepare()
         replies = await self._transactions.execute(steps, conditions, rights)
         return NULL_ARRAY if replies is None else replies
@@ -262,14 +262,6 @@ def _keys_of(command: ScriptCommand) -> list[bytes]:
     with contextlib.suppress(ReplyError):
         return [*map(command.database.lookup, command.row.keys_in(command.arguments))]
     return []
-
-
-def _may_write(step: Step) -> bool:
-    if isinstance(step.task, Script):
-        return not step.task.is_read_only
-    if isinstance(step.task, Computed):
-        return step.task.writes
-    return has_writes(step.task.operations)
 
 
 def _is_read_only(source: bytes, default: bool) -> bool:  # noqa: FBT001

@@ -195,6 +195,21 @@ def test_the_gateway_commits_only_what_the_scripts_of_a_process_may(
     assert wire.ask("EXISTS", "a") == b":0\r\n"
 
 
+@pytest.mark.parametrize(("key", "is_allowed"), [("a", True), ("b", False)])
+def test_a_read_only_script_adds_no_key_to_the_writes_of_its_transaction(
+    wire, monkeypatch, key, is_allowed
+):
+    async def report(_answer):
+        replies = [[[{"ok": True}], [{"ok": True, "found": False, "value": None}], 1]]
+        return messages.Finished(replies, [True], messages.Changes([OWN]))
+
+    pretend(monkeypatch, report)
+    sent = [["MULTI"], ["SET", key, 1], ["GET", "a"], ["EVAL_RO", "return 1", 0], ["EXEC"]]
+
+    assert (b"more than its scripts may" not in wire.ask_all(sent)[-1]) is is_allowed
+    assert wire.ask("EXISTS", "a") == b":%d\r\n" % is_allowed
+
+
 @pytest.mark.parametrize(
     "read",
     [
