@@ -130,10 +130,9 @@ def test_a_client_that_reads_while_it_sends_has_no_limit(gateway, monkeypatch):
 def test_a_client_without_a_token_cannot_make_many_commands_wait(endpoints, tmp_path, monkeypatch):
     monkeypatch.setattr(connection, "UNREAD_BYTES_MAX", MIB)
     write_tokens(tmp_path, TOKENS)
-    with (
-        RedisGateway(endpoints, tokens_file=str(tmp_path / "tokens")) as gateway,
-        gateway.wire() as wire,
-    ):
+    settings = {"tokens_file": str(tmp_path / "tokens"), "body_timeout_ms": 600_000}
+    with RedisGateway(endpoints, **settings) as gateway, gateway.wire() as wire:
+        wire.socket.settimeout(3 * BOUND_S)  # It covers all of the sending.
         wire.send(command("HELLO", 3) * 100_000 + command("ECHO", bytes(4_000)) * 15_000)
 
         assert gateway._gateway._redis.metrics()["held_bytes"] < 3 * MIB
