@@ -3,17 +3,23 @@
 Only the leader knows the holds. They are not needed for safety, because the commit of a script has
 conditions. One is in force at a time, in the order of their arrival, and the writes that one has
 delayed enter the log before the next begins. So neither scripts nor other writers starve.
+
+Keys still expire or are evicted. If a hold has lasted from its reply until its commit, nothing else
+can have removed keys. The commit may then find fewer of them in the ranges that it counts.
 """
 
+import dataclasses
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, Final
+
+from msgspec.structs import replace
 
 from ...common.progress import with_progress
 from ...limits import HOLD_MS_MAX
 from ...operations import REDIS_PREFIXES
 from ...raft.types import Index
+from ...store.commands import CompareRange, Group, IdempotentCommand
 from ...store.records import Span, prefix_end
 from ..context import NodeContext
 from ..messages.pending import Pending, take_expired
@@ -24,7 +30,7 @@ HOLDS_MAX: Final = 1_000
 """How many holds may wait for their turn."""
 
 
-@dataclass(slots=True)
+@dataclasses.dataclass(slots=True)
 class _Hold:
     """The hold that is in force."""
 
@@ -71,6 +77,16 @@ class Holds:
         hold = self.current
         return hold is not None and pending.request.arguments.get("hold") == hold.number
 
+    def excuse_removals(self, commit: Pending) -> Pending:
+        """Return the holder's write for the next place in the log (see :func:`as_received`)."""
+        hold, request = self.current, commit.request
+        index = request.arguments.get("hold_index")
+        if hold is None or index is None or index != hold.last_index:
+            return commit
+        command = _allowing_fewer_keys(request.command, hold.prefixes)
+        request = replace(request, command=command, arguments={"received": commit})
+        return replace(commit, request=request)
+
     def delays(self, pending: Pending) -> bool:
         """Return whether a write must wait."""
         hold = self.current
@@ -88,7 +104,7 @@ class Holds:
         if hold.last_index is not None and node.raft.state.commit_index >= hold.last_index:
             hold.end_ms = min(hold.end_ms, node.now_ms + hold.request.request.arguments["hold_ms"])
             node.refresh_header()
-            node.replies.result(hold.request, {})
+            node.replies.result(hold.request, {"hold_index": hold.last_index})
             hold.request = None
 
     def expire(self, now_ms: int) -> None:
@@ -127,6 +143,27 @@ class Holds:
 
     def _refuse(self, pending: Pending) -> None:
         self._node.replies.refuse_overloaded(pending, "holds writes back for a script")
+
+
+def as_received(pending: Pending) -> Pending:
+    """Return a write with its own conditions, because other writes may pass it."""
+    received: Pending = pending.request.arguments.get("received", pending)
+    return received
+
+
+def _allowing_fewer_keys(command: Any, prefixes: tuple[bytes, ...]) -> Any:
+    """Return a commit whose counts within the prefixes are upper bounds. Its digest stays."""
+    if type(command) is IdempotentCommand:
+        return replace(command, op=_allowing_fewer_keys(command.op, prefixes))
+    if type(command) is Group:
+        compares = tuple([_allowing_fewer_keys(part, prefixes) for part in command.compares])
+        ops = tuple([_allowing_fewer_keys(part, prefixes) for part in command.ops])
+        return replace(command, compares=compares, ops=ops)
+    if type(command) is CompareRange and command.sign == "=":
+        for prefix in prefixes:
+            if prefix <= command.start <= command.end <= (prefix_end(prefix) or b""):
+                return dataclasses.replace(command, sign="<", to=command.to + 1)
+    return command
 
 
 def _concerns(command: Any, prefixes: tuple[bytes, ...]) -> bool:

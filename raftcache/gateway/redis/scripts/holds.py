@@ -5,6 +5,7 @@ import secrets
 from collections.abc import Collection
 from typing import Final
 
+from ....client.raw import Fields
 from ....errors import RequestError
 from ....limits import HOLD_MS_MAX, SESSION_NUMBER_MAX
 from ..backend import Backend
@@ -21,6 +22,8 @@ class Hold:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self.number: int | None = None
+        self.index = 0
+        """With this, the leader can tell that the hold has had no break since its reply."""
 
     async def acquire(self, keys: Collection[bytes], seconds: float) -> None:
         """Wait for a hold on the databases of keys, for a run that last took ``seconds``.
@@ -34,8 +37,8 @@ class Hold:
         ]
         hold_ms = min(HOLD_MS_MAX, round(1_000 * (MARGIN_SECONDS + SLOWDOWN * seconds)))
         number = secrets.randbelow(SESSION_NUMBER_MAX)
-        if await self._ask(hold=number, hold_ms=hold_ms, databases=databases):
-            self.number = number
+        if reply := await self._ask(hold=number, hold_ms=hold_ms, databases=databases):
+            self.number, self.index = number, reply["hold_index"]
 
     def release(self) -> None:
         """End the hold, unless a commit has done so."""
@@ -43,8 +46,7 @@ class Hold:
             self._backend.start(self._ask(hold=self.number, hold_ms=0))
             self.number = None
 
-    async def _ask(self, **fields: object) -> bool:
+    async def _ask(self, **fields: object) -> Fields | None:
         with contextlib.suppress(RequestError):
-            await self._backend.request("redis_hold", fields, writes=False)
-            return True
-        return False
+            return await self._backend.request("redis_hold", fields, writes=False)
+        return None

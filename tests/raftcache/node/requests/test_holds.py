@@ -115,3 +115,26 @@ def test_a_group_compares_the_keys_of_a_range(sign, count, revision, holds):
         reply = cluster.ask(leader, "group", compare=[compare], do=[{"op": op, "key": b"z"}])
         assert reply.get("succeeded") is holds
     assert not cluster.ask(leader, "txn", compare=[compare])["ok"]
+
+
+@pytest.mark.parametrize("prefix", [b"redis/0/", b"redis/1/"])
+@pytest.mark.parametrize("meanwhile", ["nothing", "no index", "end", "end and repetition"])
+def test_only_an_unbroken_hold_excuses_keys_that_have_expired(prefix, meanwhile):
+    cluster, leader, followers = ready()
+    session = open_session(cluster, leader)
+    cluster.ask(leader, "set", key=prefix + b"b", value=b"", ttl_ms=300)
+    index = answered(cluster, hold(cluster, leader, 1))["hold_index"]
+    cluster.run_until(lambda: not cluster.ask(leader, "get", key=prefix + b"b")["found"])
+    if meanwhile.startswith("end"):
+        answered(cluster, hold(cluster, leader, 1, 0))
+    if meanwhile.endswith("repetition"):
+        answered(cluster, hold(cluster, leader, 1))
+    compare = {"key": prefix, "end": prefix + b"z", "field": "count", "cmp": "=", "to": 1}
+    fields = {"hold": 1} if meanwhile == "no index" else {"hold": 1, "hold_index": index}
+    fields |= {"compare": [compare], "do": [{"op": "incr", "key": KEY}]}
+
+    replies = [cluster.ask(node, "group", session=session, seq=1, **fields) for node in followers]
+
+    is_excused = meanwhile == "nothing" and KEY.startswith(prefix)
+    assert [reply["succeeded"] for reply in replies] == [is_excused] * 2
+    assert cluster.ask(leader, "get", key=KEY)["value"] == (b"1" if is_excused else None)

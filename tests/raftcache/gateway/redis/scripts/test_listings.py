@@ -1,13 +1,17 @@
 """Scripts that list or count keys are atomic, and can delete many, also beside other writers."""
 
+import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from raftcache.errors import Unsupported
-from raftcache.gateway.redis.scripts import commits
-from raftcache.limits import GROUP_OPS_MAX
+from raftcache.gateway.redis.scripts import commits, holds
+from raftcache.gateway.redis.scripts.fetched import OutdatedError
+from raftcache.gateway.redis.scripts.messages import Details
+from raftcache.gateway.redis.scripts.scratch import Scratch
+from raftcache.limits import GROUP_OPS_MAX, HOLD_MS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
 
 COUNTS = ["#redis.call('keys', 'k*')", "#redis.call('scan', 0)[2]", "redis.call('dbsize')"]
@@ -201,3 +205,57 @@ def test_every_script_succeeds_beside_the_writers_of_another_gateway(gateway, wi
 
     assert {reply[:1] for reply in replies} == {b":"}
     assert wire.ask("EVAL", script, 0) == b":%d\r\n" % total
+
+
+@pytest.fixture
+def expiring(monkeypatch):
+    """Let the first key expire during each hold or run, before the commit."""
+    monkeypatch.setattr(holds, "MARGIN_SECONDS", HOLD_MS_MAX / 1_000)
+    attempt, commit = commits.Transactions._attempt, commits._commit
+    keys = []
+
+    async def set_deadline(self, *arguments):
+        keys.append(b"redis/0/k%d" % len(keys))
+        await self._backend.execute([{"op": "set", "key": keys[-1], "value": b"", "ttl_ms": 300}])
+        return await attempt(self, *arguments)
+
+    async def wait_for_expiry(backend, *arguments):
+        while (await backend.execute([{"op": "get", "key": keys[-1]}]))[0]["found"]:  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+        return await commit(backend, *arguments)
+
+    monkeypatch.setattr(commits.Transactions, "_attempt", set_deadline)
+    monkeypatch.setattr(commits, "_commit", wait_for_expiry)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("expiring")
+@pytest.mark.parametrize(
+    "script",
+    [
+        BY_SCAN,
+        BY_KEYS,
+        *(f"return redis.call('incrby', 'n', {count})" for count in COUNTS),
+        f"redis.call('get', 'n') return {COUNTS[2]}",
+    ],
+    ids=["delete by SCAN", "delete by KEYS", "KEYS", "SCAN", "DBSIZE", "no write"],
+)
+def test_a_script_succeeds_although_listed_keys_keep_expiring(wire, script):
+    wire.ask("MSET", "ka", 1, "kb", 1)
+
+    assert wire.ask("EVAL", script, 0) in (b":2\r\n", b":3\r\n")
+
+
+def test_a_script_runs_again_if_a_listed_key_is_gone_when_it_is_read():
+    def read(operations):
+        listed = {"key": b"redis/0/a", "create_rev": 1, "mod_rev": 1}
+        page = {"ok": True, "more": False, "items": [listed]}
+        missing = {"ok": True, "found": False, "mod_rev": 0}
+        return [page if operation["op"] == "range" else missing for operation in operations]
+
+    scratch = Scratch(read, 100, Details())
+    scratch.run([{"op": "range", "prefix": b"redis/0/", "limit": 10}])
+    scratch.run([{"op": "get", "key": b"redis/0/a"}])
+
+    with pytest.raises(OutdatedError):
+        scratch.changes()
