@@ -47,9 +47,9 @@ def check_changes(changes: Changes, *, may_write: bool) -> None:
         _require(all(write["op"] == "delete" for write in changes.writes))
 
 
-def check_written_keys(changes: Changes, allowed: set[bytes]) -> None:
-    """Raise an ``InternalError`` if a commit writes other keys than these."""
-    _require(allowed.issuperset(keys_of(changes.writes)))
+def check_written_keys(changes: Changes, allowed: set[bytes] | None) -> None:
+    """Raise an ``InternalError`` if a commit writes other keys than these. None allows all."""
+    _require(allowed is None or allowed.issuperset(keys_of(changes.writes)))
 
 
 def _check_operation(operation: Fields, names: frozenset[str]) -> None:

@@ -8,6 +8,7 @@ import pytest
 import redis
 
 from raftcache import Client, errors
+from raftcache.client.requests.wire_format import check_result_kept
 from raftcache.gateway.redis.commands import large, plans
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.limits import GROUP_OPS_MAX, TTL_MS_MAX
@@ -329,11 +330,11 @@ def test_many_appends_to_a_large_value_work_in_a_pipeline_and_are_refused_in_one
 
 
 def test_a_write_whose_saved_result_was_dropped_says_that_it_was_applied(wire, monkeypatch):
-    """After a failover, a batch has only the results for which its session had room."""
+    """After a failover, a batch has results only if its session had room for them."""
 
     async def drop_results(request):
-        reply = await request.send()
-        return {"results": [{"ok": True, "reply_dropped": True} for _ in reply["results"]]}
+        await request.send()
+        check_result_kept({"ok": True, "reply_dropped": True})
 
     intercept_requests(monkeypatch, drop_results)
     commands = [["SET", "a", 1], ["INCR", "a"], ["DEL", "a", "b"]]
@@ -341,6 +342,25 @@ def test_a_write_whose_saved_result_was_dropped_says_that_it_was_applied(wire, m
     for replies in (wire.ask_all(commands), [wire.ask(*command) for command in commands]):
         assert replies[0] == OK
         assert all(one.startswith(b"-UNCERTAIN the write was applied") for one in replies[1:])
+
+
+def test_a_script_whose_conflict_was_dropped_does_not_succeed(wire, monkeypatch):
+    """The result of a conflict has the present value, which may be too long to be saved."""
+
+    async def lose_a_conflict(request):
+        if request.op == "batch" and request.writes:
+            request.fields["ops"][0]["if_mod_rev"] += 1
+            assert (await request.send())["results"][0]["error"] == "conflict"
+            check_result_kept({"ok": True, "reply_dropped": True})
+        return await request.send()
+
+    wire.ask("SET", "counted", 1)
+    intercept_requests(monkeypatch, lose_a_conflict)
+
+    reply = wire.ask("EVAL", "return redis.call('incr', KEYS[1])", 1, "counted")
+
+    assert reply.startswith(b"-UNCERTAIN the cluster did not confirm")
+    assert wire.ask("GET", "counted") == b"$1\r\n1\r\n"
 
 
 @pytest.fixture
