@@ -46,11 +46,11 @@ _POLL_S: Final = 0.1
 _HOST: Final = "127.0.0.1"
 _Step: TypeAlias = Callable[[JobClient], None]
 _TAKING: Final = (JobClient.pop, JobClient.pop, JobClient.pop_and_leave, JobClient.move)
-_ADDING: Final = (JobClient.fill, JobClient.move)
-"""Only these may be refused by a full cache."""
-_OUTAGE_ERRORS: Final = ("UNCERTAIN", "UNAVAILABLE")
-"""A script can run out of time, and a gateway that has just started may not know yet that the
-database holds jobs."""
+_ERRORS: Final[Mapping[_Step, tuple[str, ...]]] = dict.fromkeys(
+    (JobClient.fill, JobClient.move), ("OOM", "UNCERTAIN", "UNAVAILABLE the script")
+)
+"""The error replies that are allowed, if they are more than ``UNCERTAIN``. On a busy host, a script
+may take too long although the cluster answers."""
 
 
 class JobVerdict(msgspec.Struct, frozen=True):
@@ -213,9 +213,8 @@ class JobLoad:
 
     def _unexpected_errors(self) -> Iterator[str]:
         for step, client, _ in self._clients:
-            allowed = (*_OUTAGE_ERRORS, "OOM") if step in _ADDING else _OUTAGE_ERRORS
             for error in [*client.connection.errors]:
-                if not error.startswith(allowed):
+                if not error.startswith(_ERRORS.get(step, ("UNCERTAIN",))):
                     yield f"`{step.__name__}` got the error {error}"
 
 
