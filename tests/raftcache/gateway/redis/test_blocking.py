@@ -174,6 +174,22 @@ def test_a_waiter_is_served_before_the_next_command(gateway, real_redis, text):
     compare(gateway, real_redis, scenario)
 
 
+def test_commands_on_a_key_with_a_waiter_for_another_type_answer_as_usual(gateway, real_redis):
+    text = (
+        "RPUSH a 1 2 3 4 5; LRANGE a 0 -1; LPOP a 2; LREM a 0 3; LINSERT a BEFORE 4 x; LPOS a 4"
+        "; LSET a 9 y; LTRIM a 0 1; LMOVE a c LEFT LEFT; LMPOP x a LEFT; LPOP a x; TYPE a; COPY a d"
+        "; ZADD b 1 x 2 y 3 z 4 w; ZRANGE b 0 -1 WITHSCORES; ZINCRBY b 1 x; ZREM b y; ZPOPMIN b"
+        "; ZREMRANGEBYRANK b 0 0; ZSCAN b 0; ZRANDMEMBER b; LLEN b; EXISTS a b; UNLINK a b"
+    )
+
+    def scenario(wire, first, second):
+        block(first, "BZPOPMIN a 0", wire)
+        block(second, "BLPOP b 0", wire)
+        return run(wire, text)
+
+    compare(gateway, real_redis, scenario, 3)
+
+
 def test_linked_moves_are_served_before_the_next_command(gateway, real_redis):
     def scenario(wire, watcher, first, second):
         block(second, "BLMOVE b c LEFT LEFT 0", wire)
