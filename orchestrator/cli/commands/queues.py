@@ -106,7 +106,7 @@ def _list_failed(call: CommandCall, admin: QueueAdmin) -> int:
     limit = options.limit or (sys.maxsize if console.as_json else _ROWS)
     ids = admin.failed_ids(limit)
     jobs = admin.describe(ids)
-    rows = [*map(as_json if console.as_json else _row, jobs)]
+    rows = [as_json(job) if console.as_json else _row(job) for job in jobs]
     total = max(len(rows), admin.count_failed()) if len(ids) == limit else len(rows)
     console.document(failed=total, jobs=rows)
     if not rows:

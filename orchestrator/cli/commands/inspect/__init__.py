@@ -79,7 +79,7 @@ def run_inspect(call: CommandCall) -> None:
     show(call, call.options.topic, _steps(call), call.options.limit)
 
 
-def show(call: CommandCall, topic: str, steps: Collection[Any], limit: int) -> None:
+def show(call: CommandCall, topic: str, steps: Any, limit: int) -> None:
     """Perform the steps of a topic, and print its report."""
     with _performer(call, topic) as perform:
         try:
