@@ -37,11 +37,17 @@ steps:
 SIZE = {"width": 1280, "height": 945}
 FILM_SIZE = {"width": 480, "height": 900}
 FILM_SCALE = 1.5
-FILM_PARTS = ("#ring", "#caption", "#proof .tiles")
+FILM_PARTS = ("#ring", "#caption", "#proof .tile:nth-child(-n + 2)")
+"""The nodes, what happens to them, and the counts of acknowledged and lost writes."""
 FILM_MARGIN = 12
 FRAME_SECONDS = 0.1
 ANIMATION_BYTES_MAX = 1_000_000
 PATIENCE_MS = 300_000
+EDGES = """(selector) => {
+    const boxes = [...document.querySelectorAll(selector)]
+        .map((part) => part.getBoundingClientRect());
+    return [boxes[0].left, boxes[0].top, boxes.at(-1).right, boxes.at(-1).bottom];
+}"""
 STOP_AT_VOTE = """async () => {
     // Step the clock of the page by hand, because a busy browser skips the moment.
     let now = performance.now();
@@ -76,7 +82,7 @@ class Film:
     def __init__(self, page: Page) -> None:
         self._page = page
         self._shots: list[tuple[float, bytes]] = []
-        self._boxes = [page.locator(part).bounding_box() for part in FILM_PARTS]
+        self._boxes = [page.evaluate(EDGES, part) for part in FILM_PARTS]
 
     def record(self, seconds: float, after: str = "body") -> None:
         """Take screenshots until this many seconds after an element has appeared."""
@@ -94,8 +100,7 @@ class Film:
     def _cut(self, shot: bytes) -> Image.Image:
         """Return the parts of a screenshot, one below the other."""
         whole = Image.open(io.BytesIO(shot)).convert("RGB")
-        edges = [(b["x"], b["y"], b["x"] + b["width"], b["y"] + b["height"]) for b in self._boxes]
-        parts = [whole.crop([round(FILM_SCALE * edge) for edge in box]) for box in edges]
+        parts = [whole.crop([round(FILM_SCALE * edge) for edge in box]) for box in self._boxes]
         width = max(part.width for part in parts) + 2 * FILM_MARGIN
         height = sum(part.height + FILM_MARGIN for part in parts)
         frame = Image.new("RGB", (width, height), "white")

@@ -11,6 +11,14 @@ FEWER_FRAMES = """{
     window.setTimeout = (call, ms, ...rest) => later(call, ms === 20 ? 500 : ms, ...rest);
 }"""
 """Raises IDLE_FRAME_MS of page.js. Without a GPU, animating heartbeats takes a whole processor."""
+SEEK = """async (share) => {
+    const slider = document.querySelector("#slider");
+    slider.value = share * slider.max;
+    slider.dispatchEvent(new Event("input"));
+    do await new Promise(requestAnimationFrame);
+    while (document.querySelector("#ring").ariaBusy === "true");
+}"""
+"""Moves the handle of the time bar to a share of its length."""
 
 
 class LivePage:

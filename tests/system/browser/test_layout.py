@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.shell import Shell
 
-from .page import LivePage
+from .page import SEEK, LivePage
 from .recordings import SCENE_MS, SCENES, names_of, write_recording
 
 pytestmark = pytest.mark.processes
@@ -20,13 +20,6 @@ BOXES = """(selector) => [...document.querySelectorAll(selector)].map((part) => 
     const { left, top, right, bottom } = part.getBoundingClientRect();
     return [left, top, right, bottom];
 })"""
-SEEK = """async (share) => {
-    const slider = document.querySelector("#slider");
-    slider.value = share * slider.max;
-    slider.dispatchEvent(new Event("input"));
-    do await new Promise(requestAnimationFrame);
-    while (document.querySelector("#ring").ariaBusy === "true");
-}"""
 COLLISIONS = """() => {
     const box = (part) => part.getBoundingClientRect();
     const ring = box(document.querySelector("#ring"));
