@@ -12,7 +12,7 @@ import { LogPicture } from "./log_picture.js";
 import { mount } from "./mounts.js";
 import { NodeTable } from "./node_table.js";
 import { PageContext } from "./page_context.js";
-import { CACHE_CHARTS, CLUSTER_CHARTS, Plots, TRAFFIC_CHARTS } from "./plots.js";
+import { BACKLOG_CHARTS, CACHE_CHARTS, CLUSTER_CHARTS, Plots, TRAFFIC_CHARTS } from "./plots.js";
 import { Selection } from "./selection.js";
 import { TimeControls } from "./time_controls.js";
 
@@ -31,6 +31,7 @@ const feed = new Feed(byId("feed"), page);
 const plots = {
   cluster: [new Plots(byId("traffic"), TRAFFIC_CHARTS), new Plots(byId("plots"), CLUSTER_CHARTS, selection)],
   cache: [new Plots(byId("cache-plots"), CACHE_CHARTS)],
+  queues: [new Plots(byId("queue-plots"), BACKLOG_CHARTS)],
 };
 const lines = new LogLines(byId("logs"), page);
 const table = new NodeTable(byId("nodes"), (id) => {
