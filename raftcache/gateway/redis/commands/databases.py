@@ -1,9 +1,10 @@
 """The numbered databases of Redis. Each is a prefix in the keyspace of the cluster."""
 
+import asyncio
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 
 from ....limits import KEY_BYTES_MAX
 from ....operations import REDIS_PREFIXES
@@ -36,6 +37,8 @@ class Shared:
     """Returns how many subscriptions at this gateway would get a message on a channel."""
     sampled: dict[int, bytes] = field(default_factory=dict)
     """By database, the last key that ``RANDOMKEY`` has considered."""
+    script_outcomes: set[asyncio.Future[Any]] = field(default_factory=set)
+    """Those of the scripts that wait or run."""
     _offset_ms: int = 0
 
     def to_unix_ms(self, deadline_ms: int, ttl_ms: int) -> int:

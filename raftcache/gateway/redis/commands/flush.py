@@ -1,5 +1,8 @@
 """Executes ``FLUSHDB`` and ``FLUSHALL`` outside transactions, with any number of keys."""
 
+import asyncio
+from typing import Final
+
 from ....client import raw
 from ....client.raw import Fields
 from ....errors import RequestError, Unsupported
@@ -9,9 +12,15 @@ from .databases import Database
 from .large import partly_done
 from .plans import Arguments, Plan
 
+SCRIPT_SECONDS_MAX: Final = 1.0
+"""How long a flush waits for earlier scripts. They take several round trips, so it would overtake
+them, and a test that kills its workers and then flushes would find their keys."""
 
-async def run(backend: Backend, plan: Plan, _database: Database, _: Arguments) -> Reply:
+
+async def run(backend: Backend, plan: Plan, database: Database, _: Arguments) -> Reply:
     """Flush the databases of a plan, in one request unless the nodes refuse that."""
+    if outcomes := database.shared.script_outcomes:
+        await asyncio.wait([*outcomes], timeout=SCRIPT_SECONDS_MAX)
     try:
         left = await _send(backend, plan.operations, flush=True)
     except Unsupported:
