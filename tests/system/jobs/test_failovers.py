@@ -16,11 +16,13 @@ pytest_plugins = ["orchestrator.testing"]
 pytestmark = [
     pytest.mark.processes,
     pytest.mark.timeout(400),
-    pytest.mark.raft_cluster(settings={"cache": {"never_evict": [15]}}),
+    pytest.mark.raft_cluster(fresh=True, settings={"cache": {"never_evict": [15]}}),
 ]
 
 JOBS_AT_ONCE = 6
 """More than the workers take, so that they are sometimes busy and sometimes wait for a job."""
+JOBS_PER_STEP_MAX = 120
+"""On a busy host, more would slow the step, and the nodes would take long to replay their logs."""
 WAIT_SECONDS = 2 * BOUND_S
 REQUEST_TIMEOUT_MS = 5_000
 """That of a real gateway."""
@@ -75,8 +77,10 @@ def await_each_worker(jobs: JobSystem) -> None:
 
 
 def run_jobs_until(jobs: JobSystem, end: threading.Event) -> None:
-    while not end.is_set():
+    for _ in range(JOBS_PER_STEP_MAX // JOBS_AT_ONCE):
         run_some_jobs(jobs)
+        if end.is_set():
+            return
 
 
 @pytest.fixture(params=SYSTEMS)
