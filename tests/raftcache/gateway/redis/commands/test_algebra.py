@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 
+from raftcache.gateway.redis.scripts import commits
 from raftcache.store.collections.actions import ELEMENTS_MAX
 from tests.support.redis_gateway import intercept_requests
 from tests.support.waiting import BOUND_S
@@ -94,3 +95,25 @@ def test_a_result_that_exceeds_a_request_changes_nothing(r):
     with pytest.raises(redis.ResponseError, match="too_large"):
         r.sunionstore("result", "large")
     assert r.get("result") == b"before"
+
+
+@pytest.mark.parametrize(
+    ("command", "is_prolonged"),
+    [
+        (["SINTERCARD", 1, "thirds"], True),
+        (["EVAL", "return redis.call('sintercard', 1, 'thirds')", 0], False),
+    ],
+)
+def test_a_command_has_time_for_as_long_as_its_pages_arrive(r, monkeypatch, command, is_prolonged):
+    r.sadd("thirds", *SETS["thirds"])
+    set_deadline, timers = commits._Transaction.set_deadline, []
+
+    def record(transaction, deadline):
+        set_deadline(transaction, deadline)
+        timers.append(transaction.timer)
+
+    monkeypatch.setattr(commits._Transaction, "set_deadline", record)
+
+    assert r.execute_command(*command) == len(SETS["thirds"])
+    assert (len(timers) > 1) == is_prolonged
+    assert all(timer.cancelled() for timer in timers)
