@@ -22,9 +22,9 @@ sys.path.insert(0, str(Path(__file__).resolve().parent))
 
 import redis
 from peers.redis import Redis
-from tests.system.jobs.systems import SENDER, JobSystem
 
 from orchestrator.hosting.temporary import TemporaryCluster
+from tests.system.jobs.systems import SENDER, JobSystem
 
 WORKERS: Final = {"celery": 4, "rq": 4, "bullmq": 1}
 BULLMQ_CONCURRENCY: Final = 50

@@ -36,13 +36,17 @@ def check(file: Path, counters: Mapping[str, int]) -> str | None:
     except RaftCacheError as error:
         return f"a backup can't be restored: {error}"
     for key, acknowledged in counters.items():
-        record = store.find(key.encode())
-        if (found := 0 if record is None else int(record.value)) < acknowledged:
+        if (found := int(_string_in(store, key.encode()) or 0)) < acknowledged:
             return f"a backup lacks acknowledged writes: {key} is {found}, not {acknowledged}"
     for name in chain.from_iterable(store.keyspace.key_lists(timed=True)):
-        if (record := store.find(name)) is None or version_of(record.value) is None:
+        if (value := _string_in(store, name)) is None or version_of(value) is None:
             return f"a backup has a damaged value of {name.decode()}"
     return None
+
+
+def _string_in(store: StateMachine, key: bytes) -> bytes | None:
+    record = store.find(key)
+    return record.value if record is not None and isinstance(record.value, bytes) else None
 
 
 def _restore(file: Path) -> StateMachine:
