@@ -3,7 +3,7 @@
 import pytest
 
 from raftcache.store import list_searches
-from raftcache.store.collections.actions import Count, Find, RemoveEqual
+from raftcache.store.collections.actions import Count, Find, Ranks, RemoveEqual, Slice
 from raftcache.store.saved_elements import BATCH_BYTES_MAX, RESULT_BYTES_MAX
 
 from .elements import Store, pop, push, read, write
@@ -142,6 +142,16 @@ def test_a_transaction_that_searches_too_much_is_refused_whole(monkeypatch, toge
     monkeypatch.setattr(list_searches, "SEARCHED_BYTES_MAX", 1)
     assert store(together([INCR, search]))["ok"]
     assert store(INCR)["value"] == 3
+
+
+def test_a_group_deletes_no_list_that_it_could_not_return():
+    store, _ = filled(3, RESULT_BYTES_MAX // 2 - 100)
+    delete = {"op": "delete", "key": b"k"}
+
+    assert store(op="group", do=[read(b"k", Slice(Ranks())), delete])["error"] == "too_large"
+    assert store(op="group", do=[*[read(b"k", Slice(Ranks(0, 0)))] * 4, delete])["error"]
+    assert length(store) == 3
+    assert errors(store(op="group", do=[read(b"k", Slice(Ranks(0, 1))), delete])) == [None, None]
 
 
 def test_a_pop_whose_result_is_too_large_removes_nothing():

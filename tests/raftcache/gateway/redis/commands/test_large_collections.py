@@ -187,11 +187,11 @@ def test_in_a_transaction_a_command_beyond_a_limit_fails_without_a_change(r):
 
     with r.pipeline() as transaction:
         transaction.rpush("new", *NAMES).lpop("many", MANY).lpop("large", len(LARGE))
-        transaction.lrange("large", 0, -1).llen("many").llen("large").exists("new")
+        transaction.llen("many").llen("large").exists("new")
         replies = transaction.execute(raise_on_error=False)
 
-    assert [type(reply) for reply in replies[:4]] == [redis.ResponseError] * 4
-    assert replies[4:] == [MANY, len(LARGE), 0]
+    assert [type(reply) for reply in replies[:3]] == [redis.ResponseError] * 3
+    assert replies[3:] == [MANY, len(LARGE), 0]
 
 
 def test_a_split_transaction_reads_many_and_large_collections(r, endpoints):
@@ -273,3 +273,14 @@ def test_too_many_searches_fail_in_a_transaction_and_work_in_a_pipeline(monkeypa
         assert b"send fewer searches" in refusal
         assert wire.ask("LLEN", "k") == b":6\r\n"
         assert wire.ask_all(searches) == [reply + b"\r\n"] * 5
+
+
+def test_a_list_too_large_to_return_survives_a_transaction_and_drains_in_a_pipeline(r):
+    for value in LARGE.values():
+        r.rpush("k", value)
+
+    with pytest.raises(redis.ResponseError, match="nothing was changed"):
+        r.pipeline().lrange("k", 0, -1).delete("k").execute()
+    drained = r.pipeline(transaction=False).set("a", 1).lrange("k", 0, -1).delete("k").execute()
+
+    assert drained == [True, [*LARGE.values()], 1]
