@@ -186,12 +186,21 @@ def test_in_a_transaction_a_command_beyond_a_limit_fails_without_a_change(r):
     r.rpush("large", *LARGE.values())
 
     with r.pipeline() as transaction:
-        transaction.rpush("new", *NAMES).lpop("many", MANY).lpop("large", len(LARGE))
-        transaction.llen("many").llen("large").exists("new")
+        transaction.lpop("many", MANY).lpop("large", len(LARGE))
+        transaction.llen("many").llen("large")
         replies = transaction.execute(raise_on_error=False)
 
-    assert [type(reply) for reply in replies[:3]] == [redis.ResponseError] * 3
-    assert replies[3:] == [MANY, len(LARGE), 0]
+    assert [type(reply) for reply in replies[:2]] == [redis.ResponseError] * 2
+    assert replies[2:] == [MANY, len(LARGE)]
+
+
+def test_a_transaction_deletes_no_collection_that_it_cannot_fill_again(r):
+    r.pipeline().delete("k").sadd("k", *NAMES[:ELEMENTS_MAX]).execute()
+
+    with pytest.raises(redis.ResponseError, match="Divide it"):
+        r.pipeline().delete("k").sadd("k", *NAMES[: ELEMENTS_MAX + 1]).execute()
+
+    assert r.scard("k") == ELEMENTS_MAX
 
 
 def test_a_split_transaction_reads_many_and_large_collections(r, endpoints):
