@@ -100,8 +100,10 @@ def _count(operations: Sequence[Operation]) -> Writes:
         change for change in changing if change.call_ns <= (last.return_ns or change.call_ns)
     ]
     unknown = sum(change.outcome == "unknown" for change in possible)
+    # Scripts that are committed together may increment a key with one change.
+    least_changes = sum(write.op != "incr" for write in before)
     return Writes(
-        lost=max(lost, len(before) - changes),
+        lost=max(lost, least_changes - changes),
         twice=max(0, changes - len(possible)),
         unread=unread,
         unknown_applied=min(unknown, max(0, changes - (len(possible) - unknown))),

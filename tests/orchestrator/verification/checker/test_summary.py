@@ -103,6 +103,13 @@ LOST = {
         2,
         [*(op("a", f"incr {i}", i, i) for i in range(1, 6)), op("b", "get 3", 8, 9)],
     ),
+    "increments share a change": (
+        0,
+        [
+            *(op("a", f"incr {i}", i, i) for i in range(1, 4)),
+            op("b", "get 3", 8, 9, key_version=2),
+        ],
+    ),
     "an old read proves nothing": (
         0,
         [op("b", "get -", 0, 9), op("a", "set v", 0, 1, rev=1)],
