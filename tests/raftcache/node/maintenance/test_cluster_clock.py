@@ -207,6 +207,20 @@ def test_new_leader_continues_cluster_time_from_its_log() -> None:
         cluster.elect()
 
 
+def test_a_restarted_leader_begins_with_the_last_stamp_of_its_log() -> None:
+    cluster, leader, others = ready()
+    cluster.run_ms(5_000)
+    put(cluster, leader, b"a", 60_000)
+    stamped_ms = cluster.process(leader).server.store.time_ms
+
+    for name in (leader, *others):
+        cluster.kill(name)
+    cluster.run_ms(1)
+    cluster.up()
+
+    assert time_of(cluster, cluster.elect()) >= stamped_ms
+
+
 @pytest.mark.parametrize("seed", thinned(range(1, 3)))
 def test_replicas_agree_on_expired_keys_despite_clock_drift(seed: int) -> None:
     profile = msgspec.structs.replace(CALM, clock_rates=(500, 1_000, 2_000))
