@@ -336,6 +336,13 @@ def test_a_change_shares_all_other_pages_and_a_growing_end_fills_its_pages(left)
     assert sum(page is not other for page, other in zip(old, new, strict=True)) == 1
 
 
+def test_a_rank_is_found_after_an_earlier_page_has_shrunk():
+    value = built("set", a.Put([b"%04d" % number for number in range(1, 300)]))
+    value, _ = execute("set", value, a.Remove([b"0001"]))
+
+    assert execute("set", value, a.LookUp([b"0299"], "ranks"))[1].numbers == [297]
+
+
 def test_descending_members_do_not_get_a_page_each():
     value = built(
         "set", *[a.Put([b"%06d" % number]) for number in [*range(128), *range(999, 128, -1)]]
