@@ -39,6 +39,9 @@ for number, handler in (
 # `bin/cluster run -- bin/test` names its cluster for all commands; tests have their own.
 os.environ.pop("RAFTCACHE_FILE", None)
 os.environ.pop("RAFTCACHE_ENDPOINTS", None)
+# Importing readline exports a width, to which commands would wrap their output.
+os.environ.pop("COLUMNS", None)
+os.unsetenv("COLUMNS")
 
 
 @pytest.hookimpl(wrapper=True)

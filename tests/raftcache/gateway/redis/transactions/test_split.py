@@ -226,7 +226,7 @@ def test_the_client_receives_something_while_the_parts_run(
     batch, intercept, monkeypatch, count, sends
 ):
     """Its timeout begins anew with each reply, or with each byte."""
-    sent, flush = [], connection.Connection._flush
+    sent, flush = [], connection.Connection.flush
 
     def note(self):
         sent.append(b"".join(self._output))
@@ -236,7 +236,7 @@ def test_the_client_receives_something_while_the_parts_run(
         await async_wait_until(lambda: b"".join(sent).count(b"+QUEUED\r\n") == count)
 
     intercept(hold)
-    monkeypatch.setattr(connection.Connection, "_flush", note)
+    monkeypatch.setattr(connection.Connection, "flush", note)
     monkeypatch.setattr(connection, "REPLY_PAUSE_SECONDS", 0.001)
     monkeypatch.setattr(connection, "BYTE_PAUSE_SECONDS", 0.001)
     monkeypatch.setattr(large, "GROUP_OPS_MAX", 100)
