@@ -133,8 +133,8 @@ def test_every_field_that_names_keys_counts():
         **{name: {name: [{"key": b"k"}]} for name in ("ops", "compare", "then", "else")},
     }
     for row in OPERATIONS.values():
-        # Only the gateway sends groups, and a watch reports the write as an event.
-        if row.scope == "keys" and row.name not in {"group", "watch"}:
+        # Only the gateway sends groups and get_many. A watch reports the write as an event.
+        if row.scope == "keys" and row.name not in {"group", "get_many", "watch"}:
             names = requests.keys() & row.request.__struct_encode_fields__
             assert names - {"fence"}, row.name
             assert all(keys_used(requests[name], {b"k"}) == [b"k"] for name in names)
