@@ -102,8 +102,11 @@ export class ClusterPicture {
       set(line, { class: `link ${state}`, x1: from.x, y1: from.y, x2: to.x, y2: to.y });
       const text = cuts.length === 1 ? `cut: ${cuts[0].from} → ${cuts[0].to}` : (cuts[0] ?? faults[0])?.text;
       if (!text || (said.has(text) && view.nodes.length > 3)) return;
-      const put = (share) => labels.put(`link ${a.id} ${b.id}`, text, `strong ${cuts.length ? "bad" : "warn"}`, from.x + (to.x - from.x) * share, from.y + (to.y - from.y) * share);
-      if ([0.5, 0.35, 0.65].some(put)) said.add(text);
+      const label = [`link ${a.id} ${b.id}`, text, `strong ${cuts.length ? "bad" : "warn"}`];
+      const at = (share) => ({ x: from.x + (to.x - from.x) * share, y: from.y + (to.y - from.y) * share });
+      const putOnLink = (share) => labels.put(...label, at(share).x, at(share).y);
+      const putBeside = (distance) => labels.putNear(...label, at(0.5), distance, [DOWN, RIGHT, LEFT, UP]);
+      if ([0.5, 0.35, 0.65].some(putOnLink) || [10, 20, 30, 40].some(putBeside)) said.add(text);
     });
   }
 

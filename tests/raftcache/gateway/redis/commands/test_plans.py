@@ -93,6 +93,9 @@ def test_an_error_says_whether_a_write_may_have_happened(error, writes, start, o
 
 ARGUMENTS = {
     b"BITFIELD_RO": b"k GET u8 0",
+    b"BLMOVE": b"k j LEFT LEFT 0",
+    b"BLMPOP": b"0 1 k LEFT",
+    b"BZMPOP": b"0 1 k MIN",
     b"GETEX": b"k PERSIST",
     b"LINSERT": b"k AFTER a b",
     b"LMOVE": b"k j LEFT LEFT",
