@@ -166,12 +166,14 @@ def _on_all_keys(size: int) -> Iterator[Case]:
         _store(send, "1", size, bind=True, **session)
         return {"op": "session_close", **session}
 
+    keys = [*map(str, range(min(size, BATCH_OPS_MAX)))]
     everything = {"op": "delete_range", "prefix": ""}
     page = {"op": "range", "prefix": "", "limit": RANGE_LIMIT_MAX, "reverse": True}
     watch = {"op": "watch", "prefix": "", "prev": True, "wait_ms": 0}
     yield Case("delete_range", "all keys", partial(stored, everything))
     yield Case("txn", "deleting all keys", partial(stored, {"op": "txn", "then": [everything]}))
     yield Case("range", "the longest page, reversed", partial(stored, page))
+    yield Case("get_many", "the most keys", partial(stored, {"op": "get_many", "keys": keys}))
     yield Case("range", "before a large revision, batch", past_ranges)
     yield Case("watch", "a large revision", lambda send: {**watch, "from_rev": deleted(send) + 1})
     yield Case("session_close", "all its keys", bound)
