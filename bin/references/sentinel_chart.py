@@ -1,4 +1,4 @@
-"""Draws the chart of the README from the comparison with Redis Sentinel in performance.md.
+"""Draws the chart of the README from the runs of Celery in performance.md.
 
 .venv/bin/python -m bin.references.sentinel_chart
 """
@@ -8,12 +8,13 @@ from pathlib import Path
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 CHART = DOCS / "pictures/sentinel.svg"
-SYSTEMS = ("Raft Cache", "Redis with Sentinel", "… and min-replicas-to-write 1")
-"""The rows of the table, in its order."""
-BAR_WIDTH_MAX = 190
+FAULTS = ("is killed", "is cut off from the servers", "… and from the worker")
+SYSTEMS = ("Raft Cache", "Sentinel")
+"""The table has a row for each fault and system, in this order."""
+BAR_WIDTH_MAX = 150
 FRAME = """\
-<svg xmlns="http://www.w3.org/2000/svg" width="800" height="184" viewBox="0 0 800 184" role="img">
-<title>Lost writes and the pause in a failover, compared with Redis Sentinel</title>
+<svg xmlns="http://www.w3.org/2000/svg" width="800" height="252" viewBox="0 0 800 252" role="img">
+<title>Celery's lost tasks and pause in a failover, compared with Redis Sentinel</title>
 <style>
 svg {{ --back: #fff; --text: #1f2328; --ours: #0969da; --other: #8c959f }}
 @media (prefers-color-scheme: dark) {{
@@ -25,35 +26,42 @@ text {{ font: 14px system-ui, sans-serif; fill: #1f2328; fill: var(--text) }}
 .ours {{ fill: #0969da; fill: var(--ours) }}
 .other {{ fill: #8c959f; fill: var(--other) }}
 </style>
-<rect class="back" width="800" height="184" rx="6"/>
+<rect class="back" width="800" height="252" rx="6"/>
 {shapes}
-<text x="12" y="170">The leader or primary of three servers is cut off for 4 s.</text>
+<text class="bold" x="12" y="28">The leader or primary</text>
 </svg>
 """
 
 
-def figures() -> list[tuple[int, int]]:
-    """Return the lost writes of each system, and the milliseconds without a write that was kept."""
+def figures() -> list[tuple[float, float]]:
+    """Return the lost tasks of each row in per cent, and its pause in seconds."""
     page = (DOCS / "concepts/performance.md").read_text(encoding="utf-8")
-    section = page.partition("# Compared with Redis Sentinel\n")[2].partition("\n#")[0]
-    rows = re.findall(r"\| ([\d,]+) \| [\d,]+ ms \| ([\d,]+) ms \|", section)
-    return [(int(lost.replace(",", "")), int(pause.replace(",", ""))) for lost, pause in rows]
+    section = page.partition("# Celery in a failover\n")[2].partition("\n#")[0].replace(",", "")
+    rows = re.findall(r"\| (\d+) \| (\d+) \| ([\d.]+) s \|", section)
+    return [(100 * int(lost) / int(accepted), float(pause)) for accepted, lost, pause in rows]
 
 
 def top(row: int) -> int:
-    """Return the upper edge of a row."""
-    return 44 + 34 * row
+    """Return the upper edge of a row. The rows of one fault are close together."""
+    return 44 + 26 * row + 18 * (row // len(SYSTEMS))
 
 
-def bars(left: int, title: str, values: list[int], unit: str) -> list[str]:
+def label(left: int, row: int, text: str, *, is_bold: bool = False) -> str:
+    """Return a text in a row."""
+    weight = ' class="bold"' if is_bold else ""
+    return f'<text{weight} x="{left}" y="{top(row) + 16}">{text}</text>'
+
+
+def bars(left: int, title: str, values: list[float], unit: str) -> list[str]:
     """Return the shapes of one measure. All its bars begin at zero."""
     shapes = [f'<text class="bold" x="{left}" y="28">{title}</text>']
     for row, value in enumerate(values):
         width = round(BAR_WIDTH_MAX * value / max(values))
-        color, weight = ("other", "") if row else ("ours", ' class="bold"')
+        is_ours = row % len(SYSTEMS) == 0
+        color = "ours" if is_ours else "other"
         shapes += [
-            f'<rect class="{color}" x="{left}" y="{top(row)}" width="{width}" height="24"/>',
-            f'<text{weight} x="{left + width + 6}" y="{top(row) + 17}">{value:,}{unit}</text>',
+            f'<rect class="{color}" x="{left}" y="{top(row)}" width="{width}" height="22"/>',
+            label(left + width + 6, row, f"{value:.1f} {unit}" if value else "0", is_bold=is_ours),
         ]
     return shapes
 
@@ -62,9 +70,10 @@ def draw() -> str:
     """Return the chart as SVG."""
     lost, pauses = zip(*figures(), strict=True)
     shapes = [
-        *(f'<text x="12" y="{top(row) + 17}">{name}</text>' for row, name in enumerate(SYSTEMS)),
-        *bars(240, "Acknowledged writes lost", [*lost], ""),
-        *bars(510, "Pause until writes are kept again", [*pauses], " ms"),
+        *(label(12, number * len(SYSTEMS), fault) for number, fault in enumerate(FAULTS)),
+        *(label(230, row, system) for row, system in enumerate(SYSTEMS * len(FAULTS))),
+        *bars(330, "Accepted Celery tasks lost", [*lost], "%"),
+        *bars(570, "Longest pause of the worker", [*pauses], "s"),
     ]
     return FRAME.format(shapes="\n".join(shapes))
 

@@ -61,5 +61,5 @@ def test_api_reference_has_every_public_name_and_method() -> None:
 
 def test_the_chart_has_the_figures_of_the_comparison_with_sentinel() -> None:
     """If not, run: .venv/bin/python -m bin.references.sentinel_chart."""
-    assert len(sentinel_chart.figures()) == len(sentinel_chart.SYSTEMS)
+    assert len(sentinel_chart.figures()) == len(sentinel_chart.SYSTEMS) * len(sentinel_chart.FAULTS)
     assert sentinel_chart.CHART.read_text(encoding="utf-8") == sentinel_chart.draw()
