@@ -33,12 +33,15 @@ text {{ font: 14px system-ui, sans-serif; fill: #1f2328; fill: var(--text) }}
 """
 
 
-def figures() -> list[tuple[float, float]]:
-    """Return the lost tasks of each row in per cent, and its pause in seconds."""
+def figures() -> list[tuple[float, float, int]]:
+    """Return each row's lost tasks in per cent, its pause in seconds, and its workers' exits."""
     page = (DOCS / "concepts/performance.md").read_text(encoding="utf-8")
     section = page.partition("# Celery in a failover\n")[2].partition("\n#")[0].replace(",", "")
-    rows = re.findall(r"\| (\d+) \| (\d+) \| ([\d.]+) s \|", section)
-    return [(100 * int(lost) / int(accepted), float(pause)) for accepted, lost, pause in rows]
+    rows = re.findall(r"\| (\d+) \| (\d+) \| ([\d.]+) s \| (\d+) \|", section)
+    return [
+        (100 * int(lost) / int(accepted), float(pause), int(exits))
+        for accepted, lost, pause, exits in rows
+    ]
 
 
 def top(row: int) -> int:
@@ -68,12 +71,13 @@ def bars(left: int, title: str, values: list[float], unit: str) -> list[str]:
 
 def draw() -> str:
     """Return the chart as SVG."""
-    lost, pauses = zip(*figures(), strict=True)
+    lost, pauses, exits = zip(*figures(), strict=True)
     shapes = [
         *(label(12, number * len(SYSTEMS), fault) for number, fault in enumerate(FAULTS)),
         *(label(230, row, system) for row, system in enumerate(SYSTEMS * len(FAULTS))),
         *bars(330, "Accepted Celery tasks lost", [*lost], "%"),
         *bars(570, "Longest pause of the worker", [*pauses], "s"),
+        *(label(576, row, "the worker exited") for row, count in enumerate(exits) if count),
     ]
     return FRAME.format(shapes="\n".join(shapes))
 
