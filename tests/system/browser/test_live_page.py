@@ -86,8 +86,12 @@ def test_a_partition_is_drawn_until_it_is_healed(page: LivePage) -> None:
 
 
 def test_links_can_be_made_slow_or_lossy(page: LivePage) -> None:
-    for verb, label in [("slow", "50 ms late"), ("lossy", "20 % lost")]:
-        page.press(verb, *followers(page))
+    for verb, label, nodes in [
+        ("slow", "50 ms late", ("n1", "n2")),
+        ("slow", "50 ms late", ("n1", "n3")),
+        ("lossy", "20 % lost", ("n2", "n3")),
+    ]:
+        page.press(verb, *nodes)
 
         page.see("#ring .label", label)
         assert page.tab.locator("#ring .link.disturbed").count() == 1

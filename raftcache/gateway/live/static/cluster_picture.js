@@ -105,8 +105,9 @@ export class ClusterPicture {
       const label = [`link ${a.id} ${b.id}`, text, `strong ${cuts.length ? "bad" : "warn"}`];
       const at = (share) => ({ x: from.x + (to.x - from.x) * share, y: from.y + (to.y - from.y) * share });
       const putOnLink = (share) => labels.put(...label, at(share).x, at(share).y);
-      const putBeside = (distance) => labels.putNear(...label, at(0.5), distance, [DOWN, RIGHT, LEFT, UP]);
-      if ([0.5, 0.35, 0.65].some(putOnLink) || [10, 20, 30, 40].some(putBeside)) said.add(text);
+      const across = Math.atan2(to.y - from.y, to.x - from.x) - Math.PI / 2;
+      const putBeside = (distance) => labels.putNear(...label, at(0.5), distance, [across, across + Math.PI, DOWN, RIGHT, LEFT, UP]);
+      if ([0.5, 0.35, 0.65].some(putOnLink) || [10, 20, 30, 40, 60, 80].some(putBeside)) said.add(text);
     });
   }
 
