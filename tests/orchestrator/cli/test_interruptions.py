@@ -55,7 +55,7 @@ def test_every_command_that_changes_something_has_advice() -> None:
 
 @pytest.mark.usefixtures("interrupted")
 @pytest.mark.parametrize("line", LINES)
-def test_it_says_what_is_left_and_what_to_run(line: str, capsys) -> None:
+def test_an_interrupted_command_says_what_is_left_and_what_to_run(line: str, capsys) -> None:
     assert main(line.split()) == 130
 
     out, err = capsys.readouterr()

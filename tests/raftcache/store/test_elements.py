@@ -277,7 +277,7 @@ def test_earlier_revisions_and_events_show_only_type_and_length(store):
 
 
 @pytest.mark.parametrize("end", ["delete", "change", "expire", "evict", "sets", "flush"])
-def test_nothing_keeps_a_collection_that_has_ended(store, end):
+def test_the_store_keeps_no_reference_to_a_removed_collection(store, end):
     store.machine.feed.follow()
     store(op="expire", key=b"list", ttl_ms=10)
     collection = store.machine.find(b"list").value

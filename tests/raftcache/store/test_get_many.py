@@ -42,7 +42,7 @@ def read_and_observe(store, request):
         [*[b"large"] * 7, b"missing", b"small"],
     ],
 )
-def test_it_equals_a_batch_of_gets(store, keys, reports_all_reads):
+def test_get_many_equals_a_batch_of_gets(store, keys, reports_all_reads):
     store.machine.stats.reports_all_reads = reports_all_reads
     gets = [{"op": "get", "key": key} for key in keys]
     batch, expected = read_and_observe(store, {"op": "batch", "ops": gets})

@@ -28,7 +28,9 @@ def test_one_node_is_enough_until_it_is_removed():
 
 
 @pytest.mark.processes
-def test_it_is_learned_without_a_leader_and_reported_once_all_nodes_have_it(tmp_path, monkeypatch):
+def test_never_evict_is_learned_without_a_leader_and_reported_once_all_nodes_have_it(
+    tmp_path, monkeypatch
+):
     told = []
     monkeypatch.setattr(JobDatabases, "learn", lambda _self, _endpoint, own: told.append(own))
     with Nodes(tmp_path, 2, durability="memory") as nodes:

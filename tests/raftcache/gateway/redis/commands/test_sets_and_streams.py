@@ -108,7 +108,7 @@ def test_streams_that_exceed_a_reply_are_read_completely(r, wire):
     "command",
     ["SADD k a large", "ZADD k 1 large", "XADD k * a large", f"BITFIELD k SET u8 #{MIB} 1"],
 )
-def test_what_exceeds_the_limit_of_a_value_is_refused(wire, command):
+def test_a_command_that_exceeds_the_limit_of_a_value_is_refused(wire, command):
     reply = wire.ask(*[bytes(MIB + 1) if word == "large" else word for word in command.split()])
 
     assert reply.startswith(b"-ERR")
