@@ -458,6 +458,65 @@ def test_after_a_conflict_some_runs_with_the_same_keys_begin_with_a_hold(monkeyp
     assert run(work)[0] == ([1, 2, 3, 3], [b"5"])
 
 
+def test_scripts_that_arrive_while_a_group_waits_for_its_hold_join_it():
+    async def work(cluster):
+        send, later = cluster.send, []
+
+        async def send_when_others_wait(op, fields, seconds, *, writes):
+            if fields.get("hold_ms") and not later:
+                later.extend(asyncio.create_task(cluster.script("INCR a")) for _ in range(3))
+                await asyncio.sleep(0)
+            return await send(op, fields, seconds, writes=writes)
+
+        cluster.send = send_when_others_wait
+        cluster.transactions._forecast.note_conflict([b"redis/0/lock"])
+        replies = [await cluster.script("INCR a"), *await asyncio.gather(*later)]
+        return replies, cluster.rights.workers.run_count
+
+    assert run(work)[0] == ([[1], [2], [3], [4]], 1)
+
+
+def test_undeclared_keys_that_recur_are_fetched_with_the_declared_ones_while_they_are_used():
+    first_reads = []
+
+    async def before(operations, writes):
+        if not writes and operations[0].get("key") == b"redis/0/lock":
+            first_reads.append(b"".join(operation["key"][-1:] for operation in operations[1:]))
+
+    async def work(cluster):
+        for name in "xxyyz":
+            await cluster.script("INCR a", f"INCR {name}")
+        for _ in range(forecast.SCORE_MAX):
+            await cluster.script("SET b 1")
+        return await cluster.script("GET a")
+
+    assert run(work, before)[0] == [b"5"]
+    assert first_reads[:5] == [b"", b"", b"", b"a", b"a"]
+    assert first_reads[-1] == b""
+
+
+@pytest.mark.parametrize(("stays", "expected"), [(True, [1]), (False, commits.TOO_LATE.encode())])
+def test_the_time_of_a_script_with_a_caller_begins_with_its_turn(stays, expected):
+    async def work(cluster):
+        loop, caller = asyncio.get_running_loop(), Caller()
+        earlier = commits._Batch(keys={b"redis/0/lock"})
+        cluster.transactions._running.add(earlier)
+        cluster.outage._check = lambda: asyncio.sleep(0)
+        CALLERS.set((caller,))
+        script = asyncio.create_task(cluster.script("INCR a"))
+        for timeout in range(commits.REPETITIONS_MAX + 3):
+            if not stays and timeout == 1:
+                caller.leave()
+            for _ in range(10):
+                await asyncio.sleep(0)
+                loop.time = lambda time=loop.time: time() + SECONDS / 4
+        cluster.transactions._running.remove(earlier)
+        cluster.transactions._start_soon()
+        return await script
+
+    assert run(work) == (expected, [b"a"] * stays)
+
+
 @pytest.mark.parametrize(("is_outage", "start"), [(True, b"1"), (False, b"UNAVAILABLE")])
 def test_a_script_with_a_caller_outlasts_any_number_of_outages(monkeypatch, is_outage, start):
     outcome_of = commits.Transactions._outcome_of
@@ -467,6 +526,7 @@ def test_a_script_with_a_caller_outlasts_any_number_of_outages(monkeypatch, is_o
         if not late:
             return await outcome_of(transactions, transaction)
         late.pop()
+        transaction.has_begun = True
         return transaction.time_out()
 
     async def work(cluster):

@@ -106,13 +106,13 @@ def test_a_result_that_exceeds_a_request_changes_nothing(r):
 )
 def test_a_command_has_time_for_as_long_as_its_pages_arrive(r, monkeypatch, command, is_prolonged):
     r.sadd("thirds", *SETS["thirds"])
-    set_deadline, timers = commits._Transaction.set_deadline, []
+    start_timer, timers = commits._Transaction.start_timer, []
 
-    def record(transaction, deadline):
-        set_deadline(transaction, deadline)
+    def record(transaction):
+        start_timer(transaction)
         timers.append(transaction.timer)
 
-    monkeypatch.setattr(commits._Transaction, "set_deadline", record)
+    monkeypatch.setattr(commits._Transaction, "start_timer", record)
 
     assert r.execute_command(*command) == len(SETS["thirds"])
     assert (len(timers) > 1) == is_prolonged
