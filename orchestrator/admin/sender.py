@@ -11,6 +11,7 @@ from typing import Any
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.blocking.transport import BlockingTransport
 from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.members import NodeConnection
 from raftcache.client.requests.response_times import RoutingLimits
 from raftcache.client.requests.routing import Action, ErrorReply, Outcome, RoutedCall, Routing, Send
 from raftcache.client.requests.specs import RequestSpec
@@ -115,11 +116,12 @@ class _RestrictedCall(RoutedCall):
     refusal: RequestError | None = None
     """The last error that a node has replied with."""
 
-    def ask_for_members(self, connection: object, now_ms: float) -> bool:  # noqa: ARG002
-        """Let the request be sent at once, because the caller knows the members."""
-        return True
+    def ask_for_members(self, connection: NodeConnection, now_ms: float) -> bool:
+        """Ask only to name this client, because the caller knows the members."""
+        return connection.is_named or super().ask_for_members(connection, now_ms)
 
     def next_step(self, now_ms: float) -> Action:
+        self.routing.nodes.learned = ()
         if self.routing.leader not in self.routing.endpoints:
             self.routing.leader = None
         step = super().next_step(now_ms)

@@ -5,7 +5,7 @@ are data: only the operation ``inspect`` returns them.
 """
 
 import re
-from collections import Counter, defaultdict, deque
+from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Iterator
 from functools import cache, partial
 from itertools import chain, repeat
@@ -49,6 +49,8 @@ COUNTED_KEYS_MAX: Final = 4_000
 KEPT_KEYS: Final = 500
 NAMES_MAX: Final = 100_000
 """The end of a connection is not always noticed. So the oldest names are forgotten."""
+ENDED_NAMES_MAX: Final = 2_000
+"""A client that has asked another node, or given up, closes its connection before the reply."""
 
 Answered: TypeAlias = tuple[Pending, str, bytes, Any]
 """A request, its result code, its reply, and the result if this node has made it."""
@@ -79,6 +81,7 @@ class RequestLog:
         self.is_sampling = False
         self._samples: dict[int, _Sample] = {}
         self._names: dict[tuple[int, bytes], str] = {}
+        self._ended_names: OrderedDict[tuple[int, bytes], str] = OrderedDict()
         self._slow: defaultdict[tuple[str, int], deque[SlowRequest]] = defaultdict(
             partial(deque, maxlen=SLOW_OF_KIND)
         )
@@ -90,8 +93,11 @@ class RequestLog:
             del self._names[next(iter(self._names))]
 
     def forget_client(self, socket: int, client: bytes) -> None:
-        """Forget the name of a connection that has ended."""
-        self._names.pop((socket, client), None)
+        """Keep the name of a connection that has ended only until many others have ended."""
+        if name := self._names.pop((socket, client), None):
+            self._ended_names[socket, client] = name
+            if len(self._ended_names) > ENDED_NAMES_MAX:
+                self._ended_names.popitem(last=False)
 
     def keep_slow(self, answered: list[Answered], now_ms: int) -> None:
         """Keep the largest slow request of each operation; the others have waited with it.
@@ -167,13 +173,14 @@ class RequestLog:
         else:
             op, op_result = next(executed, (whole, None))
         starts = (getattr(op, name) for name in ("start", "prefix") if hasattr(op, name))
+        connection = _connection_of(pending)
         return SlowRequest(
             now_ms,
             now_ms - pending.deadline_ms + request.timeout_ms,
             (is_sequence and _operation_of(type(op).__name__)) or request.op,
             next(starts, _key_of(op, op_result)),
             size,
-            self._names.get(_connection_of(pending)),
+            self._names.get(connection) or self._ended_names.get(connection),
             self._node,
             request.op if is_sequence else None,
             count,

@@ -152,13 +152,25 @@ def test_a_request_is_slow_from_the_threshold_on_and_has_the_name_of_its_connect
     node.answer(GET, SLOW_MS)
     node.replies.take()
     node.now_ms += 300
-    node.log.forget_client(0, CLIENT.envelope[0])
-    node.answer(GET, 50)
+    node.answer(GET, 50, origin=ClientOrigin(0, [b"\0other", b""]))
 
     assert [(one.unix_ms, one.duration_ms, one.op, one.key, one.client) for one in node.slow()] == [
         (-300, SLOW_MS, "get", b"r", "web:7"),
         (0, 50, "get", b"r", None),
     ]
+
+
+def test_a_client_that_has_not_waited_for_the_reply_is_named(node, monkeypatch):
+    monkeypatch.setattr(request_log, "ENDED_NAMES_MAX", 1)
+    other = ClientOrigin(0, [b"\0other", b""])
+    for origin in (other, CLIENT):
+        node.log.name_client(node.answer(GET, 0, origin=origin), "web:7")
+        node.log.forget_client(0, origin.envelope[0])
+
+    node.answer(GET, 50)
+    node.answer(SET, 50, origin=other)
+
+    assert {one.op: one.client for one in node.slow()} == {"get": "web:7", "set": None}
 
 
 def test_small_requests_that_waited_do_not_hide_the_large_one(node):
