@@ -177,6 +177,20 @@ def test_the_ages_of_jobs_and_sessions_survive_snapshots_and_restarts():
     assert (session.client, 5_000 <= session.age_ms < 8_000) == ("web:1", True)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("position", range(3))
+def test_ages_are_not_taken_from_a_node_that_is_cut_off(position):
+    cluster, leader, _ = ready()
+    store(cluster, leader, jobs([1]))
+    cluster.run_until(cluster.is_settled)
+    isolate(cluster, cluster.names[position])
+    cluster.run_ms(20_000)
+
+    (mail,) = collect(cluster, topics.queues()).queues
+
+    assert 18_000 <= mail.oldest_ms < 22_000
+
+
 def test_the_times_of_revisions_are_few_and_close_to_the_truth():
     times, count, step_ms = RevisionTimes(), 2_000, 1_000
     for rev in range(1, count + 1):
