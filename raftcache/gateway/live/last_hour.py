@@ -30,6 +30,8 @@ SAMPLE_SECONDS: Final = 5.0
 """The least time between two samples."""
 NODE_SECONDS: Final = 1.0
 """That time for each node, so that a large cluster needs no more memory and processor time."""
+RECHECK_SECONDS: Final = 0.5
+"""The time until the next sample if the leader was just lost. An election is over by then."""
 VALID_SAMPLES: Final = 3
 """If this many samples in a row are missing, the page shows a gap."""
 
@@ -44,6 +46,7 @@ class LastHour:
         self._context = context
         self._is_local = not context.settings.is_remote
         self._meter = LoadMeter()
+        self._has_leader = self._has_lost_leader = False
         self._processes = ProcessWatch()
         self._events: deque[tuple[float, msgspec.Raw]] = deque()
         """Each with its time. As JSON, they are small, and the garbage collector skips them."""
@@ -57,15 +60,21 @@ class LastHour:
     def _interval_seconds(self) -> float:
         return max(SAMPLE_SECONDS, NODE_SECONDS * len(self._context.nodes))
 
+    @property
+    def next_seconds(self) -> float:
+        """The time from the last sample to the next one. The page draws a verdict that long."""
+        return RECHECK_SECONDS if self._has_lost_leader else self._interval_seconds
+
     async def record(self) -> None:
         """Take samples until this is cancelled."""
         while True:
             began = time.monotonic()
+            self._has_lost_leader = False
             try:
                 await self._sample()
             except Exception:  # noqa: BLE001 - clients are served without it
                 _log.exception("a sample is left out because of an error in the gateway")
-            await asyncio.sleep(began + self._interval_seconds - time.monotonic())
+            await asyncio.sleep(began + self.next_seconds - time.monotonic())
 
     async def _sample(self) -> None:
         if nodes := self._context.nodes:
@@ -81,6 +90,8 @@ class LastHour:
         nodes += [Observation(name, state) for name, state in absent.items()]
         leader = latest_leader(nodes, is_local=self._is_local)
         health = assess(nodes, leader, is_local=self._is_local)
+        self._has_lost_leader = self._has_leader and health.leader is None
+        self._has_leader = health.leader is not None
         header = {"t_ms": round(at_ms), "valid_ms": VALID_SAMPLES * self._interval_seconds * 1_000}
         for kind, fields in (("health", health), ("load", self._meter.measure(statuses, health))):
             event = {**header, "kind": kind, **msgspec.to_builtins(fields)}

@@ -289,10 +289,13 @@ class HealthTracker:
     def _load(self, at_ms: float, health: Health) -> list[dict[str, Any]]:
         if at_ms < self._load_ms + 500:
             return []  # The members are also listed when a process changes.
+        is_first = self._load_ms == float("-inf")
         self._load_ms = at_ms
         answering = [node.id for node in health.nodes if node.role is not None]
         statuses = {name: self._cluster.nodes[name].status for name in answering}
-        return [_event(at_ms, "load", self._meter.measure(statuses, health))]
+        load = self._meter.measure(statuses, health)
+        # The first has no rates, and would interrupt the lines of earlier samples.
+        return [] if is_first else [_event(at_ms, "load", load)]
 
 
 def _event(at_ms: float, kind: str, fields: msgspec.Struct) -> dict[str, Any]:

@@ -11,7 +11,7 @@ import { countUntil, insert, lastUntil } from "./search.js";
 export const KEPT_MS = 60 * 60 * 1000;
 const DETAILS_KEPT_MS = 10 * 60 * 1000;
 const SUMMARIES = new Set(["health", "load", "members", "history", "election", "transfer"]); // all else is a detail
-const NEAR_MS = 1500; // a sample is not needed this near to another event of its kind
+const NEAR_MS = 1500; // a sample is not needed this near to a live event of its kind
 export const VALID_MS = 5000; // the gateway repeats `health` and `load` every second
 const LOG_ENTRIES = 12; // as many as a state has
 const CANDIDATES = new Set(["candidate", "pre_candidate"]);
@@ -69,7 +69,7 @@ export class Recording {
   makeRoom(list, event) {
     const from = countUntil(list, event.t_ms - NEAR_MS);
     const near = list.slice(from, countUntil(list, event.t_ms + NEAR_MS));
-    if (isSample(event)) return !near.length;
+    if (isSample(event)) return near.every((other) => isSample(other) && other.t_ms !== event.t_ms);
     list.splice(from, near.length, ...near.filter((other) => !isSample(other)));
     return true;
   }

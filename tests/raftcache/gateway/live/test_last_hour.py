@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from raftcache.gateway.live.last_hour import KEPT_MS, LastHour
+from raftcache.gateway.live.last_hour import KEPT_MS, RECHECK_SECONDS, SAMPLE_SECONDS, LastHour
 from raftcache.metrics import BOUNDS_SECONDS
 
 NAMES = ("n1", "n2", "n3")
@@ -59,6 +59,17 @@ def test_samples_have_the_load_and_the_leader():
     assert (load["waiting_jobs"], load["failed_jobs"], load["list_elements"]) == (3, 1, 8)
     leaders = [(event["leader"], event["term"]) for event in events_of(hour, "health")]
     assert leaders == [("n1", 1), ("n1", 1), ("n2", 2)]
+
+
+def test_a_sample_during_an_election_does_not_stand_for_the_whole_interval():
+    hour = recorder()
+    pauses = []
+
+    for at_ms, leader in enumerate(["n1", "nobody", "nobody", "n2"]):
+        hour.add(at_ms, replies(at_ms, leader))
+        pauses.append(hour.next_seconds)
+
+    assert pauses == [SAMPLE_SECONDS, RECHECK_SECONDS, SAMPLE_SECONDS, SAMPLE_SECONDS]
 
 
 def test_exactly_one_hour_is_kept():

@@ -240,3 +240,15 @@ def test_the_lag_of_a_ready_follower_does_not_depend_on_when_it_has_reported():
     health = judged(3, n1={"peers": [{"id": "n2", "lag": 2}]}, n2=earlier, n3=earlier)
 
     assert [node.lag for node in health.nodes] == [0, 2, 40]
+
+
+@pytest.mark.parametrize(
+    ("changes", "verdict"),
+    [
+        ({"n1": "silent"}, "unknown"),
+        ({"n1": "silent", "n2": {"role": "pre_candidate", "leader": None}}, "no leader"),
+        ({"n1": "killed"}, "no leader"),
+    ],
+)
+def test_a_leader_that_answers_late_is_not_taken_for_an_election(changes, verdict):
+    assert judged(3, **changes).verdict == verdict
