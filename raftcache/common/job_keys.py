@@ -7,7 +7,8 @@ After the prefix of the queue:
 - ``state/jobs/ID~pinned`` has its attempts and the end of its delay. A job with data and without
   this key is set aside.
 - ``state/claims/ID`` is bound to the session of the worker, and is the fence of its writes.
-- ``errors/ID~pinned`` has the last exception.
+- ``errors/ID~pinned`` has the last exception. The attempts of a job that is set aside are the
+  version of this key, unless its value ends with another number.
 
 The store removes the claim and the error of a job whose data is deleted.
 
@@ -40,6 +41,7 @@ _END: Final = re.compile(
 _QUEUE: Final = re.compile(rb"queue//?[^/]+/\Z")
 _END_BYTES: Final = 1 + len(JOBS) + ID_DIGITS + len(PINNED_SUFFIX)
 _STATE: Final = re.compile(rb"(\d{6})([ \t\n\r]{22})?")
+_ATTEMPTS: Final = re.compile(rb"\n\(attempts: (\d{1,6})\)\Z")
 _SPACES: Final = b" \t\n\r"
 """The digits of base 4."""
 _TO_DIGITS: Final = bytes.maketrans(_SPACES, b"0123")
@@ -82,3 +84,16 @@ def parse_state(value: bytes) -> tuple[int, int] | None:
 def replace_state(value: bytes, attempts: int, due_ms: int) -> bytes:
     """Return a state of the same length as ``value``, which may have no room for a delay."""
     return encode_state(attempts, due_ms)[: len(value)]
+
+
+def encode_error(error: bytes, attempts: int, version: int) -> bytes:
+    """Return the value in ``errors/`` of a job that is set aside, for a key with this version."""
+    if error and parse_error(error, version) == (error, attempts):
+        return error
+    return b"%b\n(attempts: %d)" % (error, attempts)
+
+
+def parse_error(value: bytes, version: int) -> tuple[bytes, int]:
+    """Return the last exception, which is empty if there was none, and the attempts."""
+    match = _ATTEMPTS.search(value)
+    return (value[: match.start()], int(match[1])) if match else (value, version)

@@ -26,7 +26,16 @@ from ..common.inspect_replies import (
     folder_of,
     queue_name,
 )
-from ..common.job_keys import CLAIMS, DATA, ERRORS, JOBS, job_key, parse_key, prefix_of_queue
+from ..common.job_keys import (
+    CLAIMS,
+    DATA,
+    ERRORS,
+    JOBS,
+    job_key,
+    parse_error,
+    parse_key,
+    prefix_of_queue,
+)
 from ..common.progress import with_progress
 from ..operations import PINNED_SUFFIX
 from ..settings import Limits
@@ -209,9 +218,9 @@ def _queue(
     data = oldest and keyspace.get(job_key(prefix, DATA, oldest[2]))
     added_ms = keyspace.times.time_of(data.create_rev) if data else None
     reasons = _reasons(keyspace, errors)
-    unknown = failed - sum(reason.failed for reason in reasons)
+    unknown = failed - sum(reason.failed for reason in reasons.values())
     if unknown > 0 and len(errors) < ERRORS_READ:
-        reasons.append(FailureReason(None, unknown))
+        reasons.setdefault(None, FailureReason(None)).failed += unknown
     return QueueInfo(
         named.name,
         named.namespace,
@@ -221,21 +230,23 @@ def _queue(
         claimed,
         failed,
         None if added_ms is None else time_ms - added_ms,
-        nlargest(REASONS_SHOWN, reasons, key=lambda reason: reason.failed + reason.retried),
+        nlargest(
+            REASONS_SHOWN, reasons.values(), key=lambda reason: reason.failed + reason.retried
+        ),
         len(reasons) > REASONS_SHOWN or len(errors) == ERRORS_READ,
     )
 
 
-def _reasons(keyspace: Keyspace, errors: list[bytes]) -> list[FailureReason]:
+def _reasons(keyspace: Keyspace, errors: list[bytes]) -> dict[str | None, FailureReason]:
     """Count the jobs of each error."""
-    reasons: dict[str, FailureReason] = {}
+    reasons: dict[str | None, FailureReason] = {}
     for key in errors:
         value = _record(keyspace, key).value
         if (job := parse_key(key)) and isinstance(value, bytes):
-            error = value[:REASON_BYTES].decode(errors="replace")
+            error = parse_error(value, 0)[0][:REASON_BYTES].decode(errors="replace") or None
             reason = reasons.setdefault(error, FailureReason(error))
             if keyspace.has(job_key(job[0], JOBS, job[2])):
                 reason.retried += 1
             else:
                 reason.failed += 1
-    return [*reasons.values()]
+    return reasons

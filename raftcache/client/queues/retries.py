@@ -1,6 +1,7 @@
 """Decides whether a failed job is tried again or set aside, and how long it waits before.
 
-The store applies the same limit to the jobs of workers that have ended (``store.job_claims``).
+If a worker has ended during the last attempt, the next one claims the job only to set it aside. The
+store would do that without recording the attempts (``store.job_claims``).
 """
 
 import random
@@ -23,6 +24,7 @@ class RetryPolicy:
                 f"max_attempts is {max_attempts!r}: expected an integer from 1 to {ATTEMPTS_MAX:,}"
             )
         self.max_attempts = int(max_attempts)
+        self.max_claims = min(self.max_attempts + 1, ATTEMPTS_MAX)
         self.delay = delay
 
     def may_retry(self, attempts: int) -> bool:

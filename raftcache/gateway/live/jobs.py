@@ -36,7 +36,7 @@ class ChangeQuery(JobsQuery, frozen=True):
 
 
 class FailedJobRow(msgspec.Struct, frozen=True):
-    """A failed job. `attempts` counts those that ended with an exception; null: unknown."""
+    """A failed job, with its last exception. null: none was recorded."""
 
     id: int
     value: Excerpt

@@ -12,6 +12,7 @@ from orchestrator.admin.data.exporter import Exporter
 from orchestrator.admin.data.files.reader import FORMATS, read_rows
 from orchestrator.admin.data.files.rows import BadLine, Row
 from orchestrator.admin.data.importer import Importer
+from orchestrator.admin.data.queues import QueueAdmin
 from orchestrator.errors import CheckFailed, UsageError
 from orchestrator.progress import ProgressNotes
 from raftcache.client import Client
@@ -301,3 +302,17 @@ def test_a_small_cache_evicts_other_keys_but_no_jobs(start, monkeypatch):
     assert target.mail.stats() == QueueStats(20, 0, 0)
     target.mail.get().ack()
     assert importer.count_missing() == 100 - target.cache.count("z") > 0
+
+
+def test_a_failed_job_keeps_its_attempts(start):
+    source, target = start(), start()
+    source.mail.put(b"job")
+    for _ in range(5):
+        with suppress(KeyError), source.mail.get():
+            raise KeyError
+
+    checked(target, exported(source)).write()
+
+    (job,) = QueueAdmin(target.tool, MAIL).describe([1])
+    assert (job.attempts, job.error) == (5, "KeyError")
+    assert exported(target) == exported(source)

@@ -155,7 +155,38 @@ def test_failed_job_keeps_the_beginning_of_its_last_exception(start):
     assert worker.queue.retry(2)
     fail(worker.get(), OSError())
     worker.get().ack()
-    assert worker.cache.count() == 2
+    assert worker.cache.count() == 3  # the counter, and the value and the attempts of job 3
+
+
+@pytest.mark.parametrize(
+    ("ends", "error"),
+    [
+        (["dies"], None),
+        (["dies", "releases"], None),
+        (["first", "dies", "dies"], "OSError: first"),
+        (["dies", "last"], "OSError: last"),
+        (["first", "last"], "OSError: last"),
+        (["text\n(attempts: 7)"], "OSError: text\n(attempts: 7)"),
+    ],
+)
+@plain
+def test_every_attempt_of_a_failed_job_is_counted(start, ends, error):
+    observer = start(max_attempts=len(ends))
+    observer.queue.put("job")
+    for end in ends:
+        worker = start(max_attempts=len(ends))
+        job = worker.get(BOUND_S)
+        if end == "releases":
+            job.release()
+        elif end != "dies":
+            fail(job, OSError(end))
+        worker.close()
+        observer.cache.until(lambda: observer.queue.stats().claimed == 0)
+
+    assert observer.get() is None
+    (job,) = observer.cache._run(observer.queue._store.describe([1], BOUND_S), None)
+    assert (job.attempts, job.error) == (len(ends), error)
+    assert observer.queue.stats() == QueueStats(0, 0, 1)
 
 
 @plain
