@@ -92,3 +92,18 @@ def test_the_tab_says_if_some_errors_of_a_queue_are_left_out(page: LivePage, cac
 
     page.see("#queues .reason", "partial (not all errors are counted)")
     assert page.find("#queues .reason", "not all errors").count() == 1
+
+
+def test_many_queues_scroll_and_errors_cannot_reorder_text(page: LivePage, cache: Client) -> None:
+    for number in range(80):
+        cache.queue(f"q{number}").put("job")
+    queue = cache.queue("mail", max_attempts=1)
+    queue.put("job")
+    with suppress(OSError), queue.get():
+        raise OSError("a\u202eb\x1b")
+
+    page.open_tab("Queues")
+
+    page.see("#failed-jobs .error", "a\\xe2\\x80\\xaeb\\x1b")
+    page.see("#work-queues td", "q79")
+    assert page.tab.locator("#work-queues").bounding_box()["height"] < 768

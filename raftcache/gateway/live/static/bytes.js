@@ -3,6 +3,7 @@
 const ESCAPES = { "\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 const UNESCAPED = Object.fromEntries(Object.entries(ESCAPES).map(([char, escape]) => [escape, char]));
 const INVISIBLE = /[\\\p{Cc}\p{Cf}\p{Zl}\p{Zp}]|^ | $/gu;
+const CONTROLS = /(?![\t\n])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 const CHUNK = 8192;
 
 const strict = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
@@ -54,6 +55,9 @@ export function escaped(bytes) {
   return String.fromCharCode(...bytes).replace(/[^\x80-\xff]+|[^]/g, (part) =>
     (part < "\x80" ? escapeText(part) : escapeBytes([part.charCodeAt(0)])));
 }
+
+/* Returns a text that is only read, with escapes for the characters that would hide or reorder others. */
+export const withoutControls = (text) => text.replace(CONTROLS, (char) => escaped(encode(char)));
 
 /* The reverse of `escaped`. Any other backslash stands for itself. */
 export function unescaped(line) {

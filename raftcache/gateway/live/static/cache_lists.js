@@ -65,7 +65,7 @@ function describeSlow({ threshold_ms, slowest }) {
   if (!slowest.length) return [sentence, nothing("No slow request is recorded.")];
   const request = ({ op, key, within, operations, result }) => element("span", {},
     element("b", {}, op), " ", element("span", { class: "mono" }, key === null ? "" : keyText(key)),
-    element("span", { class: "hint" }, `${within ? ` in a ${within} of ${count(operations)}` : ""}${["ok", "forwarded"].includes(result) ? "" : ` (${result})`}`));
+    element("span", { class: "hint" }, `${within && operations > 1 ? ` in a ${within} of ${count(operations)}` : ""}${["ok", "forwarded"].includes(result) ? "" : ` (${result})`}`));
   const client = (slow) => element("span", { title: `${slow.client ?? "unknown"}, at ${slow.node}` }, slow.client ?? UNKNOWN);
   return [sentence, grid([["Request", "name"], ["Took", "number"], ["Bytes", "number"], ["Client", "client extra"], ["Time", "number extra"]],
     slowest.slice(0, SLOW_SHOWN).map((slow) => [request(slow), elapsed(slow.duration_ms), bytes(slow.bytes), client(slow), timeOfDay(slow.unix_ms, 0)]))];

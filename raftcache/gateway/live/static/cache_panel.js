@@ -1,6 +1,6 @@
 /* What the lists of the tabs Cache and Queues have in common. Keys are only shown as text. */
 
-import { escaped, fromJson } from "./bytes.js";
+import { escaped, fromJson, withoutControls } from "./bytes.js";
 import { element, set, write } from "./dom.js";
 import { UNKNOWN } from "./format.js";
 import { ask, Failure } from "./requests.js";
@@ -19,11 +19,13 @@ export class Panel {
     set(write(this.state, text), { class: `hint state${isBad ? " bad" : ""}` });
   }
 
-  /* Replaces the content only if it differs, so that selected text stays selected. */
+  /* Replaces the content only if it differs, so that selected text stays selected. Parts stay scrolled. */
   show(...parts) {
     const content = element("div", { class: "content" }, ...parts);
     if (content.isEqualNode(this.content)) return;
+    const tops = [...this.content.children].map((part) => part.scrollTop);
     this.content.replaceWith(content);
+    for (const [n, part] of [...content.children].entries()) part.scrollTop = tops[n] ?? 0;
     this.content = content;
   }
 }
@@ -49,6 +51,7 @@ export async function load(page, panel, topic, describe, isCurrent = () => true)
 }
 
 export const keyText = (key) => (key === null ? UNKNOWN : escaped(fromJson(key)));
+export const errorText = (error) => (error === null ? null : withoutControls(error));
 export const queueText = ({ name, namespace }) => keyText(name) + (namespace ? ` in ${keyText(namespace)}` : "");
 export const keyOrQueue = ({ key, queue }) => (queue ? `queue ${queueText(queue)} (all its keys)` : keyText(key));
 export const asOf = (recording) => (recording.last_ms === null ? "" : `As of ${recording.clock(recording.last_ms, 0)}.`);

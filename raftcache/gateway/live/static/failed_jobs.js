@@ -1,7 +1,7 @@
 /* The failed jobs of one work queue, page by page. Values and errors are only shown as text. */
 
 import { equal, escaped, fromJson } from "./bytes.js";
-import { nothing, Panel, queueText } from "./cache_panel.js";
+import { errorText, nothing, Panel, queueText } from "./cache_panel.js";
 import { element, set, write } from "./dom.js";
 import { bytes, count } from "./format.js";
 import { ask, Failure } from "./requests.js";
@@ -74,7 +74,7 @@ export class FailedJobs {
   draw(queue, { jobs, next }) {
     Object.assign(this, { shownQueue: queue, next });
     this.all.hidden = !jobs.length;
-    this.panel.say(jobs.length ? `${counted(queue.failed, "job")} in the queue ${queueText(queue)}. Attempts count if they ended with an exception.` : "");
+    this.panel.say(jobs.length ? `${counted(queue.failed, "job")} in the queue ${queueText(queue)}.` : "");
     const list = jobs.length ? element("ol", { "data-queue": escaped(fromJson(queue.prefix)) }, ...jobs.map((job) => this.row(job))) : nothing("There are no failed jobs.");
     this.drawButtons(list);
     this.panel.show(list);
@@ -93,7 +93,7 @@ export class FailedJobs {
         button("Retry", () => this.change("retry", id), { class: "action", "aria-label": `Retry job ${id}` }),
         button("Discard", () => this.change("discard", id), { class: "action danger", "aria-label": `Discard job ${id}` })),
       element("p", { class: "value mono" }, escaped(shown), rest),
-      element("p", { class: error === null ? "hint" : "error" }, error ?? "No error was recorded."));
+      element("p", { class: error === null ? "hint" : "error" }, errorText(error) ?? (attempts === null ? "No error was recorded." : "No exception: its workers have ended, or have released it.")));
   }
 
   drawButtons(list = this.panel.content) {

@@ -1,14 +1,17 @@
 /* The tab Queues: work queues, their failed jobs, and the backlog in the databases for jobs. */
 
-import { bar, grid, keyText, load, nothing, Panel, queueText } from "./cache_panel.js";
+import { bar, errorText, grid, keyText, load, nothing, Panel, queueText } from "./cache_panel.js";
 import { byId, element, write } from "./dom.js";
 import { FailedJobs } from "./failed_jobs.js";
 import { count, duration } from "./format.js";
 import { Poll } from "./requests.js";
 import { button } from "./widgets.js";
 
-const [QUEUES_SHOWN, LONGEST_SHOWN] = [50, 20];
+const [QUEUES_SHOWN, LONGEST_SHOWN] = [500, 20];
 const IDLE_SHARE = 10;
+
+/* A long table must not push the failed jobs and the backlog out of sight. */
+const scrolling = (label, table) => element("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": label }, table);
 
 export class QueueLists {
   constructor(place, page) {
@@ -48,14 +51,14 @@ export class QueueLists {
       { class: "badge bad", "aria-label": `${count(queue.failed)} failed in ${queueText(queue)}` });
     const reason = (queue, text) => element("span", {}, element("span", { class: "mono" }, queueText(queue)), ` ${text}`);
     const reasons = shown.flatMap((queue) => [
-      ...queue.reasons.map((failure) => [reason(queue, failure.error ?? "(not recorded)"), count(failure.failed), count(failure.retried)]),
+      ...queue.reasons.map((failure) => [reason(queue, errorText(failure.error) ?? "(no exception recorded)"), count(failure.failed), count(failure.retried)]),
       ...(queue.has_more_reasons ? [[reason(queue, "(not all errors are counted)"), "", ""]] : []),
     ]);
     return [
       shown.length < queues.length ? `The ${shown.length} of ${count(queues.length)} queues with the most failed and waiting jobs.` : "",
-      grid([["Queue", "name mono"], ["Waiting", "number"], ["Delayed", "number extra"], ["Claimed", "number"], ["Failed", "number"], ["Oldest", "number"]],
-        shown.map((queue) => [queueText(queue), count(queue.waiting), count(queue.delayed), count(queue.claimed), queue.failed ? select(queue) : "0", duration(queue.oldest_ms)])),
-      reasons.length ? grid([["Errors", "reason"], ["Failed", "number"], ["Retrying", "number"]], reasons) : null,
+      scrolling("Work queues", grid([["Queue", "name mono"], ["Waiting", "number"], ["Delayed", "number extra"], ["Claimed", "number"], ["Failed", "number"], ["Oldest", "number"]],
+        shown.map((queue) => [queueText(queue), count(queue.waiting), count(queue.delayed), count(queue.claimed), queue.failed ? select(queue) : "0", duration(queue.oldest_ms)]))),
+      reasons.length ? scrolling("Errors", grid([["Errors", "reason"], ["Failed", "number"], ["Retrying", "number"]], reasons)) : null,
     ];
   }
 
