@@ -189,3 +189,13 @@ def test_backup_restores_collections(shell, cache, ask, keys, tmp_path, source):
     shell.document("up")
 
     assert [read(ask, key) for key in keys] == before
+
+
+@pytest.mark.usefixtures("keys")
+@pytest.mark.parametrize("verb", ["get", "incr"])
+def test_a_command_for_strings_names_the_collection_and_what_shows_it(verb):
+    code, _, error = run_here(verb, "long")
+
+    assert code == 1
+    assert "the key long holds a list" in error
+    assert "export --prefix=long   prints its elements" in error
