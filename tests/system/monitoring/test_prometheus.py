@@ -40,7 +40,7 @@ def get(port: int, path: str) -> str:
 def gateway() -> Iterator[int]:
     """The port of a gateway, with a cluster of which one node is stopped."""
     port = free_port()
-    shape = f"gateway: {{http: '127.0.0.1:{port}'}}\n"
+    shape = f"gateway: {{http: '127.0.0.1:{port}'}}\ncache: {{never_evict: [15]}}\n"
     with TemporaryCluster(shape=shape) as cluster:
         cluster.up()
         view = cluster.cluster.wait("ready", seconds=60)
