@@ -52,7 +52,7 @@ class Console:
 
     def say_wrapped(self, text: str) -> None:
         """Print a line. If it is too long for the terminal, break it between words."""
-        if not sys.stdout.isatty() and "COLUMNS" not in os.environ:
+        if not has_width():
             self.say(text)
             return
         width = columns()
@@ -150,6 +150,11 @@ class Console:
                 for (colour, text), width, side in zip(line, widths, right, strict=True)
             ]
             self.say("  ".join(cells[column] for column in shown).rstrip())
+
+
+def has_width() -> bool:
+    """Return whether long lines would be broken: the output is for a terminal."""
+    return sys.stdout.isatty() or "COLUMNS" in os.environ
 
 
 def columns() -> int:

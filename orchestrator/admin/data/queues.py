@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from raftcache import errors
-from raftcache.client.queues.job_steps import FailedRecord, JobStore
+from raftcache.client.queues.job_steps import FailedRecord, JobStore, QueueStats
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
@@ -27,9 +27,9 @@ class QueueAdmin:
         self._client = client
         self._store = JobStore(prefix)
 
-    def count_failed(self) -> int:
-        """Return how many jobs have failed."""
-        return self._read(self._store.stats()).failed
+    def stats(self) -> QueueStats:
+        """Count the jobs."""
+        return self._read(self._store.stats())
 
     def failed_ids(self, limit: int = sys.maxsize) -> list[int]:
         """Return the IDs of the first failed jobs."""

@@ -2,7 +2,9 @@
 
 import os
 import sys
+from collections.abc import Iterator
 from contextlib import closing
+from textwrap import wrap
 
 import msgspec
 
@@ -19,7 +21,7 @@ from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, CheckFailed, OrchestratorError, UsageError
 from ...progress import ProgressNotes
 from ..command import CommandCall, argument, command, number, switch
-from ..console import one_line
+from ..console import Console, columns, has_width, one_line
 from ..target import hint_for
 from .inspect import show
 from .inspect.tables import queue_command
@@ -28,6 +30,8 @@ _DONE = {"retry": "retried", "discard": "discarded", "clear": "deleted"}
 _ROWS = 100
 _VALUE_CHARACTERS = 40
 _ERROR_CHARACTERS = 100
+_NARROWEST_TEXT = 20
+_NO_EXCEPTION = "none: its workers have ended, or have released it"
 
 
 @command(
@@ -54,14 +58,14 @@ _ERROR_CHARACTERS = 100
         metavar="N",
         help=f"the most failed jobs to list (default: {_ROWS}; with --json, all)",
     ),
-    switch("--yes", help="discard: do not ask"),
+    switch("--yes", help="discard, clear: do not ask"),
 )
 def run_queue(call: CommandCall) -> int:
     """List the work queues or the failed jobs of one, retry or discard those, or delete all jobs.
 
-    `attempts` counts those that ended with an exception. On a terminal, `discard` without IDs asks
-    first. `clear` also deletes jobs that wait or are claimed. Exit code 1 if there is no such
-    queue, or if an ID is not that of a failed job.
+    `error` is the last exception. `clear` also deletes jobs that wait or are claimed. On a
+    terminal, it asks first, as does `discard` without IDs. Exit code 1 if there is no such queue,
+    or if an ID is not that of a failed job.
 
     Examples:
         bin/cluster queue
@@ -107,12 +111,12 @@ def _list_failed(call: CommandCall, admin: QueueAdmin) -> int:
     ids = admin.failed_ids(limit)
     jobs = admin.describe(ids)
     rows = [as_json(job) if console.as_json else _row(job) for job in jobs]
-    total = max(len(rows), admin.count_failed()) if len(ids) == limit else len(rows)
+    total = max(len(rows), admin.stats().failed) if len(ids) == limit else len(rows)
     console.document(failed=total, jobs=rows)
     if not rows:
         console.say("no failed jobs")
     elif not console.as_json:
-        console.table(["ID", "attempts", "value", "error"], rows, "rrll")
+        _print_jobs(console, rows)
         summary = counted(total, "failed job")
         if len(rows) < total:
             summary = f"{len(rows):,} of {summary}; --limit or --json shows more"
@@ -125,12 +129,29 @@ def _list_failed(call: CommandCall, admin: QueueAdmin) -> int:
 
 
 def _row(job: FailedRecord) -> list[str]:
-    """Return the cells of a job. A table would take a leading parenthesis for a colour."""
+    """Return the ID, the attempts, the value and the error of a job as text."""
     value = one_line(job.value, characters_max=_VALUE_CHARACTERS)
-    if job.error is None:
-        return [str(job.id), "(dim)unknown", f"(){value}", "(dim)unknown"]
-    error = one_line(job.error.encode(), characters_max=_ERROR_CHARACTERS)
-    return [str(job.id), f"{job.attempts:,}", f"(){value}", f"(){error}"]
+    if job.attempts is None:
+        return [str(job.id), "unknown", value, "unknown"]
+    error = one_line((job.error or _NO_EXCEPTION).encode(), characters_max=_ERROR_CHARACTERS)
+    return [str(job.id), f"{job.attempts:,}", value, error]
+
+
+def _print_jobs(console: Console, rows: list[list[str]]) -> None:
+    """Print a table. If the terminal is too narrow, each error stands below its value."""
+    head = ["ID", "attempts", "value", "error"]
+    widths = [max(map(len, column)) + 2 for column in zip(head, *rows, strict=True)]
+    # A table would take a leading parenthesis for a colour.
+    if not has_width() or sum(widths) - 2 <= columns():
+        cells = [[*numbers, f"(){value}", f"(){error}"] for *numbers, value, error in rows]
+        console.table(head, cells, "rrll")
+        return
+    room = max(_NARROWEST_TEXT, columns() - sum(widths[:2]))
+    cells = []
+    for *numbers, value, error in rows:
+        cells.append([*numbers, f"(){value}"])
+        cells += [["", "", f"(red){line}"] for line in wrap(error, room)]
+    console.table([*head[:2], "value and error"], cells, "rrl")
 
 
 def _change(call: CommandCall, admin: QueueAdmin) -> int:
@@ -140,12 +161,11 @@ def _change(call: CommandCall, admin: QueueAdmin) -> int:
     verb = _DONE[options.action]
     notes = ProgressNotes(console.note)
     ids = sorted({*options.ids})
-    is_agreed = ids or options.action != "discard" or options.yes or console.as_json
-    changes = admin.change(options.action, ids)
-    if not is_agreed and _is_interactive():
-        # Jobs that fail while the question is open are kept.
-        agreed = _ask_to_discard(admin.failed_ids())
-        changes = admin.change(options.action, agreed) if agreed else iter(())
+    is_agreed = ids or options.action == "retry" or options.yes or console.as_json
+    if is_agreed or not _is_interactive():
+        changes = admin.change(options.action, ids)
+    else:
+        changes = _change_after_question(admin, options.action)
     try:
         for count in changes:
             done += count
@@ -165,11 +185,24 @@ def _is_interactive() -> bool:
     return sys.stdin.isatty() and sys.stdout.isatty()
 
 
-def _ask_to_discard(ids: list[int]) -> list[int]:
-    """Return the IDs if the user agrees."""
-    if ids:
-        question = f"Discard {counted(len(ids), 'failed job')}? This can't be undone. [y/N] "
-        print(question, end="", flush=True)
-        if sys.stdin.readline().strip().lower() not in ("y", "yes"):
-            raise CheckFailed("nothing was discarded")
-    return ids
+def _change_after_question(admin: QueueAdmin, action: str) -> Iterator[int]:
+    """Delete all jobs, or all failed ones, if the user agrees."""
+    if action == "clear":
+        jobs = admin.stats()
+        states = f"{jobs.waiting:,} waiting, {jobs.claimed:,} claimed, {jobs.failed:,} failed"
+        _require_consent(f"Delete all jobs ({states})?", action)
+        yield from admin.change(action, [])
+    elif ids := admin.failed_ids():  # Jobs that fail while the question is open are kept.
+        _require_consent(f"Discard {counted(len(ids), 'failed job')}?", action)
+        yield from admin.change(action, ids)
+
+
+def _require_consent(question: str, action: str) -> None:
+    print(f"{question} This can't be undone. [y/N] ", end="", flush=True)
+    try:
+        answer = sys.stdin.readline()
+    except KeyboardInterrupt:
+        answer = ""
+        print()
+    if answer.strip().lower() not in ("y", "yes"):
+        raise CheckFailed(f"nothing was {_DONE[action]}")

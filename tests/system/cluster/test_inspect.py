@@ -106,6 +106,16 @@ def test_names_of_keys_cannot_disturb_the_terminal(running, client):
         assert any(line.endswith(name) for line in lines), lines
 
 
+def test_a_command_is_named_as_the_client_of_its_slow_request(running, client):
+    def clients():
+        client.set_many({f"many/{number}": "1" for number in range(5_000)})
+        running.document("delete", "--prefix", "many/")
+        slow = running.document("inspect", "slow")["requests"]
+        return {one["client"] for one in slow if one["key"] == "many/"}
+
+    assert None not in wait_until(clients, "the deletion is slow")
+
+
 def test_the_same_steps_run_with_asyncio(endpoints, client):
     client.set("asyncio/key", "1")
 
@@ -166,25 +176,32 @@ def test_queues_and_their_failed_jobs_are_listed(running, client, monkeypatch):
     assert running.document("queue", "list", *where)["queues"][0]["name"] == "mail"
     assert first == {"id": 1, "value": "(red)\x1b[2J\n", "attempts": 2, "error": "KeyError: 1"}
     assert b64decode(second["value"]["b64"]) == b"\xff" * 5_000
-    assert third == {"id": 3, "value": "released", "attempts": None, "error": None}
+    assert third == {"id": 3, "value": "released", "attempts": 2, "error": None}
     assert lines[1].split() == ["1", "2", "(red)\\x1b[2J\\n", "KeyError:", "1"]
     assert lines[3].startswith("2 of 3 failed jobs")
     assert all(line.isprintable() and len(line) < 100 for line in lines)
+    monkeypatch.setenv("COLUMNS", "80")
+    lines = screen(running, "queue", "mail", *where).splitlines()[:7]
+    assert [line.strip() for line in lines[2::4]] == ["KeyError: 1", queue_command._NO_EXCEPTION]
+    assert max(map(len, lines)) <= 80
     queue.clear()
 
 
 @pytest.mark.parametrize(
     ("options", "answer", "left"),
     [
-        ([], "\n", 2),
-        ([], "", 2),
-        ([], "no\n", 2),
-        ([], "Y\n", 0),
-        (["--yes"], "", 0),
-        (["{}"], "", 1),
+        (["discard"], "\n", 2),
+        (["discard"], "", 2),
+        (["discard"], "no\n", 2),
+        (["discard"], "Y\n", 0),
+        (["discard", "--yes"], "", 0),
+        (["discard", "{}"], "", 1),
+        (["clear"], "\n", 2),
+        (["clear"], "y\n", 0),
+        (["clear", "--yes"], "", 0),
     ],
 )
-def test_discarding_all_jobs_needs_an_answer_on_a_terminal(
+def test_deleting_all_jobs_needs_an_answer_on_a_terminal(
     running, client, monkeypatch, options, answer, left
 ):
     queue = client.queue("asked", max_attempts=1)
@@ -194,7 +211,7 @@ def test_discarding_all_jobs_needs_an_answer_on_a_terminal(
     monkeypatch.setattr(queue_command, "_is_interactive", lambda: True)
     monkeypatch.setattr(sys, "stdin", io.StringIO(answer))
 
-    code, _, _ = running("queue", "asked", "discard", *options)
+    code, _, _ = running("queue", "asked", *options)
 
     assert (code, queue.stats().failed) == (1 if left == 2 else 0, left)
     queue.clear()

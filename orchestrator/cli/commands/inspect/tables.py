@@ -24,6 +24,7 @@ from ...console import Console, one_line
 
 _BAR_WIDTH = 12
 _NAME_CHARACTERS = 70
+_HINTS = 10
 _UNKNOWN = "(dim)unknown"
 
 
@@ -223,8 +224,8 @@ def _print_work_queues(console: Console, report: Queues) -> None:
 
 
 def failure_hints(report: Queues) -> Iterator[str]:
-    """Yield the command for each queue with failed jobs, if its name can be typed."""
-    for queue in report.queues:
+    """Yield the command for the queues with the most failed jobs, if their names can be typed."""
+    for queue in sorted(report.queues, key=lambda queue: -queue.failed)[:_HINTS]:
         name = os.fsdecode(queue.name)
         namespace = os.fsdecode(queue.namespace)
         if queue.failed and (name + namespace).isprintable():
@@ -286,7 +287,7 @@ def _client(name: str | None) -> str:
 
 
 def _error(error: str | None) -> str:
-    return _UNKNOWN if error is None else f"(){one_line(error.encode())}"
+    return "(dim)no exception recorded" if error is None else f"(){one_line(error.encode())}"
 
 
 def _queue_name(queue: QueueInfo | QueueName) -> str:
