@@ -8,10 +8,10 @@ steady: clients write small values as fast as they are answered. Without faults,
 term must not change. Exit code 1: they did.
 
 cache: clients write values of 100 B to 1 MiB with times to live into a full cache; others hold a
-lock or watch. Nodes are killed and paused, and backups are taken. Exit code 1: a node used more
-memory or disk space than its formula allows, or a check of the data, the lock, the watches or a
-backup failed. The results are written to FOLDER, by default benchmarks/results: soak.md, soak.svg
-and soak.json. docs/internals/benchmarks.md describes the method.
+lock, watch, or use collections and blocking pops through two Redis gateways. Nodes are killed and
+paused, and backups are taken. Exit code 1: a node used more memory or disk space than its formula
+allows, or another check failed. The results are written to FOLDER, by default benchmarks/results:
+soak.md, soak.svg and soak.json. docs/internals/benchmarks.md describes the method.
 """
 
 import argparse

@@ -34,6 +34,8 @@ from .findings import Findings
 
 TEMPORARY_ERRORS = (IndefiniteError, NoLeader, Overloaded, Timeout, Unreachable)
 """What faults and load may cause. Every other error is a violation, such as a full disk."""
+PATIENCE_SECONDS = 300.0
+"""How long anything may take that must happen, such as catching up under full load."""
 PAUSE_SECONDS = 0.05
 LOCK_SECONDS = 60.0
 """Far longer than a write takes at full load. Otherwise each waiter gives up before its turn."""
@@ -50,16 +52,19 @@ def log_uniform(random: Random, low: int, high: int) -> int:
 
 
 class Worker(threading.Thread):
-    """Repeats one step with a client of its own, until it is stopped."""
+    """Repeats one step until it is stopped."""
 
-    def __init__(self, endpoints: Sequence[str], findings: Findings) -> None:
+    def __init__(self, findings: Findings) -> None:
         super().__init__(daemon=True)
         self.stopping = threading.Event()
-        self.client: Client[bytes] = Client(endpoints)
         self.findings = findings
 
     def step(self) -> None:
         """Make some requests, and check the answers."""
+        raise NotImplementedError
+
+    def close(self) -> None:
+        """Close its connections."""
         raise NotImplementedError
 
     def run(self) -> None:
@@ -68,11 +73,15 @@ class Worker(threading.Thread):
             try:
                 self.step()
             except (*TEMPORARY_ERRORS, LeaseLost) as error:
-                self.findings.count(f"errors: {type(error).__name__}")
+                self.on_error(error)
                 self.stopping.wait(PAUSE_SECONDS)
             except Exception as error:  # noqa: BLE001 - no thread may end unnoticed
                 self.report(f"a {type(self).__name__} got {type(error).__name__}: {error}")
                 return
+
+    def on_error(self, error: Exception) -> None:
+        """Count a temporary error."""
+        self.findings.count(f"errors: {type(error).__name__}")
 
     def report(self, violation: str | None) -> None:
         """Record a violation, if there is one."""
@@ -80,7 +89,19 @@ class Worker(threading.Thread):
             self.findings.violation(violation)
 
 
-class Writer(Worker):
+class NativeWorker(Worker):
+    """A worker with a client of its own."""
+
+    def __init__(self, endpoints: Sequence[str], findings: Findings) -> None:
+        super().__init__(findings)
+        self.client: Client[bytes] = Client(endpoints)
+
+    def close(self) -> None:
+        """Close the client."""
+        self.client.close()
+
+
+class Writer(NativeWorker):
     """Writes batches to keys of its own as fast as they are answered, and reads keys back."""
 
     def __init__(
@@ -164,7 +185,7 @@ class Holders:
         self.last_fence: Fence | None = None
 
 
-class Holder(Worker):
+class Holder(NativeWorker):
     """Takes one lock again and again. Checks that it is alone, and that old fences are refused."""
 
     KEY = "guarded"
@@ -217,7 +238,7 @@ class Holder(Worker):
         self.report(f"the fence {former.create_rev} of a former holder was accepted")
 
 
-class Watcher(Worker):
+class Watcher(NativeWorker):
     """Watches all keys of one writer, and checks that no change is missed, repeated or wrong."""
 
     def __init__(self, endpoints: Sequence[str], findings: Findings, prefix: str) -> None:

@@ -20,6 +20,11 @@ class Findings:
         with self._lock:
             self._counts[what] += number
 
+    def maximum(self, what: str, number: int) -> None:
+        """Raise a counter to this number."""
+        with self._lock:
+            self._counts[what] = max(self._counts[what], number)
+
     def counts(self) -> Counter[str]:
         """Return a copy of all counters."""
         with self._lock:

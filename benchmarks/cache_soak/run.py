@@ -1,10 +1,11 @@
 """The course of a run: fill the cache, inject faults and take backups, read everything back."""
 
+import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
 from typing import Any, NamedTuple
 
 from peers.report import describe_host
@@ -14,23 +15,32 @@ from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.render.sizes import disk_bytes, disk_gib, memory_bytes
 from orchestrator.hosting.temporary import NODES, TemporaryCluster
+from orchestrator.verification.chaos.job_load import GATEWAYS
+from orchestrator.verification.chaos.scenario import JOB_DATABASE
 from raftcache.errors import RequestError
 from raftcache.settings import KIB, MIB
 
 from . import backups, volumes
-from .clients import HOLDERS, WATCHERS, Holder, Holders, Watcher, Worker, Writer
+from .clients import HOLDERS, PATIENCE_SECONDS, WATCHERS, Holder, Holders, Watcher, Worker, Writer
+from .collector import Collector
 from .findings import Findings
+from .gateways import Gateways
+from .jobs import Jobs
 from .result import Fault, Result
 from .usage import Meter
 
-PATIENCE_SECONDS = 300.0
-"""How long anything may take that must happen, such as catching up under full load."""
 PROGRESS_SECONDS = 10.0
 ROUND_SECONDS = 1_200.0
 """One round of faults. A shorter run has one round, in which everything is shorter."""
 CONNECTIONS_PER_CLIENT = 3
 """To one node: for calls, for the session, and for a watch."""
-SPARE_CONNECTIONS = 10
+SPARE_CONNECTIONS = 20
+"""For the gateways, and for the commands that control the cluster."""
+PROGRESS = (
+    *("writes", "locks held", "events watched"),
+    *("collection elements written", "job elements pushed"),
+)
+"""The counters that must rise during each fault."""
 CACHE_BYTES_PER_KEY = 2 * KIB
 """A fourth of the mean size of a value: most writes evict keys, and some overwrite one."""
 
@@ -60,7 +70,8 @@ class Failed(Exception):  # noqa: N818 - the violation is in the findings
 
 def settings_of(cache: str, more: str) -> str:
     """Return the lines of cluster.yaml. A node that crashes stays down, so that it is noticed."""
-    return f"cache: {{max_bytes: {cache}, eviction: volatile-lru}}\nrestart: never\n{more}".strip()
+    section = f"max_bytes: {cache}, eviction: volatile-lru, never_evict: [{JOB_DATABASE}]"
+    return f"cache: {{{section}}}\nrestart: never\n{more}".strip()
 
 
 def run(settings: str, *, seconds: float, writers: int, mount: bool) -> Result:
@@ -75,7 +86,9 @@ def run(settings: str, *, seconds: float, writers: int, mount: bool) -> Result:
         if mount:
             volumes.move_data(temporary.cluster, mounted)
             temporary.up()
-        soak = Soak(temporary, spec, seconds, writers)
+        gateways = Gateways(temporary.endpoints, temporary.cluster.paths.logs)
+        stack.enter_context(closing(gateways)).start()
+        soak = Soak(temporary, gateways, spec, seconds, writers)
         soak.carry_out()
         if soak.findings.violations:
             temporary.keep = True
@@ -83,11 +96,29 @@ def run(settings: str, *, seconds: float, writers: int, mount: bool) -> Result:
         return soak.result(all_settings, disk_gib(spec) if mount else None)
 
 
+@contextmanager
+def _running(workers: Sequence[Worker]) -> Iterator[None]:
+    for worker in workers:
+        worker.start()
+    try:
+        yield
+    finally:
+        for worker in workers:
+            worker.stopping.set()
+        for worker in workers:
+            worker.join()
+
+
 class Soak:
     """One run against a cluster that is up."""
 
     def __init__(
-        self, temporary: TemporaryCluster, spec: Spec, seconds: float, writers: int
+        self,
+        temporary: TemporaryCluster,
+        gateways: Gateways,
+        spec: Spec,
+        seconds: float,
+        writers: int,
     ) -> None:
         self.findings = findings = Findings()
         self._cluster = cluster = temporary.cluster
@@ -100,8 +131,16 @@ class Soak:
         holders = Holders()
         keys = spec.cache_bytes // CACHE_BYTES_PER_KEY // writers + 1
         self._writers = [Writer(endpoints, findings, f"w{n}/", keys) for n in range(writers)]
+        self._gateways = gateways
+        self._jobs = Jobs(gateways, findings, spec.cache_bytes)
+        self._collectors = [
+            Collector(gateways.connect(name, db), findings, spec.cache_bytes, expiring=not db)
+            for name, db in zip(GATEWAYS, (0, JOB_DATABASE), strict=True)
+        ]
         self._workers: list[Worker] = [
             *self._writers,
+            *self._collectors,
+            *self._jobs.pushers,
             *(Holder(endpoints, findings, holders) for _ in range(HOLDERS)),
             *(Watcher(endpoints, findings, writer.prefix) for writer in self._writers[:WATCHERS]),
         ]
@@ -112,20 +151,19 @@ class Soak:
         """Run to the end, or to the first violation."""
         try:
             with self._measured():
-                with self._load():
-                    self._await("the cache is full", lambda: self._node_count("evictions") > 0)
-                    self._inject_faults()
-                    self._await("a key expires", lambda: self._node_count("expiries") > 0)
-                self._cluster.wait("ready", seconds=PATIENCE_SECONDS)
-                for writer in self._writers:
-                    writer.read_all(PATIENCE_SECONDS)
+                with _running(self._jobs.poppers):
+                    self._apply_load()
+                    self._await_deliveries()
+                self._read_back()
         except Failed:
             pass
-        except (OrchestratorError, RequestError) as error:
+        except (OrchestratorError, RequestError, subprocess.TimeoutExpired) as error:
             self.findings.violation(f"{type(error).__name__}: {error}")
         finally:
-            for worker in self._workers:
-                worker.client.close()
+            for worker in (*self._workers, *self._jobs.poppers):
+                worker.close()
+            for failure in self._gateways.stop():
+                self.findings.violation(failure)
             self._backup_file.unlink(missing_ok=True)
 
     def result(self, settings: str, volume_gib: int | None) -> Result:
@@ -157,17 +195,26 @@ class Soak:
                 thread.join()
             self._meter.sample()
 
-    @contextmanager
-    def _load(self) -> Iterator[None]:
-        for worker in self._workers:
-            worker.start()
-        try:
-            yield
-        finally:
-            for worker in self._workers:
-                worker.stopping.set()
-            for worker in self._workers:
-                worker.join()
+    def _apply_load(self) -> None:
+        with _running(self._workers):
+            self._await("the cache is full", lambda: self._node_count("evictions") > 0)
+            self._inject_faults()
+            self._await("a key expires", lambda: self._node_count("expiries") > 0)
+
+    def _await_deliveries(self) -> None:
+        """Wait for the last elements. If some are missing, the final check names them."""
+        with suppress(Failed):
+            self._await("all job elements are popped", self._jobs.are_delivered)
+
+    def _read_back(self) -> None:
+        """Check all data. The gateways restart first, which returns the elements that they hold."""
+        self._cluster.wait("ready", seconds=PATIENCE_SECONDS)
+        for writer in self._writers:
+            writer.read_all(PATIENCE_SECONDS)
+        for collector in self._collectors:
+            collector.read_all()
+        self._gateways.restart()
+        self._jobs.check()
 
     def _inject_faults(self) -> None:
         """Keep to the timetable where possible. On a slow host, the run takes longer."""
@@ -230,7 +277,7 @@ class Soak:
     def _await_clients(self) -> None:
         """Wait until each kind of client has made progress."""
         before = self.findings.counts()
-        for kind in ("writes", "locks held", "events watched"):
+        for kind in PROGRESS:
             self._await_more(kind, before[kind])
         self._cluster.wait("leader", seconds=PATIENCE_SECONDS)
 

@@ -2,10 +2,13 @@
 
 import subprocess
 import sys
+from collections import deque
 
 import msgspec
 import pytest
 
+from benchmarks.cache_soak.collection_types import TYPES
+from benchmarks.cache_soak.collector import Expected
 from benchmarks.cache_soak.expected import ExpectedCounter, ExpectedValues, value_of, version_of
 from benchmarks.cache_soak.usage import memory_of
 
@@ -41,6 +44,8 @@ def test_a_full_cache_under_faults_stays_within_its_bounds_and_loses_nothing(tmp
         (kind, role) for kind in ("killed", "paused") for role in ("leader", "follower")
     }
     assert len(result["backups"]) == 5
+    assert result["counts"]["collections read and compared"] > 0
+    assert result["counts"]["job elements popped"] >= result["counts"]["job elements pushed"] > 0
     for usage in (result["memory"], result["disk"]):
         assert [max(peaks) > 16 for peaks in usage["peaks_mib"].values()] == [True] * 3
     assert (tmp_path / "soak.svg").read_text().count("<polyline") == 6
@@ -117,3 +122,22 @@ def test_a_counter_may_skip_one_value_for_each_unanswered_increment(values, erro
 
     assert not any(first)
     assert error in last if error else last is None
+
+
+@pytest.mark.parametrize("kind", TYPES)
+@pytest.mark.parametrize(
+    ("may_vanish", "reads", "error"),
+    [
+        (True, [[1, 2], [], []], None),
+        (True, [[1, 3]], "has other elements than were written"),
+        (True, [[2]], "has other elements than were written"),
+        (True, [[], [1, 2]], "has other elements than were written"),
+        (False, [[]], "has 0 elements, not 2"),
+    ],
+)
+def test_a_collection_has_what_was_written_or_vanishes_whole(kind, may_vanish, reads, error):
+    expected = Expected("key", TYPES[kind], deque([1, 2]), may_vanish)
+
+    *first, last = [expected.check_content(TYPES[kind].content(read)) for read in reads]
+
+    assert (any(first), last) == (False, error and f"key {error}")
