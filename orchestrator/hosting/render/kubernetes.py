@@ -3,6 +3,7 @@
 from typing import Any
 
 from ..config.spec import Spec
+from ..supervision.gateway import STOP_SECONDS_MAX
 from . import commands
 from .commands import (
     DEFAULT_CONTAINERS,
@@ -221,6 +222,8 @@ def _gateways(cluster: str, pods: list[str], spec: Spec, image: str) -> list[Doc
         "labelSelector": {"matchLabels": labels()},
     }
     pod = _running(_gateway_container(cluster, pods, spec, ports, image), name)
+    # A gateway that is killed while it stops may deliver the elements of its pops twice.
+    pod["terminationGracePeriodSeconds"] = _PRE_STOP_SECONDS + round(STOP_SECONDS_MAX)
     deployment = {
         "replicas": 2,
         "strategy": {"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}},

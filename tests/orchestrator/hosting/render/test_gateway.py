@@ -12,6 +12,7 @@ import yaml
 from orchestrator.cli.commands.render import TARGETS
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
+from orchestrator.hosting.supervision.gateway import STOP_SECONDS_MAX
 from raftcache import sizing
 from raftcache.common import redis_state
 from raftcache.gateway.redis.server import MEMORY_BYTES_MAX
@@ -105,6 +106,13 @@ def test_a_rollout_or_a_drain_leaves_a_gateway_that_listens():
         "selector": selector,
     }
     assert (spread["whenUnsatisfiable"], spread["labelSelector"]) == ("DoNotSchedule", selector)
+
+
+def test_a_gateway_has_as_long_to_stop_as_on_one_host():
+    [container] = POD["spec"]["containers"]
+    _, pause = container["lifecycle"]["preStop"]["exec"]["command"]
+
+    assert POD["spec"]["terminationGracePeriodSeconds"] >= int(pause) + STOP_SECONDS_MAX
 
 
 def test_only_the_service_of_the_gateways_selects_their_pods():
