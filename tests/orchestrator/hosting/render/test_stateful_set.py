@@ -77,7 +77,7 @@ class Deployment:
         soon(is_observed, "the controller has seen the change")
 
     def wait_for(self, count, down=()):
-        """Wait until there are so many pods, and all but ``down`` are ready."""
+        """Wait until there are this many pods, and all but ``down`` are ready."""
         wanted = {f"demo-{place}": f"demo-{place}" not in down for place in range(count)}
         soon(
             lambda: {name: is_ready(pod) for name, pod in self.kubelet.pods().items()} == wanted,
@@ -237,6 +237,23 @@ def test_the_pod_of_a_client_mounts_its_key_with_a_mode_that_clients_accept(cont
 
     assert [volume["secret"]["defaultMode"] for volume in pod["volumes"]] == [0o440]
     assert "fsGroup" in pod["securityContext"]
+
+
+def test_the_service_for_job_systems_also_leads_to_gateways_that_are_not_ready(control_plane):
+    [[expose]] = steps("deployment.md", "Job systems in Kubernetes")
+    done = subprocess.run(
+        ["sh", "-ec", f"kubectl apply -f - >&2; {expose} --dry-run=server --output=json"],
+        env=control_plane.environment,
+        input=rendered("gateway: {redis: auto}"),
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    service = json.loads(done.stdout)["spec"]
+
+    assert service["publishNotReadyAddresses"]
+    assert service["selector"]["app.kubernetes.io/name"] == "raftcache-gateway"
+    assert [port["targetPort"] for port in service["ports"]] == [7479]
 
 
 class Recovery:
