@@ -242,7 +242,7 @@ def next_command(world: World, *, given_up: tuple[str, ...] = ()) -> list[str]:
 
 
 def killed_after(world: World, events: int, does: Callable[[], object]) -> bool:
-    """Run a command that is killed after so many events; return whether it was."""
+    """Run a command that is killed after this many events; return whether it was."""
     world.left = events
     try:
         does()

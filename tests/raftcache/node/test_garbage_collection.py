@@ -52,7 +52,7 @@ class Heap:
         self.young = 0
 
     def turn(self, now_ms: int, *, idle: bool, young: int = 0, keys: int = 0) -> bool:
-        """Let a turn make so many objects; return whether anything was collected."""
+        """Let a turn make this many objects; return whether anything was collected."""
         self.now_ms = now_ms
         self.young += young
         before = len(self.collected)

@@ -110,7 +110,7 @@ class Network:
     def deliver(self, position: int = 0, *, at_once: int = 1) -> ServerId | None:
         """Deliver one message, the oldest unless said otherwise; return who took it.
 
-        ``at_once``: so many messages to the same server may be taken in one turn.
+        ``at_once``: this many messages to the same server may be taken in one turn.
         """
         packet = self.in_flight.pop(position)
         server = self.servers.get(packet.target)

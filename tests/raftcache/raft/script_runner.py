@@ -180,7 +180,7 @@ class Script:
         ]
 
     def do_disk(self, name: ServerId, count: str = "all") -> None:
-        """Let a disk finish everything, or so many units."""
+        """Let a disk finish everything, or this many units."""
         left = None if count == "all" else int(count)
         while self.server(name).disk.queue and left != 0:
             self.server(name).persist_one()

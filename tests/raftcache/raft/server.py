@@ -66,7 +66,7 @@ class Server:
     def take_snapshot(self, *, keep: int = 0) -> None:
         """Write all that is applied to the disk as a snapshot, and forget the log up to there (§7).
 
-        ``keep``: so many entries before its end stay in the log, for followers that lag a little.
+        ``keep``: this many entries before its end stay in the log, for followers that lag a little.
         """
         index = self.raft.state.last_applied
         if index == 0:

@@ -53,7 +53,7 @@ class Swarm:
         self._cumulative = list(accumulate(self.profile.weights.values()))
 
     def run(self, events: int) -> Tally:
-        """Let so many events happen, then mend everything and see that the servers agree."""
+        """Let this many events happen, then mend everything and see that the servers agree."""
         while events > 0:
             self._begin_scene()
             scene = self.random.randint(1, 2 * self.profile.events)

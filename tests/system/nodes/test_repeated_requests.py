@@ -42,7 +42,7 @@ def test_copies_of_a_batch_are_dropped_under_overload(tmp_path):
 
 
 def batch(session, written):
-    """Return the batch that follows so many writes."""
+    """Return the batch that follows this many writes."""
     ops = [
         {"op": "incr", "key": f"{session} {place}", "seq": written + place + 1}
         for place in range(WRITES)

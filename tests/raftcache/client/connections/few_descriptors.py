@@ -20,7 +20,7 @@ FREE = range(26)
 
 
 def take_descriptors(free=0):
-    """Leave so many free, and return the others."""
+    """Leave this many free, and return the others."""
     taken = []
     with suppress(OSError):
         while True:

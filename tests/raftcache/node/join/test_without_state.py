@@ -62,7 +62,7 @@ class Node:
         return self._sent()
 
     def tick(self, after_ms):
-        """Run a tick so long after the start; return the messages by endpoint."""
+        """Run a tick this long after the start; return the messages by endpoint."""
         self.node.now_ms = START_MS + after_ms
         self.node.on_tick()
         return self._sent()

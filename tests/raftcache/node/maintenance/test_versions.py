@@ -98,7 +98,7 @@ def test_a_node_that_meets_a_version_that_it_does_not_know_stops() -> None:
 
 
 def write_past(cluster: SimulatedCluster, node: str, entries: int) -> None:
-    """Write until so many entries have been added."""
+    """Write until this many entries have been added."""
     fill(cluster, node, entries, size=1)
 
 

@@ -27,7 +27,7 @@ def apply(store, *commands):
 
 
 def filled(policy, kind, count):
-    """Return a node whose 20 evictable keys are spread among so many protected ones."""
+    """Return a node whose 20 evictable keys are spread among this many protected ones."""
     store = StateMachine()
     apply(store, c.RaiseVersion(c.COMMAND_VERSION), c.OpenSession(HOUR_MS))
     apply(store, *[PROTECTED[kind](b"%05d" % number) for number in range(count)])
