@@ -13,6 +13,8 @@ from .state import ClientState
 LABEL_BYTES_MAX: Final = 1_024
 
 _NOT_ACCEPTED: Final = "WRONGPASS invalid username-password pair or user is disabled."
+_NOT_MEASURED: Final = ("idle", "qbuf", "qbuf-free", "argv-mem", "obl", "oll", "omem", "tot-mem")
+"""Fields of ``CLIENT INFO`` that redis-py requires before 6.3."""
 
 
 def quit_(client: ClientState, _arguments: Arguments) -> Reply:
@@ -102,13 +104,29 @@ def client_(client: ClientState, arguments: Arguments) -> Reply:
             return _label(client, label, arguments[3])
         case [b"INFO"]:
             return _describe([client])
-        case [b"LIST"]:
-            return _describe(client.server.clients.values())
-        case [b"LIST", b"type", b"normal" | b"pubsub" as kind]:
-            others = client.server.clients.values()
-            return _describe(
-                other for other in others if bool(other.subscriber.count) == (kind == b"pubsub")
-            )
+        case [b"LIST", *_]:
+            return _describe(_listed([*client.server.clients.values()], arguments[2:]))
+        case _:
+            raise ReplyError(SYNTAX_ERROR)
+
+
+def _listed(clients: list[ClientState], options: Arguments) -> list[ClientState]:
+    """Return the clients that the options of ``CLIENT LIST`` select."""
+    match [word.lower() for word in options]:
+        case []:
+            return clients
+        case [b"type", b"normal" | b"pubsub" as kind]:
+            return [one for one in clients if bool(one.subscriber.count) == (kind == b"pubsub")]
+        case [b"type", b"master" | b"replica" | b"slave"]:
+            return []
+        case [b"type", _]:
+            raise ReplyError(f"ERR Unknown client type '{shown(options[1])}'")
+        case [b"id", _, *_]:
+            try:
+                wanted = {*map(integer, options[1:])}
+            except ReplyError:
+                raise ReplyError("ERR Invalid client ID") from None
+            return [one for one in clients if one.id in wanted]
         case _:
             raise ReplyError(SYNTAX_ERROR)
 
@@ -144,6 +162,8 @@ def _describe(clients: Iterable[ClientState]) -> Verbatim:
             "db": client.session.database.number,
             "sub": len(client.subscriber.channels),
             "psub": len(client.subscriber.patterns),
+            "multi": 0 if client.session.in_multi else -1,
+            **dict.fromkeys(_NOT_MEASURED, 0),
             "user": "default",
             "resp": client.protocol,
             "lib-name": client.labels.get(b"lib-name", b"").decode(),

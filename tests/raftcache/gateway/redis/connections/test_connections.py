@@ -39,6 +39,14 @@ CLIENT GETNAME
 CLIENT SETNAME
 CLIENT SETNAME "a b"
 CLIENT SETNAME Web-1
+CLIENT LIST TYPE master
+CLIENT LIST TYPE Replica
+CLIENT LIST TYPE slave
+CLIENT LIST TYPE Other
+CLIENT LIST TYPE normal more
+CLIENT LIST ID
+CLIENT LIST ID 0 999999999
+CLIENT LIST ID 1 a
 CLIENT GETNAME
 CONFIG GET
 CONFIG GET DATA*
@@ -122,6 +130,10 @@ def test_redis_py_understands_the_commands_about_the_server(gateway, protocol):
         assert (own["id"], own["name"], own["db"]) == (r.client_id(), "web", 2)
         assert own["lib-name"].startswith("redis-py")
         assert "web" in [one["name"] for one in r.client_list()]
+        assert [one["name"] for one in r.client_list(client_id=[str(own["id"])])] == ["web"]
+        # Before 6.3, redis-py fails without these.
+        assert {"idle", "multi", "qbuf", "qbuf-free", "argv-mem", "tot-mem"} <= own.keys()
+        assert {"obl", "oll", "omem"} <= own.keys()
         assert r.role()[0] == b"master"
         assert time.time() - BOUND_S < r.time()[0] <= time.time()
         assert r.command_count() == len(r.command()) == len(COMMANDS)
