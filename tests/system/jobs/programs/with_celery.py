@@ -5,13 +5,19 @@ from celery import Celery
 from .common import TIMEOUT, URL, main, record_run
 
 app = Celery(broker=URL, backend=URL)
-app.conf.update(task_acks_late=True, worker_prefetch_multiplier=1)
+app.conf.update(task_acks_late=True, broker_channel_error_retry=True, worker_prefetch_multiplier=1)
 app.conf.update(broker_connection_timeout=TIMEOUT, worker_proc_alive_timeout=TIMEOUT)
 task = app.task(record_run)
 
 
 def work() -> None:
-    app.worker_main(["worker", "--concurrency=1", f"--hostname={os.environ['WORKER']}@tests"])
+    options = ["--concurrency=1", f"--hostname={os.environ['WORKER']}@tests"]
+    if "RECONNECTS_SOON" in os.environ:
+        # Other commands would hold up the worker, so that it would not check its connections.
+        options += ["--without-heartbeat", "--without-gossip", "--without-mingle"]
+        intervals = {"health_check_interval": 1, "unacked_restore_interval": TIMEOUT}
+        app.conf.update(broker_transport_options=intervals, worker_enable_remote_control=False)
+    app.worker_main(["worker", *options])
 
 
 if __name__ == "__main__":
