@@ -286,6 +286,7 @@ def test_collection_is_shown_page_by_page_as_text(page, cache):
     for kind, text in (("hash", r"\xff"), ("zset", "-inf"), ("stream", r"field=\xff")):
         open_key(page, kind)
         page.see("#browser .elements", text)
+        assert page.tab.locator("#browser .elements thead").bounding_box()["height"] < 50
     open_key(page, "list")
     page.see("#browser .facts", "list, 60 elements")
     page.see("#browser .elements", "1 to 50 of 60")

@@ -14,6 +14,8 @@ const TYPES = {
   stream: { name: "stream", noun: "element", headings: ["ID", "Fields"] },
 };
 
+const NARROW = { Index: "index", Field: "third", ID: "third", Score: "third" }; // the classes of columns
+
 /* Returns the type and the length of a collection in words. */
 export const describeCollection = ({ type, length }) => `${TYPES[type].name}, ${counted(length, TYPES[type].noun)}`;
 
@@ -48,7 +50,7 @@ export class CollectionView {
     this.end = offset + rows.length;
     const lines = rows.map((cells, n) =>
       element("tr", {}, ...(type === "list" ? [element("td", {}, count(offset + n))] : []), ...cells.map(makeCell)));
-    this.list.replaceChildren(...(rows.length ? [table(element("tbody", {}, ...lines), ...TYPES[type].headings.map((text) => [text, text.toLowerCase()]))] : []));
+    this.list.replaceChildren(...(rows.length ? [table(element("tbody", {}, ...lines), ...TYPES[type].headings.map((text) => [text, NARROW[text]]))] : []));
     this.list.scrollTop = 0;
     const nothing = type ? `No ${offset ? "more " : ""}elements` : "The key no longer exists";
     write(this.range, rows.length ? `${count(offset + 1)} to ${count(this.end)} of ${count(length)}` : nothing);
