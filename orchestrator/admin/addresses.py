@@ -61,6 +61,11 @@ def parse_address(text: str, default_port: int = PORT) -> Address:
     match = re.fullmatch(r"(\[[0-9A-Fa-f:.]+\]|[^:\[\]]+)(?::([0-9]{1,5}))?", plain)
     if match is None and re.fullmatch(r"[0-9A-Fa-f.]*:[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*", plain):
         raise ValueError(f"'{text[:60]}': write an IPv6 address in brackets, as in [::1]:{PORT}")
+    if plain.startswith(("http://", "https://", "redis://", "rediss://")):
+        raise ValueError(
+            f"'{text[:60]}' is no address of a node, but of a gateway; use a node's host and its "
+            f"port for clients, as in n1:{PORT}"
+        )
     if match is None:
         raise ValueError(f"'{text[:60]}' is no address; use a host and a port, as in n1:{PORT}")
     host, port = match[1].strip("[]"), int(match[2] or default_port)

@@ -277,6 +277,8 @@ def _parse_endpoint(text: str) -> str:
         raise ValueError(
             f"{endpoint!r} is not an endpoint, but an HTTP address: {CLIENT_PORT_ADVICE}"
         )
+    if endpoint.startswith(("redis://", "rediss://")):  # It may have a password.
+        raise ValueError(f"this is not an endpoint, but a Redis address: {CLIENT_PORT_ADVICE}")
     match = _TCP_ENDPOINT.fullmatch(endpoint)
     if match is None or not 1 <= int(match[1] or match[2]) <= _PORT_MAX:
         raise ValueError(

@@ -15,3 +15,9 @@ def test_a_list_names_each_node_once() -> None:
 def test_an_address_that_others_can_not_reach_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="name one of them"):
         parse_endpoint(text)
+
+
+@pytest.mark.parametrize("url", ["http://n1:7480", "redis://n1:7479/15"])
+def test_the_address_of_a_gateway_is_recognised(url: str) -> None:
+    with pytest.raises(ValueError, match="no address of a node, but of a gateway"):
+        parse_endpoint(url)

@@ -15,9 +15,14 @@ from raftcache.client.connections.shared.connection import Connection
 from tests.support.waiting import BOUND_S, async_wait_until
 
 
-def test_http_address_is_refused_with_advice():
-    with pytest.raises(ValueError, match="HTTP address: use the client endpoint of a node"):
-        Client("http://127.0.0.1:7480")
+@pytest.mark.parametrize(
+    ("url", "kind"), [("http://127.0.0.1:7480", "HTTP"), ("redis://:secret@localhost/0", "Redis")]
+)
+def test_address_of_a_gateway_is_refused_with_advice(url, kind):
+    with pytest.raises(ValueError, match=f"{kind} address: use the client endpoint") as caught:
+        Client(url)
+
+    assert "secret" not in str(caught.value)
 
 
 @pytest.mark.slow
