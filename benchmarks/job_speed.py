@@ -13,6 +13,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from statistics import median
 from typing import Final
@@ -28,24 +29,48 @@ from tests.system.jobs.systems import SENDER, JobSystem
 
 WORKERS: Final = {"celery": 4, "rq": 4, "bullmq": 1}
 BULLMQ_CONCURRENCY: Final = 50
+WAKE_UPS: Final = 50
+IDLE_SECONDS: Final = 0.02
 WAIT_SECONDS_MAX: Final = 600.0
-_SHAPE: Final = "storage: {durability: fsync}\ncache: {never_evict: [15]}\ngateway: {redis: auto}\n"
+SHAPE: Final = "storage: {durability: fsync}\ncache: {never_evict: [15]}\ngateway: {redis: auto}\n"
 
 
 def jobs_per_second(system: str, url: str, number: int) -> float:
-    """Empty the database, send jobs, and time the workers."""
-    with redis.Redis.from_url(url, protocol=2) as client:
-        client.flushdb()
+    """Send jobs, and time the workers."""
     with tempfile.TemporaryDirectory() as folder, JobSystem(system, Path(folder)) as jobs:
-        jobs.start(SENDER, url)
-        for _ in range(number):
-            jobs.send()
-        reach(jobs, lambda: len(jobs.accepted()), number)
+        send_jobs(jobs, url, number)
         for worker in range(WORKERS[system]):
             jobs.start(f"worker{worker}", url)
         done, began = reach(jobs, lambda: len(jobs.runs()), number // 4)
         _, ended = reach(jobs, lambda: len(jobs.runs()), number)
     return (number - done) / (ended - began)
+
+
+def send_jobs(jobs: JobSystem, url: str, number: int) -> None:
+    """Empty the database, send jobs, and wait until all are accepted."""
+    with redis.Redis.from_url(url, protocol=2) as client:
+        client.flushdb()
+    jobs.start(SENDER, url)
+    for _ in range(number):
+        jobs.send()
+    reach(jobs, lambda: len(jobs.accepted()), number)
+
+
+def wake_up_ms(url: str) -> tuple[float, float]:
+    """Return the median time from an acknowledged push to a waiting pop's reply, and of a SET."""
+    delays, sets = [], []
+    with redis.Redis.from_url(url, protocol=2) as client, ThreadPoolExecutor(1) as waiter:
+        for _ in range(WAKE_UPS):
+            received = waiter.submit(lambda: (client.brpop("idle", 1), time.monotonic()))
+            time.sleep(IDLE_SECONDS)
+            began = time.monotonic()
+            client.set("other", "value")
+            sets.append(time.monotonic() - began)
+            time.sleep(IDLE_SECONDS)
+            client.lpush("idle", "job")
+            pushed = time.monotonic()
+            delays.append(received.result()[1] - pushed)
+    return median(delays) * 1_000, median(sets) * 1_000
 
 
 def reach(jobs: JobSystem, count: Callable[[], int], wanted: int) -> tuple[int, float]:
@@ -77,7 +102,7 @@ def main() -> None:
         raise SystemExit(f"benchmarks/run job_speed needs {missing}")
     os.environ["CONCURRENCY"] = str(BULLMQ_CONCURRENCY)
     print("| jobs per second | Raft Cache | Redis | ratio |\n| --- | ---: | ---: | ---: |")
-    with peer, TemporaryCluster(shape=_SHAPE) as site:
+    with peer, TemporaryCluster(shape=SHAPE) as site:
         site.up()
         ports = site.cluster.state.redis.rpartition(":")[2], peer.target
         urls = [f"redis://127.0.0.1:{port}/15" for port in ports]
@@ -89,6 +114,8 @@ def main() -> None:
             ours, theirs = map(median, zip(*rounds, strict=True))
             ratio = median(own / other for own, other in rounds)
             print(f"| {system} | {ours:,.0f} | {theirs:,.0f} | {ratio:.2f} |", flush=True)
+        delay_ms, set_ms = wake_up_ms(urls[0])
+        print(f"\nAn idle worker gets a job {delay_ms:.1f} ms after its push; SET: {set_ms:.1f} ms")
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ from raftcache.settings import MIB
 from .clients import PAUSE_SECONDS, TTL_MS, log_uniform
 from .collection_types import TYPES, Change, CollectionType
 from .findings import Findings
-from .gateways import RedisWorker
+from .redis_worker import RedisWorker
 
 SMALL_CAPACITY = 100
 CACHE_BYTES_PER_SMALL = 4 * MIB

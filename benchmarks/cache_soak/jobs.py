@@ -4,8 +4,8 @@ import time
 from contextlib import closing, suppress
 from random import Random
 
+from orchestrator.verification.chaos.gateways import GATEWAYS, Gateways
 from orchestrator.verification.chaos.job_clients import LISTS, SORTED, JobClient, receive, value_of
-from orchestrator.verification.chaos.job_load import GATEWAYS
 from orchestrator.verification.chaos.queue_load import JOB_BYTES_MAX, draw_job_bytes
 from orchestrator.verification.chaos.redis_connection import RedisConnection
 from orchestrator.verification.chaos.scenario import JOB_DATABASE
@@ -20,7 +20,7 @@ from raftcache.errors import DefiniteError, OutcomeUnknown
 
 from .clients import PAUSE_SECONDS
 from .findings import Findings
-from .gateways import Gateways, RedisWorker
+from .redis_worker import RedisWorker
 
 BACKLOG_SHARE = 1 / 8
 """Waiting elements can't be evicted, so they take at most about this share of the cache."""

@@ -15,7 +15,7 @@ from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.render.sizes import disk_bytes, disk_gib, memory_bytes
 from orchestrator.hosting.temporary import NODES, TemporaryCluster
-from orchestrator.verification.chaos.job_load import GATEWAYS
+from orchestrator.verification.chaos.gateways import GATEWAYS, Gateways
 from orchestrator.verification.chaos.scenario import JOB_DATABASE
 from raftcache.errors import RequestError
 from raftcache.settings import KIB, MIB
@@ -24,7 +24,6 @@ from . import backups, volumes
 from .clients import HOLDERS, PATIENCE_SECONDS, WATCHERS, Holder, Holders, Watcher, Worker, Writer
 from .collector import Collector
 from .findings import Findings
-from .gateways import Gateways
 from .jobs import Jobs
 from .result import Fault, Result
 from .usage import Meter

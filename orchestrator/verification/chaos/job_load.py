@@ -4,7 +4,6 @@ import math
 import random
 import subprocess
 import time
-import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
@@ -16,11 +15,7 @@ import msgspec
 
 from raftcache.client.requests.sessions import TTL_S
 from raftcache.errors import RequestError
-from raftcache.gateway.settings import SETTINGS_FORMAT, Address, NodeAddress, Settings
-from raftcache.operations import REDIS_PREFIXES
 
-from ...errors import BadConfiguration
-from ...hosting.processes.ports import reserve_ports
 from ..checker.redis_jobs import (
     Delivery,
     Interruption,
@@ -29,21 +24,16 @@ from ..checker.redis_jobs import (
     missing_elements,
 )
 from .faults import Fault
+from .gateways import ANSWER_S, GATEWAYS, Gateways
 from .job_clients import DONE, LISTS, SORTED, JobClient, receive
-from .process_pool import ProcessPool
-from .redis_connection import RedisConnection, Words
+from .redis_connection import Words
 from .scenario import JOB_DATABASE, LINK_FAULTS, Load
 
-GATEWAYS: Final = ("first-gateway", "second-gateway")
-PROGRAM: Final = ("-m", "raftcache.gateway")
-END_S: Final = 60.0
-"""How long a gateway may take to answer, at the start and at the end."""
 LOST_S: Final = 60.0
 """An element is lost if none at all is delivered for this long."""
 _REPLY_S: Final = 3_600.0
 """A client that stopped waiting for a reply could not tell whether it was written."""
 _POLL_S: Final = 0.1
-_HOST: Final = "127.0.0.1"
 _Step: TypeAlias = Callable[[JobClient], None]
 _TAKING: Final = (JobClient.pop, JobClient.pop, JobClient.pop_and_leave, JobClient.move)
 _ERRORS: Final[Mapping[_Step, tuple[str, ...]]] = dict.fromkeys(
@@ -67,30 +57,26 @@ class JobLoad:
 
     def __init__(self, load: Load, endpoints: Mapping[str, str], *, seed: int, logs: Path) -> None:
         self._load = load
-        self._nodes = [NodeAddress(name, endpoint) for name, endpoint in endpoints.items()]
         self._seed = seed
-        self._logs = logs
-        self._addresses: dict[str, str] = {}
         self._clients: list[tuple[_Step, JobClient, Future[None]]] = []
         self._cleanup = ExitStack()
-        programs = {name: (*PROGRAM, str(logs / f"{name}.json")) for name in GATEWAYS}
-        self.gateways = ProcessPool(programs, logs, logs / "gateways.log")
+        self.gateways = Gateways(endpoints, logs)
         self.history = JobHistory()
 
     def start(self) -> None:
         """Start gateways, subscribers and senders, and those who pop once the cache is full."""
         if not self._load.redis_jobs_bytes:
             return
-        self._start_gateways()
+        self.gateways.start()
         self._start_clients(JobClient.subscribe, JobClient.publish, JobClient.fill)
-        _await_with_progress(self._was_full, self._count_added, END_S)
+        _await_with_progress(self._was_full, self._count_added, ANSWER_S)
         self._start_clients(*_TAKING)
 
     def stop(self) -> None:
         """Stop the clients and the gateways. Repeated calls are harmless."""
         for _, client, _ in self._clients:
             client.stop.set()
-        self.gateways.stop()
+        self.gateways.close()
         self._cleanup.close()
 
     def end(self, faults: Sequence[Fault]) -> JobVerdict:
@@ -113,35 +99,14 @@ class JobLoad:
             () if self._was_full() else ("the elements did not fill the cache",),
         )
 
-    def _start_gateways(self) -> None:
-        offsets = range(1, len(GATEWAYS) + 1)
-        ports = reserve_ports(_HOST, offsets, start=zlib.crc32(bytes(self._logs)))
-        if ports is None:
-            raise BadConfiguration("found no free range of ports on this host")
-        self._cleanup.callback(ports.close)
-        self._logs.mkdir(exist_ok=True)
-        for port, name in enumerate(GATEWAYS, ports.base + 1):
-            settings = Settings(
-                format=SETTINGS_FORMAT,
-                cluster="",
-                host=_HOST,
-                port=None,
-                nodes=self._nodes,
-                redis=Address(_HOST, port),
-                never_evict=[REDIS_PREFIXES[JOB_DATABASE].decode()],
-            )
-            (self._logs / f"{name}.json").write_bytes(msgspec.json.encode(settings))
-            self._addresses[name] = f"{_HOST}:{port}"
-            self.gateways.restore(name)
-
     def _start_clients(self, *steps: _Step) -> None:
         """Start a client for each step at each gateway."""
         threads = ThreadPoolExecutor(len(steps) * len(GATEWAYS), "Redis jobs")
         self._cleanup.enter_context(threads)
-        for gateway, address in self._addresses.items():
+        for gateway in GATEWAYS:
             for step in steps:
                 name = f"{step.__name__}{len(self._clients)}"
-                connection = RedisConnection(address, _REPLY_S, JOB_DATABASE)
+                connection = self.gateways.connect(gateway, JOB_DATABASE, _REPLY_S)
                 chance = random.Random(f"{self._seed}: {name}")
                 client = JobClient(name, gateway, connection, self.history, chance)
                 self._clients.append((step, client, threads.submit(client.repeat, step)))
@@ -163,7 +128,7 @@ class JobLoad:
         for step, _, running in self._clients:
             if step in steps:
                 try:
-                    running.result(END_S)
+                    running.result(ANSWER_S)
                 except TimeoutError:
                     raise TimeoutError(f"`{step.__name__}` gets no reply") from None
 
@@ -182,7 +147,7 @@ class JobLoad:
         for client in self._doing(JobClient.subscribe):
             client.stop.set()
         for name in GATEWAYS:
-            self.gateways.terminate(name, END_S)
+            self.gateways.terminate(name, ANSWER_S)
         self._stop_clients(JobClient.subscribe)
         self.gateways.restore(GATEWAYS[0])
         for command in (*(("LRANGE", key) for key in LISTS), ("ZRANGE", SORTED)):
@@ -197,14 +162,13 @@ class JobLoad:
         def have_new_messages() -> bool:
             return before.isdisjoint(client.last_message for client in subscribers)
 
-        if not _await_with_progress(have_new_messages, lambda: None, END_S):
+        if not _await_with_progress(have_new_messages, lambda: None, ANSWER_S):
             raise TimeoutError("a subscriber gets no more messages")
 
     def _ask(self, command: Words) -> Any:
         """Return the reply of the first gateway, which may still be starting."""
-        deadline = time.monotonic() + END_S
-        address = self._addresses[GATEWAYS[0]]
-        with closing(RedisConnection(address, END_S, JOB_DATABASE)) as connection:
+        deadline = time.monotonic() + ANSWER_S
+        with closing(self.gateways.connect(GATEWAYS[0], JOB_DATABASE)) as connection:
             while time.monotonic() < deadline:
                 with suppress(RequestError):
                     return connection.send(command)

@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 from collections import Counter
+from collections.abc import Container
 from pathlib import Path
 
 from tests.support.programs import NODE_MODULES, node_js, program
@@ -76,7 +77,7 @@ class JobSystem(contextlib.ExitStack):
         """Return how often each job has run."""
         return Counter(line.split()[0] for line in self._lines("ran"))
 
-    def workers_of(self, jobs: list[str]) -> set[str]:
+    def workers_of(self, jobs: Container[str]) -> set[str]:
         """Return the workers that have run one of these jobs."""
         return {worker for job, worker in map(str.split, self._lines("ran")) if job in jobs}
 

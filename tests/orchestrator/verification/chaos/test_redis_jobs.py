@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.verification.chaos import job_load
+from orchestrator.verification.chaos import gateways, job_load
 from orchestrator.verification.chaos.job_clients import receive, value_of
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.checker.redis_jobs import (
@@ -103,7 +103,7 @@ def test_other_contents_are_noticed(damage):
 
 @pytest.mark.processes
 def test_run_finds_lost_elements_repeated_elements_and_missed_messages(run, monkeypatch, tmp_path):
-    monkeypatch.setattr(job_load, "PROGRAM", [Path(__file__).with_name("planted_gateway.py")])
+    monkeypatch.setattr(gateways, "PROGRAM", [Path(__file__).with_name("planted_gateway.py")])
     monkeypatch.setattr(job_load, "LOST_S", 1)  # No gateway is killed, so the end finds the rest.
 
     def has_seen_all_bugs(_progress):
