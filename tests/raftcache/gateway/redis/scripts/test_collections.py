@@ -9,7 +9,8 @@ from raftcache.errors import Unsupported
 from raftcache.gateway.redis.backend import Backend, has_writes
 from raftcache.gateway.redis.scripts import commits, holds
 from raftcache.gateway.redis.scripts.steps import Answers
-from raftcache.store.collections.actions import Push
+from raftcache.limits import GROUP_OPS_MAX
+from raftcache.store.collections.actions import ELEMENTS_MAX, Push
 from tests.support.effort import scaled
 from tests.support.redis_gateway import RedisGateway, Wire
 
@@ -236,3 +237,48 @@ def test_a_script_publishes_with_its_commit(gateway, wire):
 
         assert reply == b"*3\r\n:1\r\n:1\r\n:0\r\n"
         assert [subscriber.read()[-3:] for _ in range(2)] == [b"a\r\n", b"b\r\n"]
+
+
+@pytest.mark.slow
+def test_a_script_adds_more_elements_one_by_one_than_a_commit_has_operations(wire):
+    """Dramatiq returns the messages of a dead worker to their queue in this way."""
+    count = max(GROUP_OPS_MAX, ELEMENTS_MAX) + 1
+    script = """
+        for n = 1, ARGV[1] do
+            redis.call('rpush', 'list', n)
+            redis.call('sadd', 'set', n)
+        end
+        return redis.call('lpop', 'list')
+    """
+
+    assert wire.ask("EVAL", script, 0, count) == b"$1\r\n1\r\n"
+    assert wire.ask("LRANGE", "list", 0, -1).split()[2::2] == [
+        b"%d" % number for number in range(2, count + 1)
+    ]
+    assert wire.ask("SCARD", "set") == b":%d\r\n" % count
+
+
+REPEATED = [
+    *("LPUSH l {m}", "RPUSH l {m} {m}", "RPUSHX l {m}", "LPOP l", "RPOP l 2", "RPOPLPUSH k l"),
+    *("LPUSH k {m}", "LMPOP 2 k l LEFT", "COPY l k REPLACE", "DEL l", "EXPIRE l 9999"),
+    *("HSET h {m} {n}", "HSETNX h {m} {n}", "HDEL h {m}", "SADD s {m}", "SREM s {m}"),
+    *("SMOVE s t {m}", "SADD t {m}", "ZADD z {n} {m}", "ZADD z GT {n} {m}", "ZADD z NX {n} {m}"),
+    *("ZINCRBY z {n} {m}", "ZREM z {m}", "ZPOPMIN z", "ZPOPMAX z"),
+]
+
+
+@pytest.mark.parametrize("seed", range(scaled(3)))
+def test_repeated_writes_of_scripts_leave_the_collections_of_redis(wire, real_redis, seed):
+    choose = random.Random(seed)
+    state = [
+        *(["LRANGE", key, 0, -1] for key in "kl"),
+        *(["SMISMEMBER", key, *"abcd"] for key in "st"),
+        *(["HMGET", "h", *"abcd"], ["ZRANGE", "z", 0, -1, "WITHSCORES"], ["PERSIST", "l"]),
+    ]
+    with Wire(real_redis) as real:
+        real.ask("FLUSHALL")
+        for _ in range(60):
+            forms = choose.choices(choose.sample(REPEATED, 5), k=20)
+            texts = [form.format(m=choose.choice("abcd"), n=choose.randrange(9)) for form in forms]
+            sent = [["EVAL", ALL, 0, *texts], *state]
+            assert wire.ask_all(sent) == real.ask_all(sent), texts
