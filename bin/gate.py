@@ -23,6 +23,7 @@ STATIC = {
     "layers": ["lint-imports", "--no-cache"],
     "types": ["mypy"],
 }
+PYTEST = (sys.executable, "-I", "-m", "pytest")
 PYTEST_FOUND_NOTHING = 5
 
 Checks: TypeAlias = "dict[str, tuple[subprocess.Popen[bytes], IO[bytes]]]"
@@ -37,15 +38,19 @@ class Mode(NamedTuple):
     """The tests, as an expression for `pytest -m`."""
     effort: str
     """How many seeds and examples they try (tests/support/effort.py)."""
+    cases: str
+    """Which cases of parametrized tests run (tests/conftest.py)."""
     extra_workers: int
     """Processes beyond one for each processor. Tests with real nodes spend much time waiting."""
 
 
 MODES = {
-    "quick": Mode("the quick checks", "smoke or not (processes or slow)", "quick", 0),
-    "default": Mode("the checks before a commit", "feature or not (processes or slow)", "quick", 2),
-    "all": Mode("all checks", "", "usual", 2),
-    "full": Mode("all checks with more seeds", "", "full", 2),
+    "quick": Mode("the quick checks", "smoke or not (processes or slow)", "quick", "few", 0),
+    "default": Mode(
+        "the checks before a commit", "feature or not (processes or slow)", "quick", "most", 2
+    ),
+    "all": Mode("all checks", "", "usual", "all", 2),
+    "full": Mode("all checks with more seeds", "", "full", "all", 2),
 }
 
 
@@ -76,7 +81,7 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     parser = argparse.ArgumentParser(
         prog="bin/test",
         description="Check formatting, lint, types and import layers, and run the tests.\n"
-        "Without options it takes about eight minutes: it leaves out slow tests, and starts\n"
+        "Without options it takes about six minutes: it leaves out slow tests, and starts\n"
         "real processes only for a few tests of each feature.",
         epilog="Anything else is passed on to pytest, which then runs alone:\n"
         "  bin/test tests/raftcache/raft -k election",
@@ -160,14 +165,22 @@ def run_pytest(options: argparse.Namespace, for_pytest: list[str]) -> list[str]:
     if options.mode == "full":
         arguments += ["--timeout=3600", "-o", "faulthandler_timeout=3900"]
     environment = {"RAFTCACHE_TEST_EFFORT": mode.effort, **os.environ}
-    if options.mode == "quick":
-        environment["RAFTCACHE_TEST_CASES"] = "few"  # tests/conftest.py
+    environment["RAFTCACHE_TEST_CASES"] = mode.cases
     # Otherwise each worker would compile all tests again in each run.
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
-    code = wait(call([sys.executable, "-I", "-m", "pytest", *arguments], environment=environment))
+    if not for_pytest:
+        compile_tests(environment)
+    code = wait(call([*PYTEST, *arguments], environment=environment))
     if code == PYTEST_FOUND_NOTHING:
         return ["tests (none was found)"]
     return ["tests"] if code else []
+
+
+def compile_tests(environment: dict[str, str]) -> None:
+    """In a new clone, let one process compile the tests, so that not each worker does it."""
+    if not any(ROOT.glob("tests/__pycache__/test_tidy.*.pyc")):
+        with tempfile.TemporaryFile() as output:  # the workers report the errors
+            wait(call([*PYTEST, "--collect-only", "-qq"], output=output, environment=environment))
 
 
 def call(

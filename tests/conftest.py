@@ -1,8 +1,9 @@
 """Settings and hooks for all tests."""
 
+import gc
 import os
 import signal
-from collections import Counter, defaultdict
+from collections import Counter
 from contextlib import ExitStack
 from unittest.mock import patch
 
@@ -75,16 +76,22 @@ def pytest_runtest_teardown(item, nextitem):
             pool.stop_idle()
 
 
+@pytest.hookimpl(trylast=True)  # after the selection by markers
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Run only some cases of each parametrized test in ``bin/test --quick``."""
-    if os.environ.get("RAFTCACHE_TEST_CASES") != "few":
-        return
-    cases = Counter(item.nodeid.partition("[")[0] for item in items)
-    seen: defaultdict[str, int] = defaultdict(int)
+    """Run every fifth case of all tests (``--quick``), or of those marked with ``sampled``."""
+    cases = os.environ.get("RAFTCACHE_TEST_CASES", "all")
+    seen: Counter[str] = Counter()
     kept, left_out = [], []
     for item in items:
         test = item.nodeid.partition("[")[0]
+        is_sampled = cases == "few" or (cases == "most" and item.get_closest_marker("sampled"))
+        (left_out if is_sampled and seen[test] % 5 else kept).append(item)
         seen[test] += 1
-        (kept if seen[test] <= scaled(cases[test]) else left_out).append(item)
     config.hook.pytest_deselected(items=left_out)
     items[:] = kept
+
+
+def pytest_collection_finish() -> None:
+    """Keep the collected tests out of garbage collections, which would visit them each time."""
+    gc.collect()
+    gc.freeze()

@@ -19,6 +19,8 @@ from tests.support.memory_node import serving
 
 from .forking import fork_in_c, in_child
 
+pytestmark = pytest.mark.sampled
+
 
 @pytest.fixture(params=[os.fork, fork_in_c], ids=["python", "c"])
 def fork(request):

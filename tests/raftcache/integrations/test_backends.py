@@ -15,7 +15,7 @@ from raftcache.client.requests.records import TTL_S_MAX
 from raftcache.integrations.objects import ObjectCache, seconds_of
 
 pytest_plugins = ["orchestrator.testing"]
-pytestmark = pytest.mark.filterwarnings("ignore:Cache key")
+pytestmark = [pytest.mark.filterwarnings("ignore:Cache key"), pytest.mark.sampled]
 MIB = 2**20
 
 

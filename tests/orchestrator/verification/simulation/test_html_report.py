@@ -9,6 +9,8 @@ from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.run import RunOptions, run_seed
 from tests.support.reports import embedded
 
+pytestmark = pytest.mark.sampled
+
 
 @pytest.mark.parametrize(
     ("fault", "condition"), [("kill", "down"), ("pause", "paused"), ("isolate", "cut off")]

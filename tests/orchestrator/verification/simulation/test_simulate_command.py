@@ -93,6 +93,7 @@ def test_a_series_ends_with_its_tally(capsys: Captured) -> None:
     assert output["events"] >= 6 * 200
 
 
+@pytest.mark.slow
 def test_a_seed_that_fails_says_how_to_repeat_it(capsys: Captured) -> None:
     with Planted(bug_named("lets promises leave before the disk has them")):
         assert main(["simulate", "--seed", "3", "--profile", "frequent_faults"]) == 1

@@ -32,6 +32,8 @@ from tests.support.waiting import BOUND_S
 
 from .queue_worker import Worker
 
+pytestmark = pytest.mark.sampled
+
 both_versions = pytest.mark.parametrize("version", [5, COMMAND_VERSION])
 not_upgraded = pytest.mark.parametrize("version", [5])
 

@@ -140,6 +140,7 @@ def test_a_busy_leader_sends_one_heartbeat_per_interval():
 
 
 @pytest.mark.parametrize("seed", range(scaled(10)))
+@pytest.mark.slow
 def test_the_invariants_hold_if_every_report_sends_heartbeats(seed, monkeypatch):
     sent = []
 

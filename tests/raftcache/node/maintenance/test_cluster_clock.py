@@ -114,6 +114,7 @@ def test_many_keys_expire_in_few_entries() -> None:
     assert 2_700 // EXPIRED_MAX < entries <= 8
 
 
+@pytest.mark.slow
 def test_overdue_keys_expire_without_waiting_for_ticks() -> None:
     cluster, leader, _ = ready(profile=msgspec.structs.replace(CALM, tick_ms=200))
     server = cluster.process(leader).server

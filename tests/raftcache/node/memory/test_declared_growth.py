@@ -20,6 +20,8 @@ from raftcache.store.machine import StateMachine
 from raftcache.store.records import memory_costs
 from tests.support.effort import thinned
 
+pytestmark = pytest.mark.sampled
+
 LIMITS = Limits(cache_bytes=2**40)
 FEW = 40
 

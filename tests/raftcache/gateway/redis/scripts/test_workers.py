@@ -13,6 +13,8 @@ from raftcache.gateway.redis.scripts.messages import Answer, Compile, Progress, 
 from raftcache.gateway.redis.scripts.workers import StoppedError, Workers
 from tests.support.waiting import BOUND_S
 
+pytestmark = pytest.mark.sampled
+
 
 async def run(workers, source, answer):
     """Run a script. ``answer`` gets the questions of its process."""
