@@ -14,7 +14,7 @@ _SUFFIXES: Final = (".py", ".lua", ".js", ".css", ".html", ".svg")
 
 
 def build_in(package: Path = PACKAGE) -> str:
-    """Return the version and a checksum of the present code, as in ``0.2.0+5d41402a``.
+    """Return the version and a checksum of the present code, as in ``0.3.0+5d41402a``.
 
     It depends only on names and contents, so a clone and its wheel have the same one on any host.
     """
