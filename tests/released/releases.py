@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 HERE = Path(__file__).parent
-RELEASES = ["f8340bf", "855975b", "e65ea89", "bffc3938"]
+RELEASES = ["f8340bf", "855975b", "e65ea89", "bffc3938", "a5b116db"]
 """Oldest first."""
-VERSIONS = {"e65ea89": "0.1.0", "bffc3938": "0.2.0"}
+VERSIONS = {"e65ea89": "0.1.0", "bffc3938": "0.2.0", "a5b116db": "0.3.0"}
 """The numbers of the releases that have one."""
 PACKAGES = ("raftcache", "orchestrator")
 

@@ -46,12 +46,30 @@ limits: {history: 9MiB}
 """,
     "young": "cluster: young\nnodes: 3\nbase_port: BASE\nstorage: {segment: 64KiB}\n",
 }
+_COLLECTIONS = """\
+SELECT 7; RPUSH {tag}-list {numbers}; LPUSH {tag}-list x; LSET {tag}-list 5 y; LREM {tag}-list 0 9
+LINSERT {tag}-list AFTER 300 z; LTRIM {tag}-list 1 -2; BRPOP {tag}-list 0; LMPOP 1 {tag}-list LEFT
+LMOVE {tag}-list {tag}-list LEFT RIGHT; HSET {tag}-hash {numbers}; HINCRBY {tag}-hash 0 5
+HINCRBYFLOAT {tag}-hash 2 0.5; HDEL {tag}-hash 4; EXPIRE {tag}-hash 31536000
+SADD {tag}-set {numbers}; SPOP {tag}-set 3; ZADD {tag}-zset {numbers} inf last
+ZINCRBY {tag}-zset 0.25 99; ZPOPMIN {tag}-zset; ZREMRANGEBYSCORE {tag}-zset 10 20
+XADD {tag}-stream 1-1 a 1; XADD {tag}-stream 2-1 a 2; XADD {tag}-stream MAXLEN 2 * b 3
+XDEL {tag}-stream 2-1; EVAL redis.call('sadd',KEYS[1],#redis.call('keys','*')..'k') 1 {tag}-set
+PUBLISH news 1"""
+_COLLECTION_READS = [
+    "LRANGE {tag}-list 0 -1",
+    "HGETALL {tag}-hash",
+    "SMEMBERS {tag}-set",
+    "ZRANGE {tag}-zset 0 -1 WITHSCORES",
+    "XRANGE {tag}-stream - +",
+    "EVAL return(redis.call('ttl',KEYS[1])>0) 1 {tag}-hash",
+]
 _NOT_STORED = {"logs", "run"}
 
 
 def describe_items(cache: Client) -> dict[str, dict]:
     """Return a digest and the revision of each value, and which keys expire."""
-    items = [*cache.items("")]
+    items = [item for item in cache.items("") if not item.key.startswith(b"redis/7/")]
     return {
         "items": {
             item.key.hex(): [hashlib.sha256(item.value).hexdigest()[:16], item.mod_rev]
@@ -96,6 +114,10 @@ def _write_version_5(cache: Client, tag: str) -> None:
         *("SELECT 0", f"SETRANGE {tag} 2 x", "SET old 1", f"RENAME old {tag}-new", "WATCH n"),
         *("MULTI", "INCR n", "STRLEN n", "EXEC", "EVAL redis.call('incr','n') 0"),
     ]
+    _send_to_gateway(commands)
+
+
+def _send_to_gateway(commands: list[str]) -> None:
     with RedisGateway(endpoints_here()) as gateway, gateway.wire() as wire:
         replies = wire.ask_all([command.split() for command in commands])
     assert not any(reply.startswith(b"-") for reply in replies), replies
@@ -110,6 +132,22 @@ def _write_version_6(cache: Client, tag: str) -> None:
     reports.get().ack()
     with contextlib.suppress(OSError), reports.get():
         raise OSError("no printer")
+
+
+def _write_version_7(tag: str) -> None:
+    """Write with each command of version 7, and leave a collection of each type in database 7."""
+    numbers = " ".join(map(str, range(600)))
+    _send_to_gateway(_COLLECTIONS.format(tag=tag, numbers=numbers).replace("\n", ";").split(";"))
+
+
+def describe_collections(endpoints: list[str]) -> dict[str, str]:
+    """Return a digest of the elements of each collection in database 7, and of its deadline."""
+    with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
+        wire.ask("SELECT", 7)
+        commands = [read.format(tag=tag) for tag in "ab" for read in _COLLECTION_READS]
+        replies = wire.ask_all([command.split() for command in commands])
+    digests = [hashlib.sha256(reply).hexdigest()[:16] for reply in replies]
+    return dict(zip(commands, digests, strict=True))
 
 
 def _write_queue(cache: Client) -> None:
@@ -140,7 +178,8 @@ def record_data(target: Path) -> None:
                     succeed("up")
                     cache = clients.enter_context(Client.local(folder, session_ttl=3600))
                     fill(cache, target)
-                    _write_items(cache, target / ITEMS[name])
+                    collections = describe_collections(endpoints_here())
+                    _write_items(cache, target / ITEMS[name], collections=collections)
                 finally:
                     succeed("down")  # before the client ends its session
             _pack(Path(".cluster"), name, target)
@@ -156,8 +195,9 @@ def _write_snapshots(cache: Client) -> None:
 
 def _fill_young(cache: Client, target: Path) -> None:
     _write_first(cache)
-    for name in EXPORTS:
-        _keep_output("export", name, target)
+    _keep_output("export", "export.csv", target)  # CSV can't hold collections.
+    _write_version_7("a")
+    _keep_output("export", "export.jsonl", target)
 
 
 def _write_first(cache: Client) -> None:
@@ -170,12 +210,14 @@ def _write_first(cache: Client) -> None:
 
 def _fill_state(cache: Client, target: Path) -> None:
     _write_first(cache)
+    _write_version_7("a")
     _write_snapshots(cache)
     succeed("kill leader", "start", "add", "remove n1", "wait")
     _write_snapshots(cache)
     write_all_kinds(cache, "b")
     _write_version_5(cache, "b")
     _write_version_6(cache, "b")
+    _write_version_7("b")
     _keep_output("snapshot save", "kept.snapshot", target)
 
 
@@ -210,8 +252,8 @@ def _record_standalone(folder: Path, target: Path) -> None:
     _pack(packed, "standalone", target)
 
 
-def _write_items(cache: Client, path: Path) -> None:
-    path.write_text(json.dumps(describe_items(cache)) + "\n")
+def _write_items(cache: Client, path: Path, **more: dict) -> None:
+    path.write_text(json.dumps(describe_items(cache) | more) + "\n")
 
 
 def _pack(folder: Path, name: str, target: Path) -> None:

@@ -21,7 +21,17 @@ from tests.support.waiting import BOUND_S
 from .moved import move_cluster
 from .releases import HERE, RELEASES, decompress, recorded, releases_with, unpack
 from .situations import endpoints_here, succeed
-from .stored_data import BOUND, EXPORTS, IN_3021_MS, ITEMS, JOBS, OFFSETS, SETTINGS, describe_items
+from .stored_data import (
+    BOUND,
+    EXPORTS,
+    IN_3021_MS,
+    ITEMS,
+    JOBS,
+    OFFSETS,
+    SETTINGS,
+    describe_collections,
+    describe_items,
+)
 
 WITH_QUEUE = releases_with("redis.json")
 WITH_DELAYS = RELEASES[RELEASES.index("bffc3938") :]
@@ -77,6 +87,11 @@ def check_queue(cache, *, is_claimed, claim_counts=True):
     assert taken == [job for job in jobs if not is_claimed or job[0] != b"claimed"]
 
 
+def check_collections(release, name, endpoints):
+    if expected := recorded(release, ITEMS[name]).get("collections"):
+        assert describe_collections(endpoints) == expected
+
+
 def check_delayed_job(cache):
     reports = cache.queue("reports-a")
 
@@ -91,6 +106,7 @@ def check_delayed_job(cache):
     ("release", "name"),
     [
         (RELEASES[0], "young"),
+        (RELEASES[-1], "young"),
         *((release, "state") for release in RELEASES[:-1]),
         pytest.param(RELEASES[-1], "state", marks=pytest.mark.feature("upgrade")),
     ],
@@ -100,6 +116,7 @@ def test_a_stopped_cluster_opens(release, name):
 
     with Client.local(".", timeout=BOUND_S) as cache:
         assert describe_items(cache) == expected_items(release, name)
+        check_collections(release, name, endpoints_here())
         if release in WITH_QUEUE:
             check_queue(cache, is_claimed=True)
         if release in WITH_DELAYS:
@@ -140,6 +157,7 @@ def test_a_saved_snapshot_is_restored_without_the_keys_of_sessions(release, fold
     with Client.local(".", timeout=BOUND_S) as cache:
         expected = expected_items(release, "state")
         assert describe_items(cache) == expected | {"items": unbound(expected)}
+        check_collections(release, "state", endpoints_here())
         if release in WITH_QUEUE:
             check_queue(cache, is_claimed=False)
             with RedisGateway(endpoints_here()) as gateway, gateway.wire() as wire:
@@ -161,6 +179,8 @@ def test_exported_files_are_imported(release, tmp_path):
             found = describe_items(cache)
             assert found["expiring"] == expected["expiring"]
             assert digests(found["items"]) == digests(unbound(expected))
+            if name.endswith(".jsonl"):
+                check_collections(release, "young", endpoints)
             check_queue(cache, is_claimed=False, claim_counts=release not in WITH_DELAYS)
             if release in WITH_DELAYS:
                 check_delayed_job(cache)
