@@ -14,7 +14,12 @@ from orchestrator.hosting.lifecycle import new_cluster
 from orchestrator.hosting.processes.ports import reserve_ports
 from tests.support.effort import TRIES_NEW_EXAMPLES, scaled
 
-pytest_plugins = ["tests.support.durations", "tests.support.hangs", "tests.support.skips"]
+pytest_plugins = [
+    "tests.support.durations",
+    "tests.support.hangs",
+    "tests.support.shuffle",
+    "tests.support.skips",
+]
 
 # The time of an example only tells how busy the host is.
 settings.register_profile(
