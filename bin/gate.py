@@ -34,23 +34,23 @@ class Mode(NamedTuple):
     """What one way to call `bin/test` runs."""
 
     title: str
-    markers: str
-    """The tests, as an expression for `pytest -m`."""
+    selection: str
+    """Which tests run (tests/support/selection.py)."""
     effort: str
     """How many seeds and examples they try (tests/support/effort.py)."""
-    cases: str
-    """Which cases of parametrized tests run (tests/conftest.py)."""
+    static: tuple[str, ...]
+    """Which checks of `STATIC` run."""
     extra_workers: int
     """Processes beyond one for each processor. Tests with real nodes spend much time waiting."""
 
 
 MODES = {
-    "quick": Mode("the quick checks", "smoke or not (processes or slow)", "quick", "few", 0),
-    "default": Mode(
-        "the checks before a commit", "feature or not (processes or slow)", "quick", "most", 2
-    ),
-    "all": Mode("all checks", "", "usual", "all", 2),
-    "full": Mode("all checks with more seeds", "", "full", "all", 2),
+    # Without a cache, mypy takes too long for the quick checks.
+    "quick": Mode("the quick checks", "quick", "quick", ("format", "lint", "layers"), 0),
+    "default": Mode("the checks before a commit", "default", "quick", tuple(STATIC), 2),
+    "remaining": Mode("the remaining tests", "remaining", "usual", (), 2),
+    "all": Mode("all checks", "all", "usual", tuple(STATIC), 2),
+    "full": Mode("all checks with more seeds", "all", "full", tuple(STATIC), 2),
 }
 
 
@@ -92,6 +92,7 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     for name, text in (
         ("quick", "no types, one real cluster, and a fifth of the cases of each test"),
         ("all", "all tests; tests/install.sh installs the programs that some of them need"),
+        ("remaining", "only the tests that plain bin/test leaves out"),
         ("full", "all tests, with 50 times as many seeds and examples"),
     ):
         mode.add_argument(f"--{name}", action="store_const", dest="mode", const=name, help=text)
@@ -103,6 +104,12 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     )
     parser.add_argument(
         "--fix", action="store_true", help="first format the code and fix lint errors"
+    )
+    parser.add_argument(
+        "--shuffle",
+        type=int,
+        metavar="SEED",
+        help="run the tests in a random order; the same number gives the same order",
     )
     for option, text in (
         ("--no-skips", "let skipped tests fail, as in CI"),
@@ -128,10 +135,10 @@ def fix() -> None:
 def start_static(mode: str) -> Checks:
     """Start the checks other than tests."""
     started: Checks = {}
-    for name, (program, *arguments) in STATIC.items():
-        if (mode, name) != ("quick", "types"):  # without a cache, mypy takes too long for that
-            output = tempfile.TemporaryFile()  # noqa: SIM115 - `finish_static` closes it
-            started[name] = call([str(BIN / program), *arguments], output=output), output
+    for name in MODES[mode].static:
+        program, *arguments = STATIC[name]
+        output = tempfile.TemporaryFile()  # noqa: SIM115 - `finish_static` closes it
+        started[name] = call([str(BIN / program), *arguments], output=output), output
     return started
 
 
@@ -160,12 +167,15 @@ def run_pytest(options: argparse.Namespace, for_pytest: list[str]) -> list[str]:
     # tests/support/durations.py makes the groups and orders them. xdist would hand the test that
     # ended a worker to the next one, so workers are not restarted.
     parallel = ["-n", str(workers), "--dist", "loadgroup", "--no-loadscope-reorder"]
-    selected = for_pytest or ["-q", *parallel, "--max-worker-restart=0", "-m", mode.markers]
+    selected = for_pytest or ["-q", *parallel, "--max-worker-restart=0"]
     arguments = [*selected, *(options.flags or ())]
+    if mode.selection != "all":
+        arguments.append(f"--selection={mode.selection}")
+    if options.shuffle is not None:
+        arguments.append(f"--shuffle={options.shuffle}")
     if options.mode == "full":
         arguments += ["--timeout=3600", "-o", "faulthandler_timeout=3900"]
     environment = {"RAFTCACHE_TEST_EFFORT": mode.effort, **os.environ}
-    environment["RAFTCACHE_TEST_CASES"] = mode.cases
     # Otherwise each worker would compile all tests again in each run.
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
     if not for_pytest:

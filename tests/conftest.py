@@ -3,7 +3,6 @@
 import gc
 import os
 import signal
-from collections import Counter
 from contextlib import ExitStack
 from unittest.mock import patch
 
@@ -17,6 +16,7 @@ from tests.support.effort import TRIES_NEW_EXAMPLES, scaled
 pytest_plugins = [
     "tests.support.durations",
     "tests.support.hangs",
+    "tests.support.selection",
     "tests.support.shuffle",
     "tests.support.skips",
 ]
@@ -79,21 +79,6 @@ def pytest_runtest_teardown(item, nextitem):
     finally:
         if pool is not None and "raft_cluster" not in getattr(nextitem, "fixturenames", ()):
             pool.stop_idle()
-
-
-@pytest.hookimpl(trylast=True)  # after the selection by markers
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Run every fifth case of all tests (``--quick``), or of those marked with ``sampled``."""
-    cases = os.environ.get("RAFTCACHE_TEST_CASES", "all")
-    seen: Counter[str] = Counter()
-    kept, left_out = [], []
-    for item in items:
-        test = item.nodeid.partition("[")[0]
-        is_sampled = cases == "few" or (cases == "most" and item.get_closest_marker("sampled"))
-        (left_out if is_sampled and seen[test] % 5 else kept).append(item)
-        seen[test] += 1
-    config.hook.pytest_deselected(items=left_out)
-    items[:] = kept
 
 
 def pytest_collection_finish() -> None:

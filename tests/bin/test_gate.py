@@ -1,9 +1,11 @@
-"""The rules of a test run: skipped tests, tests that hang, and failed installations."""
+"""The rules of a test run: selection, order, skipped tests, tests that hang, and failed installations."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
+from collections import Counter
 
 import pytest
 
@@ -38,6 +40,24 @@ def test_hangs(stuck):
     threading.Event().wait()
 """
 
+MARKED = """
+import pytest
+
+@pytest.mark.parametrize("case", range(6))
+class TestAll:
+    def test_short(self, case): pass
+
+    @pytest.mark.sampled
+    def test_sampled(self, case): pass
+
+    @pytest.mark.slow
+    def test_slow(self, case): pass
+
+    @pytest.mark.processes
+    @pytest.mark.feature
+    def test_feature(self, case): pass
+"""
+
 
 def run_suite(folder, files, *options):
     for name, text in files.items():
@@ -55,6 +75,30 @@ def run_suite(folder, files, *options):
     return subprocess.run(
         command, cwd=folder, capture_output=True, text=True, check=False, timeout=BOUND_S
     )
+
+
+def collect(folder, *options):
+    plugins = ("-p", "tests.support.selection", "-p", "tests.support.shuffle")
+    done = run_suite(folder, {"test_a.py": MARKED}, *plugins, "--collect-only", "-q", *options)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return re.findall(r"::test_(\w+)\[(\d)\]", done.stdout)
+
+
+def test_the_two_runs_of_ci_have_every_test_once(tmp_path):
+    default = collect(tmp_path, "--selection=default")
+    remaining = collect(tmp_path, "--selection=remaining", "--shuffle=1")
+
+    assert Counter(name for name, _case in default) == {"short": 6, "sampled": 2, "feature": 6}
+    assert sorted(default + remaining) == sorted(collect(tmp_path))
+
+
+def test_a_seed_fixes_the_order_of_any_selection(tmp_path):
+    first, second = (collect(tmp_path, f"--shuffle={seed}") for seed in (0, 1))
+    without_slow = collect(tmp_path, "--shuffle=0", "-m", "not slow")
+
+    assert first != second
+    assert sorted(first) == sorted(second)
+    assert without_slow == [(name, case) for name, case in first if name != "slow"]
 
 
 def test_skips_name_the_installation_and_fail_only_in_strict_runs(tmp_path):

@@ -22,7 +22,7 @@ def pytest_collection_modifyitems(config, items):
         return (yield)
     places = {item: place_of(item, seed) for item in items}  # before xdist changes the names
     result = yield
-    items.sort(key=places.get)  # after sampling, so that every order has the same cases
+    items.sort(key=places.get)
     return result
 
 
