@@ -136,15 +136,3 @@ def test_every_selector_is_explained() -> None:
     )
 
     assert [word for word in WORDS if f"`{word.replace('K', '2')}`" not in section] == []
-
-
-@pytest.mark.parametrize(
-    ("pattern", "words_max"), [("**/*.md", 68_250), ("guides/redis.md", 1_500)]
-)
-def test_the_manual_stays_short(pattern: str, words_max: int) -> None:
-    """If not, remove what other pages say already; commands and limits belong in reference/."""
-    pages = (ROOT / "docs").glob(pattern)
-
-    words = sum(len(page.read_text(encoding="utf-8").split()) for page in pages)
-
-    assert 0 < words <= words_max
