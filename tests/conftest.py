@@ -16,6 +16,7 @@ from tests.support.effort import TRIES_NEW_EXAMPLES, scaled
 pytest_plugins = [
     "tests.support.durations",
     "tests.support.hangs",
+    "tests.support.isolation",
     "tests.support.selection",
     "tests.support.shuffle",
     "tests.support.skips",

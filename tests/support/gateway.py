@@ -278,6 +278,10 @@ class Running:
         nodes = [NodeAddress(f"n{n}", endpoint) for n, endpoint in enumerate(endpoints, 1)]
         self._loop.call_soon_threadsafe(self._gateway.use_nodes, nodes)
 
+    def is_current_thread(self) -> bool:
+        """Return whether this gateway is the caller, for patches that affect all gateways."""
+        return threading.current_thread() is self._thread
+
     def connect(self) -> Wire:
         """Return a new connection."""
         return Wire(self.port, self.tls)

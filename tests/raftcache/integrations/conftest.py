@@ -1,11 +1,11 @@
 """Fixtures for the tests of both backends."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import pytest
 
 from raftcache.client import Client
-from raftcache.integrations import connection, options
+from raftcache.integrations import connection
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S
 
@@ -13,13 +13,8 @@ from .backends import Backend
 
 
 @pytest.fixture(autouse=True)
-def _close_connections(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def _long_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection, "TIMEOUT_S", 60.0)  # for a slow host
-    options.warn_of_ignored.cache_clear()
-    yield
-    while connection._shared:
-        for client in connection._shared.popitem()[1]._clients:
-            client.close()
 
 
 @pytest.fixture(params=["django", "flask_caching"])

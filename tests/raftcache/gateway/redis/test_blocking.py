@@ -54,6 +54,13 @@ def blocked_clients(wire):
     return int(re.search(rb"blocked_clients:(\d+)", wire.ask("INFO", "clients"))[1])
 
 
+@pytest.fixture
+def wire(wire):
+    """Wait until the shared gateway has noticed that the waiters of earlier tests have left."""
+    wait_until(lambda: not blocked_clients(wire))
+    return wire
+
+
 def block(waiter, text, observer):
     """Send a command, and wait until it has its place."""
     before = blocked_clients(observer)
@@ -236,17 +243,21 @@ def test_any_write_at_any_gateway_wakes_a_waiter(gateway, endpoints, wire, write
 
 
 def test_waiting_writes_nothing(endpoints, monkeypatch):
-    writes = []
+    gateway = RedisGateway(endpoints)
+    requests = []
 
     async def record(request):
-        writes.extend([request.fields] * request.writes)
+        # The shared gateway may still be acknowledging the pops of an earlier test.
+        if gateway.is_current_thread():
+            requests.append(request)
         return await request.send()
 
     intercept_requests(monkeypatch, record)
-    with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
+    with gateway, gateway.wire() as wire:
         texts = [re.sub(r"\b([abc])\b", r"no-\1", text).replace(" 0", " 0.01") for text in COMMANDS]
         assert {*run(wire, "; ".join(texts))} == {NULL}
-    assert not writes
+    assert requests
+    assert not [request.fields for request in requests if request.writes]
 
 
 def test_many_keys_share_few_watches(gateway, wire):
