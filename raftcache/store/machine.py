@@ -24,6 +24,7 @@ from .commands import (
     CheckDigest,
     Compact,
     Evict,
+    EvictByPolicy,
     Group,
     Query,
     RaiseVersion,
@@ -48,6 +49,7 @@ EXPIRED_MAX: Final = 1_000
 FREED_MAX: Final = 500
 """How many flushed keys an entry without commands frees; part of command version 7."""
 
+_EVICTIONS: Final = frozenset({Evict, EvictByPolicy})
 _DONE: Final = ExpireResult(found=True)
 """The result of the servers' own commands, which nobody reads."""
 
@@ -226,8 +228,8 @@ class StateMachine:
         if not commands:
             if keyspace.flushed.unfinished:
                 keyspace.free_flushed(FREED_MAX)
-        elif type(commands[0]) is Evict:
-            evictions: list[Any] = [*takewhile(lambda op: type(op) is Evict, commands)]
+        elif type(commands[0]) in _EVICTIONS:
+            evictions: list[Any] = [*takewhile(lambda op: type(op) in _EVICTIONS, commands)]
             results += writes.evict_all(context, evictions)
             commands = commands[len(evictions) :]
         if are_plain(commands):

@@ -9,12 +9,15 @@ from typing import Final
 
 from ..common.progress import report_progress
 from ..limits import INT64_MAX, INT64_MIN
+from ..operations import PINNED_SUFFIX
 from . import long_double
 from .commands import (
+    AnyEvict,
     Append,
     Copy,
     Delete,
     Evict,
+    EvictByPolicy,
     Expire,
     Incr,
     IncrExpiring,
@@ -319,21 +322,30 @@ def touch(context: ExecutionContext, command: Touch) -> SingleResult:
     return ExpireResult(found=True)
 
 
-def evict(context: ExecutionContext, command: Evict) -> SingleResult:
-    """Remove a key to free memory, unless it has changed since or is bound to a session."""
+def evict(context: ExecutionContext, command: AnyEvict) -> SingleResult:
+    """Remove a key to free memory, if it is still evictable."""
     return evict_all(context, [command])[0]
 
 
-def evict_all(context: ExecutionContext, commands: Sequence[Evict]) -> list[SingleResult]:
+def evict_all(context: ExecutionContext, commands: Sequence[AnyEvict]) -> list[SingleResult]:
     """Execute evictions in order, each at a revision of its own."""
     keyspace = context.keyspace
-    unbound = keyspace.table.summarize_unbound([command.key for command in commands], timed=False)
-    mod_revs = {key: mod_rev for mod_rev, _, key in unbound}
+    expiring = keyspace.table.summarize_unbound([command.key for command in commands], timed=True)
+    mod_revs = {key: mod_rev for mod_rev, _, key in expiring}
+    lasting = {command.key for command in commands} - mod_revs.keys()
+    unbound = keyspace.table.summarize_unbound(lasting, timed=False)
+    mod_revs |= {key: mod_rev for mod_rev, _, key in unbound}
     keys: list[bytes] = []
     results: list[SingleResult] = []
     for command in commands:
         key = command.key
-        if mod_revs.get(key) == command.mod_rev:
+        if isinstance(command, Evict):
+            is_evictable = mod_revs.get(key) == command.mod_rev
+        elif key in lasting and (command.volatile or key.endswith(PINNED_SUFFIX)):
+            is_evictable = False
+        else:
+            is_evictable = key in mod_revs
+        if is_evictable:
             del mod_revs[key]
             keys.append(key)
             results.append(_EVICTED)
@@ -374,4 +386,5 @@ HANDLERS: Final[Mapping[type, Handler]] = {
     SetDeadline: set_deadline,
     Touch: touch,
     Evict: evict,
+    EvictByPolicy: evict,
 }

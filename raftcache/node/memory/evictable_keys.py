@@ -37,7 +37,7 @@ class EvictableKeys:
     def summarize(self, keys: Iterable[bytes]) -> list[KeySummary]:
         """Return those of these keys that are evictable."""
         store = self._node.store
-        timed = self._is_volatile
+        timed = self.is_volatile
         if prefixes := self._node.limits.protected_prefixes:
             keys = [key for key in keys if not key.startswith(prefixes)]
         if store.keyspace.table.pinned_bytes and not timed:
@@ -49,13 +49,13 @@ class EvictableKeys:
         if self._index is not None and self._cursor is None:
             return self._index.parts(), len(self._index)
         keyspace = self._node.store.keyspace
-        timed = self._is_volatile
+        timed = self.is_volatile
         return keyspace.key_lists(timed=timed), keyspace.count_keys(timed=timed)
 
     def update(self, *, is_needed: bool = True) -> bool:
         """Begin, continue or drop the index; return whether :meth:`lists` may be used."""
         store = self._node.store
-        timed = self._is_volatile
+        timed = self.is_volatile
         source = (store, timed, self._node.limits.never_evict)
         store.keyspace.table.protect(self._node.limits.protected_prefixes, COUNTED_KEYS)
         count = store.keyspace.count_keys(timed=timed)
@@ -76,7 +76,8 @@ class EvictableKeys:
         return self._cursor is None or evictable >= SHARE_MIN / 2 * count
 
     @property
-    def _is_volatile(self) -> bool:
+    def is_volatile(self) -> bool:
+        """Whether the policy evicts only keys that expire."""
         return self._node.limits.eviction.startswith("volatile")
 
     def _on_changed(self, keys: Sequence[bytes]) -> None:

@@ -16,6 +16,7 @@ from raftcache.store.commands import (
     DeleteRange,
     DeleteUnbound,
     Evict,
+    EvictByPolicy,
     Expire,
     Fenced,
     Get,
@@ -120,6 +121,7 @@ def test_version_3_encoding_matches_golden_bytes(command: Command, golden: str) 
     [
         (4, OpenDistinctSession(5, 7), "93190507"),
         (6, OpenNamedSession(5, 7, "c"), "94280507a163"),
+        (8, EvictByPolicy(b"k", volatile=True), "9332c4016bc3"),
         (5, ResizeHistory(1, 2), "931a0102"),
         (5, SetKeepingTtl(b"k", b"v"), "961bc4016bc40176c0c0c2"),
         (5, IncrStrictly(b"k", -1), "931cc4016bff"),

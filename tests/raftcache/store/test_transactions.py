@@ -10,10 +10,12 @@ from raftcache.store.commands import (
     Delete,
     DeleteRange,
     Evict,
+    EvictByPolicy,
     Expire,
     Fenced,
     Get,
     Incr,
+    OpenSession,
     RaiseVersion,
     Range,
     Set,
@@ -399,6 +401,20 @@ def test_eviction_skips_a_key_that_was_rewritten() -> None:
 
     assert keys(machine) == [b"b"]
     assert kinds(machine)[-1] == (4, b"a", EVICT)
+
+
+@pytest.mark.parametrize("volatile", [False, True])
+def test_eviction_by_policy_removes_only_keys_that_are_evictable_now(*, volatile: bool) -> None:
+    machine = StateMachine()
+    names = [b"bound", b"persisted", b"persisted~pinned", b"timed", b"timed~pinned"]
+    at(machine, 0, RaiseVersion(EvictByPolicy.since), OpenSession(1_000))
+    at(machine, 0, *[SetWithOptions(key, b"", 1_000, False, None) for key in names])
+    at(machine, 0, SetWithOptions(b"bound", b"", 1_000, False, 1))
+    at(machine, 0, Expire(b"persisted", None), Expire(b"persisted~pinned", None))
+
+    at(machine, 0, *[EvictByPolicy(key, volatile) for key in [*names, *names, b"missing"]])
+
+    assert keys(machine) == (names[:3] if volatile else [b"bound", b"persisted~pinned"])
 
 
 def test_upgrade_to_version_3_clears_the_history() -> None:

@@ -148,6 +148,7 @@ class ModelStore:
             c.Expire: self._expire,
             c.Touch: self._touch,
             c.Evict: self._evict,
+            c.EvictByPolicy: self._evict_by_policy,
             **dict.fromkeys((c.DeleteRange, c.DeleteUnbound), self._delete_range),
             c.Flush: self._flush,
             c.Fenced: self._fenced,
@@ -204,7 +205,7 @@ class ModelStore:
             self._expire_due()
         if not commands:
             self._free_flushed()
-        going = {inner.key for inner in commands if isinstance(inner, c.Evict)}
+        going = {inner.key for inner in commands if isinstance(inner, c.AnyEvict)}
         for command in commands:
             _check_not_evicted(command, going)
             self._deletable = DELETED_MAX
@@ -307,6 +308,16 @@ class ModelStore:
         record = self.keys.get(command.key)
         if record is not None and record.mod_rev == command.mod_rev and not record.session:
             self._remove(command.key, "evict")
+
+    def _evict_by_policy(self, command: c.EvictByPolicy) -> None:
+        """Remove a key. The leader knows all earlier entries, so it must still be evictable."""
+        record = self.keys.get(command.key)
+        if record is None:
+            return
+        needs_deadline = command.volatile or command.key.endswith(b"~pinned")
+        is_evictable = not record.session and (record.deadline_ms or not needs_deadline)
+        assert is_evictable, f"the leader counts on the memory of a key that must stay: {command}"
+        self._remove(command.key, "evict")
 
     def _fenced(self, command: c.Fenced) -> None:
         record = self.keys.get(command.key)

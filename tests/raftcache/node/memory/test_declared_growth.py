@@ -34,7 +34,7 @@ class Leader:
         raft = SimpleNamespace(current_term=0)
         node = SimpleNamespace(store=self.store, limits=LIMITS, raft=raft)
         self._quotas = {
-            growth_max: quota.Quota(node, SimpleNamespace(forget=lambda _: None))
+            growth_max: quota.Quota(node, SimpleNamespace(forget=lambda _: None, chosen={}))
             for growth_max in (quota.GROWTH_MAX, LIMITS.cache_bytes)
         }
         self._apply(RaiseVersion(COMMAND_VERSION))

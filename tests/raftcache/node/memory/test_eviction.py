@@ -8,7 +8,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
-from raftcache.store.commands import Evict, decode_commands
+from raftcache.store.commands import EvictByPolicy, decode_commands
 from tests.support.simulated_nodes import alarms, ready, versions
 
 from .full_cache import CACHE_BYTES, POLICIES, VALUE, keys, limit, put, weight
@@ -81,13 +81,13 @@ def test_eviction_shares_the_entry_of_the_write_that_needs_the_space() -> None:
     cluster, leader, _ = full("allkeys-lru")
     log = cluster.process(leader).server.raft.state.log.entries
     entries = [decode_commands(e.data) for e in log if e.kind is EntryKind.COMMANDS]
-    evicting = [entry for entry in entries if any(isinstance(one, Evict) for one in entry)]
+    evicting = [entry for entry in entries if any(isinstance(one, EvictByPolicy) for one in entry)]
 
     assert len(evicting) > 8
     for entry in evicting:
         *evicted, last = entry
-        assert all(isinstance(one, Evict) for one in evicted)
-        assert not isinstance(last, Evict)
+        assert all(isinstance(one, EvictByPolicy) for one in evicted)
+        assert not isinstance(last, EvictByPolicy)
 
 
 @pytest.mark.parametrize("eviction", ["volatile-lru", "volatile-lfu"])

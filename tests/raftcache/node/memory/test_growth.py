@@ -1,5 +1,6 @@
 """The memory of random commands: what they declare, what a dry run finds, and what is admitted."""
 
+from itertools import product
 from random import Random
 from types import SimpleNamespace
 
@@ -9,11 +10,15 @@ from raftcache.node.memory.evictor import Evictor
 from raftcache.node.memory.key_usage import KeyUsage
 from raftcache.node.memory.quota import Quota
 from raftcache.node.memory.rewrites import Rewrites
+from raftcache.operations import HELD_PREFIX
 from raftcache.settings import LimitSettings
 from raftcache.store import commands as c
+from raftcache.store.collections.actions import Pop, Push
 from raftcache.store.machine import StateMachine
 from raftcache.store.session_replies import BINDER_BYTES, BOUND_BYTES
 from tests.support.effort import scaled
+
+from .full_cache import POLICIES
 
 KEYS = [b"a", b"b", b"cc", b"ddd", b"e~pinned"]
 VALUES = [b"", b"9", b"10", b"-1", b"x" * 40, b"x" * 300]
@@ -24,10 +29,10 @@ HOUR_MS = 3_600_000
 class Commands:
     """Draws commands on a few keys; with ``lifetimes``, they get deadlines and sessions too."""
 
-    def __init__(self, seed, *, lifetimes):
+    def __init__(self, seed, *, lifetimes, version=c.COMMAND_VERSION):
         self.random, self.lifetimes = Random(seed), lifetimes
         self.store = StateMachine()
-        self.apply(c.RaiseVersion(c.COMMAND_VERSION), *[c.OpenSession(HOUR_MS)] * 2)
+        self.apply(c.RaiseVersion(version), *[c.OpenSession(HOUR_MS)] * 2)
         self.sent = []
 
     def apply(self, *commands):
@@ -177,7 +182,9 @@ def test_transaction_is_refused_only_if_it_adds_more_than_it_frees(excess):
             assert not leader.refused or commands.store.data_bytes > before, command
 
 
-@pytest.mark.parametrize(("eviction", "entries"), [("none", 3), ("allkeys-lru", 1)])
+@pytest.mark.parametrize(
+    ("eviction", "entries"), [("none", 3), ("allkeys-lru", 1), ("allkeys-lru", 3)]
+)
 def test_transactions_under_way_never_spend_the_same_memory_twice(eviction, entries):
     """Each round begins at the limit, and all its requests are admitted before one is applied."""
     admitted = 0
@@ -283,3 +290,89 @@ def test_data_that_replaces_locks_takes_no_more_than_their_reserve(limit):
             leader.apply_next()
 
     assert 8_000 < commands.store.data_bytes <= 8_000 + limit // 8
+
+
+def leader_with_one_evictable_key(eviction, *writes, version=c.COMMAND_VERSION):
+    commands = Commands(0, lifetimes=False, version=version)
+    commands.apply(*writes)
+    leader = Leader(commands, eviction)
+    leader.limit(commands.store.data_bytes)
+    return leader
+
+
+def finish_within_limit(leader):
+    """Apply all entries and offer the waiting writes again. The limit must hold at each step."""
+    for _ in range(10):
+        leader.apply_next()
+        assert leader.node.store.data_bytes <= leader.node.limits.cache_bytes
+        leader.offer()
+    assert (leader.unapplied, leader.waiting) == ([], [])
+
+
+@pytest.mark.parametrize("version", [7, c.COMMAND_VERSION])
+@pytest.mark.parametrize("eviction", POLICIES)
+@pytest.mark.parametrize("persist", [c.Expire, c.SetDeadline])
+@pytest.mark.parametrize("proposer", ["this leader", "former leader", "with a higher limit"])
+def test_key_is_not_evicted_after_an_unapplied_persist(version, eviction, persist, proposer):
+    key = b"a" if eviction.startswith("volatile") else b"a~pinned"
+    write = c.SetExpiring(key, bytes(1_000), HOUR_MS)
+    leader = leader_with_one_evictable_key(eviction, write, version=version)
+    if proposer == "former leader":
+        leader.unapplied.append([persist(key, None)])
+        leader.log.last_index += 1
+    else:
+        if proposer == "with a higher limit":
+            leader.limit(2**30)
+        leader.offer(persist(key, None))
+        leader.limit(leader.node.store.data_bytes)
+
+    leader.offer(c.Set(b"b", bytes(500)))
+    finish_within_limit(leader)
+
+    assert leader.node.store.find(key)
+    assert len(leader.refused) == 1
+
+
+PUSH = c.CollectionWrite(b"a", "list", Push([b"x", bytes(5_000)]), quiet=False)
+
+
+@pytest.mark.parametrize("version", [7, c.COMMAND_VERSION])
+def test_list_that_is_being_popped_is_evicted_before_its_memory_is_used(version):
+    leader = leader_with_one_evictable_key("allkeys-lru", PUSH, version=version)
+    leader.offer(c.CollectionWrite(b"a", "list", Pop(), quiet=False))
+
+    leader.offer(c.Set(b"b", bytes(4_000)))
+    finish_within_limit(leader)
+
+    assert leader.node.store.find(b"b")
+
+
+@pytest.mark.parametrize("requeue", [c.CollectionReturn(HELD_PREFIX), c.CloseSession(1)])
+def test_requeued_element_does_not_cancel_an_eviction(requeue):
+    pop = c.CollectionPop(b"a", "list", Pop(), False, (), HELD_PREFIX, 1, False)
+    leader = leader_with_one_evictable_key("allkeys-lru", PUSH, pop)
+    leader.offer(requeue)
+
+    leader.offer(c.Set(b"b", bytes(4_000)))
+    finish_within_limit(leader)
+
+    assert leader.node.store.find(b"b")
+
+
+@pytest.mark.parametrize("eviction", ["none", "allkeys-lru", "volatile-lru"])
+def test_memory_of_a_key_is_used_only_once_in_any_order_of_writes(eviction):
+    writes = [
+        c.SetExpiring(b"a", bytes(1_000), HOUR_MS),
+        c.Set(b"a", b""),
+        c.Set(b"b", bytes(900)),
+        c.Set(b"c", bytes(900)),
+        c.DeleteRange(b"a", b"b"),
+    ]
+    for first, second, third in product(writes, repeat=3):
+        leader = leader_with_one_evictable_key(eviction, writes[0])
+        leader.offer(first)
+        leader.offer(second)
+        leader.apply_next()
+        leader.offer(third)
+
+        finish_within_limit(leader)

@@ -11,7 +11,7 @@ from raftcache.node.requests import log_entries
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
 from raftcache.status import Status
-from raftcache.store.commands import Evict, decode_commands, may_rewrite
+from raftcache.store.commands import EvictByPolicy, decode_commands, may_rewrite
 from tests.support.simulated_nodes import ready
 
 from .full_cache import keys, limit, put, weight
@@ -85,7 +85,7 @@ def test_a_large_write_evicts_small_keys_in_several_entries(policy: Eviction, wr
     assert size - 400 < weight(cluster, leader) <= size
     log = cluster.process(leader).server.raft.state.log.entries
     entries = [decode_commands(entry.data) for entry in log if entry.kind is EntryKind.COMMANDS]
-    assert max(sum(type(one) is Evict for one in entry) for entry in entries) < 60
+    assert max(sum(type(one) is EvictByPolicy for one in entry) for entry in entries) < 60
     assert not has_alarm(cluster, leader)
     assert not has_alarm(cluster, follower)
 

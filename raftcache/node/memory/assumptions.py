@@ -1,0 +1,52 @@
+"""Records what the admission of an entry assumes about the store.
+
+The leader admits an entry before the earlier entries are applied. Those entries may evict, delete
+or shorten a key whose memory the new entry counts on. That memory must not be given away twice.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cached_property
+from typing import Any
+
+from ...store.commands import keys_of
+from ...store.machine import StateMachine
+from ...store.records import Record
+
+
+class Assumptions:
+    """The view of the store from which the growth of one entry is estimated.
+
+    ``chosen`` has the size of each key whose eviction is not yet applied.
+    """
+
+    def __init__(self, store: StateMachine, chosen: Mapping[bytes, int]) -> None:
+        self._store = store
+        self._chosen = chosen
+        self._last_applied = store.last_applied
+        self._replaced: dict[bytes, int] = {}
+        """The size of each string that an estimate has read. Its write needs only the rest."""
+        self.record_bytes = store.keyspace.record_bytes
+        self.commands: list[Any] = []
+        """The writes that were offered for the entry."""
+
+    @cached_property
+    def keys(self) -> set[bytes]:
+        """The keys that the writes name. They are not evicted until the entry is applied."""
+        return keys_of(self.commands)
+
+    def find(self, key: bytes) -> Record | None:
+        """Return the record of a key; None: it does not exist, or is about to be evicted."""
+        record = self._store.keyspace.get(key)
+        if record is None or key in self._chosen:
+            return None
+        if isinstance(record.value, bytes):
+            self._replaced[key] = self._store.keyspace.size_of(key, record)
+        return record
+
+    def sizes_to_check(self, evicted: Iterable[bytes]) -> Iterator[tuple[bytes, int]]:
+        """Yield the assumed size of each replaced or evicted key, if the store has changed."""
+        if self._store.last_applied == self._last_applied:
+            return
+        yield from self._replaced.items()
+        for key in evicted:
+            yield key, self._chosen[key]
