@@ -47,7 +47,7 @@ def needs_disk_space(command: Any, store: StateMachine) -> bool:
     if not command.stores_values() or takes_lock(command, store):
         return False
     if (
-        not is_overestimated(command)
+        not is_overestimated(command, store)
         or Rewrites(command, store, []).size_bytes > REWRITTEN_BYTES_MAX
     ):
         return True
@@ -75,9 +75,12 @@ def grows_by_deadlines_only(command: Any, store: StateMachine) -> bool:
     return all(op.growth(store) <= 0 for op in _storing_parts(command))
 
 
-def is_overestimated(command: Any) -> bool:
+def is_overestimated(command: Any, store: StateMachine) -> bool:
     """Return whether a command may add less than its ``growth``, so that a dry run is of use."""
-    return contains([command], _DELETING | _ATOMIC)
+    if contains([command], _DELETING | _ATOMIC):
+        return True
+    records = filter(None, map(store.find, keys_of([command])))
+    return any(not isinstance(record.value, bytes) for record in records)
 
 
 def may_free(command: Any, store: StateMachine) -> bool:

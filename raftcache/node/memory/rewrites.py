@@ -15,9 +15,11 @@ import msgspec
 
 from ...common.progress import report_progress, with_progress
 from ...limits import INT64_MIN
+from ...store.collections.actions import Put
 from ...store.collections.execute import growth
+from ...store.collections.pages import PAGE_BYTES
 from ...store.commands import Append, CollectionMove, CollectionWrite, Copy, IncrFloat, Memory
-from ...store.long_double import TEXT_BYTES_MAX
+from ...store.long_double import TEXT_BYTES_MAX, sum_bytes_max
 
 SUM_WEIGHT: Final = 8
 """How often the result of ``incr_float`` counts: it is computed, and is also part of the reply."""
@@ -35,7 +37,7 @@ class Lengths(msgspec.Struct):
     """The longest value that each key gets."""
     appended: dict[bytes, int] = {}
     unknown: set[bytes] = set()
-    """The keys whose new value may stand for a long number, as ``1e4900`` does."""
+    """The keys whose new value, or that of a field, may stand for a long number, as ``1e4900`` does."""
     grown: dict[bytes, int] = {}
     """The most that is added to the collection of each key."""
     moves: list[CollectionMove] = []
@@ -60,6 +62,9 @@ class Lengths(msgspec.Struct):
             self.moves.append(op)
         elif type(op) is CollectionWrite:
             self.grow(op.key, growth(op.collection_type, op.action))
+            values = op.action.values if type(op.action) is Put else []
+            if any(sum_bytes_max(value) > _SUM_BYTES for value in with_progress(values)):
+                self.unknown.add(op.key)
 
     def after(self, key: bytes, length: int) -> int:
         """Return the most length of a value after the entry, from its length before."""
@@ -103,6 +108,8 @@ class Rewrites:
             elif type(op) is Copy:
                 self._copy(op)
                 self.lengths.unknown.add(op.target)
+            elif type(op) is CollectionWrite and op.adds_floats():
+                self._sum_in_hash(op)
             else:
                 if type(op) is IncrFloat:
                     self._sum(op)
@@ -117,6 +124,13 @@ class Rewrites:
             self.more_growth += length
         self._sums[op.key] = length
         self.size_bytes += SUM_WEIGHT * length
+
+    def _sum_in_hash(self, op: CollectionWrite) -> None:
+        self._length(op.key)  # It examines the earlier commands.
+        is_unknown = any(op.key in lengths.unknown for lengths in self._all)
+        more_growth = TEXT_BYTES_MAX + PAGE_BYTES if is_unknown else 0
+        self.more_growth += more_growth
+        self.lengths.grow(op.key, op.growth(self._store) + more_growth)
 
     def _append(self, op: Append) -> None:
         if op.offset is None:

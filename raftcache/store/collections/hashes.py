@@ -41,6 +41,12 @@ def increment(collection: Collection, action: Increment) -> tuple[Collection, Ou
     return after, after.outcome(1 - len(found), values=[total])
 
 
+def sum_bytes_max(collection: Collection | None, member: bytes, by: bytes) -> int:
+    """Return the most length of a sum of floats. A number as short as ``1e4900`` makes it long."""
+    found = look_up(None if collection is None else collection.root, [member])
+    return max(map(long_double.sum_bytes_max, [by, *[value for _, _, value in found]]))
+
+
 def _sum(text: bytes, by: int | bytes) -> bytes | Unmet:
     if isinstance(by, int):
         if not _INTEGER.fullmatch(text) or not INT64_MIN <= int(text) <= INT64_MAX:

@@ -8,14 +8,22 @@ import pytest
 
 from benchmarks.worst_requests import worst_cases
 from raftcache.node.memory import quota
+from raftcache.node.memory.rewrites import Rewrites
 from raftcache.node.messages.pending import Pending
 from raftcache.operations import OPERATIONS
 from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
-from raftcache.store.collections.actions import Pop, Push
-from raftcache.store.commands import COMMAND_VERSION, RaiseVersion, encode_commands
+from raftcache.store.collections.actions import Increment, Pop, Push, Put, PutScores, Remove
+from raftcache.store.commands import (
+    COMMAND_VERSION,
+    Batch,
+    CollectionMove,
+    CollectionWrite,
+    RaiseVersion,
+    encode_commands,
+)
 from raftcache.store.machine import StateMachine
 from raftcache.store.records import memory_costs
 from tests.support.effort import thinned
@@ -135,16 +143,6 @@ ON_LISTS = [
 ]
 
 
-@pytest.mark.parametrize("stored", [[], ON_LISTS[:1]], ids=["missing", "stored"])
-def test_an_operation_on_lists_stays_within_the_reservation_after_any_others(stored):
-    leader = Leader()
-
-    for steps in product(ON_LISTS, repeat=3):
-        for requests in ([{"op": "batch", "ops": steps}], steps):
-            leader.write({"op": "batch", "ops": [{"op": "delete_range", "prefix": ""}, *stored]})
-            leader.write(*requests)
-
-
 @pytest.mark.parametrize(
     "stored", [None, "1", "1e4900", "x" * 25, "x" * 100], ids=lambda text: f"{text!s:.6}"
 )
@@ -160,3 +158,68 @@ def test_an_operation_stays_within_the_reservation_after_any_others(stored, leng
         for requests in ([{"op": "batch", "ops": steps}], steps):
             leader.write({"op": "batch", "ops": reset})
             leader.write(*requests, unreserved=unreserved)
+
+
+def on_hash(key, action):
+    return {"op": "collection", "key": key, "type": "hash", "action": action}
+
+
+ON_HASHES = [
+    on_hash("a", Put([b"f"], [b"1e4900"])),
+    on_hash("a", Increment(b"f", b"0.5")),
+    on_hash("a", Increment(b"g", b"0x1p16000")),
+    on_hash("b", Increment(b"f", b"0")),
+    {"op": "copy", "key": "a", "target": "b"},
+    {"op": "copy", "key": "a", "target": "b", "move": True},
+]
+REPLACING_LISTS = [
+    *ON_LISTS[:2],
+    {"op": "copy", "key": "a", "target": "b", "move": True},
+    {"op": "copy", "key": "b", "target": "a"},
+    {"op": "set", "key": "a", "value": bytes(5_000)},
+    {"op": "append", "key": "a", "value": "1", "offset": 5_000},
+]
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+@pytest.mark.parametrize(
+    "ops", [ON_LISTS, ON_HASHES, REPLACING_LISTS], ids=["lists", "sums", "replaced"]
+)
+def test_an_operation_on_collections_stays_within_the_reservation_after_any_others(ops, is_stored):
+    leader = Leader()
+    stored = ops[:1] if is_stored else []
+
+    for steps in product(ops, repeat=3):
+        for requests in ([{"op": "batch", "ops": steps}], steps):
+            leader.write({"op": "batch", "ops": [{"op": "delete_range", "prefix": ""}, *stored]})
+            leader.write(*requests)
+
+
+def test_ordinary_sums_in_a_hash_do_not_reserve_the_longest_number():
+    ops = [CollectionWrite(b"a", "hash", Put([b"name"], [b"text"]), quiet=False)]
+    ops += [CollectionWrite(b"a", "hash", Increment(b"f", b"0.5"), quiet=False)] * 100
+
+    assert Rewrites(Batch(tuple(ops)), Leader().store, []).more_growth == 0
+
+
+@pytest.mark.parametrize("length", [500, 1_000, 1_360, 2_040, 4_090])
+@pytest.mark.parametrize("kind", ["set", "zset", "moved"])
+def test_growth_covers_long_members_that_become_the_first_of_a_page(kind, length):
+    store = Leader().store
+
+    def addition(key, members):
+        if kind == "zset":
+            return CollectionWrite(key, kind, PutScores(members, [0.0] * len(members)), False)
+        return CollectionWrite(key, "set", Put(members), False)
+
+    def apply(command):
+        before, declared = store.data_bytes, command.growth(store)
+        store.apply(store.last_applied + 1, encode_commands([command], 1))
+        assert store.data_bytes - before <= declared
+
+    apply(addition(b"a", [(b"%02d" % number).ljust(length) for number in range(40)]))
+    short = [(b"%02d!" % number).ljust(100) for number in range(0, 40, 4)]
+    apply(addition(b"b", short))
+    for member in short:
+        move = CollectionMove(b"b", "set", Remove([member]), False, b"a", False)
+        apply(move if kind == "moved" else addition(b"a", [member]))

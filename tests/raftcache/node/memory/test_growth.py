@@ -376,3 +376,12 @@ def test_memory_of_a_key_is_used_only_once_in_any_order_of_writes(eviction):
         leader.offer(third)
 
         finish_within_limit(leader)
+
+
+def test_full_cache_accepts_a_string_that_replaces_a_larger_collection():
+    leader = leader_with_one_evictable_key("none", PUSH)
+
+    leader.offer(c.Set(b"a", bytes(4_000)))
+    finish_within_limit(leader)
+
+    assert not leader.refused

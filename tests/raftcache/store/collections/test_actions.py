@@ -441,6 +441,7 @@ def test_the_estimate_of_growth_covers_the_new_memory(kind, length):
             "zset": a.PutScores(members, [rng.random() for _ in members]),
         }[kind]
         size = value.size if value else 0
+        declared = growth(kind, action, value)
         value, _ = execute(kind, value, action)
 
-        assert value.size - size <= growth(kind, action, size)
+        assert value.size - size <= declared
