@@ -19,6 +19,8 @@ class Alarm(StrEnum):
     DATA_IS_GONE = "data_is_gone"
     DIVERGED = "diverged"
     LOST_ENTRIES = "lost_entries"
+    NEVER_EVICT_DIFFERS = "never_evict_differs"
+    """No node reports this: it follows from the statuses of several."""
     NO_SPACE = "no_space"
     NOT_RESTORED = "not_restored"
     OVER_QUOTA = "over_quota"
@@ -107,6 +109,15 @@ def all_diverged(index: int) -> str:
         Alarm.DIVERGED,
         f"after entry {index} the nodes' states differ, and no majority agrees: "
         "stop writing, and restore a snapshot",
+    )
+
+
+def never_evict_differs(missing: Sequence[str]) -> str:
+    """Return the alarm for a node that lacks these prefixes, which other nodes protect."""
+    return _alarm(
+        Alarm.NEVER_EVICT_DIFFERS,
+        f"its cache.never_evict lacks {', '.join(missing)}, unlike that of another node. While it "
+        "leads, these keys can be evicted. Give all nodes the same setting",
     )
 
 

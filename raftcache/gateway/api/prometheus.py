@@ -9,6 +9,7 @@ from functools import partial
 from itertools import accumulate
 from typing import Final, TypeAlias, TypeVar
 
+import msgspec
 from prometheus_client import CollectorRegistry, Info, ProcessCollector, generate_latest
 from prometheus_client.core import (
     CounterMetricFamily,
@@ -20,6 +21,7 @@ from prometheus_client.registry import Collector
 
 from ...alarms import Alarm
 from ...metrics import BOUNDS_SECONDS, Durations, counter_descriptions
+from ...monitoring.health.observations import Observation, alarms_of, state_of
 from ...operations import WRITE_OPS
 from ...status import CollectionLength, Status
 
@@ -31,6 +33,13 @@ NAMED_COLLECTIONS: Final = 20
 KEY_LABEL_BYTES: Final = 200
 Read: TypeAlias = Callable[[Status], T | None]
 """Returns a value of a status; None if the node does not report it."""
+
+
+def _with_all_alarms(nodes: Mapping[str, Status | None]) -> dict[str, Status]:
+    """Return the statuses of the nodes that answer, with the alarms that compare several nodes."""
+    up = {name: status for name, status in nodes.items() if status is not None}
+    alarms = alarms_of([Observation(name, state_of(status), status) for name, status in up.items()])
+    return {name: msgspec.structs.replace(up[name], alarms=[*alarms[name]]) for name in up}
 
 
 def _counter(name: str, status: Status) -> int | None:
@@ -48,7 +57,7 @@ _GAUGES: Final[Sequence[tuple[str, str, Read[float]]]] = (
         "Whether the node is the leader.",
         lambda status: status.role == "leader",
     ),
-    ("raftcache_alarms", "Alarms that the node reports.", lambda status: len(status.alarms)),
+    ("raftcache_alarms", "The alarms of the node.", lambda status: len(status.alarms)),
     (
         "raftcache_over_quota",
         "Whether the cache refuses writes because it is full and too little may be evicted.",
@@ -204,7 +213,7 @@ class _Collector(Collector):
         self._longest = longest
         self._nodes = nodes
         self._redis = redis
-        self._up = {name: status for name, status in nodes.items() if status is not None}
+        self._up = _with_all_alarms(nodes)
 
     def collect(self) -> Iterator[Metric]:
         """Yield all metrics."""

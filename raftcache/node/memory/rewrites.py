@@ -37,7 +37,7 @@ class Lengths(msgspec.Struct):
     """The longest value that each key gets."""
     appended: dict[bytes, int] = {}
     unknown: set[bytes] = set()
-    """The keys whose new value, or that of a field, may stand for a long number, as ``1e4900`` does."""
+    """The keys whose new value or fields may stand for a long number, as ``1e4900`` does."""
     grown: dict[bytes, int] = {}
     """The most that is added to the collection of each key."""
     moves: list[CollectionMove] = []

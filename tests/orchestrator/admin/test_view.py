@@ -123,3 +123,26 @@ def test_the_digest_of_trusted_keys_depends_on_all_but_their_order():
         digest(client=("web", "read", "f")),
     ]
     assert len({digest(), *changed}) == len(changed) + 1
+
+
+@pytest.mark.parametrize(
+    ("settings", "alarmed"),
+    [
+        ([["a/", "b/"], ["b/", "a/"], ["a/", "a/x", "b/"]], ""),
+        ([["a/"], ["a/"], None], ""),
+        ([["a/"], ["a/"], []], "2"),
+        ([["a/"], [], []], "12"),
+        ([["a/"], ["b/"], ["a/", "b/"]], "01"),
+    ],
+)
+def test_nodes_that_protect_fewer_keys_than_another_node_have_an_alarm(settings, alarmed):
+    """None is a node that does not report its settings."""
+    nodes = [
+        node(str(place), status={} if own is None else {"settings": {"never_evict": own}})
+        for place, own in enumerate(settings)
+    ]
+    view = view_of(*nodes, leader="0", supervisor_running=None)
+
+    assert "".join(name for name, _ in view.alarms) == alarmed
+    assert all(alarm.startswith("never_evict_differs: ") for _, alarm in view.alarms)
+    assert view.health == ("degraded" if alarmed else "ok")

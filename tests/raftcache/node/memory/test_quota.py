@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
@@ -62,6 +63,18 @@ def has_alarm(cluster: SimulatedCluster, node: str) -> bool:
 
 def session_of(cluster: SimulatedCluster, node: str) -> dict[str, Any]:
     return {"session": cluster.ask(node, "session_open", ttl_ms=3_600_000)["session"], "bind": True}
+
+
+def test_metrics_count_the_alarm_of_a_node_that_lacks_never_evict() -> None:
+    cluster, leader, others = ready()
+    server = cluster.process(leader).server
+    server.limits = msgspec.structs.replace(server.limits, never_evict=("redis/15/",))
+
+    names = {"with": leader, "without": others[0]}
+    text = exposition({key: Status.of(cluster.ask(name, "status")) for key, name in names.items()})
+
+    assert b'raftcache_alarms{node="with"} 0.0' in text
+    assert b'raftcache_alarms{node="without"} 1.0' in text
 
 
 @pytest.mark.parametrize("policy", ["volatile-lru", "allkeys-lfu"])
