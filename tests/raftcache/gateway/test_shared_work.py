@@ -1,63 +1,20 @@
-"""Connections that share requests keep their own deadlines, and each one that waits is woken."""
+"""Connections that share requests get their own outcomes, and each one that waits is woken."""
 
-import asyncio
 from contextlib import ExitStack
-from types import SimpleNamespace
 
 import pytest
 
-from raftcache import errors
-from raftcache.gateway.redis import backend, command_queue
-from raftcache.gateway.redis.backend import Backend
 from tests.support.clients import connected
 from tests.support.key_events import KEY_EVENTS
 from tests.support.lost_requests import LossyNode
 from tests.support.redis_gateway import RedisGateway, command
-from tests.support.waiting import async_wait_until, wait_until
-
-SECONDS = 600
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
 def node():
     with LossyNode() as running:
         yield running
-
-
-@pytest.mark.parametrize("op", ["get", "incr"])
-def test_the_time_in_the_queue_counts_for_each_command_alone(op, monkeypatch):
-    """Three commands arrive behind a request without an answer, one after the other."""
-    clock, limits = SimpleNamespace(now=0), {}
-    for module in (backend, command_queue):
-        monkeypatch.setattr(module, "monotonic", lambda: clock.now)
-    monkeypatch.setattr(command_queue, "READS_IN_FLIGHT", 1)
-
-    async def main():
-        is_answered = asyncio.Event()
-
-        async def perform(spec, seconds):
-            operations = spec.fields.get("ops", [spec.fields])
-            limits.update({operation["key"]: seconds for operation in operations})
-            await is_answered.wait()
-            return {"results": [{"ok": True} for _ in operations]}
-
-        shared, tasks = (
-            Backend(SimpleNamespace(_perform=perform, _send_now=lambda *_: False), SECONDS, 100),
-            [],
-        )
-        for key in (b"stuck", b"too late", b"earlier", b"later"):
-            tasks.append(asyncio.create_task(shared.execute([{"op": op, "key": key}])))
-            await asyncio.sleep(0)
-            await async_wait_until(lambda: limits)
-            clock.now += 0.4 * SECONDS
-        is_answered.set()
-        return await asyncio.gather(*tasks, return_exceptions=True)
-
-    _, too_late, *others = asyncio.run(main())
-
-    assert isinstance(too_late, errors.DefiniteError)
-    assert others == [[{"ok": True}]] * 2
-    assert limits == {b"stuck": SECONDS, b"earlier": 0.2 * SECONDS, b"later": 0.6 * SECONDS}
 
 
 @pytest.mark.parametrize("position", [0, 1])

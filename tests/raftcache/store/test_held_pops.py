@@ -69,6 +69,25 @@ def test_elements_return_to_their_place_once(store, taken, last):
     assert store(op="stat", key=KEY)["ttl_ms"] == 500
 
 
+@pytest.mark.parametrize("session_ends", [False, True])
+@pytest.mark.parametrize(("old_ms", "new_ms"), [(500, 900), (900, 500), (500, None), (None, 500)])
+def test_returned_elements_leave_the_present_ttl_of_their_key(store, old_ms, new_ms, session_ends):
+    if old_ms:
+        store(op="expire", key=KEY, ttl_ms=old_ms)
+    store.hold(b"1", len(ALL))
+    store(push(KEY, b"new"))
+    if new_ms:
+        store(op="expire", key=KEY, ttl_ms=new_ms)
+
+    if session_ends:
+        store.end_session("close")
+    else:
+        store.give_back(b"1")
+
+    assert store.members(KEY) == [*ALL, b"new"]
+    assert store(op="stat", key=KEY)["ttl_ms"] == new_ms
+
+
 @pytest.mark.parametrize("how", ["close", "expiry", "restore"])
 def test_the_end_of_the_session_returns_the_last_pop_first(store, how):
     for name in (b"2", b"3", b"1"):

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.redis_cluster import Cluster
 from tests.support.redis_gateway import RedisGateway, redis_server, single_node
 
 
@@ -34,9 +35,17 @@ def real_redis(tmp_path_factory):
         yield port
 
 
+@pytest.fixture
+def cluster():
+    """Return a new gateway in front of a node at which the test can inject faults."""
+    with Cluster() as running:
+        yield running
+
+
 def pytest_itemcollected(item):
-    """Run tests with the shared node in plain `bin/test`, unless they are marked as slow."""
-    if "endpoints" in item.fixturenames and item.path.is_relative_to(Path(__file__).parent):
+    """Run tests with shared processes in plain `bin/test`, unless they are marked as slow."""
+    has_processes = not {"endpoints", "lua_cluster"}.isdisjoint(item.fixturenames)
+    if has_processes and item.path.is_relative_to(Path(__file__).parent):
         item.add_marker(pytest.mark.processes)
         if not item.get_closest_marker("slow"):
             item.add_marker(pytest.mark.feature("redis"))

@@ -1,18 +1,10 @@
 """A command that no other can join is sent without a task, and keeps the rules of the others."""
 
-import asyncio
-from types import SimpleNamespace
-
 import pytest
 
-from raftcache import errors
-from raftcache.gateway.redis.backend import Backend, Lane
 from tests.support.memory_node import MemoryNode
+from tests.support.redis_cluster import is_write, mentions, read, send
 from tests.support.redis_gateway import RedisGateway
-from tests.support.waiting import async_wait_until
-
-INCR = {"op": "incr", "key": b"a"}
-DONE = {"ok": True, "results": [{"ok": True, "value": 1}]}
 
 
 @pytest.fixture
@@ -50,50 +42,36 @@ def test_a_write_whose_result_was_dropped_says_that_it_was_applied(node, wire):
     assert wire.ask("INCR", "b").startswith(b"-UNCERTAIN the write was applied")
 
 
-def lone_write():
-    """Return a backend with a write in flight, the function that ends it, and what happens."""
-    ends, events = [], []
+def test_later_writes_wait_for_a_lone_one(cluster):
+    later = cluster.connect()
+    cluster.delay(mentions("a"))
+    send(cluster.wire, "INCR a")
+    cluster.await_delayed()
+    send(later, "INCR b")
+    cluster.settle()
+    assert cluster.connect().ask("DBSIZE") == b":0\r\n"
 
-    async def perform(spec, _seconds):
-        events.append(spec.op)
-        return {"results": [{"ok": True, "at_rev": 1}] * 2}
+    cluster.recover()
 
-    def send_now(_spec, _seconds, deliver):
-        ends.append(deliver)
-        return len(ends) == 1
-
-    client = SimpleNamespace(_send_now=send_now, _perform=perform)
-    backend = Backend(client, 600, 100)
-    backend.submit([INCR], Lane.WRITES, 1, events.append)
-    return backend, ends[0], events
+    assert cluster.wire.read() == later.read() == b":1\r\n"
 
 
-def test_later_writes_wait_for_a_lone_one():
-    async def main():
-        backend, end, events = lone_write()
-        task = asyncio.create_task(backend.execute([INCR]))
-        for _ in range(10):
-            await asyncio.sleep(0)
-        assert events == []
-        end(DONE)
-        await task
-        return events
+@pytest.mark.parametrize(
+    ("code", "replies"), [("no_leader", [b"-UNAVAILABLE"] * 2), ("over_quota", [b"-OOM", b"+OK"])]
+)
+def test_a_failure_has_one_reply_and_only_an_outage_fails_the_next_command(cluster, code, replies):
+    cluster.delay(is_write)
+    cluster.refuse_until_deadline(mentions("a"), code)
+    for text in ("INCR a", "SET b 1"):
+        send(cluster.wire, text)
+        cluster.settle()
+    cluster.node.deliver_late()
+    if code == "no_leader":
+        cluster.await_answered(is_write)
+        cluster.pass_deadlines()
 
-    first, _ = asyncio.run(main())
-
-    assert first == DONE["results"]
-
-
-@pytest.mark.parametrize(("error", "outages"), [(errors.NoLeader, 1), (errors.OverQuota, 0)])
-def test_a_failure_is_delivered_once_and_counted_if_it_is_an_outage(error, outages):
-    async def main():
-        backend, end, events = lone_write()
-        end(error("refused"))
-        end(DONE)
-        await async_wait_until(lambda: events)
-        return [type(event) for event in events], backend.outages
-
-    assert asyncio.run(main()) == ([error], outages)
+    assert [reply.split()[0] for reply in read(cluster.wire, 2)] == replies
+    assert cluster.wire.ask("ECHO", 1) == b"$1\r\n1\r\n"
 
 
 def test_nodes_of_an_earlier_release_get_batches_and_conditions_on_revisions(node, wire):

@@ -133,20 +133,6 @@ def test_a_large_command_on_another_type_is_refused(wire, command):
     assert replies[2] == b"$1\r\n1\r\n"
 
 
-def test_a_large_read_sees_one_revision_beside_a_writer(r, gateway, requests):
-    r.rpush("list", *LARGE.values())
-
-    async def before(_count):
-        if not requests[-1].writes and "mod_rev" in requests[-1].fields:
-            await backend.execute([{"op": "delete", "key": b"redis/0/list"}])
-
-    backend = gateway._gateway._redis._state.backend
-    requests.before = before
-
-    assert r.lrange("list", 0, -1) == [*LARGE.values()]
-    assert not r.exists("list")
-
-
 def test_a_large_read_begins_again_if_the_leader_has_lost_its_tree(r, requests):
     r.rpush("list", *LARGE.values())
     fail_at(requests, 4, Compacted("the tree is gone"))

@@ -8,6 +8,9 @@ import pytest
 from raftcache import errors
 from raftcache.gateway.redis.connections import connection, mixed, pipeline
 from raftcache.gateway.redis.majority import Majority
+from tests.support.redis_cluster import (
+    is_write,
+)
 from tests.support.redis_gateway import Wire, command, intercept_requests
 
 MIB = 1024 * 1024
@@ -62,14 +65,9 @@ def test_large_values_are_read_between_writes(wire, grow):
     assert replies[2::2] == [b":%d\r\n" % count for count in range(1, 7)]
 
 
-def test_a_value_may_grow_after_it_was_measured(wire, monkeypatch):
-    commit = mixed._commit
-
-    async def grow_first(backend, *arguments):
-        await backend.execute([{"op": "set", "key": b"redis/0/a", "value": bytes(MIB)}])
-        return await commit(backend, *arguments)
-
-    monkeypatch.setattr(mixed, "_commit", grow_first)
+def test_a_value_may_grow_after_it_was_measured(cluster):
+    wire = cluster.wire
+    cluster.before(is_write, {"op": "set", "key": b"redis/0/a", "value": bytes(MIB)})
 
     replies = wire.ask_all([["INCR", "n"], ["GET", "a"]] * 7)
 
@@ -140,19 +138,14 @@ def test_commands_share_commits_again_after_a_large_value(wire, commits):
     assert len(commits) <= 15
 
 
-def test_a_busy_key_between_writes_leaves_one_commit(wire, commits, monkeypatch):
-    commit = mixed._commit
-
-    async def write_first(backend, *arguments):
-        await backend.execute([{"op": "set", "key": b"redis/0/busy", "value": b"other"}])
-        return await commit(backend, *arguments)
-
-    monkeypatch.setattr(mixed, "_commit", write_first)
+def test_a_busy_key_between_writes_leaves_one_commit(cluster):
+    wire = cluster.wire
+    cluster.before(is_write, {"op": "set", "key": b"redis/0/busy", "value": b"other"})
 
     replies = wire.ask_all([["INCR", "n"], ["GET", "busy"]] * 50)
 
     assert replies[-2:] == [b":50\r\n", b"$5\r\nother\r\n"]
-    assert len(commits) <= 6
+    assert len(cluster.writes) <= 3
 
 
 def test_large_collections_are_read_between_writes(wire):

@@ -2,9 +2,29 @@
 
 import pytest
 
+from raftcache.gateway.redis.scripts import commits
 from raftcache.gateway.redis.scripts.forecast import Forecast
+from tests.support.redis_cluster import Cluster
+
+from .calls import script
 
 
 @pytest.fixture(autouse=True)
 def _no_holds_for_earlier_conflicts(monkeypatch):
     monkeypatch.setattr(Forecast, "take_contended", lambda *_: [])
+
+
+@pytest.fixture(scope="module")
+def lua_cluster():
+    with Cluster() as running:
+        yield running
+
+
+@pytest.fixture
+def cluster(lua_cluster, monkeypatch):
+    """Return the module's cluster without keys and faults. A Lua process is slow to start."""
+    monkeypatch.setattr(commits, "GROUP_SECONDS", 1_000)
+    lua_cluster.wire.ask(*script())
+    lua_cluster.node.requests.clear()
+    yield lua_cluster
+    lua_cluster.reset()

@@ -5,28 +5,24 @@ import random
 import msgspec
 import pytest
 
-from raftcache.errors import Unsupported
-from raftcache.gateway.redis.backend import Backend, has_writes
-from raftcache.gateway.redis.scripts import commits, holds
+from raftcache.gateway.redis.scripts import commits
 from raftcache.gateway.redis.scripts.steps import Answers
 from raftcache.limits import GROUP_OPS_MAX
 from raftcache.store.collections.actions import ELEMENTS_MAX, Push
 from tests.support.effort import scaled
+from tests.support.fake_node import refusal
+from tests.support.redis_cluster import (
+    is_hold,
+    is_write,
+    names_in,
+)
 from tests.support.redis_gateway import RedisGateway, Wire
 
 from ..comparison import Comparison
 from ..random_collections import FORMS_BY_TYPE, RandomCollections
+from .calls import CALL_ALL
 
 SIZE = 3_000
-ALL = """
-    local replies = {}
-    for n, text in ipairs(ARGV) do
-        local words = {}
-        for word in text:gmatch('%S+') do words[#words + 1] = word end
-        replies[n] = redis.pcall(unpack(words))
-    end
-    return replies
-"""
 FORMS = [
     *("LPUSH {l} {m}", "RPUSH {l} {m} {m}", "LPOP {l} {c}", "RPOP {l} {c}", "LINDEX {l} {r}"),
     *("LRANGE {l} {r} {r}", "LSET {l} {r} {m}", "LREM {l} -1 {m}", "LPOS {l} {m}", "LLEN {l}"),
@@ -57,7 +53,7 @@ def random_script(choose):
             }
             first += f"{values[part[0]]}{part[2:]}"
         texts += first.split(";")
-    return ["EVAL", ALL, 0, *texts]
+    return ["EVAL", CALL_ALL, 0, *texts]
 
 
 @pytest.mark.parametrize("seed", range(scaled(2)))
@@ -104,7 +100,7 @@ def test_a_script_reads_few_pages_of_a_large_collection(wire, reads):
     fill(wire, 10_000)
     texts = ["LMOVE a b LEFT RIGHT", "LINDEX a 5000", "HMGET h m10 m5000 m7000", "HSET h m3 2"]
 
-    reply = wire.ask("EVAL", ALL, 3, "a", "b", "h", *texts)
+    reply = wire.ask("EVAL", CALL_ALL, 3, "a", "b", "h", *texts)
 
     assert reply.split()[2:5:2] == [b"m0", b"m5001"]
     assert len(reads) <= 5
@@ -128,58 +124,42 @@ def test_a_script_scans_by_type(wire):
     assert reply == b"*2\r\n$1\r\na\r\n$1\r\nd\r\n"
 
 
-def test_a_script_runs_again_if_a_collection_changes_between_its_pages(wire, monkeypatch):
+def test_a_script_runs_again_if_a_collection_changes_between_its_pages(cluster):
+    wire = cluster.wire
     fill(wire)
-    push = {"op": "collection", "key": b"redis/0/a", "type": "list"}
-    pending = [push | {"action": Push([b"new"], left=True)}]
-    read = Answers.read
+    push = {
+        "op": "collection",
+        "key": b"redis/0/a",
+        "type": "list",
+        "action": Push([b"new"], left=True),
+    }
+    cluster.before(lambda request: "'mod_rev':" in repr(request), push, once=True)
 
-    async def push_first(answers, operations):
-        if pending and "mod_rev" in operations[0]:
-            await answers._backend.execute([pending.pop()])
-        return await read(answers, operations)
-
-    monkeypatch.setattr(Answers, "read", push_first)
-
-    reply = wire.ask("EVAL", ALL, 0, "LLEN a", "LINDEX a 1500", "INCR runs")
+    reply = wire.ask("EVAL", CALL_ALL, 0, "LLEN a", "LINDEX a 1500", "INCR runs")
 
     assert reply == b"*3\r\n:3001\r\n$5\r\nm1499\r\n:1\r\n"
 
 
-def test_a_script_that_only_reads_needs_no_hold_beside_a_writer(wire, monkeypatch):
+def test_a_script_that_only_reads_needs_no_hold_beside_a_writer(cluster):
+    wire = cluster.wire
     fill(wire)
     push = {"op": "collection", "key": b"redis/0/a", "type": "list", "action": Push([b"new"])}
-    read = Answers.read
+    cluster.refuse(is_hold, "unsupported")
+    cluster.before(names_in, push)
 
-    async def push_first(answers, operations):
-        await answers._backend.execute([push])
-        return await read(answers, operations)
-
-    async def no_hold(*_):
-        pass
-
-    monkeypatch.setattr(Answers, "read", push_first)
-    monkeypatch.setattr(holds.Hold, "acquire", no_hold)
-
-    reply = wire.ask("EVAL_RO", ALL, 0, "LINDEX a 1500", "HGET h m2000", "LINDEX a 500")
+    reply = wire.ask("EVAL_RO", CALL_ALL, 0, "LINDEX a 1500", "HGET h m2000", "LINDEX a 500")
 
     assert reply == b"*3\r\n$5\r\nm1500\r\n$1\r\n1\r\n$4\r\nm500\r\n"
 
 
-def test_a_commit_returns_no_elements_and_has_only_changes(wire, monkeypatch):
+def test_a_commit_returns_no_elements_and_has_only_changes(cluster):
+    wire = cluster.wire
     fill(wire)
-    execute = Backend.execute
-    committed = []
+    replies = cluster.record_replies(is_write)
 
-    async def record(backend, operations):
-        results = await execute(backend, operations)
-        committed.extend(results[0]["results"] if has_writes(operations) else ())
-        return results
+    wire.ask("EVAL", CALL_ALL, 0, "LPOP a 100", "LPOP none", "HDEL h none", "LMOVE a b LEFT LEFT")
 
-    monkeypatch.setattr(Backend, "execute", record)
-
-    wire.ask("EVAL", ALL, 0, "LPOP a 100", "LPOP none", "HDEL h none", "LMOVE a b LEFT LEFT")
-
+    committed = replies[-1]["results"][0]["results"]
     assert [result["members"] for result in committed] == [None, None]
 
 
@@ -198,34 +178,20 @@ def test_undeclared_keys_are_read_ahead(wire, reads):
     assert len(reads) < 30
 
 
-def test_a_key_that_was_read_ahead_as_missing_is_checked(wire, monkeypatch):
-    pending = [{"op": "set", "key": b"redis/0/b", "value": b"5"}]
-    commit = commits._commit
+def test_a_key_that_was_read_ahead_as_missing_is_checked(cluster):
+    wire = cluster.wire
+    cluster.before(is_write, {"op": "set", "key": b"redis/0/b", "value": b"5"}, once=True)
 
-    async def create_first(backend, *arguments):
-        if pending:
-            await backend.execute([pending.pop()])
-        return await commit(backend, *arguments)
-
-    monkeypatch.setattr(commits, "_commit", create_first)
-
-    assert wire.ask("EVAL", ALL, 0, "GET a", "INCR b") == b"*2\r\n$-1\r\n:6\r\n"
+    assert wire.ask("EVAL", CALL_ALL, 0, "GET a", "INCR b") == b"*2\r\n$-1\r\n:6\r\n"
 
 
-def test_a_script_with_a_collection_changes_nothing_at_nodes_without_them(
-    endpoints, wire, monkeypatch
-):
-    execute = Backend.execute
+def test_a_script_with_a_collection_changes_nothing_at_nodes_without_them(cluster):
+    wire = cluster.wire
+    error = refusal("unsupported", message="upgrade all nodes")
+    cluster.answer(lambda request: "collection_read" in repr(request), error)
 
-    async def refuse(backend, operations):
-        if any(operation["op"] == "collection_read" for operation in operations):
-            raise Unsupported("upgrade all nodes", applied="no")
-        return await execute(backend, operations)
-
-    monkeypatch.setattr(Backend, "execute", refuse)
-
-    with RedisGateway(endpoints) as new, new.wire() as other:
-        assert b"upgrade all nodes" in other.ask("EVAL", ALL, 1, "l", "SET a 1", "LPUSH l 1")
+    with RedisGateway([cluster.node.endpoint]) as new, new.wire() as other:
+        assert b"upgrade all nodes" in other.ask("EVAL", CALL_ALL, 1, "l", "SET a 1", "LPUSH l 1")
     assert wire.ask("DBSIZE") == b":0\r\n"
 
 
@@ -233,7 +199,7 @@ def test_a_script_publishes_with_its_commit(gateway, wire):
     with gateway.wire() as subscriber:
         subscriber.ask("SUBSCRIBE", "news")
 
-        reply = wire.ask("EVAL", ALL, 0, "PUBLISH news a", "PUBLISH news b", "PUBSUB NUMPAT")
+        reply = wire.ask("EVAL", CALL_ALL, 0, "PUBLISH news a", "PUBLISH news b", "PUBSUB NUMPAT")
 
         assert reply == b"*3\r\n:1\r\n:1\r\n:0\r\n"
         assert [subscriber.read()[-3:] for _ in range(2)] == [b"a\r\n", b"b\r\n"]
@@ -280,5 +246,5 @@ def test_repeated_writes_of_scripts_leave_the_collections_of_redis(wire, real_re
         for _ in range(60):
             forms = choose.choices(choose.sample(REPEATED, 5), k=20)
             texts = [form.format(m=choose.choice("abcd"), n=choose.randrange(9)) for form in forms]
-            sent = [["EVAL", ALL, 0, *texts], *state]
+            sent = [["EVAL", CALL_ALL, 0, *texts], *state]
             assert wire.ask_all(sent) == real.ask_all(sent), texts

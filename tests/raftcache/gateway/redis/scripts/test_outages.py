@@ -1,30 +1,96 @@
 """Scripts in a database for jobs wait for a majority, and are applied once."""
 
+import socket
+import threading
+from functools import partial
+
 import pytest
 
-from raftcache.errors import NoLeader
-from raftcache.gateway.redis.backend import Backend
-from raftcache.gateway.redis.job_databases import JobDatabases
+from tests.support.fake_node import refusal
+from tests.support.redis_cluster import (
+    COMMAND_SECONDS,
+    JOBS,
+    is_write,
+    mentions,
+    names_in,
+    read,
+    send,
+)
+from tests.support.redis_gateway import command
+from tests.support.waiting import BOUND_S, wait_until
 
-COUNT = ["EVAL", "return redis.call('rpush', KEYS[1], 1)", 1, "a"]
+from .calls import array, script
+
+MANY = 6
+"""More time limits than a script gets while the cluster answers."""
 
 
-@pytest.mark.parametrize("in_commit", [False, True], ids=["read", "commit"])
-def test_scripts_wait_until_the_cluster_answers_again(wire, monkeypatch, in_commit):
-    send = Backend.send
-    refused = []
+def lose_majority_at(cluster, matches):
+    """Let an outage begin with the next matching request; return the event of that moment."""
+    has_begun = threading.Event()
 
-    async def refuse_some(backend, op, fields, seconds, *, writes):
-        if writes == in_commit and len(refused) < 5 and "redis/0/a" in repr(fields):
-            refused.append(op)
-            raise backend.failure(NoLeader("no leader", applied="no"))
-        return await send(backend, op, fields, seconds, writes=writes)
+    def refuse(request):
+        if matches(request):
+            has_begun.set()
+        return refusal("no_leader") if has_begun.is_set() else None
 
-    wire.ask("SCRIPT", "LOAD", COUNT[1])
-    monkeypatch.setattr(Backend, "send", refuse_some)
-    monkeypatch.setattr(Backend, "send_now", lambda *_, **__: False)
-    always_first = property(lambda _: frozenset([0]), lambda *_: None)
-    monkeypatch.setattr(JobDatabases, "numbers", always_first, raising=False)
+    cluster.store.refuse = refuse
+    return has_begun
 
-    assert wire.ask_all([COUNT] * 3) == [b":1\r\n", b":2\r\n", b":3\r\n"]
-    assert len(refused) == 5
+
+@pytest.mark.parametrize("matches", [mentions("lock"), is_write], ids=["read", "commit"])
+def test_scripts_outlast_any_number_of_outages(cluster, matches):
+    wire = cluster.connect(JOBS)
+    has_begun = lose_majority_at(cluster, matches)
+    wire.send(command(*script("RPUSH a 1")) * 3)
+    for _ in range(MANY):
+        assert has_begun.wait(BOUND_S)
+        cluster.pass_deadlines(3)
+        has_begun = lose_majority_at(cluster, matches)
+
+    cluster.recover()
+
+    assert read(wire, 3) == [array(b":%d" % length) for length in (1, 2, 3)]
+
+
+def test_a_script_that_is_too_slow_for_a_healthy_cluster_ends(cluster):
+    wire = cluster.connect(JOBS)
+    source = (
+        "redis.call('set', 'a', 1) for n = 2999, 1000, -1 do redis.call('get', 'slow' .. n) end"
+    )
+
+    def take_time(request):
+        if "/slow" in repr(request) and (keys := repr(names_in(request))) != seen[-1]:
+            seen.append(keys)
+            cluster.advance(COMMAND_SECONDS / 3)
+
+    seen = [""]
+    cluster.store.refuse = take_time
+
+    assert wire.ask("EVAL", source, 0).startswith(b"-UNAVAILABLE")
+    assert cluster.names == []
+
+
+@pytest.mark.parametrize("stays", [True, False])
+def test_the_time_of_a_script_begins_with_its_turn_while_its_client_stays(cluster, stays):
+    *earlier, last = (cluster.connect(JOBS) for _ in range(MANY + 1))
+    delayed = {f"k{number}" for number in range(MANY)}
+    cluster.delay(lambda request: is_write(request) and delayed.intersection(names_in(request)))
+    for wire in earlier:
+        wire.ask("WATCH", "unchanged")  # Such a transaction does not share its commit.
+    for number, wire in enumerate(earlier):
+        wire.ask_all([["MULTI"], script(f"SET k{number} 1")])
+        send(wire, "EXEC")
+        cluster.settle()
+    last.send(command(*script("INCR a")))
+    if not stays:
+        last.socket.shutdown(socket.SHUT_WR)
+
+    for number, wire in enumerate(earlier):
+        name = f"k{number}"
+        wait_until(lambda name=name: any(map(mentions(name), cluster.writes)))
+        cluster.advance(0.6 * COMMAND_SECONDS, meanwhile=partial(delayed.remove, name))
+        assert wire.read() == b"*1\r\n" + array(b"+OK")
+
+    assert last.read().startswith(array(b":1") if stays else b"-UNAVAILABLE")
+    assert ("a" in cluster.names) == stays

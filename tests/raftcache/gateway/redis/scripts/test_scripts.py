@@ -1,20 +1,16 @@
 """Scripts behave as in Redis, and are atomic."""
 
-import asyncio
 import hashlib
 import logging
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from raftcache.errors import NoLeader, OutcomeUnknown, OverQuota
-from raftcache.gateway.redis.backend import Backend, has_writes
 from raftcache.gateway.redis.commands.server.statistics import Statistics
 from raftcache.gateway.redis.replies import ReplyError
-from raftcache.gateway.redis.scripts import holds, scratch
-from raftcache.gateway.redis.scripts.steps import Answers
+from raftcache.gateway.redis.scripts import scratch
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
+from tests.support.redis_cluster import is_hold, is_write, send
 from tests.support.redis_gateway import RedisGateway, Wire, command
 from tests.support.waiting import wait_until
 
@@ -123,23 +119,7 @@ def test_commands_for_scripts_have_the_replies_of_redis(wire, real, name):
     assert wire.ask_all(sent) == real.ask_all(sent)
 
 
-@pytest.fixture
-def interfere(gateway, monkeypatch):
-    """Return a function that has a command sent after each of the next fetches of scripts."""
-    pending = []
-    read = Answers.read
-
-    async def read_and_interfere(self, operations):
-        results = await read(self, operations)
-        if pending:
-            await self._backend.execute([pending.pop(0)])
-        return results
-
-    monkeypatch.setattr(Answers, "read", read_and_interfere)
-    return pending.extend
-
-
-A, B = b"redis/0/a", b"redis/0/b"
+A = b"redis/0/a"
 COPY = "redis.call('set', 'c', tostring(redis.call('get', 'a')) .. redis.call('expiretime', 'a'))"
 
 
@@ -154,85 +134,53 @@ COPY = "redis.call('set', 'c', tostring(redis.call('get', 'a')) .. redis.call('e
     ],
 )
 def test_a_script_runs_again_if_what_it_read_has_changed(
-    wire, interfere, declared, exists, change, expected
+    cluster, declared, exists, change, expected
 ):
+    wire = cluster.wire
     if exists:
         wire.ask("SET", "a", "old")
-    interfere([{**change, "key": A}])
+    cluster.before(is_write, {**change, "key": A}, once=True)
 
     wire.ask("EVAL", COPY, *declared)
 
     assert wire.ask("GET", "c").split()[1] == expected
 
 
-def test_a_script_that_only_reads_sees_one_state(wire, interfere):
-    wire.ask("MSET", "a", 1, "b", 1)
-    both = [{"op": "set", "key": key, "value": b"2"} for key in (A, B)]
-    interfere([{"op": "group", "do": both}])
-
-    assert wire.ask("EVAL", "return redis.call('get', 'a') .. redis.call('get', 'b')", 0) == (
-        b"$2\r\n22\r\n"
-    )
-
-
-def test_a_transaction_runs_again_as_a_whole(wire, interfere):
-    interfere([{"op": "set", "key": A, "value": b"10"}])
+def test_a_transaction_runs_again_as_a_whole(cluster):
+    wire = cluster.wire
+    cluster.before(is_write, {"op": "set", "key": A, "value": b"10"}, once=True)
 
     replies = wire.ask_all([["MULTI"], ["INCR", "b"], ["EVAL", LIMITER, 1, "a", 9], ["EXEC"]])
 
     assert replies[-1] == b"*2\r\n:1\r\n:11\r\n"
 
 
-def test_plain_writes_wait_for_a_script_that_has_lost_once(wire, monkeypatch):
-    read = Answers.read
+def test_plain_writes_wait_for_a_script_that_has_lost_once(cluster):
+    plain = cluster.connect()
+    cluster.before(is_write, {"op": "incr", "key": A}, once=True)
+    cluster.delay(lambda request: is_write(request) and "hold" in request)
+    cluster.wire.send(command("EVAL", "return redis.call('incrby', 'a', 100)", 1, "a"))
+    cluster.await_delayed()
+    send(plain, "INCR a")
+    wait_until(lambda: len(cluster.writes) == 3)
 
-    async def read_and_write(self, operations):
-        results = await read(self, operations)
-        written = self._backend.start(self._backend.execute([{"op": "incr", "key": A}]))
-        if not writes:
-            await written
-        writes.append(written)
-        return results
+    cluster.recover()
 
-    writes = []
-    monkeypatch.setattr(Answers, "read", read_and_write)
-    monkeypatch.setattr(holds, "MARGIN_SECONDS", 1_000)
-
-    assert wire.ask("EVAL", "return redis.call('incrby', 'a', 100)", 1, "a") == b":101\r\n"
-    assert wire.ask("INCR", "a") == b":103\r\n"
+    assert [cluster.wire.read(), plain.read()] == [b":101\r\n", b":102\r\n"]
 
 
-def test_retries_end_at_the_timeout_without_a_change(endpoints, wire, interfere):
-    with RedisGateway(endpoints, timeout_ms=500) as impatient, impatient.wire() as other:
-        wait_until(lambda: other.ask("EVAL", "return 1", 0) == b":1\r\n")
-        wire.ask("SET", "a", 0)
-        interfere([{"op": "incr", "key": A}] * 100_000)
-        reply = other.ask("EVAL", "return redis.call('copy', 'a', 'b')", 2, "a", "b")
+def test_retries_end_at_the_timeout_without_a_change(cluster):
+    cluster.store.set(A, b"0")
+    cluster.refuse(is_hold, "unsupported")
+    cluster.before(is_write, {"op": "incr", "key": A})
+    cluster.wire.send(command("EVAL", "return redis.call('copy', 'a', 'b')", 2, "a", "b"))
+    wait_until(lambda: len(cluster.writes) > 3)
 
-    # On a slow host, the time may end during a commit.
-    assert reply.startswith((b"-UNAVAILABLE", b"-UNCERTAIN"))
-    assert wire.ask("EXISTS", "b") == b":0\r\n"
+    cluster.pass_deadlines()
 
-
-@pytest.mark.slow
-def test_a_commit_that_is_confirmed_at_the_timeout_is_not_denied(endpoints, wire, monkeypatch):
-    execute, commits = Backend.execute, []
-
-    async def confirm_at_the_timeout(self, operations):
-        results = await execute(self, operations)
-        if has_writes(operations):
-            commits.append(results)
-            time.sleep(self.seconds)  # noqa: ASYNC251 - both are due in the next turn of the loop
-            await asyncio.sleep(0)
-        return results
-
-    monkeypatch.setattr(Backend, "execute", confirm_at_the_timeout)
-    with RedisGateway(endpoints, timeout_ms=1_500) as impatient, impatient.wire() as other:
-        replies = []
-        wait_until(lambda: replies.append(other.ask("EVAL", LIMITER, 1, "a", 9_000)) or commits)
-
-    count = int(wire.ask("GET", "a").split()[1])
-    assert count <= sum(not reply.startswith(b"-UNAVAILABLE") for reply in replies)
+    # The time may end during a commit.
+    assert cluster.wire.read().startswith((b"-UNAVAILABLE", b"-UNCERTAIN"))
+    assert cluster.wire.ask("EXISTS", "b") == b":0\r\n"
 
 
 def count_on(wires, arguments, times):
@@ -246,23 +194,15 @@ def count_on(wires, arguments, times):
         return sorted(count for counts in threads.map(send, wires) for count in counts)
 
 
-def test_50_connections_on_one_key_of_a_rate_limiter_never_conflict(gateway, wire, monkeypatch):
-    outcomes = []
-    execute = Backend.execute
+def test_50_connections_on_one_key_of_a_rate_limiter_never_conflict(cluster):
+    replies = cluster.record_replies(is_write)
 
-    async def record(self, operations):
-        results = await execute(self, operations)
-        if has_writes(operations):
-            outcomes.append(results[0].get("succeeded", results[0]["ok"]))
-        return results
+    counts = count_on([cluster.connect() for _ in range(50)], ["EVAL", LIMITER, 1, "a", 9_000], 10)
 
-    monkeypatch.setattr(Backend, "execute", record)
-
-    counts = count_on([gateway.wire() for _ in range(50)], ["EVAL", LIMITER, 1, "a", 9_000], 10)
-
+    results = [reply["results"][0] for reply in replies]
     assert counts == [*range(1, 501)]
-    assert set(outcomes) == {True}
-    assert 0 < int(wire.ask("TTL", "a")[1:]) <= 9_000
+    assert {result.get("succeeded", result["ok"]) for result in results} == {True}
+    assert 0 < int(cluster.wire.ask("TTL", "a")[1:]) <= 9_000
 
 
 @pytest.mark.slow
@@ -348,30 +288,6 @@ def test_a_script_has_the_role_of_its_connection(endpoints, wire, tmp_path):
         assert other.ask("SCRIPT", "KILL").startswith(b"-NOPERM")
 
         assert other.ask_all([["AUTH", TOKENS["write"]], write])[1] == b":1\r\n"
-
-
-@pytest.mark.parametrize(
-    ("step", "error", "reply"),
-    [
-        ("read", OutcomeUnknown("no reply"), b"-UNAVAILABLE"),
-        ("commit", NoLeader("no leader", applied="no"), b"-UNAVAILABLE"),
-        ("commit", OutcomeUnknown("no reply"), b"-UNCERTAIN"),
-        ("commit", OverQuota("full", applied="no"), b"-OOM"),
-    ],
-)
-def test_an_error_of_the_cluster_says_whether_the_script_may_be_applied(
-    wire, monkeypatch, step, error, reply
-):
-    execute = Backend.execute
-
-    async def fail(self, operations):
-        if has_writes(operations) == (step == "commit"):
-            raise error
-        return await execute(self, operations)
-
-    monkeypatch.setattr(Backend, "execute", fail)
-
-    assert wire.ask("EVAL", "return redis.pcall('incr', 'a')", 0).startswith(reply)
 
 
 def test_a_script_logs_at_most_ten_lines(wire, caplog):

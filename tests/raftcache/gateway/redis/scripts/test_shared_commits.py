@@ -5,9 +5,12 @@ import random
 
 import pytest
 
-from raftcache.gateway.redis.backend import Backend
 from raftcache.gateway.redis.scripts import commits
 from tests.support.effort import scaled
+from tests.support.redis_cluster import (
+    is_write,
+    names_in,
+)
 from tests.support.redis_gateway import Wire, command, intercept_requests
 
 COUNT = "return redis.call('incr', KEYS[1])"
@@ -129,19 +132,15 @@ def test_listed_and_declared_keys_are_fetched_together(wire, requests, keys, cal
     assert len(requests) < 10
 
 
-def test_a_script_deletes_2900_listed_keys_while_others_overwrite_them(wire, monkeypatch):
+def test_a_script_deletes_2900_listed_keys_while_others_overwrite_them(cluster):
+    wire = cluster.wire
     wire.ask("MSET", *(part for n in range(2_900) for part in (f"k{n}", 1)))
-    execute, sent = Backend.execute, []
-
-    async def overwrite_first(self, operations):
-        sent.append(operations[0]["op"])
-        await execute(self, [{"op": "set", "key": b"redis/0/k7", "value": b"new"}])
-        return await execute(self, operations)
-
-    monkeypatch.setattr(Backend, "execute", overwrite_first)
+    earlier = len(cluster.writes)
+    cluster.before(is_write, {"op": "set", "key": b"redis/0/k7", "value": b"new"})
 
     assert wire.ask("EVAL", EACH.format(LISTED, "'del', k"), 0) == b":2900\r\n"
-    assert sent == ["range", "group"]
+    assert len(cluster.writes) == earlier + 1
+    assert all(map(is_write, filter(names_in, cluster.node.requests))), "a listed key was read"
     assert wire.ask("DBSIZE") == b":0\r\n"
 
 
@@ -157,20 +156,14 @@ def test_a_script_deletes_2900_listed_keys_while_others_overwrite_them(wire, mon
 )
 @pytest.mark.parametrize("listing", [LISTED, "redis.call('scan', 0)[2]"])
 def test_only_a_script_that_just_clears_keys_ignores_that_one_is_gone(
-    wire, monkeypatch, listing, body, end, runs, reply
+    cluster, listing, body, end, runs, reply
 ):
-    wire.ask("MSET", "k1", 1, "k2", 1, "k3", 1)
-    execute, sent = Backend.execute, []
-
-    async def delete_before_the_commit(self, operations):
-        sent.append(operations[0]["op"])
-        if sent[-1] == "group":
-            await execute(self, [{"op": "delete", "key": b"redis/0/k1"}])
-        return await execute(self, operations)
-
-    monkeypatch.setattr(Backend, "execute", delete_before_the_commit)
+    wire = cluster.wire
+    for key in (b"k1", b"k2", b"k3"):
+        cluster.store.set(b"redis/0/" + key, b"1")
+    cluster.before(is_write, {"op": "delete", "key": b"redis/0/k1"}, once=True)
     script = f"local keys = {listing} for _, k in ipairs(keys) do {body} end {end}"
 
     assert wire.ask("EVAL", script, 0) == reply + b"\r\n"
-    assert sent.count("range") == runs
+    assert len(cluster.writes) == runs
     assert wire.ask("EXISTS", "k1", "k2") == b":0\r\n"

@@ -1,0 +1,74 @@
+"""A gateway learns from earlier scripts which keys to fetch, and when to expect conflicts."""
+
+import pytest
+
+from raftcache.gateway.redis.scripts import forecast
+from tests.support.redis_cluster import (
+    Cluster,
+    is_hold,
+    is_write,
+    mentions,
+    names_in,
+)
+from tests.support.redis_gateway import command
+
+from .calls import array, script
+
+INCREMENT = {"op": "incr", "key": b"redis/0/a"}
+
+
+@pytest.fixture
+def _no_holds_for_earlier_conflicts():
+    """These tests need the holds."""
+
+
+@pytest.fixture
+def lua_cluster():
+    """Return a gateway that has learned nothing from other tests."""
+    with Cluster() as running:
+        yield running
+
+
+def test_after_a_conflict_some_runs_with_the_same_keys_begin_with_a_hold(cluster, monkeypatch):
+    monkeypatch.setattr(forecast, "HELD_RUNS", 2)
+    cluster.before(is_write, INCREMENT, once=True)
+    counts = []
+
+    for _ in range(4):
+        reply = cluster.wire.ask(*script("INCR a"))
+        counts.append(len({request["hold"] for request in filter(is_hold, cluster.node.requests)}))
+
+    assert (counts, reply) == ([1, 2, 3, 3], array(b":5"))
+
+
+def test_scripts_that_arrive_while_a_group_waits_for_its_hold_join_it(cluster):
+    cluster.before(is_write, INCREMENT, once=True)
+    cluster.wire.ask(*script("INCR a"))
+    cluster.reset()
+    cluster.delay(is_hold)
+    wires = [cluster.connect() for _ in range(4)]
+    for wire in wires:
+        wire.send(command(*script("INCR a")))
+        cluster.await_delayed()
+        cluster.settle()
+    cluster.wire.ask("SCRIPT", "EXISTS", "0" * 40)  # Now the earlier scripts were looked up too.
+
+    cluster.recover()
+
+    assert [wire.read() for wire in wires] == [array(b":%d" % count) for count in (1, 2, 3, 4)]
+    assert len(cluster.writes) == 1
+
+
+def test_undeclared_keys_that_recur_are_fetched_with_the_declared_ones_while_they_are_used(cluster):
+    def fetched_first(*texts):
+        cluster.node.requests.clear()
+        cluster.wire.ask(*script(*texts))
+        first = next(filter(mentions("lock"), cluster.node.requests))
+        return "".join({*names_in(first)} - {"lock"})
+
+    assert [fetched_first("INCR a", f"INCR {name}") for name in "xxyyz"] == ["", "", "", "a", "a"]
+    for _ in range(forecast.SCORE_MAX):
+        fetched_first("SET b 1")
+
+    assert fetched_first("GET a") == ""
+    assert cluster.store.values[b"redis/0/a"] == b"5"

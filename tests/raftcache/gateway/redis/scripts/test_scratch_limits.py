@@ -1,0 +1,141 @@
+"""The limits of a scratch copy, made small. ``SUNION`` makes a transaction run like a script."""
+
+import asyncio
+from contextlib import asynccontextmanager
+
+import msgspec
+import pytest
+
+from raftcache.gateway.redis.scripts import commands, commits, messages, scratch
+from raftcache.gateway.redis.scripts.sandbox import runs
+from raftcache.gateway.redis.scripts.workers import Workers
+from raftcache.limits import GROUP_OPS_MAX
+from tests.support.redis_cluster import (
+    Cluster,
+    mentions,
+    read,
+    run,
+    send,
+)
+from tests.support.redis_gateway import command
+
+from .calls import array
+
+
+class Threads(Workers):
+    """Takes the place of Lua processes, for commands without Lua. So a test can change limits."""
+
+    def __init__(self):
+        super().__init__()
+        self.progress = memoryview(bytearray(messages.Progress.BYTES)).cast("I")
+
+    async def prepare(self):
+        pass
+
+    @asynccontextmanager
+    async def take(self):
+        yield self
+
+    async def converse(self, run, answer):
+        loop = asyncio.get_running_loop()
+        questions = []
+
+        def ask(question):
+            questions.append(asyncio.run_coroutine_threadsafe(answer(question), loop))
+            answered = questions[-1].result()
+            if answered.has_failed:
+                raise runs.AbandonedError
+            return answered.content
+
+        try:
+            ending = await asyncio.to_thread(runs.run_group, run, ask, None, self.progress)
+        finally:
+            for question in questions:
+                question.cancel()
+        return messages.decode_report(msgspec.msgpack.encode(ending))
+
+
+@pytest.fixture
+def cluster(monkeypatch):
+    monkeypatch.setattr(commands, "Workers", Threads)
+    monkeypatch.setattr(commits, "GROUP_SECONDS", 1_000)
+    with Cluster() as running:
+        yield running
+
+
+def transaction(text):
+    return f"MULTI; SUNION lock; {text}; EXEC"
+
+
+def execute(cluster, text):
+    return run(cluster.wire, transaction(text))[-1]
+
+
+def execute_together(cluster, texts):
+    """Let transactions queue behind a delayed transaction, so that they form one group."""
+    cluster.delay(mentions("lock"))
+    reply_counts = {}
+    for text in ["DEL lock", *texts]:
+        wire = cluster.connect()
+        reply_counts[wire] = send(wire, transaction(text))
+        cluster.settle()
+    cluster.recover()
+    return [read(wire, count)[-1] for wire, count in reply_counts.items()][1:]
+
+
+@pytest.mark.parametrize(
+    ("limit", "value"), [("KEYS_MAX", 4), ("GROUP_OPS_MAX", 3), ("BYTES_MAX", 1_200)]
+)
+def test_scripts_that_share_a_commit_do_not_share_the_limits(cluster, monkeypatch, limit, value):
+    monkeypatch.setattr(scratch, limit, value)
+    texts = [
+        "; ".join(f"SET {key} {'v' * 50}" for key in keys)
+        for keys in ("abc", "def", "ghi", range(9))
+    ]
+
+    *valid, refused = execute_together(cluster, texts)
+
+    assert valid == [array(b"*0", *[b"+OK"] * 3)] * 3
+    assert b"divide the work" in refused
+
+
+def test_an_error_in_the_gateway_fails_only_one_transaction_of_a_group(cluster, monkeypatch):
+    run_operations = scratch.Scratch.run
+
+    def fail_for_b(copy, operations):
+        if mentions("b")(operations):
+            raise ZeroDivisionError
+        return run_operations(copy, operations)
+
+    monkeypatch.setattr(scratch.Scratch, "run", fail_for_b)
+
+    first, failed, last = execute_together(cluster, ["INCR n", "SET a 1; GET b", "INCR n"])
+
+    assert failed.startswith(b"-ERR nothing was changed")
+    assert (first, last, cluster.names) == (array(b"*0", b":1"), array(b"*0", b":2"), ["n"])
+
+
+def test_a_transaction_whose_replies_are_too_large_stores_nothing(cluster, monkeypatch):
+    monkeypatch.setattr(runs, "BYTES_MAX", 65)
+
+    assert execute(cluster, "SET a 1; GET a") == array(b"*0", b"+OK", b"$1\r\n1")
+    assert b"the replies have more than" in execute(cluster, "SET b 1; GET b; GET b")
+    assert cluster.names == ["a"]
+
+
+def test_a_command_that_a_node_would_refuse_fails_alone_in_a_script(cluster):
+    too_many = "MSET" + " a 1" * (GROUP_OPS_MAX + 1)
+
+    *_, refused, stored = execute(cluster, f"{too_many}; SET b 1").splitlines()
+
+    assert (refused[:5], stored, cluster.names) == (b"-ERR ", b"+OK", ["b"])
+
+
+def test_a_script_is_stopped_if_it_lists_more_than_a_commit_can_check(cluster, monkeypatch):
+    monkeypatch.setattr(scratch, "COMPARED_KEYS_MAX", 3)
+
+    cluster.wire.ask("MSET", "a", 1, "b", 1, "c", 1)
+    assert execute(cluster, "KEYS *").endswith(command("a", "b", "c"))
+
+    cluster.wire.ask("SET", "d", 1)
+    assert b"it lists more than 3 keys" in execute(cluster, "KEYS *")
