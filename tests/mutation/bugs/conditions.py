@@ -9,6 +9,7 @@ _DRAFT = "raftcache.store.context:StagedChanges"
 _KEYSPACE = "raftcache.store.keyspace:Keyspace"
 _ROOM = "raftcache.node.memory.evictor:Evictor"
 _QUOTA = "raftcache.node.memory.quota:Quota"
+_ASSUMPTIONS = "raftcache.node.memory.assumptions:Assumptions"
 _TOUCHES = "raftcache.node.maintenance.ttl_refresh:TtlRefresher"
 
 CONDITION_BUGS = (
@@ -142,6 +143,37 @@ CONDITION_BUGS = (
         "a condition does not fail for want of room",
         Edit(f"{_ROOM}.choose", "key not in kept", "True"),
         Edit(f"{_ROOM}._sample", "filterfalse(kept.__contains__, keys)", "keys"),
+        world="full_cache",
+    ),
+    bug(
+        "eviction: chooses a key that an unapplied entry names",
+        "a write does not count on a key that is about to lose its deadline",
+        Edit(f"{_QUOTA}._keys_in_use", "effect.assumptions.keys", "()"),
+        world="full_cache",
+    ),
+    bug(
+        "eviction: a write counts on the old value of an evicted key",
+        "the memory of an evicted key is used only once",
+        Edit(f"{_ASSUMPTIONS}.find", "key in self._chosen", "False"),
+        world="full_cache",
+    ),
+    bug(
+        "eviction: counts a key twice that is deleted first",
+        "memory stays reserved for the entry that counts on it",
+        Edit(f"{_QUOTA}._freed_early", "effect.assumptions.sizes_to_check(evicted)", "()"),
+        world="full_cache",
+    ),
+    bug(
+        "eviction: is cancelled by a pop",
+        "an eviction frees the memory that the next write counts on",
+        Edit(f"{_QUOTA}._keys_in_use", "effect.assumptions.keys", "()"),
+        Edit(f"{_ROOM}.choose", "self._node.store.command_version >= EvictByPolicy.since", "False"),
+        world="collections",
+    ),
+    bug(
+        "eviction: removes a key that has lost its deadline",
+        "the store checks the policy when it applies an eviction",
+        Edit(f"{_WRITES}:evict_all", "command.volatile", "False"),
         world="full_cache",
     ),
     bug(

@@ -6,8 +6,10 @@ Nodes know the size of their sessions, and a session expires in time even withou
 a future revision is notified when that revision is written.
 """
 
+from random import Random
+
 from raftcache.node.requests.watches import GRACE_MS
-from raftcache.store.collections.actions import Push
+from raftcache.store.collections.actions import Pop, Push
 from raftcache.store.machine import StateDiverged
 from raftcache.store.session_replies import Session
 from raftcache.store.sessions import ANSWER_OVERHEAD_BYTES, SESSION_BYTES
@@ -147,6 +149,10 @@ CROWD = 12
 CROWD_EVERY_MS = 1
 _SMALL_SET: Request = ("set", {"value": "here"})
 _LARGE_PUSH: Request = ("collection", {"type": "list", "action": Push([b"here" * 30] * 12)})
+CHANGES = 48
+_POP: Request = ("collection", {"type": "list", "action": Pop()})
+_TIMED_SET: Request = ("set", {"value": "here", "ttl_ms": 3_600_000})
+_PERSIST: Request = ("expire", {"ttl_ms": None})
 QUICK_DISK_US = 5_000
 QUICK_LINK_US = 3_000
 
@@ -165,6 +171,7 @@ def check_service(cluster: SimulatedCluster) -> None:
         _check_awaited(cluster)
     if profile.is_full:
         _check_room(cluster)
+        _check_evictions_of_changing_keys(cluster)
     if profile.sessions:
         _check_session(cluster)
         if _is_quick(profile) and not profile.is_full and "ttl" in profile.deeds:
@@ -267,6 +274,28 @@ def _check_sliding(cluster: SimulatedCluster) -> None:
         if not seen["ok"] or cluster.leader() != leader:
             return
         assert seen["found"], f"reads from {others[0]} don't renew a sliding TTL"
+
+
+def _check_evictions_of_changing_keys(cluster: SimulatedCluster) -> None:
+    """Check the cache size while the candidates for eviction are changed by unapplied entries.
+
+    Lists are popped and grow again. Strings lose their deadline, and are written again. The leader
+    corrects an excess at its next tick, so the size is checked after each request.
+    """
+    profile = cluster.profile
+    if profile.eviction == "none":
+        return
+    write, change = (_LARGE_PUSH, _POP) if "collection" in profile.deeds else (_TIMED_SET, _PERSIST)
+    leader = cluster.elect()
+    store = cluster.process(leader).server.store
+    most = max(profile.cache_bytes, store.data_bytes)
+    random = Random(f"{cluster.seed}/evictions")
+    for _ in range(CHANGES):
+        op, fields = random.choice((write, write, change))
+        cluster.request(leader, op, key=f"crowd-{random.randrange(CROWD)}", **fields)
+        cluster.run_ms(CROWD_EVERY_MS)
+        assert store.data_bytes <= most, f"evictions left {store.data_bytes} bytes, not {most}"
+    cluster.elect()
 
 
 def _check_room(cluster: SimulatedCluster) -> None:
