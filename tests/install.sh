@@ -2,7 +2,7 @@
 # Installs the programs and packages that only some tests need. See --help.
 set -eu
 cd "$(dirname "$0")/.."
-PARTS="system python node django kubernetes freethreading"
+PARTS="system python node django kubernetes freethreading newestpython"
 TOOLS=$PWD/.venv/tools # tests/support/programs.py
 ATTEMPTS=3
 
@@ -18,6 +18,7 @@ Installs what some tests need; without arguments, all parts:
   django          Django's own tests, in .venv
   kubernetes      the control plane of Kubernetes from conda-forge, in .venv; needs micromamba
   freethreading   a Python without the GIL from conda-forge, in .venv; needs micromamba
+  newestpython    the newest Python from conda-forge, in .venv; needs micromamba and a C compiler
 
 Each part is tried $ATTEMPTS times. If it still fails, the script ends with exit code 1.
 EOF
@@ -70,17 +71,32 @@ install_kubernetes() {
         touch "$TOOLS/kubernetes/complete"
 }
 
-# It gets a pip of its own, because an older one would select the wheels that need the GIL.
 install_freethreading() {
-    prefix=$TOOLS/freethreading
+    conda_python python-freethreading=3.14 \
+        hypothesis msgspec psutil pytest pytest-timeout pyyaml pyzmq sortedcontainers
+}
+
+# Packages that have no wheel for it yet are compiled, and these variables shorten that. Such
+# unoptimized builds must not enter the cache of pip.
+install_newestpython() (
+    export CFLAGS="-O0 -g0" LUPA_NO_LUAJIT=true PYYAML_FORCE_LIBYAML=0 PIP_NO_CACHE_DIR=1
+    conda_python python \
+        aiohttp lupa msgspec prometheus-client psutil pyyaml pyzmq sortedcontainers supervisor
+)
+
+# Install the Python $1 from conda-forge, and the other arguments from PyPI. It gets a pip of its
+# own, because an older pip may select the wrong wheels.
+conda_python() {
+    prefix=$TOOLS/$part
+    interpreter=$1
+    shift
     cmp -s bin/constraints.txt "$prefix/complete" && return
     need micromamba "see https://mamba.readthedocs.io"
     rm -rf "$prefix" &&
         micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge \
-            python-freethreading=3.14 pip &&
+            "$interpreter" pip &&
         "$prefix/bin/python" -m pip --quiet --disable-pip-version-check install \
-            -c bin/constraints.txt hypothesis msgspec psutil pytest pytest-timeout pyyaml pyzmq \
-            sortedcontainers &&
+            -c bin/constraints.txt "$@" &&
         cp bin/constraints.txt "$prefix/complete"
 }
 

@@ -54,9 +54,18 @@ def node_js() -> str:
 
 def free_threaded_python() -> Path:
     """Return the path of a Python without the GIL, which has the packages of the client's tests."""
-    if not (TOOLS / "freethreading" / "complete").exists():
-        skip_missing("A free-threaded Python", "freethreading")
-    return TOOLS / "freethreading" / "bin" / "python"
+    return _conda_python("A free-threaded Python", "freethreading")
+
+
+def newest_python() -> Path:
+    """Return the path of conda-forge's newest Python, which has the packages of a cluster."""
+    return _conda_python("The newest Python", "newestpython")
+
+
+def _conda_python(what: str, part: str) -> Path:
+    if not (TOOLS / part / "complete").exists():
+        skip_missing(what, part)
+    return TOOLS / part / "bin" / "python"
 
 
 def django_tests() -> Path:

@@ -27,7 +27,7 @@ from tests.support.waiting import BOUND_S, wait_until
 SMALL_LOG = "storage: {segment: 256KiB}\n"
 """For cluster.yaml. Each new node writes a whole segment, which is slow at the default size."""
 _ANY_PORTS = "base_port: auto"
-_COMMAND_LINE = (sys.executable, "-P", "-m", "orchestrator.cli")
+_COMMAND_LINE = ("-P", "-m", "orchestrator.cli")
 
 
 def run_here(*arguments: str) -> tuple[int, str, str]:
@@ -39,7 +39,7 @@ def run_here(*arguments: str) -> tuple[int, str, str]:
     """
     if TAKES_COMMAND & {*arguments}:
         done = subprocess.run(
-            [*_COMMAND_LINE, *arguments],
+            [sys.executable, *_COMMAND_LINE, *arguments],
             env={**os.environ, "PYTHONPATH": str(ROOT)},
             capture_output=True,
             text=True,
@@ -67,8 +67,14 @@ def run_here(*arguments: str) -> tuple[int, str, str]:
 class Shell:
     """The command line, run in a cluster's folder."""
 
-    def __init__(self, folder: Path, yaml: str, *, root: Path = ROOT) -> None:
-        """``root`` is the folder with the source, which may be that of another release."""
+    def __init__(
+        self, folder: Path, yaml: str, *, root: Path = ROOT, python: Path = Path(sys.executable)
+    ) -> None:
+        """``root`` is the folder with the source, which may be that of another release.
+
+        Commands from such a folder run in processes of their own, with ``python``.
+        """
+        self._python = python
         self.folder = folder
         self.root = root
         if root != ROOT and _ANY_PORTS in yaml:
@@ -91,7 +97,7 @@ class Shell:
     def start(self, *arguments: str) -> "subprocess.Popen[str]":
         """Start a command."""
         return subprocess.Popen(
-            [*_COMMAND_LINE, *arguments],
+            [self._python, *_COMMAND_LINE, *arguments],
             cwd=self.folder,
             env={**os.environ, "PYTHONPATH": str(self.root)},
             stdout=subprocess.PIPE,

@@ -4,7 +4,6 @@ The probes are for process managers and load balancers. They need no token, so t
 """
 
 import asyncio
-import importlib
 from collections.abc import Mapping
 from typing import Any
 
@@ -20,6 +19,7 @@ from ..http import responses
 from ..http.call import RouteCall
 from ..http.responses import HttpError, error_of
 from ..settings import NodeAddress
+from . import prometheus
 from .context import Context
 from .inspection import collect
 
@@ -46,18 +46,16 @@ async def metrics(context: Context, _: RouteCall) -> Response:
     """Return what the nodes have counted, in the text format of Prometheus."""
     asked = context.nodes  # They may be replaced meanwhile.
     replies = await asyncio.gather(*map(context.status_of, asked))
-    # Loading the library takes 0.1 s, which only users of Prometheus should pay for.
-    module = await asyncio.to_thread(importlib.import_module, "raftcache.gateway.api.prometheus")
     nodes = {
         node.id: None if reply is None else Status.of(reply)
         for node, reply in zip(asked, replies, strict=True)
     }
     answered = {node: status for node, status in nodes.items() if status is not None}
     longest = await collect(context, longest_collections(answered))
-    body = module.exposition(
+    body = prometheus.exposition(
         nodes, is_gateway=True, redis=context.redis_metrics(), longest=longest or ()
     )
-    return responses.content(body, module.CONTENT_TYPE)
+    return responses.content(body, prometheus.CONTENT_TYPE)
 
 
 async def _node(context: Context, node: NodeAddress) -> Mapping[str, Any]:

@@ -7,8 +7,10 @@ import select
 import signal
 import socket
 
+import psutil
 import pytest
 
+from raftcache.gateway.redis.scripts import program
 from raftcache.gateway.redis.scripts.messages import Answer, Compile, Progress, Run, Script
 from raftcache.gateway.redis.scripts.workers import StoppedError, Workers
 from tests.support.waiting import BOUND_S
@@ -107,3 +109,48 @@ def test_a_process_ends_quietly_if_the_gateway_dies_with_a_message_unread(capfd)
             return await worker.process.wait()
 
     assert (asyncio.run(main()), capfd.readouterr().err) == (0, "")
+
+
+def test_a_process_starts_without_memfd_create(monkeypatch):
+    async def main():
+        async with started() as (workers, _):
+            return await run(workers, b"return 7", None)
+
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    assert asyncio.run(main()).replies == [[7]]
+
+
+def test_a_process_gets_neither_the_secrets_nor_the_sockets_of_the_gateway(monkeypatch):
+    async def main():
+        async with started() as (_, worker):
+            process = psutil.Process(worker.process.pid)
+            assert "DATABASE_PASSWORD" not in process.environ()
+            assert process.net_connections("tcp") == []
+
+    monkeypatch.setenv("DATABASE_PASSWORD", "secret")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.set_inheritable(True)
+        asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("command_line", "cause"),
+    [
+        (lambda _: ["/no/such/python"], "No such file"),
+        (lambda _: ["false"], "Lua has ended with code 1"),
+        (lambda _: os.no_such_function, "AttributeError"),
+    ],
+)
+def test_a_failed_start_names_its_cause_and_the_next_script_tries_again(
+    monkeypatch, command_line, cause
+):
+    async def main():
+        workers = Workers()
+        with monkeypatch.context() as patch:
+            patch.setattr(program, "command_line", command_line)
+            with pytest.raises(StoppedError, match=f"could not start a Lua process: {cause}"):
+                await workers.compile(b"")
+        assert await workers.compile(b"") is None
+        await workers.close()
+
+    asyncio.run(main())
