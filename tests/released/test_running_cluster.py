@@ -5,11 +5,14 @@ from contextlib import suppress
 
 import pytest
 
+from orchestrator.hosting.lifecycle import process_control
 from orchestrator.hosting.processes.ports import PortReservation
 from orchestrator.hosting.processes.process import processes_of_run
+from orchestrator.hosting.supervision.supervisor import Supervisor
 from raftcache.client import Client, Unsupported
 from raftcache.client.recipes import QueueStats
 from tests.support.paths import ROOT
+from tests.support.redis_gateway import Wire
 from tests.support.shell import Shell
 from tests.support.waiting import BOUND_S, wait_until
 
@@ -24,13 +27,19 @@ base_port: auto
 gateway: {http: auto}
 chaos: {enabled: true}
 """
+WITH_REDIS = "base_port: auto\ngateway: {redis: auto}\ncache: {never_evict: [0]}\n"
 
 
 @pytest.fixture
-def shell(release, tmp_path, monkeypatch):
+def yaml():
+    return YAML
+
+
+@pytest.fixture
+def shell(release, yaml, tmp_path, monkeypatch):
     """Start a cluster with a release, then replace its source with the current one."""
     check_out(release, tmp_path)
-    shell = Shell(tmp_path, YAML, root=tmp_path)
+    shell = Shell(tmp_path, yaml, root=tmp_path)
     code, out, err = shell("up")
     try:
         assert code == 0, (out, err)
@@ -93,6 +102,42 @@ def test_released_cluster_supports_node_and_membership_commands(shell):
 
     assert shell.status("ok")["leader"]
     assert shell("get", "greeting")[1] == "hello\n"
+
+
+@pytest.mark.parametrize("release", ["a5b116db"])
+@pytest.mark.parametrize("yaml", [WITH_REDIS], ids=["redis"])
+def test_a_gateway_that_needs_its_installed_files_is_replaced_before_the_nodes(shell, monkeypatch):
+    gateways, replies = [shell.pids()["gateway"]], []
+    await_quiet = process_control.await_quiet
+
+    def after_each_node(paths, *arguments):
+        await_quiet(paths, *arguments)
+        gateways.append(Supervisor(paths).gateway().pid)
+        replies.append(run_script(shell))
+
+    monkeypatch.setattr(process_control, "await_quiet", after_each_node)
+    shell.document("restart", "--rolling")
+
+    assert replies == [b":1\r\n", b":2\r\n", b":3\r\n"]
+    assert gateways[0] != gateways[1] == shell.pids()["gateway"], "it was restarted first, and once"
+    assert shell.status("ok")["differences"] == []
+
+
+@pytest.mark.parametrize("release", ["a5b116db"])
+def test_a_redis_port_that_opens_after_the_update_runs_scripts_on_the_old_nodes(shell):
+    settings = YAML.replace("http: auto", "http: auto, redis: auto")
+    (shell.folder / "cluster.yaml").write_text(settings)
+    before = pids_without_gateway(shell)
+
+    shell.document("up")
+
+    assert run_script(shell) == b":1\r\n"
+    assert pids_without_gateway(shell) == before
+
+
+def run_script(shell):
+    with Wire(int(shell.remembered()["redis"].rpartition(":")[2])) as wire:
+        return wire.ask("EVAL", "return redis.call('rpush', 'jobs', 1)", 0)
 
 
 @pytest.mark.parametrize("release", ["e65ea89"])
