@@ -14,12 +14,13 @@ from raftcache.transport.peer_sockets import PeerSockets
 from tests.support.nowhere import NOWHERE
 
 
-def test_accepted_http_connections_are_probed_and_have_the_limit():
+def test_accepted_http_connections_are_probed_and_may_leave_data_unread():
     with listen("127.0.0.1", 0) as listener:
         listener.listen()
         with socket.create_connection(listener.getsockname()), listener.accept()[0] as accepted:
             limit_ms = accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT)
-            assert limit_ms == SILENCE_SECONDS * 1_000
+            assert limit_ms == 0
+            assert accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT) == 4
             assert accepted.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
             for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL):
                 assert accepted.getsockopt(socket.IPPROTO_TCP, option) == SILENCE_SECONDS / 5

@@ -124,5 +124,4 @@ def test_the_limits_of_the_page_are_those_of_the_code():
     assert f"| connections | {defaults.http_connections:,}," in PAGE
     assert f"| event streams | {defaults.streams};" in PAGE
     assert f"comment every {event_streams.HEARTBEAT_SECONDS:.0f} s" in PAGE
-    assert f"unread for {event_streams.STALLED_SECONDS:.0f} s" in PAGE
     assert f"waits up to {defaults.timeout_ms // 1000} s" in PAGE

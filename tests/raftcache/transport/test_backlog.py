@@ -189,3 +189,22 @@ def test_backlog_limits_count_only_currently_queued_bytes(
             assert server.dropped == model.dropped, (seed, number)
             assert set(server.backlogs) == {name for name, kept in model.kept.items() if kept}
         server.close()
+
+
+@pytest.mark.parametrize(("seconds", "kept"), [(3_600, {b"stuck", b"other"}), (-3_600, {b"other"})])
+def test_a_stuck_client_loses_its_backlog_only_when_all_backlogs_are_full(
+    context: zmq.Context[Socket], monkeypatch: pytest.MonkeyPatch, seconds: int, kept: set[bytes]
+) -> None:
+    monkeypatch.setattr(client_socket, "BACKLOGS_BYTES_MAX", 100)
+    monkeypatch.setattr(client_socket, "STUCK_SECONDS", seconds)
+    server = ClientSocket(context, "tcp://127.0.0.1:*", frame_bytes_max=1000, connections_max=10)
+    server._send_frame = Queues().send
+    backlogs = []
+    for client, size in ((b"stuck", 99), (b"other", 1)):
+        for _ in range(QUEUED_MAX + 1):
+            server.send([client, b""], bytes(size))
+        server.flush()
+        backlogs.append({*server.backlogs})
+    server.close()
+
+    assert backlogs == [{b"stuck"}, kept]

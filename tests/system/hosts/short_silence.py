@@ -4,13 +4,13 @@ import os
 import sys
 
 from orchestrator.cli import main
-from raftcache.common.lost_hosts import limit_silence
+from raftcache.common import lost_hosts
 from raftcache.standalone.main import main as run_node
 
 SECONDS = 5
 
 if __name__ == "__main__":
-    limit_silence.__defaults__ = (SECONDS,)
+    lost_hosts.SILENCE_SECONDS = SECONDS
     # A new program would have the usual limit.
     os.execve = lambda _program, arguments, _environment: os._exit(run_node(arguments[-1:]))
     sys.exit(main())

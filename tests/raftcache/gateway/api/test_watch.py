@@ -9,7 +9,7 @@ from raftcache.client import Client, Set
 from raftcache.gateway.api import watch_route
 from raftcache.gateway.http import event_streams
 from tests.support.fake_node import FakeNode, refusal
-from tests.support.gateway import VALUE_BYTES, Running
+from tests.support.gateway import VALUE_BYTES, Running, gateway_with_store
 from tests.support.node_scripts import always
 from tests.support.waiting import wait_until
 
@@ -242,11 +242,17 @@ def test_streams_end_when_the_gateway_stops(running):
         assert list(events) == []
 
 
-def test_a_client_that_does_not_read_is_disconnected(running, monkeypatch):
-    monkeypatch.setattr(event_streams, "STALLED_SECONDS", 0.05)
+def test_a_client_that_does_not_read_gets_all_events_later(running):
     with running.connect() as wire:
-        watch(wire)
-        for _ in range(200):
+        events = watch(wire)
+        for _ in range(100):
             running.ask("PUT", f"{KEY}large", b"x" * VALUE_BYTES)
-        with pytest.raises((AssertionError, ConnectionResetError)):
-            list(wire.events())
+        assert [row[0] for row in rows(events, 100)] == [*range(1, 101)]
+
+
+def test_a_client_that_does_not_read_does_not_delay_a_stop():
+    with gateway_with_store(stop_ms=600_000) as running, running.connect() as wire:
+        watch(wire)
+        for _ in range(100):
+            running.ask("PUT", f"{KEY}large", b"x" * VALUE_BYTES)
+        running.stop()

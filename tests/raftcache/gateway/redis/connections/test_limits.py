@@ -158,22 +158,6 @@ def test_the_largest_connection_is_closed_when_all_hold_too_much(endpoints, monk
 
 
 @pytest.mark.slow
-def test_stalled_connections_are_closed_and_idle_ones_are_not(endpoints):
-    with (
-        RedisGateway(endpoints, body_timeout_ms=200) as gateway,
-        gateway.wire() as idle,
-        gateway.wire() as incomplete,
-        gateway.wire() as unread,
-    ):
-        assert idle.ask("SETRANGE", "large", MIB - 1, "x") == b":%d\r\n" % MIB
-        incomplete.send(b"*2\r\n$3\r\nGET\r\n")
-        unread.send(command("GET", "large") * 100)
-        wait_until(lambda: metric(gateway, "dropped_connections_total") == 2)
-        assert incomplete.is_closed()
-        assert idle.ask("PING") == PONG
-
-
-@pytest.mark.slow
 def test_damaged_commands_cause_no_error_in_the_gateway(gateway, caplog):
     chance = random.Random(1)
     names = sorted(COMMANDS)

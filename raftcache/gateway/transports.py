@@ -1,0 +1,40 @@
+"""Follows the output of a client's connection through the buffers of TLS, asyncio and the kernel.
+
+A busy client may leave its output unread for any time. Once a connection is closed, both TLS and
+the kernel soon give up on that output. So a server first waits until the output is sent.
+"""
+
+import asyncio
+import fcntl
+import socket
+import sys
+from typing import Final
+
+SENT_CHECK_SECONDS: Final = 0.1
+
+_SIOCOUTQNSD: Final = 0x894B
+"""Asks Linux how many bytes of a socket it has not sent yet."""
+_TCP_CLOSE: Final = b"\x07"
+"""The first byte of ``tcp_info`` for a connection that has ended."""
+
+
+def unsent_bytes(transport: asyncio.Transport) -> int | None:
+    """Return how much output has not left this host. None: unknown, because it is closing."""
+    if transport.is_closing():  # After an error, its buffer is empty too.
+        return None
+    unsent = transport.get_write_buffer_size()
+    if (below_tls := transport.get_extra_info("tcp_transport")) is not None:
+        if below_tls.is_closing():
+            return None
+        unsent += below_tls.get_write_buffer_size()
+    in_kernel = fcntl.ioctl(transport.get_extra_info("socket"), _SIOCOUTQNSD, bytes(4))
+    return unsent + int.from_bytes(in_kernel, sys.byteorder)
+
+
+def is_sending(transport: asyncio.Transport) -> bool:
+    """Return whether there is unsent output that the client may still receive."""
+    if not unsent_bytes(transport):
+        return False
+    # asyncio does not notice a reset while it neither reads nor writes.
+    connection: socket.socket = transport.get_extra_info("socket")
+    return connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != _TCP_CLOSE
