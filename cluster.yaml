@@ -1,5 +1,6 @@
 # A cluster for trying things out: `bin/cluster up` starts it, `bin/cluster check` checks this file.
-# All settings are optional. These are the defaults, but for `never_evict`, `gateway` and `chaos`.
+# All settings are optional. These are the defaults, but for `never_evict`, `max_job_percent`,
+# `gateway` and `chaos`.
 # docs/reference/configuration.md lists all settings and their values. `bin/cluster --help` ends with
 # the place of the documentation.
 
@@ -67,6 +68,9 @@ cache:
   # The numbers of the Redis databases that hold jobs, and other prefixes of keys. Nothing is
   # evicted there. Without a majority, commands in these databases wait instead of failing.
   never_evict: [15]
+  # The percentage of `max_bytes` that the job databases of `never_evict` may use together. Beyond
+  # it, new jobs are refused, so that a backlog does not displace the other keys.
+  max_job_percent: 50
 
 # Fault injection.
 chaos:

@@ -18,6 +18,7 @@ class Alarm(StrEnum):
 
     DATA_IS_GONE = "data_is_gone"
     DIVERGED = "diverged"
+    JOBS_ALMOST_FULL = "jobs_almost_full"
     LOST_ENTRIES = "lost_entries"
     NEVER_EVICT_DIFFERS = "never_evict_differs"
     """No node reports this: it follows from the statuses of several."""
@@ -134,6 +135,15 @@ def not_restored(path: str) -> str:
 def over_quota(reason: str) -> str:
     """Return the alarm for a full cache. ``reason`` is the one that refused writes are given."""
     return _alarm(Alarm.OVER_QUOTA, f"writes are refused, because {reason}")
+
+
+def jobs_almost_full(percent: int, reason: str) -> str:
+    """Return the alarm for job databases that have used more than this part of their share."""
+    return _alarm(
+        Alarm.JOBS_ALMOST_FULL,
+        f"more than {percent}% of the memory for jobs is used. New jobs are refused at 100%, "
+        f"because {reason}",
+    )
 
 
 def removed(message: str) -> str:

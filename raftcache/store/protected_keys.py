@@ -18,6 +18,9 @@ class ProtectedKeys:
         self.counts, self.payloads = [0, 0], [0, 0]
         """Of the keys without a deadline, and of those with one."""
         self.backlog = BacklogIndex(prefixes)
+        self.job_prefixes = tuple(self.backlog.databases)
+        self.job_counts, self.job_payload = [0, 0], 0
+        """The part of these totals that is in the job databases."""
         self.uncounted = [
             Span(prefix, prefix_end(prefix))
             for prefix in sorted({*prefixes})
@@ -25,10 +28,13 @@ class ProtectedKeys:
         ]
         """The ranges whose keys are not in the totals yet, in order."""
 
-    def count(self, size: int, sign: int, *, timed: bool) -> None:
+    def count(self, key: bytes, size: int, sign: int, *, timed: bool) -> None:
         """Count a key before the uncounted ones that is added (1) or removed (-1)."""
         self.counts[timed] += sign
         self.payloads[timed] += sign * size
+        if key.startswith(self.job_prefixes):
+            self.job_counts[timed] += sign
+            self.job_payload += sign * size
 
     def advance(self, keys: Sequence[bytes], *, is_last: bool) -> None:
         """Let the first keys of the first uncounted range count from now on."""

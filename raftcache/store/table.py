@@ -132,6 +132,12 @@ class RecordTable:
             return payloads[True] + self.costs.of(counts[True], counts[True])
         return sum(payloads) + self.costs.of(sum(counts), counts[True])
 
+    @property
+    def job_bytes(self) -> int:
+        """The memory of the protected records in the job databases."""
+        counts = self.protected.job_counts
+        return self.protected.job_payload + self.costs.of(sum(counts), counts[True])
+
     def protect(self, prefixes: tuple[bytes, ...], keys_max: int) -> None:
         """Protect these prefixes, and count up to this many more of their keys."""
         if prefixes != self.protected.prefixes:
@@ -422,7 +428,7 @@ class RecordTable:
         is_bound = length > HEADER_BYTES and unpack(packed).session
         if not is_bound and (deadline_ms or not key.endswith(PINNED_SUFFIX)):
             size = len(key) + len(packed) - length
-            protected.count(size, sign, timed=bool(deadline_ms))
+            protected.count(key, size, sign, timed=bool(deadline_ms))
 
     def _count_deadline(self, key: bytes, deadline_ms: int, sign: int) -> None:
         """Count a deadline that is added (1) or removed (-1), if its key is in a database."""

@@ -10,7 +10,8 @@ from .table import SETTINGS
 
 _HEAD = f"""\
 # A cluster for trying things out: `{PROGRAM} up` starts it, `{PROGRAM} check` checks this file.
-# All settings are optional. These are the defaults, but for `never_evict`, `gateway` and `chaos`.
+# All settings are optional. These are the defaults, but for `never_evict`, `max_job_percent`,
+# `gateway` and `chaos`.
 # docs/reference/configuration.md lists all settings and their values. `{PROGRAM} --help` ends with
 # the place of the documentation.
 """
@@ -27,6 +28,7 @@ def example() -> str:
         large_transactions="split",
         chaos_enabled=True,
         never_evict=(REDIS_PREFIXES[-1].decode(),),
+        max_job_percent=50,
     )
     text = _HEAD
     section = ""

@@ -63,6 +63,11 @@ _GAUGES: Final[Sequence[tuple[str, str, Read[float]]]] = (
         "Whether the cache refuses writes because it is full and too little may be evicted.",
         lambda status: Alarm.OVER_QUOTA in map(Alarm.of, status.alarms),
     ),
+    (
+        "raftcache_jobs_almost_full",
+        "Whether the job databases have almost used up their share of the cache.",
+        lambda status: Alarm.JOBS_ALMOST_FULL in map(Alarm.of, status.alarms),
+    ),
     ("raftcache_term", "Raft term.", lambda status: status.term),
     ("raftcache_log_last_index", "Index of the last log entry.", lambda status: status.last_index),
     (
@@ -83,6 +88,12 @@ _GAUGES: Final[Sequence[tuple[str, str, Read[float]]]] = (
     ),
     ("raftcache_data_bytes", "Memory for keys and values.", lambda status: status.sizes.bytes),
     ("raftcache_data_limit_bytes", "Limit of that memory.", lambda status: status.sizes.bytes_max),
+    ("raftcache_job_bytes", "Memory of the job databases.", lambda status: status.sizes.job_bytes),
+    (
+        "raftcache_job_limit_bytes",
+        "Limit of the memory of the job databases.",
+        lambda status: status.sizes.job_bytes_max,
+    ),
     ("raftcache_sessions", "Sessions of clients.", lambda status: status.sizes.sessions),
     ("raftcache_log_disk_bytes", "Size of the log on disk.", lambda status: status.sizes.wal_bytes),
     ("raftcache_connections", "Connections of clients.", lambda status: status.clients),

@@ -60,19 +60,19 @@ def takes_lock(command: Any, store: StateMachine) -> bool:
 
     These are small bound keys, and the key in which a lock with a delay names its holder.
     """
-    parts = [*_storing_parts(command)]
+    parts = [*storing_parts(command)]
     others = [op for op in parts if not _is_lock(op)]
     return len(others) < len(parts) and all(op.growth(store) <= 0 for op in others)
 
 
 def retries_jobs(command: Any, store: StateMachine) -> bool:
     """Return whether a command stores nothing but the states of jobs that exist."""
-    return all(_is_state_of_job(op, store) for op in _storing_parts(command))
+    return all(_is_state_of_job(op, store) for op in storing_parts(command))
 
 
 def grows_by_deadlines_only(command: Any, store: StateMachine) -> bool:
     """Return whether none of the values that a command stores needs more memory."""
-    return all(op.growth(store) <= 0 for op in _storing_parts(command))
+    return all(op.growth(store) <= 0 for op in storing_parts(command))
 
 
 def is_overestimated(command: Any, store: StateMachine) -> bool:
@@ -98,10 +98,11 @@ def certain_deletes(command: Any) -> set[bytes]:
     return deleted - keys_of([op for op in command.then if type(op) is not Delete])
 
 
-def _storing_parts(command: Any) -> Iterator[Any]:
+def storing_parts(command: Any) -> Iterator[Any]:
+    """Yield the operations of a command that may store a value."""
     if (parts := command.parts()) and not _is_lock(command):
         for part in with_progress(parts):
-            yield from _storing_parts(part)
+            yield from storing_parts(part)
     elif command.stores_values():
         yield command
 

@@ -84,7 +84,8 @@ class Holds:
         if hold is None or index is None or index != hold.last_index:
             return commit
         command = _allowing_fewer_keys(request.command, hold.prefixes)
-        request = replace(request, command=command, arguments={"received": commit})
+        arguments = {"received": commit, "job_write": request.arguments.get("job_write")}
+        request = replace(request, command=command, arguments=arguments)
         return replace(commit, request=request)
 
     def delays(self, pending: Pending) -> bool:

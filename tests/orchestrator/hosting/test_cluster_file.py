@@ -33,6 +33,7 @@ def test_repository_cluster_yaml_matches_the_defaults() -> None:
 
     assert reading.spec == Spec(
         never_evict=("redis/15/",),
+        max_job_percent=50,
         large_transactions="split",
         chaos_enabled=True,
         gateway_host="127.0.0.1",

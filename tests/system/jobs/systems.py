@@ -33,11 +33,12 @@ class JobSystem(contextlib.ExitStack):
 
     def __init__(self, system: str, folder: Path) -> None:
         super().__init__()
+        self.name = system
         self._command = command_of(system)
         self._folder = folder
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self.sent: list[str] = []
-        for name in ("accepted", "ran"):
+        for name in ("accepted", "refused", "ran"):
             (folder / name).touch()
 
     def start(self, name: str, url: str) -> None:
@@ -72,6 +73,14 @@ class JobSystem(contextlib.ExitStack):
     def accepted(self) -> list[str]:
         """Return the jobs whose sending has ended without an error."""
         return self._lines("accepted")
+
+    def refused(self) -> list[str]:
+        """Return the jobs for which there was no memory."""
+        return self._lines("refused")
+
+    def unanswered(self) -> int:
+        """Return how many jobs are neither accepted nor refused yet."""
+        return len(self.sent) - len(self.accepted()) - len(self.refused())
 
     def runs(self) -> Counter[str]:
         """Return how often each job has run."""

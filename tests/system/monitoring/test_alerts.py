@@ -17,6 +17,9 @@ HEALTHY = {
     "has_leader": "1x30",
     "alarms": "0x30",
     "over_quota": "0x30",
+    "jobs_almost_full": "0x30",
+    "job_bytes": "0x30",
+    "job_limit_bytes": "50x30",
     "elections_total": "1x30",
     "evictable_bytes": "0x30",
     "evicted_keys_total": "0x30",
@@ -41,6 +44,15 @@ CHANGES = {
     "refuses writes": (
         FULL | {"alarms": "1x30", "over_quota": "1x30"},
         ["MemoryAlmostFull", "RefusesWrites"],
+    ),
+    "jobs at 80%": ({"job_bytes": "40x30"}, []),
+    "jobs almost full": (
+        {"job_bytes": "41x30", "alarms": "1x30", "jobs_almost_full": "1x30"},
+        ["JobMemoryAlmostFull"],
+    ),
+    "jobs displace other keys": (
+        {"job_bytes": "81x30", "job_limit_bytes": "100x30", "evicted_keys_total": "0+9x30"},
+        ["JobMemoryAlmostFull"],
     ),
     "alarm": ({"alarms": "1x30"}, ["NodeAlarm"]),
     "two alarms": ({"alarms": "2x30", "over_quota": "1x30"}, ["NodeAlarm", "RefusesWrites"]),

@@ -7,6 +7,7 @@ Clients repeat a command after ``LOADING``, ``TRYAGAIN``, ``MASTERDOWN``, ``CLUS
 from typing import Final
 
 from .... import errors
+from ....settings import JOB_SHARE_SETTING
 from ..callers import is_unavailable
 from ..replies import ReplyError
 
@@ -27,6 +28,8 @@ def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
     if isinstance(error, errors.WrongType) and error.extra.get("type"):
         return ReplyError(WRONG_TYPE)
     if isinstance(error, errors.OverQuota):
+        if error.extra.get("setting") == JOB_SHARE_SETTING:
+            return ReplyError(f"{_OUT_OF_MEMORY} Nothing was changed ({error})")
         return ReplyError(_OUT_OF_MEMORY)
     if isinstance(error, errors.InternalError):
         return ReplyError(f"ERR nothing was changed, because of an internal error ({error})")

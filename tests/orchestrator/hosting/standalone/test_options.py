@@ -28,6 +28,7 @@ EXAMPLES = {
     "storage-snapshots-kept": "3",
     "cache-max-bytes": "1GiB",
     "cache-eviction": "none",
+    "cache-max-job-percent": "40",
     "cache-never-evict": "15,sessions/",
     "limits-value": "2MiB",
     "limits-request": "8MiB",

@@ -1,12 +1,16 @@
 """What the programs in Python share."""
 
 import os
+import secrets
 import sys
 from collections.abc import Callable
 from pathlib import Path
 
 URL = os.environ["REDIS_URL"]
 TIMEOUT = int(os.environ["TIMEOUT"])
+DELAY = int(os.environ.get("DELAY", "0"))
+PADDING = secrets.token_hex(int(os.environ.get("JOB_BYTES", "0")) // 2)
+"""It is random, because RQ compresses its jobs."""
 
 
 def append(file: str, line: str) -> None:
@@ -14,15 +18,21 @@ def append(file: str, line: str) -> None:
         lines.write(f"{line}\n")
 
 
-def record_run(name: str) -> str:
+def record_run(name: str, _padding: str = "") -> str:
     append("ran", f"{name} {os.environ['WORKER']}")
     return name
 
 
-def main(work: Callable[[], object], send: Callable[[str], object]) -> None:
+def main(work: Callable[[], object], send: Callable[[str, str], object]) -> None:
     if sys.argv[1] == "work":
         work()
         return
     for line in sys.stdin:
-        send(line.strip())
-        append("accepted", line.strip())
+        try:
+            send(line.strip(), PADDING)
+        except Exception as error:  # Each library has its own class.
+            if "maxmemory" not in str(error):
+                raise
+            append("refused", line.strip())
+        else:
+            append("accepted", line.strip())

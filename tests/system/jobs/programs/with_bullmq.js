@@ -3,6 +3,8 @@ const readline = require("readline");
 const { Queue, Worker } = require("bullmq");
 
 const connection = { url: process.env.REDIS_URL };
+const padding = "x".repeat(process.env.JOB_BYTES ?? 0);
+const delay = (process.env.DELAY ?? 0) * 1000;
 
 function work() {
   const recordRun = async (job) => fs.appendFileSync("ran", `${job.name} ${process.env.WORKER}\n`);
@@ -14,8 +16,13 @@ function work() {
 async function send() {
   const queue = new Queue("jobs", { connection }).on("error", console.error);
   for await (const name of readline.createInterface({ input: process.stdin })) {
-    await queue.add(name, {});
-    fs.appendFileSync("accepted", `${name}\n`);
+    try {
+      await queue.add(name, { padding }, { delay });
+      fs.appendFileSync("accepted", `${name}\n`);
+    } catch (error) {
+      if (!error.message.includes("maxmemory")) throw error;
+      fs.appendFileSync("refused", `${name}\n`);
+    }
   }
 }
 

@@ -2,7 +2,7 @@ import os
 
 from celery import Celery
 
-from .common import TIMEOUT, URL, main, record_run
+from .common import DELAY, TIMEOUT, URL, main, record_run
 
 app = Celery(broker=URL, backend=URL)
 app.conf.update(task_acks_late=True, broker_channel_error_retry=True, worker_prefetch_multiplier=1)
@@ -21,4 +21,4 @@ def work() -> None:
 
 
 if __name__ == "__main__":
-    main(work, task.delay)
+    main(work, lambda *arguments: task.apply_async(arguments, countdown=DELAY or None))

@@ -3,14 +3,14 @@ import threading
 import dramatiq
 from dramatiq.brokers.redis import RedisBroker
 
-from .common import TIMEOUT, URL, main, record_run
+from .common import DELAY, TIMEOUT, URL, main, record_run
 
 broker = RedisBroker(url=f"{URL}?socket_timeout={TIMEOUT}", heartbeat_timeout=TIMEOUT * 1000)
 dramatiq.set_broker(broker)
 
 
 @dramatiq.actor
-def task(name: str) -> None:
+def task(name: str, _padding: str = "") -> None:
     record_run(name)
 
 
@@ -21,4 +21,4 @@ def work() -> None:
 
 
 if __name__ == "__main__":
-    main(work, task.send)
+    main(work, lambda *args: task.send_with_options(args=args, delay=DELAY * 1000 or None))

@@ -4,11 +4,13 @@ require "sidekiq"
 settings = {url: ENV["REDIS_URL"], network_timeout: Integer(ENV["TIMEOUT"])}
 Sidekiq.configure_server { |config| config.redis = settings }
 Sidekiq.configure_client { |config| config.redis = settings }
+padding = "x" * ENV["JOB_BYTES"].to_i
+delay = ENV["DELAY"].to_i
 
 class RecordRun
   include Sidekiq::Worker
 
-  def perform(name)
+  def perform(name, _padding)
     File.write("ran", "#{name} #{ENV["WORKER"]}\n", mode: "a")
   end
 end
@@ -16,11 +18,15 @@ end
 if ARGV == ["work"]
   # The command line of Sidekiq wants a file with the jobs, but they are defined already.
   File.write("empty.rb", "")
-  Sidekiq::CLI.instance.parse(%w[--concurrency 1 --require ./empty.rb])
+  File.write("sidekiq.yml", delay.zero? ? "{}" : ":poll_interval_average: 1")
+  Sidekiq::CLI.instance.parse(%w[--concurrency 1 --config sidekiq.yml --require ./empty.rb])
   Sidekiq::CLI.instance.run
 else
   $stdin.each_line(chomp: true) do |name|
-    RecordRun.perform_async(name)
+    RecordRun.perform_in(delay, name, padding)
     File.write("accepted", "#{name}\n", mode: "a")
+  rescue => error
+    raise unless error.message.include?("maxmemory")
+    File.write("refused", "#{name}\n", mode: "a")
   end
 end

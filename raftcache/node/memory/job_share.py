@@ -1,0 +1,87 @@
+"""Measures the job databases against their share of the cache, ``cache.max_job_percent``."""
+
+from typing import Any, Final
+
+from ...alarms import jobs_almost_full
+from ...operations import JobWrite
+from ...settings import JOB_SHARE_SETTING
+from ..context import NodeContext
+from .exemptions import storing_parts
+from .job_reserve import JobReserve
+
+WARNING_PERCENT: Final = 80
+"""There is an alarm when the job databases use more than this part of their share."""
+RESERVE_PERCENT: Final = 25
+"""The size of the workers' reserve, relative to the share."""
+
+
+class JobShare:
+    """The memory that the job databases of a node use, and may use."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._reserve = JobReserve(node.limits.job_bytes_max)
+
+    @property
+    def is_limited(self) -> bool:
+        """Whether the job databases may use less than the whole cache."""
+        return self._node.limits.max_job_percent < 100 and bool(self._prefixes)
+
+    @property
+    def free_bytes(self) -> int:
+        """What is left of the share; negative while the reserve is in use."""
+        return self._node.limits.job_bytes_max - self._node.store.keyspace.table.job_bytes
+
+    @property
+    def why_full(self) -> str:
+        """The reason that refused writes are given."""
+        limits = self._node.limits
+        return (
+            f"the job databases may use only {limits.job_bytes_max} bytes ({JOB_SHARE_SETTING}: "
+            f"{limits.max_job_percent}): start more workers, delete old jobs and results, or "
+            "raise that setting or cache.max_bytes"
+        )
+
+    def warnings(self) -> list[str]:
+        """Return the alarm for a share that is almost used up."""
+        limits = self._node.limits
+        used = self._node.store.keyspace.table.job_bytes
+        if self.is_limited and used * 100 > limits.job_bytes_max * WARNING_PERCENT:
+            return [jobs_almost_full(WARNING_PERCENT, self.why_full)]
+        return []
+
+    def room(self, kind: JobWrite | None) -> int:
+        """Return how much a write of this kind may add to the applied state."""
+        limits = self._node.limits
+        table = self._node.store.keyspace.table
+        # The place of the reserve is kept only once all keys are counted.
+        reserve = JobReserve(limits.job_bytes_max) if table.protected.uncounted else self._reserve
+        size = limits.job_bytes_max * RESERVE_PERCENT // 100
+        reserve.update(limit=limits.job_bytes_max, size=size, used=table.job_bytes)
+        return reserve.room(kind, limits.request_bytes)
+
+    def growth(self, command: Any, more_growth: int = 0) -> int:
+        """Return the most that a write adds to the job databases, apart from deadlines.
+
+        ``more_growth`` is what its copies and appends add because of writes before them.
+        """
+        store, prefixes = self._node.store, self._prefixes
+        total = 0
+        writes_jobs = False
+        for op in storing_parts(command):
+            source = getattr(op, "key", b"")
+            if getattr(op, "target", source).startswith(prefixes):
+                writes_jobs = True
+                total += max(0, op.growth(store))
+                if not source.startswith(prefixes):  # It comes from another database.
+                    total += store.size_of(source)
+        return total + more_growth if writes_jobs else 0
+
+    def net_growth(self, command: Any) -> int:
+        """Return what a write would add to the job databases if it were applied next."""
+        _, changes = self._node.store.dry_run(command)
+        return sum([change for key, change in changes.items() if key.startswith(self._prefixes)])
+
+    @property
+    def _prefixes(self) -> tuple[bytes, ...]:
+        return self._node.store.keyspace.table.protected.job_prefixes

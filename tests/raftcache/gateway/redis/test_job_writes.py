@@ -1,0 +1,91 @@
+"""In a full job database, producers are refused and the writes of workers go on."""
+
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from uuid import uuid4
+
+import pytest
+import redis
+
+from tests.support.nodes import Nodes, write_settings
+from tests.support.redis_gateway import RedisGateway
+from tests.support.waiting import BOUND_S
+
+pytestmark = pytest.mark.processes
+
+MIB = 1024 * 1024
+NEVER_EVICT = ["redis/15/"]
+JOB = "j" * 5_000
+PRODUCERS = {
+    "list": lambda client: client.lpush("queue", JOB),
+    "script": lambda client: client.eval("redis.call('lpush', KEYS[1], ARGV[1])", 1, "queue", JOB),
+    "unique": lambda client: client.pipeline().lrem("queue", 1, "j").lpush("queue", JOB).execute(),
+    "sorted set": lambda client: client.zadd("later", {f"{uuid4()}{JOB}": 1}),
+    "stream": lambda client: client.xadd("stream", {"job": JOB}),
+}
+
+
+@pytest.fixture(
+    scope="module",
+    params=[{"max_bytes": MIB}, {"max_bytes": 4 * MIB, "max_job_percent": 25}],
+    ids=["cache", "share"],
+)
+def gateway(request, tmp_path_factory):
+    with Nodes(tmp_path_factory.mktemp("nodes"), 1, durability="memory") as nodes:
+        write_settings(nodes["n1"], cache={"never_evict": NEVER_EVICT, **request.param})
+        nodes.start()
+        with RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as started:
+            yield started
+
+
+@pytest.fixture
+def connect(gateway):
+    new_client = partial(redis.Redis.from_url, f"{gateway.redis_url}/15", socket_timeout=BOUND_S)
+    with new_client() as client:
+        client.flushdb()
+        client.zadd("schedule", {"due": 1})
+        client.lpush("queue", *[JOB] * 180)
+    return new_client
+
+
+def fill(connect, write):
+    """Write with several connections at once, until each is refused."""
+
+    def until_refused(_number):
+        with connect() as client, pytest.raises(redis.OutOfMemoryError):  # noqa: PT012
+            for _ in range(100):
+                write(client)
+
+    with ThreadPoolExecutor(4) as pool:
+        [*pool.map(until_refused, range(4))]
+
+
+@pytest.mark.parametrize("producer", PRODUCERS)
+def test_no_producer_uses_up_what_workers_need(connect, producer):
+    with connect() as scheduler, connect() as worker, connect() as other:
+        assert scheduler.eval("return redis.call('zrem', KEYS[1], 'due')", 1, "schedule")
+        assert worker.brpop("queue")
+        fill(connect, PRODUCERS[producer])
+
+        assert scheduler.lpush("queue", JOB)
+        assert worker.lpush("queue", JOB)
+        assert other.lpush("queue", f'{{"parent_id": "1", "body": "{JOB}"}}')
+        assert other.set("result", JOB)
+        assert worker.zadd("retries", {JOB: 1})
+        assert worker.brpoplpush("queue", "active")
+        with pytest.raises(redis.OutOfMemoryError):
+            other.lpush("queue", JOB)
+
+
+def test_results_leave_room_for_the_record_of_a_popped_celery_task(connect):
+    fill(connect, lambda client: client.set(f"{uuid4()}", JOB))
+    with connect() as client:
+        record = client.pipeline().zadd("unacked_index", {"tag": 1}).hset("unacked", "tag", JOB)
+        assert record.execute() == [1, 1]
+
+
+def test_concurrent_producers_stay_within_the_limit(connect):
+    fill(connect, PRODUCERS["list"])
+    with connect() as client:
+        used = client.memory_usage("queue") + client.memory_usage("schedule")
+    assert MIB - 2 * len(JOB) < used <= MIB

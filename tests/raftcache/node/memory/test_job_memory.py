@@ -1,0 +1,126 @@
+"""The share of the job databases, and the workers' reserve above the share and above the cache."""
+
+import msgspec
+import pytest
+
+from raftcache.alarms import code_of
+from tests.support.simulated_nodes import ready
+
+from .full_cache import CACHE_BYTES, keys, put
+
+HOUR_MS = 3_600_000
+JOB = b"redis/15/job"
+SHARE_BYTES = CACHE_BYTES // 2
+AT_BOTH_LIMITS = pytest.mark.parametrize(
+    ("percent", "limit"), [(100, CACHE_BYTES), (50, SHARE_BYTES)], ids=["cache", "share"]
+)
+RESERVE_BYTES = 8_000
+"""An eighth of the cache, and a quarter of the share."""
+
+
+class Cache:
+    """A cluster with a job database, which one value fills to an exact size."""
+
+    def __init__(self, percent):
+        self.cluster, self.leader, _ = ready()
+        self.configure(
+            cache_bytes=CACHE_BYTES, never_evict=("redis/15/", "kept/"), max_job_percent=percent
+        )
+        self.store = self.cluster.process(self.leader).server.store
+
+    def configure(self, **limits):
+        for process in self.cluster.running:
+            process.server.limits = msgspec.structs.replace(process.server.limits, **limits)
+        self.cluster.run_ms(500)
+
+    def ask(self, op, **fields):
+        return self.cluster.ask(self.leader, op, **fields)
+
+    def write(self, kind, *operations):
+        return self.ask("group", do=operations, **({"job_write": kind} if kind else {}))
+
+    def fill_to(self, size, kind=None):
+        value = bytes(size - self.store.record_bytes(JOB, 0, timed=False))
+        return self.write(kind, {"op": "set", "key": JOB, "value": value})["ok"]
+
+    def alarms(self):
+        return [*map(code_of, self.ask("status")["alarms"])]
+
+
+@AT_BOTH_LIMITS
+def test_each_kind_of_write_may_use_its_part_of_the_reserve(percent, limit):
+    cache = Cache(percent)
+    parts = {None: 0, "merged": 0, "new_job": 0, "delayed_job": 1, "follow_up": 2, "other": 3}
+    for kind, quarters in parts.items():
+        end = limit + RESERVE_BYTES * quarters // 4
+        assert not cache.fill_to(end + 1, kind)
+        assert cache.fill_to(end, kind)
+
+    assert cache.fill_to(limit + RESERVE_BYTES, "worker")
+    assert not cache.fill_to(limit + RESERVE_BYTES + 1, "worker")
+
+    session = cache.ask("session_open", ttl_ms=60_000)["session"]
+    assert cache.ask("set", key=b"lock", value=b"", session=session, bind=True)["ok"]
+
+
+@AT_BOTH_LIMITS
+def test_a_worker_may_store_one_job_that_is_larger_than_the_reserve(percent, limit):
+    cache = Cache(percent)
+    assert cache.fill_to(limit)
+    assert cache.fill_to(limit + 2 * RESERVE_BYTES, "worker")
+    assert not cache.fill_to(limit + 2 * RESERVE_BYTES + 1, "worker")
+
+
+@AT_BOTH_LIMITS
+def test_the_reserve_follows_the_data_down_to_a_lowered_limit(percent, limit):
+    cache = Cache(percent)
+    assert cache.fill_to(limit)
+    cache.configure(cache_bytes=CACHE_BYTES // 2)
+
+    for size in (limit, limit * 3 // 4):
+        assert cache.fill_to(size)
+        assert not cache.fill_to(size + 1, "delayed_job")
+        assert cache.fill_to(size + RESERVE_BYTES // 4, "follow_up")
+        assert not cache.fill_to(size + RESERVE_BYTES // 4 + 1, "follow_up")
+
+
+@AT_BOTH_LIMITS
+def test_a_merged_request_does_not_pass_freed_memory_on_to_a_producer(percent, limit):
+    cache = Cache(percent)
+    assert cache.fill_to(limit)
+    exchange = {"op": "delete", "key": JOB}, {"op": "set", "key": JOB + b"2", "value": b""}
+    assert cache.write("merged", *exchange)["error"] == "over_quota"
+    assert cache.write(None, *exchange)["ok"]
+
+
+def test_the_reserve_is_only_for_job_databases():
+    cache = Cache(100)
+    assert cache.fill_to(CACHE_BYTES)
+    assert not cache.write("worker", {"op": "set", "key": b"kept/1", "value": b""})["ok"]
+
+
+def test_other_keys_stay_and_do_not_count_for_the_share():
+    cache = Cache(50)
+    others = [b"kept/1", b"redis/1/session"]
+    assert put(cache.cluster, cache.leader, others[0])["ok"]
+    assert cache.fill_to(SHARE_BYTES)
+    assert put(cache.cluster, cache.leader, others[1], HOUR_MS)["ok"]
+
+    refusal = cache.ask("copy", key=others[1], target=JOB + b"2", move=True)
+
+    assert "cache.max_job_percent" in refusal["message"]
+    assert keys(cache.cluster, cache.leader) == [*others, JOB]
+    sizes = cache.ask("status")["sizes"]
+    assert sizes["job_bytes"] == sizes["job_bytes_max"] == SHARE_BYTES
+
+
+def test_an_alarm_warns_before_producers_are_refused():
+    cache = Cache(50)
+    for size, alarms in (
+        (SHARE_BYTES * 8 // 10, []),
+        (SHARE_BYTES * 8 // 10 + 1, ["jobs_almost_full"]),
+        (SHARE_BYTES, ["over_quota", "jobs_almost_full"]),
+        (1_000, []),
+    ):
+        assert cache.fill_to(size)
+        assert cache.alarms() == alarms
