@@ -26,7 +26,7 @@ class Caller:
     def __init__(self) -> None:
         self.departure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.is_worker = False
-        """Whether it has ever taken a job (``job_writes``)."""
+        """Whether it has ever taken a job, or waited for a job (``job_writes``)."""
 
     def leave(self) -> None:
         """Record that it sends nothing more, or that the gateway stops."""

@@ -8,6 +8,7 @@ So the gateway names the kind of each write in a job database, once the nodes ha
 A merged request gets nothing of the reserve. If it is refused, it is split as after any refusal.
 """
 
+import re
 from collections.abc import Iterator
 from typing import Final
 
@@ -28,36 +29,65 @@ _CELERY_UNACKED: Final = b"unacked"
 _CELERY_PARENT: Final = b'"parent_id": "'
 """In the message of a task that another task has sent, such as a retry or a step of a chain."""
 
-
-def note_workers(callers: Callers, operations: list[Fields]) -> None:
-    """Mark the callers as workers if their operations take a job from a list or a sorted set."""
-    if all(caller.is_worker for caller in callers):
-        return
-    writes = [*_collection_writes(operations)]
-    taken = {write["key"] for write in writes if _takes_jobs(write)}
-    if not taken:
-        return
-    added = {write["key"] for write in writes if _pushes(write) or _schedules(write)}
-    may_include_producer = bool(added) and len({*callers}) > 1
-    # A producer may remove an older copy of its job from the same key.
-    if taken - added and not may_include_producer:
-        for caller in callers:
-            caller.is_worker = True
+# Dramatiq uses any connection of a pool, but each of its scripts names the process.
+_DRAMATIQ_HEARTBEATS: Final = b":__heartbeats__"
+"""The end of the name of the sorted set to which each script adds the ID of its process."""
+_DRAMATIQ_ACKS: Final = re.compile(rb":__acks__\.([^.]{1,64})\.")
+"""In the name of the set of the jobs that the process with this ID has taken."""
+WORKER_IDS_MAX: Final = 10_000
 
 
-def kind_of(callers: Callers, operations: list[Fields]) -> JobWrite:
-    """Return the kind of a write, after :func:`note_workers` has seen it."""
-    if len({*callers}) > 1:
-        return "merged"
-    is_worker = callers[0].is_worker
-    writes = [*_collection_writes(operations)]
-    if pushes := [*filter(_pushes, writes)]:
-        if is_worker and any(map(_takes_jobs, writes)):
+class JobWrites:
+    """Recognizes the workers at one gateway, and classifies writes."""
+
+    def __init__(self) -> None:
+        self._worker_ids: dict[bytes, None] = {}
+        """The IDs of Dramatiq's workers, the oldest first."""
+
+    def note_workers(self, callers: Callers, operations: list[Fields]) -> None:
+        """Mark the callers as workers if the operations take a job from a list or a sorted set."""
+        if all(caller.is_worker for caller in callers):
+            return
+        writes = [*_collection_writes(operations)]
+        taken = {write["key"] for write in writes if _takes_jobs(write)}
+        if not taken:
+            return
+        self._note_worker_ids(writes)
+        added = {write["key"] for write in writes if _pushes(write) or _schedules(write)}
+        may_include_producer = bool(added) and len({*callers}) > 1
+        # A producer may remove an older copy of its job from the same key.
+        if taken - added and not may_include_producer:
+            for caller in callers:
+                caller.is_worker = True
+
+    def kind_of(self, callers: Callers, operations: list[Fields]) -> JobWrite:
+        """Return the kind of a write, after :meth:`note_workers` has seen it."""
+        if len({*callers}) > 1:
+            return "merged"
+        writes = [*_collection_writes(operations)]
+        is_worker = callers[0].is_worker or any(map(self._names_worker, writes))
+        if pushes := [*filter(_pushes, writes)]:
+            if is_worker and any(map(_takes_jobs, writes)):
+                return "worker"
+            return "follow_up" if is_worker or all(map(_has_parent, pushes)) else "new_job"
+        if is_worker or any(write["key"].endswith(_CELERY_UNACKED) for write in writes):
             return "worker"
-        return "follow_up" if is_worker or all(map(_has_parent, pushes)) else "new_job"
-    if is_worker or any(write["key"].endswith(_CELERY_UNACKED) for write in writes):
-        return "worker"
-    return "delayed_job" if any(map(_schedules, writes)) else "other"
+        return "delayed_job" if any(map(_schedules, writes)) else "other"
+
+    def _note_worker_ids(self, writes: list[Fields]) -> None:
+        for write in writes:
+            if match := _DRAMATIQ_ACKS.search(write["key"]):
+                self._worker_ids[match[1]] = None
+        while len(self._worker_ids) > WORKER_IDS_MAX:
+            del self._worker_ids[next(iter(self._worker_ids))]
+
+    def _names_worker(self, write: Fields) -> bool:
+        action = write["action"]
+        return (
+            write["key"].endswith(_DRAMATIQ_HEARTBEATS)
+            and isinstance(action, actions.PutScores)
+            and action.members[0] in self._worker_ids
+        )
 
 
 def _collection_writes(operations: list[Fields]) -> Iterator[Fields]:
@@ -73,6 +103,8 @@ def _collection_writes(operations: list[Fields]) -> Iterator[Fields]:
 
 
 def _takes_jobs(write: Fields) -> bool:
+    if write["key"].endswith(_DRAMATIQ_HEARTBEATS):  # Producers also remove dead workers there.
+        return False
     return write["type"] in _QUEUE_TYPES and isinstance(write["action"], _REMOVALS)
 
 

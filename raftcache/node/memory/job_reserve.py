@@ -9,6 +9,8 @@ from typing import Final
 
 from ...operations import JobWrite
 
+RESERVE_PERCENT: Final = 25
+"""The size of the reserve, relative to its limit."""
 USABLE_PERCENT: Final[dict[JobWrite | None, int]] = {
     "delayed_job": 25,
     "follow_up": 50,

@@ -7,12 +7,10 @@ from ...operations import JobWrite
 from ...settings import JOB_SHARE_SETTING
 from ..context import NodeContext
 from .exemptions import storing_parts
-from .job_reserve import JobReserve
+from .job_reserve import RESERVE_PERCENT, JobReserve
 
 WARNING_PERCENT: Final = 80
 """There is an alarm when the job databases use more than this part of their share."""
-RESERVE_PERCENT: Final = 25
-"""The size of the workers' reserve, relative to the share."""
 
 
 class JobShare:

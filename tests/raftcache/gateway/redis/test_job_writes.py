@@ -4,8 +4,10 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from uuid import uuid4
 
+import dramatiq
 import pytest
 import redis
+from dramatiq.brokers.redis import RedisBroker
 
 from tests.support.nodes import Nodes, write_settings
 from tests.support.redis_gateway import RedisGateway
@@ -82,6 +84,31 @@ def test_results_leave_room_for_the_record_of_a_popped_celery_task(connect):
     with connect() as client:
         record = client.pipeline().zadd("unacked_index", {"tag": 1}).hset("unacked", "tag", JOB)
         assert record.execute() == [1, 1]
+
+
+def test_a_connection_that_has_only_waited_for_a_job_is_a_worker(connect):
+    fill(connect, PRODUCERS["list"])
+    with connect() as worker:
+        assert worker.brpop("empty", 0.01) is None
+        assert worker.lpush("queue", JOB)
+
+
+def test_each_connection_of_a_dramatiq_worker_may_enqueue(connect):
+    message = dramatiq.Message("default", "task", (JOB,), {}, {})
+    with connect() as of_sender, connect() as of_worker:
+        sender, worker = RedisBroker(client=of_sender), RedisBroker(client=of_worker)
+        sender.enqueue(message)
+        assert worker.do_fetch("default", 1)
+        fill(connect, PRODUCERS["list"])
+        of_worker.connection_pool.disconnect()
+
+        worker.enqueue(message)
+
+        # The sender's maintenance removes a dead worker, which does not make it a worker.
+        of_sender.zadd("dramatiq:__heartbeats__", {"dead": 1})
+        of_sender.zrem("dramatiq:__heartbeats__", "dead")
+        with pytest.raises(redis.OutOfMemoryError):
+            sender.enqueue(message)
 
 
 def test_concurrent_producers_stay_within_the_limit(connect):

@@ -14,8 +14,6 @@ SHARE_BYTES = CACHE_BYTES // 2
 AT_BOTH_LIMITS = pytest.mark.parametrize(
     ("percent", "limit"), [(100, CACHE_BYTES), (50, SHARE_BYTES)], ids=["cache", "share"]
 )
-RESERVE_BYTES = 8_000
-"""An eighth of the cache, and a quarter of the share."""
 
 
 class Cache:
@@ -49,15 +47,16 @@ class Cache:
 
 @AT_BOTH_LIMITS
 def test_each_kind_of_write_may_use_its_part_of_the_reserve(percent, limit):
+    reserve = limit // 4
     cache = Cache(percent)
     parts = {None: 0, "merged": 0, "new_job": 0, "delayed_job": 1, "follow_up": 2, "other": 3}
     for kind, quarters in parts.items():
-        end = limit + RESERVE_BYTES * quarters // 4
+        end = limit + reserve * quarters // 4
         assert not cache.fill_to(end + 1, kind)
         assert cache.fill_to(end, kind)
 
-    assert cache.fill_to(limit + RESERVE_BYTES, "worker")
-    assert not cache.fill_to(limit + RESERVE_BYTES + 1, "worker")
+    assert cache.fill_to(limit + reserve, "worker")
+    assert not cache.fill_to(limit + reserve + 1, "worker")
 
     session = cache.ask("session_open", ttl_ms=60_000)["session"]
     assert cache.ask("set", key=b"lock", value=b"", session=session, bind=True)["ok"]
@@ -65,14 +64,16 @@ def test_each_kind_of_write_may_use_its_part_of_the_reserve(percent, limit):
 
 @AT_BOTH_LIMITS
 def test_a_worker_may_store_one_job_that_is_larger_than_the_reserve(percent, limit):
+    reserve = limit // 4
     cache = Cache(percent)
     assert cache.fill_to(limit)
-    assert cache.fill_to(limit + 2 * RESERVE_BYTES, "worker")
-    assert not cache.fill_to(limit + 2 * RESERVE_BYTES + 1, "worker")
+    assert cache.fill_to(limit + 2 * reserve, "worker")
+    assert not cache.fill_to(limit + 2 * reserve + 1, "worker")
 
 
 @AT_BOTH_LIMITS
 def test_the_reserve_follows_the_data_down_to_a_lowered_limit(percent, limit):
+    reserve = limit // 4
     cache = Cache(percent)
     assert cache.fill_to(limit)
     cache.configure(cache_bytes=CACHE_BYTES // 2)
@@ -80,8 +81,8 @@ def test_the_reserve_follows_the_data_down_to_a_lowered_limit(percent, limit):
     for size in (limit, limit * 3 // 4):
         assert cache.fill_to(size)
         assert not cache.fill_to(size + 1, "delayed_job")
-        assert cache.fill_to(size + RESERVE_BYTES // 4, "follow_up")
-        assert not cache.fill_to(size + RESERVE_BYTES // 4 + 1, "follow_up")
+        assert cache.fill_to(size + reserve // 4, "follow_up")
+        assert not cache.fill_to(size + reserve // 4 + 1, "follow_up")
 
 
 @AT_BOTH_LIMITS
