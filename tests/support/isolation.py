@@ -12,7 +12,7 @@ def _reset_process_state():
     yield
     close_shared_connections()
     options.warn_of_ignored.cache_clear()
-    members.purpose = ""  # The gateway's `main` sets it.
+    members.purpose = ""  # The `gateway` command sets it.
     # The next test may get the same port for another kind of server.
     wrong_ports._asked_ms.clear()
     wrong_ports._found.clear()
