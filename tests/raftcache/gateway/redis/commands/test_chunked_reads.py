@@ -1,42 +1,56 @@
 """A read that needs several replies of the node returns what a single reply would."""
 
 import pytest
+from msgspec.structs import replace
 
-from raftcache.store.collections.actions import ELEMENTS_MAX
+from raftcache.store import elements
 from tests.support.redis_gateway import command
 
 MIB = 1024 * 1024
+CHUNK_BYTES = 100
+LENGTH = 30
 
 
-def test_a_limit_counts_the_elements_of_all_chunks(cluster):
-    wire = cluster.wire
-    members = [b"%06d" % number for number in range(ELEMENTS_MAX + 10)]
-    wire.ask("ZADD", "a", *(part for member in members for part in (0, member)))
-    ranges = {
-        "ZRANGEBYSCORE a -inf +inf": members,
-        "ZREVRANGEBYSCORE a +inf -inf": members[::-1],
-        "ZRANGEBYLEX a - +": members,
-    }
-
-    for text, ordered in ranges.items():
-        for count in (ELEMENTS_MAX, ELEMENTS_MAX + 1):
-            reply = wire.ask(*text.split(), "LIMIT", 2, count)
-            assert reply.split() == command(*ordered[2 : 2 + count]).split(), text
+@pytest.fixture
+def chunks(cluster, monkeypatch):
+    """Make the node's replies small; return a list that receives those with a chunk."""
+    context = cluster.store.server.store._context
+    monkeypatch.setattr(elements, "BATCH_BYTES_MAX", CHUNK_BYTES)
+    monkeypatch.setattr(context, "limits", replace(context.limits, page_bytes=CHUNK_BYTES))
+    return cluster.record_replies(lambda request: "reader" in request)
 
 
-@pytest.mark.parametrize("count", [ELEMENTS_MAX, ELEMENTS_MAX + 1])
-def test_a_search_counts_the_matches_of_all_chunks(cluster, count):
-    cluster.wire.ask("RPUSH", "a", *["x"] * (ELEMENTS_MAX + 10))
+@pytest.mark.parametrize(
+    ("text", "step"),
+    [
+        ("ZRANGEBYSCORE a -inf +inf", 1),
+        ("ZREVRANGEBYSCORE a +inf -inf", -1),
+        ("ZRANGEBYLEX a - +", 1),
+    ],
+)
+def test_a_limit_counts_the_elements_of_all_chunks(cluster, chunks, text, step):
+    members = [b"%02d" % number for number in range(LENGTH)]
+    cluster.wire.ask("ZADD", "a", *(part for member in members for part in (0, member)))
 
-    reply = cluster.wire.ask("LPOS", "a", "x", "RANK", 3, "COUNT", count)
+    for count in range(1, LENGTH):
+        reply = cluster.wire.ask(*text.split(), "LIMIT", 2, count)
+        assert reply == command(*members[::step][2 : 2 + count])
+    assert any(chunk["more"] for chunk in chunks)
 
-    assert reply.split()[1:] == [b":%d" % position for position in range(2, 2 + count)]
+
+def test_a_search_counts_the_matches_of_all_chunks(cluster, chunks):
+    cluster.wire.ask("RPUSH", "a", *["x"] * LENGTH)
+
+    for count in range(1, LENGTH):
+        reply = cluster.wire.ask("LPOS", "a", "x", "RANK", 3, "COUNT", count)
+        assert reply.split()[1:] == [b":%d" % position for position in range(2, LENGTH)[:count]]
+    assert any(chunk["more"] for chunk in chunks)
 
 
 def test_a_large_read_sees_one_revision_beside_a_writer(cluster):
-    elements = [bytes([number]) * MIB for number in range(20)]
-    cluster.wire.ask("RPUSH", "a", *elements)
+    values = [bytes([number]) * MIB for number in range(20)]
+    cluster.wire.ask("RPUSH", "a", *values)
     cluster.before(lambda request: "mod_rev" in request, {"op": "delete", "key": b"redis/0/a"})
 
-    assert cluster.wire.ask("LRANGE", "a", 0, -1) == command(*elements)
+    assert cluster.wire.ask("LRANGE", "a", 0, -1) == command(*values)
     assert cluster.names == []

@@ -6,6 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from raftcache import AsyncClient
+from raftcache.client import raw
 from raftcache.errors import Unsupported
 from raftcache.gateway.redis.scripts import commits, holds
 from raftcache.gateway.redis.scripts.fetched import OutdatedError
@@ -13,6 +15,7 @@ from raftcache.gateway.redis.scripts.messages import Details
 from raftcache.gateway.redis.scripts.scratch import Scratch
 from raftcache.limits import GROUP_OPS_MAX, HOLD_MS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
+from tests.support.waiting import BOUND_S
 
 COUNTS = ["#redis.call('keys', 'k*')", "#redis.call('scan', 0)[2]", "redis.call('dbsize')"]
 BY_SCAN = """
@@ -38,17 +41,19 @@ def fill(wire, count):
 
 
 @pytest.fixture
-def before_commit(monkeypatch):
-    """Return a list of operations that are executed before the next commit."""
-    pending, commit = [], commits._commit
+def before_commit(endpoints, monkeypatch):
+    """Return a list of operations that another client executes before the next commit."""
+    pending = []
 
-    async def interfere(backend, *arguments):
-        if pending:
-            await backend.execute([*pending])
+    async def interfere(request):
+        if pending and request.writes:
+            fields = {"do": [*pending]}
             pending.clear()
-        return await commit(backend, *arguments)
+            async with AsyncClient(endpoints) as other:
+                await raw.request(other, "group", fields, raw.Kind.MUTATION, BOUND_S)
+        return await request.send()
 
-    monkeypatch.setattr(commits, "_commit", interfere)
+    intercept_requests(monkeypatch, interfere)
     return pending
 
 

@@ -25,7 +25,8 @@ def requests(wire, monkeypatch):
     sent = []
 
     async def record(request):
-        sent.append(request.writes)
+        if request.op != "redis_script":  # The checks for flushed scripts depend on the time.
+            sent.append(request.writes)
         return await request.send()
 
     intercept_requests(monkeypatch, record)
@@ -129,7 +130,7 @@ def test_listed_and_declared_keys_are_fetched_together(wire, requests, keys, cal
     declared = names * (keys == "KEYS")
 
     assert wire.ask("EVAL", EACH.format(keys, call), len(declared), *declared) == b":600\r\n"
-    assert len(requests) < 10
+    assert len(requests) < 8
 
 
 def test_a_script_deletes_2900_listed_keys_while_others_overwrite_them(cluster):
