@@ -8,7 +8,7 @@ from typing import Self
 
 from orchestrator.verification.demo.lessons.planting import Edit, PlantingFailed, function_of, plant
 
-__all__ = ["Bug", "Edit", "Planted", "PlantingFailed", "bug"]
+__all__ = ["Bug", "Edit", "Planted", "PlantingFailed", "bug", "in_gateway"]
 
 
 @dataclass(frozen=True)
@@ -32,10 +32,20 @@ class Bug:
         """The package that it changes, such as ``raft``."""
         return self.edits[0].target.split(".")[1]
 
+    @property
+    def is_simulated(self) -> bool:
+        """Whether the simulator can notice it. The simulator runs no gateway."""
+        return self.area != "gateway"
+
 
 def bug(name: str, rule: str, *edits: Edit, world: str = "swarm") -> Bug:
     """Return a bug; this takes fewer lines than the class itself."""
     return Bug(name, rule, edits, world)
+
+
+def in_gateway(target: str, old: str, new: str) -> Edit:
+    """Return an edit whose target is relative to the package of the Redis gateway."""
+    return Edit(f"raftcache.gateway.redis.{target}", old, new)
 
 
 class Planted:

@@ -11,6 +11,9 @@ from .bugs.collections import COLLECTION_BUGS
 from .bugs.conditions import CONDITION_BUGS
 from .bugs.detection import DETECTION_BUGS
 from .bugs.elections import ELECTION_BUGS
+from .bugs.gateway_delivery import GATEWAY_DELIVERY_BUGS
+from .bugs.gateway_retries import GATEWAY_RETRY_BUGS
+from .bugs.gateway_transactions import GATEWAY_TRANSACTION_BUGS
 from .bugs.identity import IDENTITY_BUGS
 from .bugs.jobs import JOB_BUGS
 from .bugs.leases import LEASE_BUGS
@@ -59,6 +62,9 @@ BUGS: Sequence[Bug] = (
     *_in("watch", WATCH_BUGS),
     *_in("overload", RETRY_BUGS),
     *_in("bounded", BOUND_BUGS),
+    *GATEWAY_RETRY_BUGS,
+    *GATEWAY_DELIVERY_BUGS,
+    *GATEWAY_TRANSACTION_BUGS,
     *SIMULATOR_BUGS,
 )
 

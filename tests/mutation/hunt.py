@@ -33,6 +33,7 @@ TESTS_OF = {
     "transport": ("tests/raftcache/transport", "tests/raftcache/node"),
     "protocol": ("tests/raftcache/protocol", "tests/raftcache/node"),
     "client": ("tests/raftcache/client",),
+    "gateway": ("tests/raftcache/gateway/redis",),
     "verification": ("tests/orchestrator/verification/simulation",),
 }
 """The tests of each package, the most specific ones first."""
@@ -77,7 +78,8 @@ def hunt_by_tests(bug: Bug, hint: str = "") -> str:
     exists = hint and (ROOT / "tests" / hint.partition("::")[0]).exists()
     if exists and run_tests(bug, f"tests/{hint}") == hint:
         return hint
-    return run_tests(bug, "-m", "not (processes or slow or hypothesis)", *TESTS_OF[bug.area])
+    markers = "(feature or not processes) and not (slow or hypothesis)"
+    return run_tests(bug, "-m", markers, *TESTS_OF[bug.area])
 
 
 def run_tests(bug: Bug, *arguments: str) -> str:

@@ -71,7 +71,7 @@ def by_seeds(
     tasks = {}
     for bug in bugs:
         known = ledger.of(bug)
-        if known.broken or known.tried >= last:
+        if known.broken or known.tried >= last or not bug.is_simulated:
             yield ledger.found(bug)
         else:
             run, seeds = partial(run_one, world=bug.world), range(known.tried + 1, last + 1)

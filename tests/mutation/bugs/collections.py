@@ -78,4 +78,9 @@ COLLECTION_BUGS = (
         "held elements return to their place",
         Edit("raftcache.store.held_pops:return_held", "not origin.last", "origin.last"),
     ),
+    bug(
+        "restores the old TTL of a key when held elements return",
+        "a key that exists keeps its TTL",
+        Edit("raftcache.store.held_pops:return_held", "before or origin", "origin"),
+    ),
 )

@@ -8,12 +8,14 @@ from tests.support.redis_gateway import command
 
 MIB = 1024 * 1024
 CHUNK_BYTES = 100
-LENGTH = 30
+LENGTH = 300
+COUNTS = [1, LENGTH // 2, LENGTH - 3, LENGTH - 2, LENGTH]
+"""The tests skip two elements, so the last counts are around the number of remaining elements."""
 
 
 @pytest.fixture
 def chunks(cluster, monkeypatch):
-    """Make the node's replies small; return a list that receives those with a chunk."""
+    """Make the node's replies small; return a list that receives the chunks."""
     context = cluster.store.server.store._context
     monkeypatch.setattr(elements, "BATCH_BYTES_MAX", CHUNK_BYTES)
     monkeypatch.setattr(context, "limits", replace(context.limits, page_bytes=CHUNK_BYTES))
@@ -29,10 +31,10 @@ def chunks(cluster, monkeypatch):
     ],
 )
 def test_a_limit_counts_the_elements_of_all_chunks(cluster, chunks, text, step):
-    members = [b"%02d" % number for number in range(LENGTH)]
+    members = [b"%040d" % number for number in range(LENGTH)]
     cluster.wire.ask("ZADD", "a", *(part for member in members for part in (0, member)))
 
-    for count in range(1, LENGTH):
+    for count in COUNTS:
         reply = cluster.wire.ask(*text.split(), "LIMIT", 2, count)
         assert reply == command(*members[::step][2 : 2 + count])
     assert any(chunk["more"] for chunk in chunks)
@@ -41,7 +43,7 @@ def test_a_limit_counts_the_elements_of_all_chunks(cluster, chunks, text, step):
 def test_a_search_counts_the_matches_of_all_chunks(cluster, chunks):
     cluster.wire.ask("RPUSH", "a", *["x"] * LENGTH)
 
-    for count in range(1, LENGTH):
+    for count in COUNTS:
         reply = cluster.wire.ask("LPOS", "a", "x", "RANK", 3, "COUNT", count)
         assert reply.split()[1:] == [b":%d" % position for position in range(2, LENGTH)[:count]]
     assert any(chunk["more"] for chunk in chunks)

@@ -1,0 +1,65 @@
+"""Mistakes in the blocking pops and messages of the Redis gateway."""
+
+from ..bug import Edit, bug, in_gateway
+
+GATEWAY_DELIVERY_BUGS = (
+    bug(
+        "requeues an element that was delivered",
+        "an element is delivered once",
+        in_gateway("blocking.held:HeldElements._send", "self._due[number]", "False"),
+    ),
+    bug(
+        "requeues elements in the order of their pops",
+        "requeued elements return to their place",
+        in_gateway(
+            "blocking.held:HeldElements._settle_all",
+            "sorted(self._due, reverse=True)",
+            "sorted(self._due)",
+        ),
+    ),
+    bug(
+        "acknowledges the element of a pop whose reply was lost",
+        "an element that no client has got is requeued",
+        in_gateway("blocking.held:HeldElements.undo", "False", "True"),
+    ),
+    bug(
+        "acknowledges an element whose reply is still buffered below TLS",
+        "an element that no client has got is requeued",
+        Edit("raftcache.gateway.transports:unsent_bytes", "below_tls.get_write_buffer_size()", "0"),
+    ),
+    bug(
+        "retries a blocking move with an unknown outcome",
+        "a write is applied at most once",
+        in_gateway("blocking.waiters:Waiters._pop_once", "is_undone", 'error.applied != "no"'),
+    ),
+    bug(
+        "reports a requeued pop to a worker as an error",
+        "a command in a job database waits through an outage",
+        in_gateway("blocking.waiters:Waiters._pop_once", "is_undone", "False"),
+    ),
+    bug(
+        "pops from a later key although an earlier key has elements",
+        "a blocking pop prefers its keys in their order",
+        in_gateway("blocking.waiters:Waiters._pop_once", "command.keys[:position]", "[]"),
+    ),
+    bug(
+        "moves an element for a client whose close was not read yet",
+        "nothing is popped for a client that has left",
+        in_gateway("blocking.waiters:Waiters._take_turn", "link.has_left()", "False"),
+    ),
+    bug(
+        "delivers a message again when two polls overlap",
+        "a subscriber gets each message once",
+        in_gateway("channels:Channels._poll", 'event["rev"] < watch.next_rev', "False"),
+    ),
+    bug(
+        "confirms a subscription before earlier messages are delivered",
+        "a subscriber gets only later messages",
+        in_gateway("channels:Channels._reach", "watch.next_rev < rev", "False"),
+    ),
+    bug(
+        "keeps a subscriber connected that has missed messages",
+        "a subscriber learns of a gap by the end of its connection",
+        in_gateway("channels:Channels._closing_after_gap", "subscriber.link.hang_up()", "pass"),
+    ),
+)
