@@ -24,8 +24,9 @@ CLIENT_BYTES: Final = 64 * KIB
 """A connection and its session, without large requests and replies in transit."""
 GATEWAY_CLIENT_BYTES: Final = 192 * KIB
 """A TLS connection of a gateway whose buffers have grown, without its commands and replies."""
-GATEWAY_DATA_BYTES: Final = (256 + 3 * 256 + 4 * 16) * MIB
-"""Commands and replies, three copies of those that run in parts, and scripts and cursors."""
+GATEWAY_DATA_BYTES: Final = (256 + 512 + 3 * 256 + 4 * 16) * MIB
+"""Commands and replies, replies with removed data, three copies of chunked commands, and scripts
+and cursors."""
 GATEWAY_LUA_BYTES: Final = (40 * 40 + 8 * (64 + 32)) * MIB
 """The Lua processes of all roles, of which eight hold as much as a script and its copy may."""
 

@@ -182,7 +182,7 @@ class Server(NodeContext):
         entries = EntryBuilder(self, maintenance, self._quota, random)
         process_id = random.getrandbits(PROCESS_BITS)
         self.router = RequestRouter(
-            self, entries, administer=self._administer, process_id=process_id
+            self, entries, administer=self._administer, process_id=process_id, now_us=self._now_us
         )
         received = (identity.configuration_index, identity.configuration)
         self.peers = PeerRegistry(self, received, self.router.watches)
@@ -489,7 +489,7 @@ class Server(NodeContext):
             if self.snapshots.is_restoring:
                 self.replies.refuse_overloaded(pending, "is installing a snapshot")
                 return
-            result = self.store.read(request.query)
+            result = self.router.read(request.query)
             self.replies.result(pending, result, age_ms=self.leader_contact_ms)
         # Not `now_ms`: the lease must be valid after the request has arrived.
         elif type(request.query) is not Get or not self.router.read_at_once(

@@ -18,11 +18,13 @@ from .containers import OrderedKeys
 from .kept_collections import KeptCollections
 from .keyspace import Keyspace
 from .records import DELETE, LARGE_VALUE_BYTES, SET, Record, Span, Value, make_record, with_lifetime
+from .results import Failure
 
 ITEM_OVERHEAD_BYTES: Final = 64
 """The size of an item in a result, besides its key and value."""
 LARGE_VALUES_VERSION: Final = 5
 """The first version of commands whose results have room for a value of any size."""
+NAMED_LIMITS_VERSION: Final = 8
 REWRITTEN_BYTES_MAX: Final = 64 * 1024 * 1024
 """How many bytes one command may add that it does not contain; part of command version 5."""
 
@@ -173,29 +175,34 @@ class StagedChanges:
         return self._sorted
 
     def commit(self) -> None:
-        """Apply the changes to the keyspace, at one revision.
-
-        A key that was created and removed again only leaves a change in the history.
-        """
+        """Apply the changes to the keyspace."""
         keyspace = self._keyspace
         if self._kinds:
-            keyspace.open_revision()
-            for key, kind in with_progress([*self._kinds.items()]):
-                before = keyspace.get(key)
-                record = self.records[key]
-                if record is not None:
-                    keyspace.place(key, record, before)
-                elif before is not None:
-                    keyspace.remove(key, before, kind)
-                else:
-                    keyspace.record_undone_change(key, kind)
-            keyspace.close_revision()
+            self._commit_values()
         for key, record in self.records.items():
             if key not in self._kinds:
                 before = keyspace.get(key)
                 assert record is not None, "a key that only gets a deadline is not removed"
                 assert before is not None, "a key that gets a deadline exists"
                 keyspace.touch(key, before, record.deadline_ms, record.ttl_ms)
+
+    def _commit_values(self) -> None:
+        """Apply the changes that are more than a new deadline, at one revision.
+
+        A key that was created and removed again only leaves a change in the history.
+        """
+        keyspace = self._keyspace
+        keyspace.open_revision()
+        for key, kind in with_progress([*self._kinds.items()]):
+            before = keyspace.get(key)
+            record = self.records[key]
+            if record is not None:
+                keyspace.place(key, record, before)
+            elif before is not None:
+                keyspace.remove(key, before, kind)
+            else:
+                keyspace.record_undone_change(key, kind)
+        keyspace.close_revision()
 
 
 Handler: TypeAlias = Callable[["ExecutionContext", Any], Any]
@@ -230,8 +237,18 @@ class ExecutionContext:
     """The size of the elements of collections in the result of the current command."""
     is_in_batch: bool = False
     """Whether the current operation is one of a batch."""
+    has_time: Callable[[], bool] | None = None
+    """Tells whether the current query may execute another operation; None: it has no limit."""
     kept: KeptCollections = field(default_factory=KeptCollections)
     """The collections that clients of this server read in parts."""
+
+    def too_large(self, message: str, limit: str) -> Failure:
+        """Return a failure that names its limit.
+
+        Sessions save the texts of results, so the entries of earlier versions keep their texts.
+        """
+        is_named = self.is_query or self.keyspace.command_version >= NAMED_LIMITS_VERSION
+        return Failure("too_large", f"{message} ({limit})" if is_named else message)
 
     def charge_rewrite(self, size: int) -> bool:
         """Count bytes that are added by a copy or an offset; False: they are too many."""

@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from ..limits import READ_MS_MAX
 from .collections.actions import (
     Action,
     CollectionType,
@@ -42,9 +43,10 @@ _UNSUPPORTED: Final = Failure(
     "lists, hashes, sets, sorted sets and streams need support on every node, and that is not "
     "confirmed yet: start or upgrade all nodes",
 )
-_READ_TOO_LARGE: Final = Failure(
+_READ_TOO_SLOW: Final = Failure(
     "too_large",
-    "these elements do not fit in the reply: ask for fewer, or read them in parts with `reader`",
+    f"the reads of one request may take {READ_MS_MAX} ms, and this read was not executed: send "
+    "fewer reads at once",
 )
 _RESULT_TOO_LARGE: Final = Failure(
     "too_large",
@@ -74,7 +76,7 @@ def _handler(function: Handler) -> Handler:
     def handle(context: ExecutionContext, command: object) -> SingleResult:
         if context.element_bytes >= BATCH_BYTES_MAX:
             if context.is_query:
-                return _READ_TOO_LARGE
+                return _read_too_large(context)
             if context.is_in_batch:
                 return refuse_rest(context)
         try:
@@ -92,6 +94,8 @@ def _read(context: ExecutionContext, query: CollectionRead) -> SingleResult:
     # A new cluster has version 1 for a moment, in which a missing key is the true answer.
     if 1 < context.keyspace.command_version < CollectionRead.since:
         return _UNSUPPORTED
+    if context.is_query and context.has_time is not None and not context.has_time():
+        return _READ_TOO_SLOW
     reader = query.reader if context.is_query else None
     collection, mod_rev = _collection_to_read(context, query, reader)
     if reader is not None:
@@ -101,17 +105,26 @@ def _read(context: ExecutionContext, query: CollectionRead) -> SingleResult:
     else:
         room = _room(context)
     if room <= 0:
-        return _READ_TOO_LARGE
+        return _read_too_large(context)
     _, outcome = execute(query.collection_type, collection, query.action, room)
     context.element_bytes += result_bytes(outcome)
     _count_search(context, query.action, collection)
     if reader is None:
-        return _READ_TOO_LARGE if outcome.more else CollectionResult(outcome, mod_rev)
+        return _read_too_large(context) if outcome.more else CollectionResult(outcome, mod_rev)
     if collection is None or (query.last and not outcome.more):
         context.kept.release(reader, query.key)
     elif not context.kept.keep(reader, query.key, mod_rev, collection, context.now_ms):
         return _TOO_MANY_READERS
     return CollectionResult(outcome, mod_rev)
+
+
+def _read_too_large(context: ExecutionContext) -> Failure:
+    limit = BATCH_BYTES_MAX if context.is_query else RESULT_BYTES_MAX
+    return context.too_large(
+        "these elements do not fit in the reply: ask for fewer, or read them in parts with "
+        "`reader`",
+        f"the limit is {limit >> 20} MiB",
+    )
 
 
 def _collection_to_read(

@@ -235,6 +235,20 @@ class Keyspace:
         self.table.put(key, record)
         self._record_change(record.mod_rev, key, before, SET)
 
+    def place_all(self, records: dict[bytes, Record | None], changes: list[Change]) -> None:
+        """Store the last record of each key (None: removed) after consecutive ``changes``."""
+        if self.flushed.unfinished:
+            self._free_flushed_among(records)
+        for key, record in with_progress([*records.items()]):
+            if record is not None:
+                self.table.put(key, record)
+            elif self.has(key):
+                self.table.remove(key)
+        self.open_revision()
+        for change in with_progress(changes):
+            self._record_change(change.rev, change.key, change.before, change.kind)
+        self.close_revision()
+
     def remove(self, key: bytes, before: Record, kind: int = DELETE) -> None:
         """Remove ``key``, whose record is ``before``, at the next revision."""
         self.table.remove(key)

@@ -9,7 +9,7 @@
 """
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from itertools import takewhile
 from typing import Any, Final
 
@@ -259,13 +259,14 @@ class StateMachine:
             self.keyspace.sessions.begin_term(self.keyspace.time_ms)
         self._advance(index)
 
-    def read(self, query: Query) -> Result:
+    def read(self, query: Query, has_time: Callable[[], bool] | None = None) -> Result:
         """Answer a query from the present state.
 
         Assumes that the caller has made sure that this server may answer (§8), and that a batch
-        changes nothing.
+        changes nothing. Operations on collections fail once ``has_time`` returns False.
         """
         context = self._context
+        context.has_time = has_time
         context.now_ms = max(self.keyspace.time_ms, self.latest_time_ms)
         if type(query) is Batch or type(query) is Group:
             assert not query.changes(), "a batch that changes something goes through the log"

@@ -49,7 +49,7 @@ def get(context: ExecutionContext, query: Get) -> SingleResult:
     if not isinstance(value, bytes):
         return wrong_type(value.type)
     if not context.fits_reply(value):
-        return _too_large("this value")
+        return _too_large(context, "this value")
     ttl_ms = max(0, record.deadline_ms - context.now_ms) if record.deadline_ms else None
     return GetResult(
         True,
@@ -84,7 +84,7 @@ def get_many(context: ExecutionContext, query: GetMany) -> SingleResult:
         if type(value) not in _STRING_OR_MISSING:
             errors.append((position, wrong_type(value.type)))
         elif value is not None and not context.fits_reply(value):
-            errors.append((position, _too_large("this value")))
+            errors.append((position, _too_large(context, "this value")))
     for position, _ in errors:
         values[position] = None
     return ValuesResult(values, errors)
@@ -109,7 +109,7 @@ def get_range(context: ExecutionContext, query: Range, *, reverse: bool = False)
     report_progress()
     view = context.view
     if context.reply_budget <= 0:
-        return _too_large("this range")
+        return _too_large(context, "this range")
     span = Span(query.start, query.end)
     at_rev = view.store_rev if query.at_rev is None else query.at_rev
     flush_rev = 0 if query.at_rev is None else context.keyspace.flushed.last_rev_in(span, at_rev)
@@ -195,10 +195,10 @@ def _detailed_item(key: bytes, value: bytes | None, record: Record, now_ms: int)
     return CollectionItem(*fields, record.value.type, record.value.length, record.value.size)
 
 
-def _too_large(what: str) -> Failure:
-    return Failure(
-        "too_large",
+def _too_large(context: ExecutionContext, what: str) -> Failure:
+    return context.too_large(
         f"{what} does not fit in the reply any more: ask for it in a request of its own",
+        f"the limit is {context.limits.reply_bytes >> 20} MiB",
     )
 
 

@@ -219,10 +219,10 @@ def append(context: ExecutionContext, command: Append) -> SingleResult:
     start = len(old) if command.offset is None else command.offset
     end = start + len(part)
     if end > command.size_max:
-        return Failure(
-            "too_large",
+        return context.too_large(
             f"the value would have {end} bytes, and a value has at most {command.size_max} here: "
             "nothing was changed",
+            "the setting limits.value",
         )
     if not context.charge_rewrite(max(0, start - len(old))):
         return _REWRITE_TOO_LARGE

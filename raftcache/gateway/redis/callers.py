@@ -9,7 +9,15 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import ContextVar
 from typing import Any, Final, TypeAlias, TypeVar
 
-from ...errors import InternalError, NoLeader, NotLeader, Overloaded, RequestError, Unreachable
+from ...errors import (
+    InternalError,
+    NoLeader,
+    NotLeader,
+    Overloaded,
+    RequestError,
+    Timeout,
+    Unreachable,
+)
 from .replies import ReplyError
 
 PAUSE_SECONDS: Final = 0.05
@@ -27,6 +35,8 @@ class Caller:
         self.departure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.is_worker = False
         """Whether it has ever taken a job, or waited for a job (``job_writes``)."""
+        self.timeouts = 0
+        """How often its present commands have timed out although the cluster answered."""
 
     def leave(self) -> None:
         """Record that it sends nothing more, or that the gateway stops."""
@@ -89,13 +99,29 @@ class Outage:
                 await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
         return any_stays(callers)
 
+    async def may_retry(self, callers: Callers, error: object) -> bool:
+        """Wait until a majority answers; return whether a request that has failed is sent again.
+
+        A read that keeps timing out although the cluster answers is too slow, and must end.
+        """
+        failed_checks = self.failed_checks
+        if not await self.wait(callers):
+            return False
+        if isinstance(error, Timeout) and self.failed_checks == failed_checks:
+            for caller in callers:
+                caller.timeouts += 1
+        return any(caller.timeouts <= PROLONGATIONS_MAX for caller in callers)
+
     async def repeat(self, attempt: Callable[[], Awaitable[_T]], *, writes: bool = False) -> _T:
         """Make an attempt, and others while it is ``UNAVAILABLE`` and one of ``CALLERS`` stays."""
         while True:
             try:
                 return await attempt()
             except (RequestError, ReplyError) as error:
-                if not (is_unavailable(error, writes=writes) and await self.wait(CALLERS.get())):
+                if not (
+                    is_unavailable(error, writes=writes)
+                    and await self.may_retry(CALLERS.get(), error)
+                ):
                     raise
 
     def prolongation(

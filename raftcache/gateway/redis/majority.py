@@ -10,6 +10,7 @@ from typing import Final
 from ...errors import RequestError
 from ...status import Status
 from .backend import CHECKED_PREFIX, Backend
+from .commands.error_replies import cause_of
 from .replies import ReplyError
 
 PAUSE_SECONDS: Final = 0.5
@@ -30,6 +31,7 @@ class Majority:
         self._seconds = seconds
         self._on_failure = on_failure
         self._has_failed = False
+        self._cause = ""
         self._answered = -math.inf
         self._reading: asyncio.Task[None] | None = None
         self._is_known: asyncio.Event | None = None
@@ -50,7 +52,7 @@ class Majority:
             await asyncio.wait([self._start_read()], timeout=seconds)
         if self._has_failed:
             self._backend.outages += 1
-            raise ReplyError("UNAVAILABLE this gateway reaches no majority of the nodes")
+            raise ReplyError(f"UNAVAILABLE {self._cause}")
 
     @property
     def is_reached(self) -> bool:
@@ -84,8 +86,9 @@ class Majority:
     async def _read(self) -> None:
         try:
             await self._backend.client.count(CHECKED_PREFIX, timeout=self._seconds)
-        except RequestError:
+        except RequestError as error:
             self._has_failed = True
+            self._cause = f"{cause_of(error)} ({error})"
         else:
             self._has_failed = False
             self._answered = time.monotonic()

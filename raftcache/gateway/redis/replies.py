@@ -21,6 +21,13 @@ class ReplyError(Exception):
         self.text = text.encode(errors="surrogateescape") if isinstance(text, str) else text
 
 
+class LimitError(ReplyError):
+    """A command exceeds a limit that Redis does not have.
+
+    Programs do not expect that, so the transaction or script of the command must change nothing.
+    """
+
+
 class Status(bytes):
     """A simple string, such as ``OK``."""
 
@@ -73,6 +80,8 @@ OK: Final = Status(b"OK")
 PONG: Final = Status(b"PONG")
 QUEUED: Final = Status(b"QUEUED")
 NULL_ARRAY: Final = Null.ARRAY
+NO_REPLY: Final = Encoded(b"", b"")
+"""The reply was written already, or the connection is closed without one."""
 
 _ONE_LINE: Final = bytes.maketrans(b"\r\n", b"  ")
 

@@ -59,7 +59,7 @@ CONDITION_BUGS = (
     bug(
         "splits a txn over several revisions",
         "all changes of a txn share one revision",
-        Edit(f"{_DRAFT}.commit", "keyspace.open_revision()", "pass"),
+        Edit(f"{_DRAFT}._commit_values", "keyspace.open_revision()", "pass"),
     ),
     bug(
         "lets a txn's operations miss its own writes",

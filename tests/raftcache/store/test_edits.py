@@ -519,9 +519,9 @@ def test_nested_groups_share_the_limit_of_their_size(encode):
         inner = {"op": "group", "do": [op("get", "k")] * count, "compare": [equal("k", "mark", 1)]}
         return encode({"op": "group", "do": [inner]})
 
-    assert decode_request(nested(GROUP_OPS_MAX - 2), Limits()).query.work() == GROUP_OPS_MAX - 1
+    assert decode_request(nested(GROUP_OPS_MAX - 1), Limits()).query.work() == GROUP_OPS_MAX
     with pytest.raises(Refused, match="10000 operations and conditions"):
-        decode_request(nested(GROUP_OPS_MAX - 1), Limits())
+        decode_request(nested(GROUP_OPS_MAX), Limits())
 
 
 @pytest.mark.parametrize("depth", [GROUP_DEPTH_MAX, GROUP_DEPTH_MAX + 1, 100])

@@ -6,7 +6,7 @@ from itertools import islice
 from typing import Final
 
 from ....limits import INT64_MIN
-from ..replies import Reply, ReplyError
+from ..replies import LimitError, Reply, ReplyError
 from .databases import Database
 from .plans import SYNTAX_ERROR, Arguments, Execute, Plan, Results, integer
 from .strings import STRING_TOO_LARGE, get, setrange
@@ -113,7 +113,7 @@ def bitfield(execute: Execute, database: Database, arguments: Arguments) -> Repl
     start = min((span.start for span in spans), default=0)
     stop = max((span.stop for span in spans), default=0)
     if stop > max(len(before), database.shared.value_bytes):
-        raise ReplyError(STRING_TOO_LARGE)
+        raise LimitError(STRING_TOO_LARGE)
     value += bytes(max(stop - len(value), 0))
     replies = [access.apply(value) for access in accesses]
     if value != before:

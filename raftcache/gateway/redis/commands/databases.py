@@ -9,7 +9,7 @@ from typing import Any, Final
 from ....limits import KEY_BYTES_MAX
 from ....operations import REDIS_PREFIXES
 from ..job_databases import JobDatabases
-from ..replies import ReplyError
+from ..replies import LimitError, ReplyError
 from .cursors import Cursors
 
 PREFIXES: Final = REDIS_PREFIXES
@@ -69,7 +69,7 @@ class Database:
         key = self.prefix + name
         if len(key) > KEY_BYTES_MAX:
             most = KEY_BYTES_MAX - len(self.prefix)
-            raise ReplyError(f"ERR the key has {len(name)} bytes, and the limit is {most}")
+            raise LimitError(f"ERR the key has {len(name)} bytes, and the limit is {most}")
         return key
 
     def lookup(self, name: bytes) -> bytes:
@@ -84,7 +84,7 @@ class Database:
     def checked(self, value: bytes) -> bytes:
         """Return a value, unless it is too large to store."""
         if len(value) > self.shared.value_bytes:
-            raise ReplyError(
+            raise LimitError(
                 f"ERR the value has {len(value)} bytes, and the limit is"
                 f" {self.shared.value_bytes} (the setting limits.value)"
             )

@@ -34,6 +34,11 @@ _AFTER_POPS: Final = frozenset(
     | {"del", "unlink", "exists", "type", "rename", "renamenx", "copy", "move"}
 )
 """These could see or remove an element that is due to a waiting pop. Senders of jobs never wait."""
+_RETURN_REMOVED_DATA: Final = frozenset(
+    {"lpop", "rpop", "lmpop", "spop", "zpopmin", "zpopmax", "zmpop"}
+    | {"getdel", "getset", "eval", "evalsha"}
+)
+"""Blocking pops are not among them, because an element that is not delivered is requeued."""
 _WRITE: Final = Role.WRITE  # Members of an enum are slow to look up.
 _Work_co = TypeVar("_Work_co", covariant=True)
 _Work = TypeVar("_Work")
@@ -67,7 +72,7 @@ def needs_token(arguments: Arguments) -> bool:
     return command is None or "no_auth" not in command.flags
 
 
-def begin(
+def begin(  # noqa: C901 - one flat list of checks, on the path of every command
     client: ClientState, session: Session[_Work], arguments: Arguments
 ) -> Plan | Waiting | _Work:
     """Return what a command of a connection has to do.
@@ -85,6 +90,8 @@ def begin(
         client.has_used_data = True
     if session.in_multi and command.is_queued:
         return _enqueue(client, session, command, arguments)
+    if command.name in _RETURN_REMOVED_DATA and client.role >= _WRITE:
+        client.link.protect_reply()
     if command.needs is not None and (wait := command.needs(client, arguments)):
         return _execute_after(wait, client, session, command, arguments)
     if command.name in _AFTER_POPS and (wait := _needs_earlier_pops(client, command, arguments)):

@@ -16,6 +16,15 @@ WRONG_TYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of
 _OUT_OF_MEMORY: Final = "OOM command not allowed when used memory > 'maxmemory'."
 
 
+def cause_of(error: errors.RequestError) -> str:
+    """Return why the cluster is unavailable. A timeout alone shows no lack of a majority."""
+    if isinstance(error, errors.NoLeader):
+        return "no majority of the nodes answered in time"
+    if isinstance(error, errors.Overloaded):
+        return "the cluster is overloaded"
+    return "the cluster did not answer in time"
+
+
 def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
     """Return the reply of a command that has failed. ``writes``: it may change keys."""
     if writes and error.applied == "yes":
@@ -36,7 +45,6 @@ def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
     if is_unavailable(error, writes=writes):
         outcome = "the write was not applied" if writes else "nothing was read"
         return ReplyError(
-            f"UNAVAILABLE no majority of the nodes answered in time, and {outcome}: try again"
-            f" later ({error})"
+            f"UNAVAILABLE {cause_of(error)}, and {outcome}: try again later ({error})"
         )
     return ReplyError(f"ERR {error}")

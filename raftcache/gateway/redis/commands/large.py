@@ -43,15 +43,12 @@ async def execute(backend: Backend, plan: Plan) -> Results:
     # Nodes need half as long for a batch of `set`, which only the queue of writes may send.
     if size <= SMALL_OPERATIONS or (size <= OPERATIONS_MAX and _only_sets(operations)):
         return await backend.execute(operations) if size else []
-    is_group = len(operations) == 1  # Then it is the request itself, which does not count.
-    size -= is_group
+    size -= len(operations) == 1  # The only group of a request does not count.
     if size > GROUP_OPS_MAX:
         raise TooLarge(
             f"this needs {size} operations, and at most {GROUP_OPS_MAX} can be atomic: nothing was"
             " done; send fewer keys or commands at once, or a pipeline without MULTI"
         )
-    if is_group:
-        return [await _alone(backend, operations[0], writes=plan.writes)]
     reply = await backend.request("group", {"do": operations}, writes=plan.writes)
     results: Results = reply["results"]
     return results
@@ -138,9 +135,9 @@ async def _fitting(backend: Backend, reads: list[Fields], results: Results) -> R
     return results[: errors.index(TooLarge.code)] or [await _alone(backend, reads[0])]
 
 
-async def _alone(backend: Backend, operation: Fields, *, writes: bool = False) -> Fields:
+async def _alone(backend: Backend, operation: Fields) -> Fields:
     fields = {name: value for name, value in operation.items() if name != "op"}
-    return await backend.request(operation["op"], fields, writes=writes)
+    return await backend.request(operation["op"], fields, writes=False)
 
 
 async def keys(backend: Backend, plan: Plan, database: Database, arguments: Arguments) -> Reply:

@@ -3,7 +3,7 @@
 import re
 from typing import Final
 
-from ..replies import ReplyError
+from ..replies import LimitError
 
 PATTERN_BYTES_MAX: Final = 4096
 
@@ -23,7 +23,7 @@ class Pattern:
 
     def __init__(self, text: bytes) -> None:
         if len(text) > PATTERN_BYTES_MAX:
-            raise ReplyError(f"ERR a pattern can have at most {PATTERN_BYTES_MAX} bytes")
+            raise LimitError(f"ERR a pattern can have at most {PATTERN_BYTES_MAX} bytes")
         tokens = [*_TOKEN.finditer(text)]
         literals = [token["literal"] for token in tokens] + [None]
         self.prefix = b"".join(literals[: literals.index(None)])

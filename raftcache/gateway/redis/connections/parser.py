@@ -53,6 +53,8 @@ class Limits(NamedTuple):
 
     argument_bytes: int
     command_bytes: int
+    argument_setting: str = ""
+    """Added to the error for an argument that is too large."""
 
 
 def short_command(data: bytes) -> list[bytes] | None:
@@ -206,7 +208,7 @@ class Parser:
         This only saves time: :meth:`_parse` has the same result, and handles all other input.
         """
         start = self._position
-        if self._missing or start < self._split_end or min(self.limits) < 2 * _SPLIT_BYTES:
+        if self._missing or start < self._split_end or min(self.limits[:2]) < 2 * _SPLIT_BYTES:
             return None
         data = self._data[start : start + _SPLIT_BYTES]
         commands, length = _short_commands(data)
@@ -296,7 +298,8 @@ class Parser:
         self._length = length
         if self._arguments is not None:
             if length > self.limits.argument_bytes:
-                raise self._refusal("an argument", self.limits.argument_bytes)
+                unit = "bytes" + self.limits.argument_setting
+                raise self._refusal("an argument", self.limits.argument_bytes, unit)
             self._add(length)
         return True
 

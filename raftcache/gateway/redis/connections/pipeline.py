@@ -246,7 +246,7 @@ class Pipeline:
 
     async def _repeat(self, plans: list[Plan], failure: Outcome) -> None:
         """Send plans again when a majority answers, unless the client leaves before."""
-        if not await self._backend.outage.wait(self.callers):
+        if not await self._backend.outage.may_retry(self.callers, failure):
             self.is_failing = True
             self._answer(plans, failure)
         self._go_on()

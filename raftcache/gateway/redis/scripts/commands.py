@@ -106,7 +106,7 @@ class Scripts:
         A new script is loaded only in its turn.
         """
         if isinstance(command, Plan):
-            step = _step_of_plan(command, must_fit=command.fallback is not None)
+            step = _step_of_plan(command)
         else:
             try:
                 known = self._known_step_of(command)
@@ -241,9 +241,9 @@ def can_follow(plan: Plan) -> bool:
     return len(operations) <= SMALL_OPERATIONS and not has_range
 
 
-def _step_of_plan(plan: Plan, *, must_fit: bool = False) -> Step:
+def _step_of_plan(plan: Plan) -> Step:
     keys = [key for key, use in first_uses(plan.operations).items() if use != "set"]
-    return step_of(plan, keys, must_fit=must_fit)
+    return step_of(plan, keys)
 
 
 def _step_of_script(command: ScriptCommand, digest: str, source: bytes) -> Step:

@@ -27,13 +27,19 @@ _Key: TypeAlias = dict[str | bytes, Fields]
 
 def reads_keys(plan: Plan) -> bool:
     """Return whether a plan does nothing but read the keys that it names."""
-    return all(operation["op"] in _READS for operation in plan.operations)
+    return all(_read_in(operation)["op"] in _READS for operation in plan.operations)
+
+
+def _read_in(operation: Fields) -> Fields:
+    """Return an operation without the condition that the first page of a scan has."""
+    inner: list[Fields] = operation.get("do", [])
+    return inner[0] if len(inner) == 1 else operation
 
 
 def _name_of(operation: Fields) -> str | bytes:
     """Return what is equal for the operations on a key that have the same result."""
     name: str = operation["op"]
-    return msgspec.msgpack.encode(operation) if "action" in operation else name
+    return msgspec.msgpack.encode(operation) if "action" in _read_in(operation) else name
 
 
 class SplitReads:
@@ -50,7 +56,7 @@ class SplitReads:
             return False
         self._plans.append(plan)
         for operation in plan.operations:
-            self._keys.setdefault(operation["key"], {})[_name_of(operation)] = operation
+            self._keys.setdefault(_read_in(operation)["key"], {})[_name_of(operation)] = operation
         return True
 
     async def run(self, backend: Backend) -> Reply:
@@ -63,7 +69,9 @@ class SplitReads:
         replies = []
         size = 0  # A value may be in the reply many times.
         for plan in self._plans:
-            results = [self._keys[read["key"]][_name_of(read)] for read in plan.operations]
+            results = [
+                self._keys[_read_in(read)["key"]][_name_of(read)] for read in plan.operations
+            ]
             size = self._checked(size, results)
             replies.append(plan.answer(results))
             if not len(replies) % OPERATIONS_MAX:
@@ -88,8 +96,9 @@ class SplitReads:
                 if is_cut_short(own):
                     if position:
                         break
-                    if len(own) == 1 and "action" in operations[0]:
-                        own = [await result_of(backend, operations[0])]
+                    is_only_read = all("do" in other for other in operations[1 : len(own)])
+                    if is_only_read and "action" in operations[0]:
+                        own[0] = await result_of(backend, operations[0], size)
                 size = self._checked(size, own)
                 keys.popleft().update(zip([*key], own, strict=True))
 

@@ -95,6 +95,7 @@ def test_the_previous_value_has_its_own_request_and_is_in_the_reply_only_once(cl
 def test_a_previous_value_without_room_is_not_taken_for_a_missing_key(cluster):
     cluster.wire.ask("SET", "a", bytes(MIB))
 
-    reply = run(cluster.wire, "MULTI; MGET a a a a a a; GETSET a new; EXEC")[-1]
+    reply = run(cluster.wire, "MULTI; MGET a a a a; GETSET a new; EXEC")[-1]
 
-    assert reply.splitlines()[-1].startswith(b"-UNCERTAIN the write was applied")
+    assert reply.startswith(b"-ERR too_large")
+    assert cluster.wire.ask("STRLEN", "a") == b":%d\r\n" % MIB

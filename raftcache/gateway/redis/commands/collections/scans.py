@@ -8,10 +8,11 @@ from itertools import chain, compress
 from os.path import commonprefix
 from typing import Final
 
+from .....client.raw import Fields
 from .....store.collections.actions import ELEMENTS_MAX, CollectionType, Members, Slice
 from .....store.records import prefix_end
 from ...backend import Backend
-from ...replies import Reply, ReplyError
+from ...replies import LimitError, Reply, ReplyError
 from ..command import ONE_KEY, READ, Command
 from ..databases import Database
 from ..listing import cursor_in, scan_options
@@ -21,7 +22,10 @@ from . import large_reads
 from .plans import error_if_found, members, reading
 
 WHOLE_MAX: Final = 128
-"""As in Redis, a collection with at most this many elements is returned at once."""
+WHOLE_ITEM_BYTES: Final = 64
+"""As in Redis, a collection is returned at once if its elements are this few and this short."""
+WHOLE_BYTES: Final = 32 * 1024
+"""Such a collection takes less memory than this."""
 
 
 def scan(kind: CollectionType, database: Database, arguments: Arguments) -> Plan:
@@ -32,20 +36,37 @@ def scan(kind: CollectionType, database: Database, arguments: Arguments) -> Plan
     try:
         pattern, count, _ = scan_options(arguments[3:], (b"MATCH", b"COUNT"))
         start = max(pattern.prefix, cursors.use(cursor) if cursor else b"")
+    except LimitError:
+        raise
     except ReplyError as error:
         return error_if_found(key, kind, error, [b"0", []])
     count = min(count, ELEMENTS_MAX)
 
     def reply(results: Results) -> Reply:
-        names = members(results)
-        end = len(names) if not cursor and results[0]["length"] <= WHOLE_MAX else count
+        is_whole = len(results) > 1 and _is_whole(results[1])
+        page = results[1]["results"] if is_whole else results
+        names = members(page)
+        end = len(names) if is_whole else count
         following = cursors.add(_between(*names[end - 1 : end + 1]), cursor) if names[end:] else 0
-        found = compress(_elements(results), map(pattern.matches, names[:end]))
+        found = compress(_elements(page), map(pattern.matches, names[:end]))
         return [b"%d" % following, [*chain.from_iterable(found)]]
 
     selection = Members(start, prefix_end(pattern.prefix), high_open=True)
-    limit = max(count + 1, 0 if cursor else WHOLE_MAX)
-    return reading(key, kind, Slice(selection, limit=limit), reply)
+    plan = reading(key, kind, Slice(selection, limit=count + 1), reply)
+    if not cursor and count < WHOLE_MAX:
+        is_small = {"key": key, "field": "size", "cmp": "<", "to": WHOLE_BYTES}
+        whole = reading(key, kind, Slice(selection, limit=WHOLE_MAX), reply)
+        plan.operations.append({"op": "group", "compare": [is_small], "do": whole.operations})
+    return plan
+
+
+def _is_whole(group: Fields) -> bool:
+    """Return whether the conditional read has found a collection that is returned at once."""
+    if not (group["succeeded"] and group["results"][0]["ok"]):
+        return False
+    [result] = group["results"]
+    items = chain(result.get("members") or (), result.get("values") or ())
+    return result["length"] <= WHOLE_MAX and all(len(item) <= WHOLE_ITEM_BYTES for item in items)
 
 
 def _between(last: bytes, following: bytes) -> bytes:

@@ -1,6 +1,5 @@
 """The commands for streams. An entry's fields and values are stored as one MessagePack list."""
 
-import asyncio
 from functools import partial
 from typing import Final
 
@@ -8,9 +7,10 @@ import msgspec
 from msgspec.structs import replace
 
 from .....client.raw import Fields
+from .....errors import WrongType
 from .....store.collections.actions import AddEntry, Members, Remove, Slice
 from .....store.collections.streams import pack_id, unpack_id
-from ...backend import Backend
+from ...backend import OPERATIONS_MAX, Backend, is_cut_short
 from ...replies import NULL_ARRAY, NestedMap, Reply, ReplyError
 from ..command import NO_KEYS, ONE_KEY, READ, WRITE, Command
 from ..databases import Database, unix_ms
@@ -139,16 +139,28 @@ def _blocking_read(database: Database, arguments: Arguments) -> BlockingRead | N
         return whole.reply(results)
 
     async def attempt(backend: Backend) -> Reply:
-        read = partial(large_reads.at_once_if_possible, backend)
-        if not waiting:
-            return await read(replace(whole, reply=first_reply), database, arguments)
-        for reply in await asyncio.gather(*(read(plan, database, arguments) for plan in waiting)):
-            is_replaced = isinstance(reply, ReplyError) and reply.text.startswith(b"WRONGTYPE")
-            if reply is not NULL_ARRAY and not is_replaced:
-                return reply
-        return NULL_ARRAY
+        if waiting:
+            return await _first_with_entries(backend, waiting, database)
+        first = replace(whole, reply=first_reply)
+        return await large_reads.at_once_if_possible(backend, first, database, arguments)
 
     return BlockingRead([*map(database.lookup, names)], timeout_ms / 1_000, attempt)
+
+
+async def _first_with_entries(backend: Backend, plans: list[Plan], database: Database) -> Reply:
+    """Return the reply for the first stream with new entries. Keys of other types are skipped."""
+    for start in range(0, len(plans), OPERATIONS_MAX):
+        chunk = plans[start : start + OPERATIONS_MAX]
+        results = await backend.execute([plan.operations[0] for plan in chunk])
+        for plan, result in zip(chunk, results, strict=True):
+            if result.get("error") == WrongType.code:
+                continue
+            reply = plan.answer([result])
+            if is_cut_short([result]):
+                reply = await large_reads.run(backend, plan, database, [])
+            if reply is not NULL_ARRAY:
+                return reply
+    return NULL_ARRAY
 
 
 def _reading_after(

@@ -14,6 +14,7 @@ from ...majority import Majority
 from ...nodes import Nodes
 from ...replies import Reply
 from ..databases import Database
+from ..plans import Plan
 from ..waits import Blocking
 from .statistics import Statistics
 
@@ -41,6 +42,9 @@ class WaiterState(Protocol):
     async def wait(self, link: Link, database: Database, command: Blocking) -> Reply:
         """Execute a blocking command."""
 
+    async def pop_many(self, link: Link, plan: Plan) -> Reply:
+        """Execute a pop that does not wait, and may need several requests."""
+
     def needs_earlier_pops(self, keys: Iterable[bytes]) -> Wait | None:
         """Return what lets waiting pops take their elements before a command on these keys."""
 
@@ -59,6 +63,8 @@ class ServerState:
     statistics: Statistics
     channels: Channels
     waiters: WaiterState
+    has_room_for_removals: Callable[[], bool]
+    """Tells whether the unread replies with removed data are within their limit."""
     clients: dict[int, "ClientState"] = field(default_factory=dict)
     counters: Counters = field(default_factory=Counters)
     started: float = field(default_factory=time.monotonic)

@@ -180,11 +180,14 @@ def test_msetnx_is_atomic_up_to_its_limit_and_refused_beyond(r):
 def test_keys_and_flushdb_of_a_large_database_fail_inside_a_transaction(r, native):
     native.set_many(numbered(10_001, b"redis/0/"))
 
-    replies = r.pipeline().keys().flushdb().dbsize().execute(raise_on_error=False)
+    with pytest.raises(redis.ResponseError, match="send it by itself or use SCAN"):
+        r.pipeline().keys().execute()
+    with pytest.raises(redis.ResponseError, match="lists at most 10000 keys"):
+        r.pipeline().keys().incr("n").execute()
+    with pytest.raises(redis.ResponseError, match="deletes at most 10000"):
+        r.pipeline().flushdb().incr("n").execute()
 
-    assert "send it by itself or use SCAN" in str(replies[0])
-    assert "send it outside MULTI" in str(replies[1])
-    assert replies[2] == 10_001
+    assert r.dbsize() == 10_001
 
 
 def test_a_queue_that_needs_too_much_memory_aborts_its_transaction(wire):

@@ -5,7 +5,7 @@ import random
 import pytest
 import redis
 
-from raftcache.errors import Compacted, NoLeader, Timeout
+from raftcache.errors import Compacted, NoLeader
 from raftcache.gateway.redis.commands.collections import large_reads
 from raftcache.limits import KEY_BYTES_MAX
 from raftcache.store import list_searches
@@ -108,7 +108,7 @@ def test_large_elements_work_beyond_the_size_of_a_request_and_a_reply(r):
 
     with r.pipeline(transaction=False) as pipeline:
         pipeline.hgetall("hash").llen("list").lrange("list", 1, -1).rpush("list", "last")
-        replies = pipeline.hmget("hash", [*LARGE]).hscan("hash").execute()
+        replies = pipeline.hmget("hash", [*LARGE]).hscan("hash", count=len(LARGE)).execute()
 
     values = [*LARGE.values()]
     assert replies == [LARGE, len(LARGE), values[1:], len(LARGE) + 1, values, (0, LARGE)]
@@ -158,26 +158,23 @@ def test_an_interrupted_write_says_whether_it_has_changed_anything(wire, request
     assert wire.ask("EXISTS", "list") == b":%d\r\n" % (position - 1)
 
 
-def test_an_interrupted_pop_returns_what_it_has_popped(r, wire, requests):
+def test_an_interrupted_pop_returns_what_it_has_popped(r, requests):
     r.rpush("list", *NAMES)
-    fail_at(requests, 2, NoLeader("no leader"))
+    fail_at(requests, 3, NoLeader("no leader"))  # The first request tries to pop all at once.
     assert r.lpop("list", MANY) == NAMES[:ELEMENTS_MAX]
 
-    fail_at(requests, 2, Timeout("no reply"))
-    assert wire.ask("LPOP", "list", MANY).startswith(b"-UNCERTAIN")
+    assert r.lrange("list", 0, -1) == NAMES[ELEMENTS_MAX:]
 
 
 def test_in_a_transaction_a_command_beyond_a_limit_fails_without_a_change(r):
     r.rpush("many", *NAMES)
     r.rpush("large", *LARGE.values())
 
-    with r.pipeline() as transaction:
-        transaction.lpop("many", MANY).lpop("large", len(LARGE))
-        transaction.llen("many").llen("large")
-        replies = transaction.execute(raise_on_error=False)
+    for key in ("many", "large"):
+        with pytest.raises(redis.ResponseError, match="at most"):
+            r.pipeline().lpop(key, MANY).delete(key).execute()
 
-    assert [type(reply) for reply in replies[:2]] == [redis.ResponseError] * 2
-    assert replies[2:] == [MANY, len(LARGE)]
+    assert [r.llen("many"), r.llen("large")] == [MANY, len(LARGE)]
 
 
 def test_a_transaction_deletes_no_collection_that_it_cannot_fill_again(r):

@@ -418,13 +418,13 @@ def test_endless_values_and_recursion_are_errors(wire, script, message):
     assert wire.ask("EVAL", "return 1", 0) == b":1\r\n"
 
 
-def test_a_stopped_script_in_a_transaction_undoes_only_its_own_writes(wire):
+def test_a_stopped_script_fails_its_whole_transaction(wire):
     script = "redis.call('incr', 'a') local s = 'x' while true do s = s .. s end"
 
     replies = wire.ask_all([["MULTI"], ["INCR", "a"], ["EVAL", script, 0], ["INCR", "a"], ["EXEC"]])
 
-    assert replies[-1].startswith(b"*3\r\n:1\r\n" + STOPPED)
-    assert replies[-1].endswith(b"\r\n:2\r\n")
+    assert replies[-1].startswith(STOPPED.replace(b"script", b"transaction"))
+    assert wire.ask("EXISTS", "a") == b":0\r\n"
 
 
 @pytest.fixture

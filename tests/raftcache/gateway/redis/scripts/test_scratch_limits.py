@@ -123,12 +123,12 @@ def test_a_transaction_whose_replies_are_too_large_stores_nothing(cluster, monke
     assert cluster.names == ["a"]
 
 
-def test_a_command_that_a_node_would_refuse_fails_alone_in_a_script(cluster):
+def test_a_command_that_a_node_would_refuse_fails_a_transaction_with_a_script(cluster):
     too_many = "MSET" + " a 1" * (GROUP_OPS_MAX + 1)
 
-    *_, refused, stored = execute(cluster, f"{too_many}; SET b 1").splitlines()
+    refused = execute(cluster, f"{too_many}; SET b 1")
 
-    assert (refused[:5], stored, cluster.names) == (b"-ERR ", b"+OK", ["b"])
+    assert (refused[:5], cluster.names) == (b"-ERR ", [])
 
 
 def test_a_script_is_stopped_if_it_lists_more_than_a_commit_can_check(cluster, monkeypatch):

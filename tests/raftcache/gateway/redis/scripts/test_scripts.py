@@ -249,12 +249,12 @@ def test_a_script_reads_more_large_values_than_fit_in_one_reply_of_a_node(wire):
         ("'set', 'b', ('v'):rep(2^23)", b"at most 8 MiB"),
     ],
 )
-def test_a_refused_command_fails_the_script_and_undoes_nothing(wire, call, message):
+def test_a_refused_command_fails_the_script_and_only_a_limit_undoes_it(wire, call, message):
     reply = wire.ask("EVAL", f"redis.call('set', 'a', 1) redis.call({call})", 1, "k" * 3000)
 
     assert reply.startswith(b"-ERR")
     assert message in reply
-    assert wire.ask("KEYS", "*") == b"*1\r\n$1\r\na\r\n"
+    assert wire.ask("KEYS", "*") == (b"*1\r\n$1\r\na\r\n" if "pfadd" in call else b"*0\r\n")
 
 
 def test_a_script_can_write_as_many_keys_as_the_limit(wire):

@@ -1,0 +1,100 @@
+"""Pops more elements than one request can return, in chunks. The whole pop is not atomic.
+
+A pop that is interrupted replies with the chunks that it has. The chunks of a list or a sorted set
+stay in the cluster until the reply is written, as the elements of a blocking pop do. So a chunk is
+requeued if its outcome is unknown, or if the client leaves.
+"""
+
+from msgspec.structs import replace
+
+from ....client.raw import Fields, error_of
+from ....errors import RequestError, TooLarge
+from ....store.collections.actions import ELEMENTS_MAX, PopRandom
+from ....store.saved_elements import RESULT_BYTES_MAX
+from ..backend import Backend
+from ..callers import CALLERS
+from ..commands.collections import large_reads
+from ..commands.collections.plans import seed
+from ..commands.plans import Plan
+from ..links import Link
+from ..replies import NO_REPLY, Reply
+from .held import HeldElements
+
+
+class ChunkedPop:
+    """One command, whose plan has a single pop."""
+
+    def __init__(self, backend: Backend, held: HeldElements, link: Link, plan: Plan) -> None:
+        self._backend = backend
+        self._held = held
+        self._link = link
+        self._plan = plan
+        [self._operation] = plan.operations
+        self._popped = large_reads.Collected()
+        self._holds: list[int] = []
+
+    async def run(self) -> Reply:
+        """Pop and write the reply; return what remains to be written.
+
+        Raises:
+            RequestError: The first chunk has failed.
+        """
+        try:
+            async with self._backend.large_read():
+                self._link.protect_reply()
+                await self._pop_all()
+        except RequestError:
+            if not self._popped.count:
+                raise
+        reply = self._plan.reply([self._popped.result])
+        if not self._holds:
+            return reply
+        self._link.send(reply, self._settle)
+        return NO_REPLY
+
+    async def _pop_all(self) -> None:
+        popped = self._popped
+        chunk_size = ELEMENTS_MAX
+        while count := min(self._operation["action"].count - popped.count, chunk_size):
+            try:
+                result = await self._pop(count)
+            except TooLarge:
+                if count == 1:
+                    raise
+                chunk_size = count // 2
+                continue
+            self._stay_at_key(result.pop("position", None))
+            popped.add(result)
+            is_full = popped.size >= large_reads.REPLY_BYTES_MAX
+            if is_full or not result["length"]:
+                return
+            if large_reads.elements_bytes(result) < RESULT_BYTES_MAX // 4:
+                chunk_size = min(2 * chunk_size, ELEMENTS_MAX)
+
+    def _stay_at_key(self, position: int | None) -> None:
+        """Take all chunks from the key that the first chunk came from."""
+        if others := self._operation.get("others"):
+            self._popped.result["position"] = position
+            key = [self._operation["key"], *others][position or 0]
+            self._operation = self._operation | {"key": key, "others": []}
+
+    async def _pop(self, count: int) -> Fields:
+        action = replace(self._operation["action"], count=count)
+        if isinstance(action, PopRandom):
+            if self._popped.count:  # Members of a set can't be requeued, so the outcome is needed.
+                CALLERS.set((self._link.caller,))
+            return await self._send(self._operation | {"action": replace(action, seed=seed())})
+        hold, result = await self._held.pop(self._operation | {"action": action}, self._send)
+        if hold is not None:
+            self._holds.append(hold)
+        return result
+
+    async def _send(self, operation: Fields) -> Fields:
+        [result] = await self._backend.execute([operation])
+        if not result["ok"]:
+            raise error_of(result)
+        return result
+
+    def _settle(self, is_delivered: bool) -> None:  # noqa: FBT001 - a callback
+        for hold in self._holds:
+            self._held.settle(hold, is_delivered)

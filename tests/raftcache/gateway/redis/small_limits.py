@@ -1,0 +1,76 @@
+"""The limits of commands, made small in a copy of the source, and data just within and beyond them.
+
+Nodes and Lua processes need the same limits as the gateway, so patching one process is not enough.
+"""
+
+import re
+import shutil
+from typing import NamedTuple
+
+from raftcache.limits import KEY_BYTES_MAX
+from tests.support.paths import ROOT
+
+KIB = 1024
+VALUE_BYTES = 8 * KIB
+REQUEST_BYTES = 48 * KIB
+NAME_BYTES = KEY_BYTES_MAX - len("redis/0/")
+
+COUNTS = {
+    ("store/collections/actions.py", "ELEMENTS_MAX"): 20,
+    ("store/transactions.py", "DELETED_MAX"): 20,
+    ("gateway/redis/scripts/scratch.py", "KEYS_MAX"): 40,
+    ("gateway/redis/scripts/sandbox/values.py", "ITEMS_MAX"): 40,
+    ("limits.py", "GROUP_OPS_MAX"): 120,
+    ("limits.py", "RANGE_LIMIT_MAX"): 120,
+}
+SIZES = {
+    ("store/context.py", "reply_bytes"): 24 * KIB,
+    ("store/saved_elements.py", "BATCH_BYTES_MAX"): 24 * KIB,
+    ("gateway/redis/scripts/sandbox/values.py", "BYTES_MAX"): REQUEST_BYTES,
+    ("store/saved_elements.py", "RESULT_BYTES_MAX"): 64 * KIB,
+    ("gateway/redis/commands/large.py", "REPLY_BYTES_MAX"): 64 * KIB,
+    ("gateway/redis/transactions/multi_exec.py", "QUEUE_BYTES_MAX"): 64 * KIB,
+    ("gateway/redis/scripts/scratch.py", "BYTES_MAX"): 96 * KIB,
+    ("gateway/redis/commands/collections/large_reads.py", "REPLY_BYTES_MAX"): 96 * KIB,
+}
+_THRESHOLDS = {
+    ("limits.py", "RANGE_LIMIT_DEFAULT"): 100,
+    ("gateway/redis/commands/collections/large_writes.py", "SMALL_ELEMENTS"): 10,
+    ("gateway/redis/commands/collections/large_writes.py", "PART_ELEMENTS"): 5,
+    ("gateway/redis/commands/collections/large_writes.py", "_POPPED_BYTES"): 56 * KIB,
+    ("gateway/redis/commands/large.py", "_SMALL_VALUE_BYTES"): 100,
+    ("gateway/redis/scripts/fetched.py", "LISTED_KEYS_MAX"): 16,
+    ("gateway/redis/scripts/messages.py", "FETCH_KEYS"): 5,
+}
+"""They must stay below the limits."""
+
+
+class Shape(NamedTuple):
+    """The number of elements or keys, and the length of each element and key."""
+
+    count: int = 2
+    item_bytes: int = 4
+    name_bytes: int = 0
+
+
+def shapes() -> list[Shape]:
+    """Return the shapes at each limit and just above it. The first is within all limits."""
+    found = [Shape()]
+    for excess in (0, 1):
+        found += [Shape(limit + excess) for limit in COUNTS.values()]
+        found += [
+            Shape(limit // VALUE_BYTES + excess, VALUE_BYTES - 200) for limit in SIZES.values()
+        ]
+        found += [Shape(1, VALUE_BYTES + excess), Shape(name_bytes=NAME_BYTES + excess)]
+    return [*dict.fromkeys(found)]
+
+
+def copy_with_small_limits(folder):
+    """Copy the source to a folder, and change its constants."""
+    for package in ("raftcache", "orchestrator"):
+        shutil.copytree(ROOT / package, folder / package)
+    for (module, name), value in (COUNTS | SIZES | _THRESHOLDS).items():
+        path = folder / "raftcache" / module
+        text, count = re.subn(rf"(?m)^( *{name}: \w+ = ).*", rf"\g<1>{value}", path.read_text())
+        assert count == 1, f"{module} does not define {name}"
+        path.write_text(text)

@@ -1,0 +1,121 @@
+"""The limits of replies bound a whole command, and never lose the data that it has removed."""
+
+import io
+import socket
+
+import pytest
+
+from raftcache.errors import OutcomeUnknown, Overloaded
+from raftcache.gateway.redis import server
+from raftcache.gateway.redis.commands.collections import large_reads
+from raftcache.store.collections.actions import ELEMENTS_MAX
+from tests.support.redis_gateway import command, intercept_requests
+from tests.support.waiting import wait_until
+
+from .comparison import parsed
+
+MIB = 1024 * 1024
+COUNT = ELEMENTS_MAX + 5
+POPS = {
+    "LPOP k 20000": "LLEN",
+    "LMPOP 2 none k RIGHT COUNT 20000": "LLEN",
+    "BLMPOP 0 2 none k LEFT COUNT 20000": "LLEN",
+    "ZPOPMAX k 20000": "ZCARD",
+    "BZMPOP 0 1 k MIN COUNT 20000": "ZCARD",
+    "SPOP k 20000": "SCARD",
+}
+
+
+def fill(wire, length_command):
+    items = [f"item{number}" for number in range(COUNT)]
+    if length_command == "ZCARD":
+        items = [part for item in items for part in (0, item)]
+    wire.ask({"LLEN": "RPUSH", "ZCARD": "ZADD", "SCARD": "SADD"}[length_command], "k", *items)
+
+
+@pytest.mark.parametrize(
+    ("pop", "error"),
+    [
+        (pop, error)
+        for pop in POPS
+        for error in (Overloaded, OutcomeUnknown)
+        if not pop.startswith("SPOP")  # It waits for the outcome of its chunk.
+    ],
+)
+def test_an_interrupted_pop_returns_its_chunks_and_leaves_the_rest(wire, monkeypatch, pop, error):
+    fill(wire, POPS[pop])
+    pops = []
+
+    async def fail_the_second_chunk(request):
+        if "Pop(count=10000" in str(request.fields):
+            pops.append(request)
+            if len(pops) == 2:
+                if error is OutcomeUnknown:
+                    await request.send()
+                raise error("a fault")
+        return await request.send()
+
+    intercept_requests(monkeypatch, fail_the_second_chunk)
+
+    assert wire.ask(*pop.split()).count(b"item") == ELEMENTS_MAX
+    wait_until(lambda: wire.ask(POPS[pop], "k") == b":5\r\n")
+
+
+@pytest.mark.parametrize("pop", POPS)
+def test_a_pop_that_reaches_the_limit_of_a_reply_returns_its_chunks(wire, monkeypatch, pop):
+    fill(wire, POPS[pop])
+    monkeypatch.setattr(large_reads, "REPLY_BYTES_MAX", 1)
+
+    assert wire.ask(*pop.split()).count(b"item") == ELEMENTS_MAX
+    assert wire.ask(POPS[pop], "k") == b":5\r\n"
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        ["LPOP k 7"],
+        ["MULTI", "LRANGE k 0 -1", "DEL k", "EXEC"],
+        ["EVAL return(redis.call('lpop','k',7)) 0"],
+    ],
+    ids=["pop", "transaction", "script"],
+)
+def test_a_lack_of_memory_refuses_pops_and_keeps_unread_elements(
+    gateway, wire, monkeypatch, commands
+):
+    wire.ask("RPUSH", "k", *[b"x" * MIB] * 7)
+    monkeypatch.setattr(server, "MEMORY_BYTES_MAX", MIB // 2)
+    monkeypatch.setattr(server, "REMOVED_BYTES_MAX", MIB // 2)
+    with gateway.wire() as busy:
+        busy.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 128 * 1024)
+        busy.send(b"".join(command(*line.split()) for line in commands))
+
+        wait_until(lambda: b"unread: nothing was done" in wire.ask("LPOP", "other"))
+
+        assert sum(busy.read().count(b"x") for _ in commands) == 7 * MIB
+        assert wire.ask("LPOP", "other") == b"$-1\r\n"
+
+
+@pytest.mark.parametrize("options", [[], ["BLOCK", 0]])
+def test_the_limit_of_xread_is_for_all_its_streams(wire, monkeypatch, options):
+    monkeypatch.setattr(large_reads, "REPLY_BYTES_MAX", 6 * MIB)
+    wire.ask("XADD", "s", "*", "f", b"x" * 1_000_000)
+
+    def read(count):
+        return wire.ask("XREAD", *options, "STREAMS", *["s"] * count, *[0] * count)
+
+    assert read(6).count(b"x") == 6_000_000
+    assert read(7).startswith(b"-ERR the reply would exceed 6 MiB")
+
+
+@pytest.mark.parametrize(
+    ("count", "size", "returned"), [(128, 64, 128), (129, 64, 5), (72, 65, 5), (40, 500_000, 5)]
+)
+def test_the_first_page_of_a_scan_is_whole_only_for_few_short_elements(wire, count, size, returned):
+    wire.ask_all([["HSET", "h", f"{number:064}", b"x" * size] for number in range(count)])
+    scan = ["HSCAN", "h", 0, "COUNT", 5]
+    script = ["EVAL", "return redis.call(unpack(ARGV))", 0, *scan]
+
+    replies = wire.ask_all([scan, script, ["MULTI"], scan, ["INCR", "n"], ["EXEC"]])
+
+    alone, in_script, *_, transaction = (parsed(io.BytesIO(reply)) for reply in replies)
+    assert [len(page[2]) // 2 for page in (alone, in_script, transaction[1])] == [returned] * 3
