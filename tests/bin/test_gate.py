@@ -1,4 +1,4 @@
-"""The rules of a test run: selection, order, skipped tests, tests that hang, and failed installations."""
+"""The rules of a test run: selection, order, skips, hangs, and failed installations."""
 
 import os
 import re
