@@ -269,7 +269,7 @@ class Parser:
         if arguments is None or self._length >= 0:
             return False
         size = self._size
-        (argument_bytes, command_bytes) = self.limits
+        argument_bytes, command_bytes, _ = self.limits
         missing = self._missing
         while missing and (header := _BULK_HEADER.match(data, position)):
             start = header.end()
