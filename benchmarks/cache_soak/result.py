@@ -4,8 +4,8 @@ from html import escape
 from pathlib import Path
 
 import msgspec
-from peers.report import svg
 
+from ..peers.report import svg
 from .usage import Usage
 
 _LEFT = 60

@@ -8,8 +8,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from typing import Any, NamedTuple
 
-from peers.report import describe_host
-
 from orchestrator.errors import OrchestratorError
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.config.spec import Spec
@@ -20,6 +18,7 @@ from orchestrator.verification.chaos.scenario import JOB_DATABASE
 from raftcache.errors import RequestError
 from raftcache.settings import KIB, MIB
 
+from ..peers.report import describe_host
 from . import backups, volumes
 from .clients import HOLDERS, PATIENCE_SECONDS, WATCHERS, Holder, Holders, Watcher, Worker, Writer
 from .collector import Collector

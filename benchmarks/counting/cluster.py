@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 import psutil
-from peers.system import RaftCache, first_line
 
+from ..peers.system import RaftCache, first_line
 from . import kernel
 from .cluster_process import LEADER
 from .counted_process import NEVER_NS, THREADS, Control, Counts
@@ -53,7 +53,8 @@ class CountedCluster(RaftCache):
         if not line:
             raise SystemExit(f"{self.name}: the cluster did not start; see the messages above")
         endpoint, redis_url = json.loads(line)
-        client = (str(self.folder), "client", "counting.client_process", endpoint, redis_url)
+        module = "benchmarks.counting.client_process"
+        client = (str(self.folder), "client", module, endpoint, redis_url)
         self._client = self.run(str(_PROGRAMS / "counted_process.py"), *client)
         self.ask("prepare")
         self._roles = {LEADER: "leader", "n2": "followers", "n3": "followers"}

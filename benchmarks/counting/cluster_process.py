@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from peers.cluster_process import temporary_cluster
+from benchmarks.peers.cluster_process import temporary_cluster
 
 LEADER: Final = "n1"
 """The samples for eviction depend on the name of the leader, so it is always the same."""

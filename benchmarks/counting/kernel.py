@@ -8,7 +8,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import psutil
-from peers.system import cpu_seconds
+
+from ..peers.system import cpu_seconds
 
 
 @contextmanager

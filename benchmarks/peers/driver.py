@@ -8,7 +8,6 @@ result is that of the driver and not of the system.
 
 import asyncio
 import os
-import subprocess
 import sys
 import threading
 import time
@@ -23,8 +22,20 @@ from typing import Any, Final
 import msgspec
 import zmq
 
-from peers.system import ROOT
-from peers.work import CACHE_MIXES, KEYS, VALUE, Meter, Sample, Work, is_set, key, percentile, say
+from benchmarks.peers.redis_benchmark import redis_row
+from benchmarks.peers.system import ROOT
+from benchmarks.peers.work import (
+    CACHE_MIXES,
+    KEYS,
+    VALUE,
+    Meter,
+    Sample,
+    Work,
+    is_set,
+    key,
+    percentile,
+    say,
+)
 
 ETCD_CHANNELS: Final = 8
 ETCD_FILLED_KEYS: Final = 2_000
@@ -36,9 +47,14 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder().decode
 
 
+def _prefer_working_tree() -> None:
+    """Import further packages from the working tree, whose load generators measure all versions."""
+    sys.path.insert(0, str(ROOT))
+
+
 def ours_req(target: str, work: Work) -> Sample:
     """Use one REQ socket per caller, all in one loop."""
-    sys.path.insert(0, str(ROOT))  # this version's load generator measures the others, too
+    _prefer_working_tree()
     from orchestrator.verification.bench.load_generator import drive  # noqa: PLC0415 - each driver loads its own client
     from orchestrator.verification.bench.loads import Load, requests_of  # noqa: PLC0415 - likewise
     from orchestrator.verification.bench.measure import prepare  # noqa: PLC0415 - likewise
@@ -95,7 +111,7 @@ async def _ours_async(target: str, work: Work, *, clients: int) -> Sample:
 
 def ours_queue(target: str, work: Work) -> Sample:
     """Take and acknowledge jobs of a work queue, with a worker per caller."""
-    from peers.queue_workers import measure  # noqa: PLC0415 - likewise
+    from benchmarks.peers.queue_workers import measure  # noqa: PLC0415 - likewise
 
     return measure(target, work)
 
@@ -270,13 +286,6 @@ def redis(target: str, work: Work) -> Sample:
     )
 
 
-def redis_row(command: list[str]) -> dict[str, str]:
-    """Run redis-benchmark with ``--csv``, and return its results by their names."""
-    output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-    head, row = (line.replace('"', "").split(",") for line in output.strip().splitlines()[-2:])
-    return dict(zip(head, row, strict=True))
-
-
 def _children_seconds() -> float:
     times = os.times()
     return times.children_user + times.children_system
@@ -382,7 +391,7 @@ class _EtcdConnection:
 def _cache_workload() -> Any:
     """Import the workload of this version, with the client of the version that is measured."""
     import_module("raftcache.client")
-    sys.path.insert(0, str(ROOT))
+    _prefer_working_tree()
     return import_module("orchestrator.verification.bench.cache_workload")
 
 

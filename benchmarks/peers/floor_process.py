@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 import zmq
 
-from peers.work import VALUE, say
+from benchmarks.peers.work import VALUE, say
 
 _PARENT: Final = os.getppid()
 _POLL_MS: Final = 1_000

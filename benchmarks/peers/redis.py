@@ -7,7 +7,9 @@ import time
 from .system import System, free_ports, how_to_install
 from .work import CACHE_BYTES
 
+HOST = "127.0.0.1"
 START_SECONDS_MAX = 10.0
+SYNC_EVERY_WRITE = "appendonly yes\nappendfsync always\n"
 
 
 class Redis(System):
@@ -26,13 +28,22 @@ class Redis(System):
         """Start it, and wait until it accepts connections."""
         [port] = free_ports(1)
         self.target = str(port)
-        command = ["redis-server", "--port", self.target, "--dir", str(self.folder), "--save", ""]
+        settings = 'save ""\n'
         if self.durability == "fsync":
-            command += ["--appendonly", "yes", "--appendfsync", "always"]
+            settings += SYNC_EVERY_WRITE
         if self.is_cache:
-            command += ["--maxmemory", str(CACHE_BYTES), "--maxmemory-policy", "volatile-lru"]
-        self.processes.append(subprocess.Popen(command, stdout=subprocess.DEVNULL))
-        ping = ["redis-cli", "-p", self.target, "ping"]
+            settings += f"maxmemory {CACHE_BYTES}\nmaxmemory-policy volatile-lru\n"
+        self._start_server(port, settings)
+
+    def _start_server(self, port: int, settings: str, *flags: str) -> None:
+        """Start a process with these lines in its redis.conf, and wait until it answers."""
+        folder = self.folder / str(port)
+        folder.mkdir()
+        file = folder / "redis.conf"
+        file.write_text(f"bind {HOST}\nport {port}\n{settings}")
+        command = ["redis-server", str(file), *flags]
+        self.processes.append(subprocess.Popen(command, cwd=folder, stdout=subprocess.DEVNULL))
+        ping = ["redis-cli", "-p", str(port), "ping"]
         deadline = time.monotonic() + START_SECONDS_MAX
         while subprocess.run(ping, capture_output=True, check=False).returncode:
             if time.monotonic() > deadline:

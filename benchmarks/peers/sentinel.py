@@ -7,7 +7,6 @@ is a relay that passes nothing on. Clients connect to it directly.
 import select
 import socket
 import socketserver
-import subprocess
 import threading
 import time
 from collections.abc import Callable
@@ -18,9 +17,9 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from .system import System, free_ports
+from .redis import HOST, SYNC_EVERY_WRITE, Redis
+from .system import free_ports
 
-HOST: Final = "127.0.0.1"
 WAIT_SECONDS_MAX: Final = 60.0
 _NAME: Final = "primary"
 
@@ -55,7 +54,7 @@ class _Relay(socketserver.ThreadingTCPServer):
                     other[source].sendall(data)
 
 
-class RedisWithSentinel(System):
+class RedisWithSentinel(Redis):
     """The six processes. With ``replicas``, a primary writes only if this many are current."""
 
     def __init__(self, down_after: float, replicas: int) -> None:
@@ -71,15 +70,15 @@ class RedisWithSentinel(System):
         self.relay_and_primary_ports = relay.port, self._first
         self.sentinel_ports = ports[3:]
         for port in servers:
-            self._start(
+            self._start_server(
                 port,
-                "appendonly yes\nappendfsync always\nrepl-diskless-sync-delay 0\n"
+                f"{SYNC_EVERY_WRITE}repl-diskless-sync-delay 0\n"
                 f"min-replicas-to-write {self._replicas}\nmin-replicas-max-lag 1\n"
                 + (f"replicaof {HOST} {relay.port}\n" if port in replicas else ""),
             )
         self._wait(lambda: all(_follows(port) for port in replicas))
         for port in self.sentinel_ports:
-            self._start(
+            self._start_server(
                 port,
                 f"sentinel monitor {_NAME} {HOST} {relay.port} 2\n"
                 f"sentinel down-after-milliseconds {_NAME} {self._down_after_ms}\n"
@@ -113,14 +112,6 @@ class RedisWithSentinel(System):
         self._relay.is_open.set()
         self._relay.shutdown()
         self._relay.server_close()
-
-    def _start(self, port: int, settings: str, *flags: str) -> None:
-        folder = self.folder / str(port)
-        folder.mkdir()
-        file = folder / "redis.conf"
-        file.write_text(f"bind {HOST}\nport {port}\ndir {folder}\n{settings}")
-        command = ["redis-server", str(file), *flags]
-        self.processes.append(subprocess.Popen(command, stdout=subprocess.DEVNULL))
 
     def _wait(self, condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + WAIT_SECONDS_MAX

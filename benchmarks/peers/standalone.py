@@ -7,12 +7,10 @@ from pathlib import Path
 from random import SystemRandom
 from typing import Final
 
-from peers.system import ROOT, System
-
-sys.path.insert(0, str(ROOT))
-
 from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.client import Client, RequestError
+
+from .system import ROOT, System
 
 _START_SECONDS: Final = 60
 

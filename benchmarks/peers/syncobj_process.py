@@ -10,7 +10,7 @@ import msgspec
 from pysyncobj import SyncObj, SyncObjConf
 from pysyncobj.batteries import ReplDict
 
-from peers.work import VALUE, Meter, Work, key, say
+from benchmarks.peers.work import VALUE, Meter, Work, key, say
 
 
 def drive(table: Any, work: Work) -> None:

@@ -68,6 +68,8 @@ class System:
 
     def __enter__(self) -> Self:
         """Start it, with an empty folder."""
+        if missing := self.missing():
+            raise SystemExit(f"benchmarks/run: {self.name} needs {missing}")
         self.processes = []
         self.folder = Path(tempfile.mkdtemp(prefix="raftcache-bench-"))
         try:
@@ -123,7 +125,7 @@ class System:
 
     def _environment(self) -> dict[str, str]:
         """Let a program import the modules of this version, and those of the benchmarks."""
-        path = f"{self.checkout}:{ROOT / 'benchmarks'}"
+        path = f"{self.checkout}:{ROOT}"
         return {**os.environ, "PYTHONPATH": path, **self.environment}
 
     def _expect(self, output: IO[bytes], word: str) -> None:
@@ -159,14 +161,16 @@ class RaftCache(System):
 
 
 class Gateway(RaftCache):
-    """Such a cluster, which redis-py uses through the gateway. ``leader`` is its endpoint."""
+    """Such a cluster, with a Redis gateway. ``leader`` is its endpoint."""
 
     def __init__(self, name: str, durability: str, checkout: Path = ROOT) -> None:
         super().__init__(name, durability, "redis", checkout)
 
     def missing(self) -> str:
-        """Look for redis-py."""
-        return how_to_install("redis", "'redis[hiredis]'")
+        """Look for the client: redis-py for the cache workload, otherwise redis-benchmark."""
+        if self.is_cache:
+            return how_to_install("redis", "'redis[hiredis]'")
+        return "" if shutil.which("redis-benchmark") else "Debian's package redis-tools"
 
     def start(self) -> None:
         """Start the cluster, then the gateway."""
@@ -202,6 +206,18 @@ def how_to_install(module: str, package: str) -> str:
     if importlib.util.find_spec("pip") is None:
         pip = f"python3 -m pip --python {python}"
     return f"{pip} install {package}"
+
+
+def listening_processes(port: int) -> list[psutil.Process]:
+    """Return the processes that listen on a port, if they can be seen."""
+    return [
+        psutil.Process(connection.pid)
+        for connection in psutil.net_connections("tcp")
+        if connection.status == psutil.CONN_LISTEN
+        and connection.laddr
+        and connection.laddr.port == port
+        and connection.pid
+    ]
 
 
 def cpu_seconds(servers: Sequence[psutil.Process]) -> float:

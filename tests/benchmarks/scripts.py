@@ -10,7 +10,7 @@ BENCHMARKS = ROOT / "benchmarks"
 
 def run_benchmark(name, *arguments, code=0, env=None):
     """Run a benchmark, check its exit code, and return the finished process."""
-    command = [sys.executable, "-P", BENCHMARKS / f"{name}.py", *arguments]
+    command = [sys.executable, "-P", "-m", "benchmarks", *name.split(), *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=False, env=env)
     assert done.returncode in (code if isinstance(code, tuple) else (code,)), done.stderr
     assert "Traceback" not in done.stderr

@@ -4,6 +4,8 @@ import re
 
 import pytest
 
+from benchmarks.peers.system import RaftCache
+from benchmarks.versions import checked_out
 from tests.support.paths import ROOT
 from tests.support.redis_gateway import require_program
 
@@ -44,3 +46,17 @@ def test_commands_on_collections_are_compared_with_those_on_strings():
 
 def test_a_commit_that_does_not_exist_is_named():
     assert "no commit 'no-such'" in run_benchmark("against", "no-such", code=1).stderr
+
+
+def test_another_commit_supplies_the_product_but_not_the_benchmarks(tmp_path):
+    program = tmp_path / "origins.py"
+    program.write_text(
+        "import benchmarks, orchestrator, raftcache\n"
+        "for package in (benchmarks, orchestrator, raftcache): print(*package.__path__)"
+    )
+
+    with checked_out("HEAD") as (name, folder):
+        output, _ = RaftCache(name, "fsync", checkout=folder).run(str(program)).communicate()
+
+    expected = [ROOT / "benchmarks", folder / "orchestrator", folder / "raftcache"]
+    assert output.decode().splitlines() == [*map(str, expected)]

@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from benchmarks import cost
+from benchmarks.commands import cost
 from tests.support.paths import ROOT
 from tests.support.programs import program
 

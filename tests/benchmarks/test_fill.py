@@ -3,7 +3,7 @@
 from multiprocessing import Pipe
 from unittest.mock import MagicMock
 
-from benchmarks import fill
+from benchmarks.commands.scale import fill
 
 
 def test_a_step_that_ends_before_the_first_single_write_has_a_latency(monkeypatch):

@@ -6,6 +6,8 @@ import subprocess
 
 import pytest
 
+from benchmarks.cli import COMMANDS
+
 from .scripts import BENCHMARKS, run_benchmark
 
 pytestmark = pytest.mark.processes
@@ -49,7 +51,7 @@ def test_unknown_benchmark_is_refused_with_the_available_names():
     assert done.returncode == 64
     message, *names = done.stderr.splitlines()
     assert 'no benchmark "speed"' in message
-    assert names == sorted(f"  {path.stem}" for path in BENCHMARKS.glob("*.py"))
+    assert [line.split("  ")[1] for line in names] == sorted(COMMANDS)
 
 
 @pytest.mark.slow

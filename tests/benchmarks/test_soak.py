@@ -12,8 +12,6 @@ from benchmarks.cache_soak.collector import Expected
 from benchmarks.cache_soak.expected import ExpectedCounter, ExpectedValues, value_of, version_of
 from benchmarks.cache_soak.usage import memory_of
 
-from .scripts import BENCHMARKS
-
 PERMANENT, EXPIRING = "w0/permanent/1", "w0/expiring/1"
 SMALL = (
     *("--workload", "cache", "--cache", "16MiB", "--callers", "2"),
@@ -24,12 +22,8 @@ SMALL = (
 
 def soak(folder, *arguments, before=""):
     """Run the benchmark, after the statements ``before``; return its process and its result."""
-    script = BENCHMARKS / "soak.py"
-    program = (
-        f"import runpy, sys; sys.path[:0] = [{str(BENCHMARKS)!r}, {str(BENCHMARKS.parent)!r}]\n"
-        f"{before}\nrunpy.run_path({str(script)!r}, run_name='__main__')"
-    )
-    command = [sys.executable, "-P", "-c", program, *SMALL, "--out", folder, *arguments]
+    program = f"{before}\nimport runpy; runpy.run_module('benchmarks', run_name='__main__')"
+    command = [sys.executable, "-P", "-c", program, "soak", *SMALL, "--out", folder, *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (folder / "soak.json").exists(), done.stderr
     return done, msgspec.json.decode((folder / "soak.json").read_bytes())
@@ -54,7 +48,9 @@ def test_a_full_cache_under_faults_stays_within_its_bounds_and_loses_nothing(tmp
 @pytest.mark.processes
 def test_use_beyond_a_formula_ends_the_soak_with_exit_code_1(tmp_path, monkeypatch):
     monkeypatch.setenv("TMPDIR", str(tmp_path))  # The logs of a run that fails are kept.
-    tiny = "from cache_soak import run; run.memory_bytes = run.disk_bytes = lambda _: 1024"
+    tiny = (
+        "from benchmarks.cache_soak import run\nrun.memory_bytes = run.disk_bytes = lambda _: 1024"
+    )
 
     done, result = soak(tmp_path, "--volumes", "none", before=tiny)
 

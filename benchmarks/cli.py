@@ -1,0 +1,113 @@
+"""Selects a benchmark by its name, parses its options, and runs it."""
+
+import argparse
+import os
+import sys
+from collections.abc import Sequence
+from importlib import import_module
+from pathlib import Path
+from typing import Final
+
+from .options import UsageError
+
+PROGRAM: Final = "benchmarks/run"
+DEFAULT: Final = "compare"
+COMMANDS: Final = {
+    "against": "throughput and CPU time, compared with another commit",
+    "compare": "the same load on this cache, etcd, PySyncObj and Redis (the default)",
+    "cost": "bytecodes and system calls of one operation",
+    "encryption": "sets and gets with and without encryption",
+    "failover": "how long writes fail when the leader is lost",
+    "hit_ratio": "misses of the eviction policies on a recorded trace",
+    "hosts": "how long writes fail when the leader's host is disconnected",
+    "http_load": "throughput and latency of the HTTP gateway",
+    "jobs gateways": "BullMQ and Dramatiq at one gateway and at three gateways",
+    "jobs speed": "Celery, RQ and BullMQ, compared with Redis",
+    "one_caller": "the latency of one caller through each client",
+    "overload": "throughput during and after an overload",
+    "redis collections": "commands on collections, compared with SET, GET and Redis",
+    "redis scripts": "scripts and pipelines, compared with another commit",
+    "redis strings": "SET and GET, compared with AsyncClient and Redis",
+    "scale fill": "throughput and latency while millions of keys are written",
+    "scale growth": "speed and memory with more keys, nodes and idle clients",
+    "scale restart": "how long nodes with many keys take to start",
+    "sentinel celery": "Celery tasks lost in a failover, compared with Redis Sentinel",
+    "sentinel writes": "writes lost in a failover, compared with Redis Sentinel",
+    "soak": "a cluster at full load for a long time",
+    "startup": "how long the commands up, status and down take",
+    "strangers": "reads while programs without a credential connect",
+    "worst_case": "elections during the most expensive requests",
+}
+"""What each benchmark measures. The words of its name are the path of its module."""
+ALIASES: Final = {
+    "collections_speed": "redis collections",
+    "fill": "scale fill",
+    "growth": "scale growth",
+    "job_failover": "sentinel celery",
+    "job_gateways": "jobs gateways",
+    "job_speed": "jobs speed",
+    "redis_load": "redis strings",
+    "redis_speed": "redis scripts",
+    "restart": "scale restart",
+    "sentinel": "sentinel writes",
+    "work_queue": "against --client queue --callers 1,32 --seconds 2 --rounds 4",
+}
+
+
+def resolve(arguments: Sequence[str]) -> tuple[str, list[str]]:
+    """Split the arguments into the name of a benchmark, which may be unknown, and its options."""
+    if not arguments or arguments[0].startswith("-"):
+        return DEFAULT, [*arguments]
+    if (name := " ".join(arguments[:2])) in COMMANDS:
+        return name, [*arguments[2:]]
+    name = Path(arguments[0]).name.removesuffix(".py")
+    if name in ALIASES:
+        return resolve([*ALIASES[name].split(), *arguments[1:]])
+    return name, [*arguments[1:]]
+
+
+def listing(prefix: str = "") -> str:
+    """Return a line for each benchmark whose name begins with the prefix."""
+    return "\n".join(
+        f"  {name:<19}{summary}" for name, summary in COMMANDS.items() if name.startswith(prefix)
+    )
+
+
+def parser_of(name: str) -> argparse.ArgumentParser:
+    """Import a benchmark and return its parser. Other benchmarks may need missing packages."""
+    module = import_module(f"benchmarks.commands.{name.replace(' ', '.')}")
+    parser = argparse.ArgumentParser(
+        prog=f"{PROGRAM} {name}",
+        description=module.__doc__,
+        epilog=f"all benchmarks ({PROGRAM} NAME --help):\n{listing()}" if name == DEFAULT else None,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    module.add_arguments(parser)
+    parser.set_defaults(main=module.main)
+    return parser
+
+
+def explain(name: str, options: list[str]) -> int:
+    """List the choices for a name that is incomplete or unknown; return the exit code."""
+    if not (group := listing(f"{name} ")):
+        message = f'{PROGRAM}: there is no benchmark "{name}". Choose one of:\n{listing()}'
+    elif options in (["-h"], ["--help"]):
+        print(f"usage: {PROGRAM} {name} NAME [OPTIONS]\n{group}")
+        return 0
+    else:
+        message = f'{PROGRAM}: "{name}" is a group of benchmarks. Choose one of:\n{group}'
+    print(message, file=sys.stderr)
+    return os.EX_USAGE
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run the benchmark that the arguments name; return the exit code."""
+    name, options = resolve(arguments)
+    if name not in COMMANDS:
+        return explain(name, options)
+    parser = parser_of(name)
+    given = parser.parse_args(options)
+    try:
+        return given.main(given) or 0
+    except UsageError as error:
+        parser.error(str(error))

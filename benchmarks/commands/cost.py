@@ -1,0 +1,102 @@
+"""Count the work of one operation in each process; compare it with that of another commit.
+
+    benchmarks/run cost [COMMIT] [--calls 200] [--no-strace]
+
+One caller makes gets, sets, and sets into a full cache, with Client and through the Redis gateway.
+The clock of the processes is stopped, so timers add nothing. Bytecodes and iterations of the loop
+repeat on a busy host too; system calls and context switches depend on its load. This needs Linux,
+and strace for the system calls. Both versions use the Python and the packages of this checkout.
+"""
+
+import argparse
+import shutil
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, TypeAlias
+
+from ..counting.cluster import Cost, CountedCluster
+from ..options import positive_int
+from ..peers.system import ROOT
+from ..versions import checked_out
+
+OPERATIONS: Final = {"get": "get", "set": "set", "set-new": "set, full cache"}
+PROTOCOLS: Final = {"native": "", "redis": "Redis "}
+COLUMNS: Final = ("bytecodes", "system calls", "context switches", "loop iterations")
+
+Costs: TypeAlias = dict[tuple[str, str], Cost]
+"""By the title of the operation, and the role of the process."""
+
+
+def measure(name: str, checkout: Path, calls: int, *, strace: bool) -> Costs:
+    """Count each operation that a version has."""
+    costs: Costs = {}
+    print(f"{name}: starting a cluster", file=sys.stderr)
+    with CountedCluster(name, checkout) as cluster:
+        for operation, words in OPERATIONS.items():
+            if operation == "set-new":
+                cluster.ask("fill")
+            for protocol in cluster.protocols:
+                title = PROTOCOLS[protocol] + words
+                print(f"{name}: {title}", file=sys.stderr)
+                for role, cost in cluster.count(protocol, operation, calls, strace=strace).items():
+                    costs[title, role] = cost
+    return costs
+
+
+def table(now: Costs, before: Costs | None = None) -> str:
+    """Return a row for each operation and process; with ``before``, also that and the ratio."""
+    rows = [["operation", "process", *COLUMNS]]
+    for key, cost in now.items():
+        cells = [[_number(value, column)] for column, value in enumerate(cost)]
+        if before is not None:
+            for column, old in enumerate(before.get(key, [None] * len(COLUMNS))):
+                cells[column] += [_number(old, column), _ratio(cost[column], old)]
+        rows.append([*key, *(_cell(*cell) for cell in cells)])
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return "\n".join(_line(row, widths) for row in rows)
+
+
+def _number(value: float | None, column: int) -> str:
+    return "-" if value is None else f"{value:,.{1 if column else 0}f}"
+
+
+def _ratio(new: float | None, old: float | None) -> str:
+    """Return the ratio, unless the divisor is shown as zero or a count is missing."""
+    return "-" if new is None or old is None or not round(old, 1) else f"{new / old:.2f}"
+
+
+def _cell(new: str, old: str = "", ratio: str = "") -> str:
+    return f"{new} / {old:>6} = {ratio:>4}" if old else new
+
+
+def _line(row: Sequence[str], widths: Sequence[int]) -> str:
+    sides = "<<" + ">" * len(COLUMNS)
+    return "   ".join(f"{t:{side}{w}}" for t, side, w in zip(row, sides, widths, strict=True))
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declare the options."""
+    parser.add_argument("commit", nargs="?")
+    parser.add_argument("--calls", type=positive_int, default=200, help="of each operation")
+    parser.add_argument("--no-strace", action="store_true", help="leave out the system calls")
+
+
+def main(given: argparse.Namespace) -> None:
+    """Count, and print the table."""
+    if sys.platform != "linux":
+        sys.exit("benchmarks/run cost: this needs Linux")
+    strace = not given.no_strace
+    if strace and not shutil.which("strace"):
+        sys.exit(
+            "benchmarks/run cost: strace is not installed: run `tests/install.sh system`, "
+            "or leave out the system calls with --no-strace"
+        )
+    before = None
+    if given.commit is not None:
+        with checked_out(given.commit) as (name, folder):
+            before = measure(name, folder, given.calls, strace=strace)
+    now = measure("working tree", ROOT, given.calls, strace=strace)
+    if before is not None:
+        print(f"working tree / {name} = ratio")
+    print(table(now, before))

@@ -1,0 +1,1 @@
+"""The speed of job systems that use the Redis gateway."""

@@ -1,0 +1,1 @@
+"""The speed of the Redis gateway, measured with redis-benchmark."""

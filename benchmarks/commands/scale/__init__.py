@@ -1,0 +1,1 @@
+"""Clusters with many keys, nodes or clients."""

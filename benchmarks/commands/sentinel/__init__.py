@@ -1,0 +1,1 @@
+"""What a failover loses, with this cache and with Redis and Sentinel."""

@@ -1,0 +1,70 @@
+"""The subcommands of benchmarks/run, their aliases and their shared options."""
+
+import re
+
+import pytest
+
+from benchmarks.cli import COMMANDS, main, parser_of, resolve
+
+from .scripts import BENCHMARKS
+
+
+def parse(line):
+    name, options = resolve(line.split())
+    return name, parser_of(name).parse_args(options)
+
+
+def test_every_module_with_options_is_a_subcommand():
+    folder = BENCHMARKS / "commands"
+    paths = [path for path in folder.rglob("*.py") if "def add_arguments" in path.read_text()]
+
+    assert {" ".join(path.relative_to(folder).with_suffix("").parts) for path in paths} == {
+        *COMMANDS
+    }
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_every_subcommand_has_a_help_page(name):
+    assert parser_of(name).format_help().startswith(f"usage: benchmarks/run {name} ")
+
+
+@pytest.mark.parametrize(
+    ("line", "name"),
+    [
+        ("", "compare"),
+        ("--mix set", "compare"),
+        ("benchmarks/cost.py HEAD", "cost"),
+        ("collections_speed --seconds 1 --rounds 1 --elements 200", "redis collections"),
+        ("fill --keys 1 --client async --scatter --busy 0 --file cluster.yaml", "scale fill"),
+        ("growth --only keys --keys 2000 --nodes 5 --idle 1 --seconds 1", "scale growth"),
+        ("job_failover --times 1 --fault 1s --down-after 1s", "sentinel celery"),
+        ("job_gateways --jobs 9 --timed 1 --rounds 1 --only bullmq", "jobs gateways"),
+        ("job_speed --jobs 9 --rounds 1 --only celery,rq", "jobs speed"),
+        ("redis_load --connections 1 --seconds 1 --rounds 1", "redis strings"),
+        ("redis_speed HEAD --seconds 1 --rounds 1", "redis scripts"),
+        ("restart --keys 1 --ttl --large --snapshot-wal 1MiB", "scale restart"),
+        ("sentinel --times 1 --cut 1s --down-after 1s --callers 1", "sentinel writes"),
+        ("work_queue HEAD --workers 1 --seconds 1 --rounds 1", "against"),
+    ],
+)
+def test_an_alias_selects_its_subcommand_and_accepts_its_options(line, name):
+    assert parse(line)[0] == name
+
+
+@pytest.mark.parametrize("options", ["--only keys,idle", "--only keys --only idle"])
+def test_a_selection_has_commas_or_is_repeated(options):
+    assert parse(f"scale growth {options}")[1].only == ["keys", "idle"]
+
+
+@pytest.mark.parametrize("options", ["--rounds 0", "--seconds 0", "--seconds nan", "--only disk"])
+def test_an_invalid_shared_option_is_named(options, capsys):
+    with pytest.raises(SystemExit, match="2"):
+        parse(f"scale growth {options}")
+
+    assert f"argument {options.split()[0]}:" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("line", "code"), [("jobs", 64), ("jobs other", 64), ("jobs --help", 0)])
+def test_a_group_lists_its_benchmarks(line, code, capsys):
+    assert main(line.split()) == code
+    assert re.findall(r"  jobs (\w+)", "".join(capsys.readouterr())) == ["gateways", "speed"]
