@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from raftcache.common.upgrades import UPGRADE_PATH, is_too_old
 from raftcache.status import Status
 
 from ..admin.observe.view import ClusterView
@@ -51,6 +52,8 @@ def describe_disagreements(view: ClusterView) -> list[str]:
         if len(groups) > 1:
             listed = "; ".join(f"{value} on {', '.join(names)}" for value, names in groups.items())
             lines.append(f"{what} differs ({listed}): update and restart one node after the other")
+    if old_nodes := [name for name, status in view.reported.items() if is_too_old(status.build)]:
+        lines.append(f"the release on {', '.join(old_nodes)} is too old; {UPGRADE_PATH}")
     return lines
 
 
@@ -65,9 +68,7 @@ def describe_excess(view: ClusterView) -> list[str]:
     if evictable < excess:
         few = f"too few keys may be evicted ({format_size(evictable)})"
         return [f"{above}, and {few}: delete keys, raise the limit, or change cache.eviction"]
-    # Compatibility with 0.1.0: its nodes report no settings, and evict only for writes.
-    is_evicting = bool(leader.settings)
-    return [f"{above}: keys are evicted {'in the background' if is_evicting else 'by writes'}"]
+    return [f"{above}: keys are evicted in the background"]
 
 
 def _grouped(pairs: Iterable[tuple[str, str]]) -> dict[str, list[str]]:

@@ -40,7 +40,7 @@ _ADDED_BY_NODE: Final[dict[type, dict[str, Any]]] = {
     RejectedOperation: {"message": ""},
 }
 """The fields that do not come from the request, with the values that the digest uses instead.
-Compatibility with 0.2.0: that of ``size_max`` is the default, which most of its digests have.
+The value of ``size_max`` is the default, which most digests in the stored data of 0.2.0 have.
 """
 _WITH_ADDED_FIELDS: Final = frozenset(_ADDED_BY_NODE)
 _MAY_HAVE_ADDED_FIELDS: Final = _WITH_ADDED_FIELDS | _WHOLES | {Fenced}

@@ -79,7 +79,7 @@ class PeerFrame(msgspec.Struct, frozen=True, array_like=True, gc=False):
     the newest command version that the sender can read. ``time_ms`` is the cluster time, sent only
     by a leader (others: 0). ``reply_to`` is the sender's peer endpoint, which a lagging receiver
     may not have in its log yet. ``clock_id`` identifies the clock by which the sender honours read
-    leases. Compatibility with 855975b: its nodes do not know them, and leave it at 0.
+    leases (0: none).
     """
 
     cluster_id: str

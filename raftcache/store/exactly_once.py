@@ -78,7 +78,7 @@ def execute_once(context: ExecutionContext, command: IdempotentCommand) -> Any:
     if saved is not None:
         charged = _charged(context, saved)
         if type(saved) is Failure and saved == other_operation(seq):
-            # Compatibility with 0.2.0: its leader also digests the fields that it has added.
+            # The digests that 0.2.0 has stored include the fields that its leader added.
             return sessions.look_up(session, seq, command.ack, command_digest(command.op))
         return refuse_rest(context) if saved == RESULTS_FULL else charged
     if sessions.is_full_of_elements(session) and contains([command.op], ON_COLLECTIONS):

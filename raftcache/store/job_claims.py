@@ -65,7 +65,7 @@ def _state(keyspace: Keyspace, queue: bytes, job_id: int) -> tuple[bytes, Record
 def next_job(context: ExecutionContext, query: NextJob) -> SingleResult:
     """Read when a job is free. A worker that has this result can send claims."""
     keyspace = context.keyspace
-    # Compatibility with 0.1.0: its nodes can't read claims, so workers must not send any.
+    # Workers must not send claims before the cluster has enabled them.
     if keyspace.command_version < ClaimJob.since:
         return Failure(
             "unsupported",

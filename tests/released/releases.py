@@ -15,6 +15,9 @@ RELEASES = ["f8340bf", "855975b", "e65ea89", "bffc3938", "a5b116db"]
 """Oldest first."""
 VERSIONS = {"e65ea89": "0.1.0", "bffc3938": "0.2.0", "a5b116db": "0.3.0"}
 """The numbers of the releases that have one."""
+SUPPORTED_RELEASES = RELEASES[RELEASES.index("a5b116db") :]
+"""The releases whose running nodes work with the current code."""
+UNSUPPORTED_RELEASES = [release for release in RELEASES if release not in SUPPORTED_RELEASES]
 PACKAGES = ("raftcache", "orchestrator")
 
 

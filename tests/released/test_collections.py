@@ -1,16 +1,13 @@
-"""Release 0.2.0 meets collections: as a client, as a gateway, and in a rolling upgrade."""
+"""Release 0.2.0 meets collections: as a client and as a gateway of upgraded nodes."""
 
 import shutil
 import subprocess
 import sys
-import threading
-from concurrent.futures import ThreadPoolExecutor
 from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
 
-from raftcache.client import Client
 from tests.support.paths import ROOT
 from tests.support.redis_gateway import RedisGateway, Wire
 from tests.support.shell import Shell
@@ -73,29 +70,6 @@ def shell(old_source, tmp_path, monkeypatch):
         shell.end()
 
 
-def count_up(endpoints, done):
-    with Client(endpoints, timeout=BOUND_S, session_ttl=600) as cache:
-        sums = [cache.incr("redis/0/hits")]
-        while not done.wait(0.002):
-            sums.append(cache.incr("redis/0/hits"))
-        return sums
-
-
-def upgrade_under_load(endpoints, wire):
-    done = threading.Event()
-    with ThreadPoolExecutor(1) as pool:
-        load = pool.submit(count_up, endpoints, done)
-        try:
-            for node in ("n1", "n2", "n3"):
-                assert b"upgrade" in wire.ask("RPUSH", "jobs", "a")
-                assert wire.ask("SET", "text", 1) == b"+OK\r\n"
-                succeed(f"restart {node}", "wait", "keys --values", "export --force keys")
-            wait_until(lambda: wire.ask("RPUSH", "jobs", "a") == b":1\r\n")
-        finally:
-            done.set()
-    assert load.result() == [*range(1, len(load.result()) + 1)]
-
-
 def check_old_gateway(state):
     """The gateway has not been restarted."""
     with Wire(int(state["redis"].rpartition(":")[2])) as old:
@@ -114,8 +88,9 @@ def test_collections_begin_after_the_upgrade_and_old_programs_go_on(shell, old_s
     state = shell.remembered()
     endpoints = [node["client"] for node in state["nodes"]]
     command = [sys.executable, "-c", OLD_CLIENT, ",".join(endpoints), str(old_source)]
+    succeed("set redis/0/hits 1", "set redis/0/text 1", "stop n1 n2 n3", "start", "wait")
     with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
-        upgrade_under_load(endpoints, wire)
+        wait_until(lambda: wire.ask("RPUSH", "jobs", "a") == b":1\r\n")
 
         with subprocess.Popen(command, cwd=old_source, stdout=subprocess.PIPE) as old_client:
             assert old_client.stdout.readline() == b"ready\n"

@@ -1,7 +1,6 @@
 """An upgrade with `git pull`: the source is replaced while the cluster of a release runs."""
 
 import shutil
-from contextlib import suppress
 
 import pytest
 
@@ -10,13 +9,13 @@ from orchestrator.hosting.processes.ports import PortReservation
 from orchestrator.hosting.processes.process import processes_of_run
 from orchestrator.hosting.supervision.supervisor import Supervisor
 from raftcache.client import Client, Unsupported
-from raftcache.client.recipes import QueueStats
+from raftcache.common.upgrades import UPGRADE_PATH
 from tests.support.paths import ROOT
-from tests.support.redis_gateway import Wire
+from tests.support.redis_gateway import RedisGateway, Wire
 from tests.support.shell import Shell
-from tests.support.waiting import BOUND_S, wait_until
+from tests.support.waiting import BOUND_S
 
-from .releases import PACKAGES, RELEASES, check_out
+from .releases import PACKAGES, SUPPORTED_RELEASES, UNSUPPORTED_RELEASES, check_out
 from .situations import succeed
 
 pytestmark = pytest.mark.processes
@@ -60,7 +59,7 @@ def pids_without_gateway(shell):
     return {name: pid for name, pid in shell.pids().items() if name != "gateway"}
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", SUPPORTED_RELEASES)
 def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
     before = pids_without_gateway(shell)
 
@@ -92,7 +91,7 @@ def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
         PortReservation("127.0.0.1", shell.remembered()["base_port"]).close()
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", SUPPORTED_RELEASES)
 def test_released_cluster_supports_node_and_membership_commands(shell):
     succeed(
         *("kill leader", "start", "stop one-follower", "start", "restart n1"),
@@ -140,25 +139,53 @@ def run_script(shell):
         return wire.ask("EVAL", "return redis.call('rpush', 'jobs', 1)", 0)
 
 
-@pytest.mark.parametrize("release", ["e65ea89"])
-def test_queue_works_throughout_a_rolling_upgrade(shell):
-    with Client.local(shell.folder, timeout=BOUND_S, session_ttl=600) as cache:
-        mail = cache.queue("mail", max_attempts=1)
-        mail.put_many([b"job"] * 5)
-        held = mail.get()
-        for node in ("n1", "n2", "n3"):
-            with pytest.raises(Unsupported, match="upgrade all nodes"):
-                mail.put(b"later", delay=1)
-            mail.get().ack()
-            succeed(f"restart {node}", "wait")
-        wait_until(lambda: accepts_delay(mail))
+@pytest.mark.parametrize("release", UNSUPPORTED_RELEASES)
+def test_unsupported_nodes_get_the_upgrade_path_and_a_full_restart_upgrades_them(shell):
+    before = shell.pids()
+    for command in (
+        "restart --rolling",
+        "restart n1",
+        "keys --values",
+        "export f",
+        "inspect memory",
+    ):
+        code, _, error = shell(*command.split())
+        assert code != 0, command
+        assert UPGRADE_PATH in " ".join(error.split()), command
+    assert shell.pids() == before
+    commands = {difference["command"] for difference in shell.status("ok")["differences"]}
+    assert commands == {"bin/cluster down && bin/cluster up"}
 
-        held.ack()
-        mail.get().ack()
-        assert (mail.get(timeout=0), mail.stats()) == (None, QueueStats(1, 0, 0))
+    succeed("snapshot save kept", "down", "up")
+
+    assert shell.status("ok")["differences"] == []
+    assert shell("get", "greeting")[1] == "hello\n"
 
 
-def accepts_delay(queue):
-    with suppress(Unsupported):
-        return queue.put(b"later", delay=3_600)
-    return False
+@pytest.mark.parametrize("release", ["f8340bf"])
+def test_a_client_names_the_upgrade_path_instead_of_returning_incomplete_results(shell):
+    with Client.local(shell.folder, timeout=BOUND_S) as cache:
+        for call in (
+            lambda: cache.ttl("greeting"),
+            lambda: cache.namespace("greet").ttl("ing"),
+            lambda: cache.queue("mail").get(timeout=0),
+            lambda: cache.watch(prefix="", from_rev=1).next(BOUND_S),
+        ):
+            with pytest.raises(Unsupported) as raised:
+                call()
+            assert UPGRADE_PATH in str(raised.value)
+
+
+@pytest.mark.parametrize("release", UNSUPPORTED_RELEASES[-1:])
+def test_a_gateway_names_the_upgrade_path_for_old_nodes_and_for_a_mixed_cluster(shell):
+    def push(endpoint):
+        with RedisGateway([endpoint]) as gateway, gateway.wire() as wire:
+            return wire.ask("RPUSH", "jobs", "a").decode()
+
+    endpoint = shell.remembered()["nodes"][0]["client"]
+    assert UPGRADE_PATH in push(endpoint)
+
+    succeed("stop n1", "start n1", "wait", "transfer n1")
+
+    assert UPGRADE_PATH in push(endpoint)
+    assert UPGRADE_PATH in " ".join(shell("status", "--endpoints", endpoint)[1].split())

@@ -12,12 +12,12 @@ from raftcache.gateway.access.token_file import TokenFile
 from tests.support.standalone_nodes import hosts
 from tests.support.waiting import wait_until
 
-from .releases import check_out, recorded, releases_with, unpack
+from .releases import SUPPORTED_RELEASES, check_out, recorded, releases_with, unpack
 from .situations import succeed
 from .stored_data import ITEMS, describe_items, write_all_kinds
 
 __all__ = ["hosts"]
-pytestmark = pytest.mark.parametrize("release", releases_with("standalone.tar.xz"))
+all_releases = pytest.mark.parametrize("release", releases_with("standalone.tar.xz"))
 
 
 @pytest.fixture
@@ -30,6 +30,7 @@ def client(host, stored, name):
 
 
 @pytest.mark.processes
+@all_releases
 def test_data_folder_opens_and_clients_keep_their_roles(release, stored, hosts):
     [host] = hosts.add(1)
     host.data = stored / "data"
@@ -45,6 +46,7 @@ def test_data_folder_opens_and_clients_keep_their_roles(release, stored, hosts):
 
 
 @pytest.mark.processes
+@all_releases
 def test_data_folder_can_be_restored(release, stored, hosts):
     [host] = hosts.add(1)
     host.start("--restore", str(stored / "data"))
@@ -53,6 +55,7 @@ def test_data_folder_can_be_restored(release, stored, hosts):
         assert describe_items(cache) == recorded(release, ITEMS["standalone"])
 
 
+@all_releases
 def test_key_files_can_be_changed_and_a_begun_replacement_continues(stored):
     keys = stored / "keys"
 
@@ -62,6 +65,7 @@ def test_key_files_can_be_changed_and_a_begun_replacement_continues(stored):
     )
 
 
+@all_releases
 def test_tokens_keep_their_roles(stored):
     lines = dict(line.split() for line in (stored / "tokens").read_text().splitlines())
     tokens = TokenFile(str(stored / "tokens"))
@@ -71,6 +75,7 @@ def test_tokens_keep_their_roles(stored):
 
 
 @pytest.mark.processes
+@pytest.mark.parametrize("release", SUPPORTED_RELEASES)
 def test_nodes_have_the_same_data_at_each_step_of_a_rolling_upgrade(release, hosts, tmp_path):
     source = tmp_path / "source"
     check_out(release, source)

@@ -70,6 +70,8 @@ class WatchStream:
             poll = self.cursor.request(HOLD_MS)
             try:
                 reply = self.client.sender.send(poll, math.inf, partial(self._on_failure, poll))
+                self._require_same_cluster(reply.get("cluster_id"))
+                events = poll.read(reply)
             except Compacted as error:
                 raise _compacted(error.extra["oldest"], poll.fields["from_rev"]) from error
             except INVALID_REQUEST as error:
@@ -78,10 +80,8 @@ class WatchStream:
                 self._on_failure(poll, error)
                 time.sleep(RETRY_SECONDS)
             else:
-                # Compatibility with f8340bf: its nodes send no `cluster_id`.
-                self._require_same_cluster(reply.get("cluster_id"))
                 self._on_reply()
-                yield from poll.read(reply)
+                yield from events
 
     def _require_same_cluster(self, cluster_id: str | None) -> None:
         """End the watch at another cluster than the first: its revisions have other meanings."""

@@ -7,6 +7,7 @@ import msgspec
 
 from raftcache.common.build import build_in
 from raftcache.common.program import PROGRAM
+from raftcache.common.upgrades import UPGRADE_PATH, is_too_old
 from raftcache.settings import LIVE_SETTINGS, shared_values
 
 from ...admin.observe.view import ClusterView
@@ -92,6 +93,8 @@ def compare(
     ):
         # supervisord takes the code from another installation than this command.
         command = _full_restart(state)
+    elif _unsupported_nodes(view):
+        command = _full_restart(state)
     elif needs_restart:
         command = f"{PROGRAM} restart --rolling"
     if problem:
@@ -123,6 +126,27 @@ def _difference(
 def _full_restart(state: ClusterState) -> str:
     loss = "   (loses the data, which is only in memory)" if state.durability == MEMORY else ""
     return f"{PROGRAM} down && {PROGRAM} up{loss}"
+
+
+def _unsupported_nodes(view: ClusterView) -> dict[str, str]:
+    """Return the builds of the nodes that are too old for this release, by their names."""
+    return {
+        name: status.build for name, status in view.reported.items() if is_too_old(status.build)
+    }
+
+
+def require_supported_nodes(state: ClusterState, view: ClusterView) -> None:
+    """Check that a node of this release can run beside the nodes that answer.
+
+    Raises:
+        BadConfiguration: a node is too old.
+    """
+    if builds := _unsupported_nodes(view):
+        nodes = ", ".join(f"{name} runs {build}" for name, build in sorted(builds.items()))
+        raise BadConfiguration(
+            f"nothing was changed, because {nodes}; {UPGRADE_PATH}",
+            hint=f"upgrade all nodes at once:  {_full_restart(state)}",
+        )
 
 
 def require_changeable(paths: Paths, state: ClusterState, spec: Spec) -> None:

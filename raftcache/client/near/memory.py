@@ -240,10 +240,7 @@ class Memory:
         if self._rev is None:
             self._cluster_id, self._rev = reply.get("cluster_id"), reply["next_rev"] - 1
         elif position.rev is not None:
-            # Compatibility with f8340bf: its nodes send no `cluster_id`.
-            cluster_id = reply.get("cluster_id")
-            self._cluster_id = self._cluster_id or cluster_id
-            if cluster_id and cluster_id != self._cluster_id:
+            if reply.get("cluster_id") != self._cluster_id:
                 self._reset()
                 return
             for event in reply["events"]:

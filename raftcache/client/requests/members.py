@@ -72,9 +72,6 @@ class KnownNodes(tuple[str, ...]):  # noqa: SLOT001 - a tuple can't have slots
 
     def learn(self, reply: dict[str, Any]) -> None:
         """Take the members from a reply, unless the node has no leader and may be out of date."""
-        # Compatibility with 0.1.0: its nodes refuse the name.
-        if reply.get("error") == "unsupported":
-            self._ask_at_ms = -math.inf
         try:
             members = msgspec.convert(reply.get("members"), list[_Member])
         except msgspec.ValidationError:

@@ -12,7 +12,7 @@ from msgspec import Meta
 
 from ...client import Item, Page, raw
 from ...common.inspect_replies import folder_of
-from ...limits import KEY_BYTES_MAX, SHORT_KEY_BYTES_MAX
+from ...limits import KEY_BYTES_MAX
 from ..api.context import Context
 from ..http.call import RouteCall
 from ..http.json_text import Text, text_of
@@ -145,12 +145,8 @@ async def _list(context: Context, prefix: bytes, after: bytes) -> tuple[list[Fol
         values = budget > 0
         is_folder = folder_of(prefix, after)
         # A folder is skipped up to the last key that it can have.
-        # Compatibility with 0.1.0: its nodes refuse long keys, so a short one is tried first.
-        for length in (SHORT_KEY_BYTES_MAX, KEY_BYTES_MAX):
-            last = after.ljust(length, b"\xff") if is_folder else after
-            page = await read_page(context, prefix, last, ROWS + 1, values=values)
-            if not (is_folder and page.items and page.items[0].key.startswith(after)):
-                break
+        last = after.ljust(KEY_BYTES_MAX, b"\xff") if is_folder else after
+        page = await read_page(context, prefix, last, ROWS + 1, values=values)
         budget -= sum(len(item.value) for item in page.items)
         for name, group in groupby(
             page.items, lambda listed: folder_of(prefix, listed.key) or listed.key

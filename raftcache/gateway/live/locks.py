@@ -83,7 +83,6 @@ async def _holders(context: Context, namespace: bytes) -> dict[int, LockHolder]:
     """Return the holders by the revisions of their keys; none if no node tells them."""
     request = {"topic": "locks", "prefix": namespace}
     for node in context.nodes:
-        # Compatibility with 0.2.0: its nodes refuse this topic.
         with suppress(RequestError):
             reply = await ask_node(
                 context.client, node.client, "inspect", request, ANSWER_SECONDS, reconnects=False

@@ -62,8 +62,8 @@ class _Rates(NamedTuple):
     """What a node has done between two replies."""
 
     operations: float
-    reads: float | None
-    writes: float | None
+    reads: float
+    writes: float
     cpu_percent: float
     durations: Sequence[int]
     """Requests by duration, in the buckets of :mod:`raftcache.metrics`."""
@@ -147,12 +147,12 @@ def _between(before: Status, after: Status, seconds: float) -> _Rates | None:
     counts = [late - early for late, early in zip(_counts(new), _counts(old), strict=True)]
     if min(*counts, *uses.values()) < 0:
         return None
-    reads, writes, opaque, *durations = counts
+    reads, writes, *durations = counts
     cpu = (new.process.cpu_seconds or 0.0) - (old.process.cpu_seconds or 0.0)
     return _Rates(
-        (reads + writes + opaque) / seconds,
-        None if opaque else reads / seconds,
-        None if opaque else writes / seconds,
+        (reads + writes) / seconds,
+        reads / seconds,
+        writes / seconds,
         100 * cpu / seconds,
         durations,
         {name: round(count / seconds, 2) for name, count in uses.items()},
@@ -160,23 +160,17 @@ def _between(before: Status, after: Status, seconds: float) -> _Rates | None:
 
 
 def _counts(metrics: Metrics) -> list[int]:
-    """Return reads, writes, batches with unknown contents, and the buckets of the latency.
-
-    Compatibility with 855975b: its nodes do not count the operations in batches.
-    """
+    """Return reads, writes, and the buckets of the latency."""
     batched = metrics.batched
     reads, writes = (batched.reads, batched.writes) if batched else (0, 0)
-    opaque = 0
     for name, result, count in metrics.requests or ():
         if result not in _EXECUTED:
             continue
-        if name in _COMPOUND:
-            opaque += 0 if batched else count
-        elif _ON_KEYS.get(name):
+        if _ON_KEYS.get(name):
             writes += count
         elif name in _ON_KEYS:
             reads += count
-    return [reads, writes, opaque, *(metrics.latency.counts if metrics.latency else ())]
+    return [reads, writes, *(metrics.latency.counts if metrics.latency else ())]
 
 
 def _rate_fields(rates: Sequence[_Rates]) -> dict[str, Any]:
@@ -199,8 +193,8 @@ def _hit_percent(rates: Sequence[_Rates]) -> float | None:
     return round(100 * hits / (hits + misses), 1) if hits or misses else None
 
 
-def _total(values: Sequence[float | None]) -> float | None:
-    return None if None in values else round(sum(value or 0.0 for value in values), 1)
+def _total(values: Sequence[float]) -> float:
+    return round(sum(values), 1)
 
 
 def _highest(values: Iterable[int | None]) -> int | None:

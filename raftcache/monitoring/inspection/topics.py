@@ -30,8 +30,6 @@ from ...common.inspect_replies import (
     queue_name,
     recipe_name,
 )
-from ...common.job_keys import prefix_of_queue
-from ...errors import Unsupported
 from ...status import CollectionLength, Status
 from .steps import Ask, Collection, PageReader, ask_all, ask_statuses
 
@@ -152,9 +150,6 @@ def longest_collections(
     """
     if statuses is None:
         statuses, _ = yield from ask_statuses()
-    # Compatibility with 0.2.0: its nodes report no jobs, and their cluster has no collections.
-    if not any(status.jobs for status in statuses.values()):
-        return []
     counted = {
         node: status.jobs.collections
         for node, status in statuses.items()
@@ -224,9 +219,9 @@ class NodeClients(msgspec.Struct, frozen=True):
 
 
 class Clients(msgspec.Struct, frozen=True):
-    """Who is connected. ``sessions`` is None if no node can list them."""
+    """Who is connected."""
 
-    sessions: list[ClientSession] | None
+    sessions: list[ClientSession]
     nodes: list[NodeClients]
     unknown: dict[str, str]
 
@@ -251,8 +246,7 @@ def hot(seconds: float = 3.0, limit: int = 10) -> Collection[Hot]:
 def _most_used(counts: Iterable[KeyCount], limit: int) -> list[KeyCount]:
     sums: Counter[bytes] = Counter()
     for counted in counts:
-        # Compatibility with 0.2.0: its nodes do not sum up the keys of a queue.
-        sums[prefix_of_queue(counted.key) or counted.key] += counted.count
+        sums[counted.key] += counted.count
     return [KeyCount(key, count, queue_name(key)) for key, count in sums.most_common(limit)]
 
 
@@ -280,11 +274,7 @@ def clients() -> Collection[Clients]:
         NodeClients(node, max(0, (status.clients or 0) - 1), status.watches)
         for node, status in statuses.items()
     ]
-    try:
-        sessions = yield from PageReader(statuses).items("sessions", "after_session", SessionInfo)
-    except Unsupported:
-        # Compatibility with 0.1.0: its nodes lack `inspect`.
-        return Clients(None, nodes, unknown)
+    sessions = yield from PageReader(statuses).items("sessions", "after_session", SessionInfo)
     return Clients(_with_locks(sessions), nodes, unknown)
 
 

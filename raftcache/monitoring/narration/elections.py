@@ -127,7 +127,7 @@ class Elections:
             logs={
                 name: LogEnd(answer["last_log_term"], answer["last_log_index"])
                 for name, answer in answers.items()
-                # Compatibility with 0.1.0: its votes do not tell the end of the log.
+                # Votes in the stored events of 0.1.0 lack the end of the log.
                 if "last_log_term" in answer and not answer.get("pre_vote")
             },
         )

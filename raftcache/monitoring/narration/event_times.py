@@ -185,5 +185,5 @@ def now_us() -> float:
 
 def _time_of(event: Mapping[str, Any]) -> float:
     """Return the time of an event by the clock of its node."""
-    # Compatibility with f8340bf: its events have no `t_us`.
+    # `t_us` is optional: events of early builds, for example, have only `t_ms`.
     return float(event.get("t_us", event["t_ms"] * 1_000))

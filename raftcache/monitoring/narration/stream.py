@@ -18,7 +18,7 @@ def order_of(event: Mapping[str, Any]) -> tuple[float, int]:
 
 def time_of(event: Mapping[str, Any]) -> float:
     """Return the time of an event in milliseconds, as exactly as it is known."""
-    # Compatibility with f8340bf: its events have no `t_us`.
+    # `t_us` is optional: events of early builds, for example, have only `t_ms`.
     exact = event.get("t_us")
     return exact / 1_000 if isinstance(exact, int | float) else float(event["t_ms"])
 

@@ -16,7 +16,7 @@ from ...status import ReadLeaseUse
 from ..context import NodeContext
 
 NO_CLOCK = 0
-"""Compatibility with 855975b: its nodes have no read leases, and their frames name no clock."""
+"""The clock ID of a node that has named no clock, and so is not known to honour read leases."""
 
 
 class LeaseSetup(NamedTuple):

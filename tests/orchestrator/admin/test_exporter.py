@@ -62,13 +62,11 @@ def test_export_ends_at_the_key_that_was_last_when_it_began(stack, last_is_delet
     assert exporter.bound_keys == 0
 
 
-@pytest.mark.parametrize(
-    ("code", "message"), [("unsupported", "upgrade all nodes"), ("forbidden", "^as scripted$")]
-)
-def test_export_refuses_a_node_that_would_omit_times_to_live(stack, code, message):
+def test_export_refuses_a_node_that_would_omit_times_to_live(stack):
     def script(node, request):
-        is_old = request.get("reverse") is False
-        return refusal(code) if is_old else StoredKeys({b"k": {}})(node, request)
+        if "collections" in request:
+            return refusal("unsupported", message="unknown field `collections` of `range`")
+        return StoredKeys({b"k": {}})(node, request)
 
-    with pytest.raises(UsageError, match=message):
+    with pytest.raises(UsageError, match="one release at a time"):
         next(exporter_of(stack, script).pages())

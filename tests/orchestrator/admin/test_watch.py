@@ -23,7 +23,7 @@ NEW_CLUSTER_ID = "f" * 32
 
 
 def event(rev: int) -> dict[str, Any]:
-    return {"kind": "set", "rev": rev, "key": b"k", "value": b"%d" % rev}
+    return {"kind": "set", "rev": rev, "key": b"k", "value": b"%d" % rev, "is_last": True}
 
 
 def sends_one(leader: Any = LEADER) -> Script:
@@ -106,17 +106,14 @@ def test_start_revision_is_fixed_before_the_first_event(stack: ExitStack) -> Non
     assert next(stream.events())["rev"] == 7
 
 
-def test_the_last_event_of_a_revision_is_marked_also_by_a_node_that_does_not_say_it(
-    stack: ExitStack,
-) -> None:
-    """During a rolling upgrade, some nodes are of the first release."""
+def test_watch_names_the_upgrade_path_for_an_unsupported_node(stack: ExitStack) -> None:
+    def omits_is_last(_node: FakeNode, _request: Request) -> Fields:
+        return {"events": [{"kind": "set", "rev": 1}], "next_rev": 2, "leader": LEADER}
 
-    def sends_two(_node: FakeNode, _request: Request) -> Fields:
-        return {"events": [event(1), event(1)], "next_rev": 2, "leader": LEADER}
+    stream, _ = watching(stack, [*nodes_of(stack, omits_is_last)])
 
-    stream, _ = watching(stack, [*nodes_of(stack, sends_two)])
-
-    assert [change["is_last"] for change in itertools.islice(stream.events(), 2)] == [False, True]
+    with pytest.raises(UsageError, match="one release at a time"):
+        next(stream.events())
 
 
 @pytest.mark.parametrize(

@@ -9,15 +9,15 @@ from raftcache.status import statuses_of
 
 
 def test_nodes_on_other_hosts_are_compared_with_each_other():
-    new = {"build": "0.1.0+a", "settings": {"cache_bytes": 2**20, "eviction": "none", "later": 1}}
+    new = {"build": "0.3.0+a", "settings": {"cache_bytes": 2**20, "eviction": "none", "later": 1}}
     other = {**new, "settings": {"cache_bytes": 2**21, "eviction": "none"}}
 
     found = describe_disagreements(
-        SimpleNamespace(reported=statuses_of({"n1": new, "n2": other, "n3": {"build": "0.1.0"}}))
+        SimpleNamespace(reported=statuses_of({"n1": new, "n2": other, "n3": {"build": "0.3.0"}}))
     )
 
     assert [line.partition(":")[0] for line in found] == [
-        "build differs (0.1.0+a on n1, n2; 0.1.0 on n3)",
+        "build differs (0.3.0+a on n1, n2; 0.3.0 on n3)",
         "cache.max_bytes differs (1MiB on n1; 2MiB on n2)",
     ]
     assert (

@@ -1,11 +1,16 @@
 """Times to live are seconds in the client and milliseconds in requests."""
 
+import math
+
 import pytest
 
-from raftcache.client import Expire, Incr, Record, Set
+from raftcache.client import Client, Expire, Incr, Record, Set
 from raftcache.client.requests import wire_format
 from raftcache.client.requests.specs import RequestBuilder
 from raftcache.client.requests.value_codecs import BYTES
+from raftcache.store.commands import COMMAND_VERSION
+from tests.support.memory_node import MemoryNode
+from tests.support.waiting import BOUND_S
 
 PLANS = RequestBuilder(BYTES)
 
@@ -61,3 +66,15 @@ def test_expire_tells_whether_there_is_such_a_key():
     )
     reply = {"results": [{"ok": True, "found": False}]}
     assert wire_format.outcomes_of([Expire("k", 1)], reply, BYTES) == [False]
+
+
+@pytest.mark.parametrize("version", [1, COMMAND_VERSION])
+def test_ttl_does_not_download_the_value(version):
+    with MemoryNode(version) as node, Client(node.endpoint, timeout=BOUND_S) as client:
+        client.set("key", "value")
+        node.requests.clear()
+
+        assert client.ttl("key") == math.inf
+
+        reads = [request for request in node.requests if request["op"] in ("get", "range")]
+        assert [request.get("keys_only") for request in reads] == [True]

@@ -8,7 +8,7 @@ import pytest
 
 from raftcache.client import AsyncClient, Client, Compacted, Event, Undecodable
 from tests.support.clients import Blocking, connected
-from tests.support.fake_node import FakeNode, Fields, Request
+from tests.support.fake_node import FakeNode, Request
 from tests.support.memory_node import serving
 from tests.support.memory_store import MemoryStore
 from tests.support.node_scripts import assert_nothing_is_left, what_is_open
@@ -18,10 +18,6 @@ from tests.support.waiting import async_wait_until, wait_until
 def take(client: Blocking, watch: Any, count: int) -> list[Event[Any]]:
     """Return the next ``count`` events of a watch."""
     return [client.run(watch.next()) for _ in range(count)]
-
-
-def without(name: str, fields: Fields) -> Fields:
-    return {other: value for other, value in fields.items() if other != name}
 
 
 def test_watch_yields_every_change_in_order(client):
@@ -94,9 +90,6 @@ def test_a_new_cluster_at_the_same_address_ends_the_watch(client, node):
     """Its revisions start again at 1, so the watch would silently miss changes."""
     watch = client.watch("a", from_rev=1)
     client.set("a", "v")
-    take(client, watch, 1)
-    node.edit = lambda _request, reply: without("cluster_id", reply)  # as an older release
-    client.set("a", "w")
     take(client, watch, 1)
     node.edit = lambda _request, reply: reply | {"cluster_id": "two"}
     client.set("a", "x")

@@ -3,7 +3,6 @@
 import msgspec
 import pytest
 
-from raftcache.client.requests.many_keys import _is_in_operation
 from raftcache.client.requests.wire_format import error_of
 from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import ReplyHeader, encode_refused, encode_reply
@@ -29,9 +28,7 @@ def test_a_refusal_tells_the_cause(operations, in_operation):
     reply = msgspec.msgpack.decode(encode_refused(refused.value, HEADER))
 
     assert (reply["error"], reply["in_operation"]) == ("too_large", in_operation)
-    assert _is_in_operation(error_of(reply | {"message": "`then[0]`"})) is in_operation
-    del reply["in_operation"]  # as from an older node
-    assert _is_in_operation(error_of(reply)) is in_operation
+    assert error_of(reply).extra["in_operation"] is in_operation
 
 
 def test_a_failure_in_the_store_is_that_of_an_operation():

@@ -13,7 +13,6 @@ from raftcache.limits import KEY_BYTES_MAX, SAMPLE_MS_MAX
 from raftcache.monitoring.inspection import topics
 from raftcache.monitoring.inspection.steps import (
     ANSWER_SECONDS,
-    EARLIER_RELEASE,
     Ask,
     Collection,
     as_json,
@@ -125,17 +124,10 @@ def _settings() -> Collection[dict[str, Any]]:
     from ....hosting.config.table import settings_as_text  # It needs the extra `cluster`.
 
     statuses, unknown = yield from ask_statuses()
-    nodes = {}
-    for node, status in statuses.items():
-        # Compatibility with 0.1.0: its nodes report only these settings.
-        earlier = {
-            "cache_bytes": status.sizes.bytes_max,
-            "durability": status.durability,
-        }
-        values = status.settings or {field: value for field, value in earlier.items() if value}
-        nodes[node] = {"build": status.build, **settings_as_text(values)}
-        if not status.settings:
-            unknown[node] = EARLIER_RELEASE
+    nodes = {
+        node: {"build": status.build, **settings_as_text(status.settings)}
+        for node, status in statuses.items()
+    }
     return {"nodes": nodes, "unknown": unknown}
 
 

@@ -146,16 +146,13 @@ def print_clients(console: Console, report: Clients, limit: int) -> None:
     console.table(["node", "connections", "watches"], rows, "lrr")
     console.say()
     sessions = sorted(
-        report.sessions or [], key=lambda session: (not session.locks, -session.bound_count)
+        report.sessions, key=lambda session: (not session.locks, -session.bound_count)
     )
     if sessions:
         rows = [row for session in sessions[:limit] for row in _session_rows(session)]
         console.table(["session", "client", "age", "ttl", "locks and bound keys"], rows, "llrrl")
-    if report.sessions is None:
-        console.say("the sessions are unknown: the nodes run an earlier release")
-    else:
-        more = "; --limit or --json shows more" if len(sessions) > limit else ""
-        console.say(f"{counted(len(sessions), 'session')}{more}")
+    more = "; --limit or --json shows more" if len(sessions) > limit else ""
+    console.say(f"{counted(len(sessions), 'session')}{more}")
     _print_unknown(console, report.unknown)
 
 

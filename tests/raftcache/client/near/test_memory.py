@@ -273,8 +273,9 @@ def test_interrupted_change_removes_all_entries():
         yield {"key": A, "value": b"2", "rev": 3}
         raise KeyboardInterrupt
 
+    reply = {"events": events(), "next_rev": 4, "cluster_id": world.cluster_id}
     with pytest.raises(KeyboardInterrupt):
-        world.memory.apply(world.memory.position(), {"events": events(), "next_rev": 4})
+        world.memory.apply(world.memory.position(), reply)
 
     assert (world.recall(A), world.recall(B)) == (ASKS, ASKS)
 

@@ -17,7 +17,6 @@ from .queue_worker import Worker
 
 HOUR = 3_600
 plain = pytest.mark.parametrize("variant", ["plain"])
-both_versions = pytest.mark.parametrize("node", [{}, {"version": 5}], indirect=True, ids=str)
 
 
 @pytest.fixture
@@ -34,7 +33,6 @@ def worker(connect):
     return made
 
 
-@both_versions
 def test_job_keeps_its_place_and_its_only_attempt(worker):
     worker.queue.put("later")
 
@@ -123,7 +121,6 @@ def test_invalid_delay_leaves_the_job_claimed(worker, delay, error):
     assert job.ack().succeeded
 
 
-@both_versions
 def test_lost_request_is_repeated_in_the_background(worker):
     job = worker.get()
     worker.lose_next_request()
@@ -135,7 +132,7 @@ def test_lost_request_is_repeated_in_the_background(worker):
 
 
 @plain
-def test_full_disk_of_an_earlier_release_costs_no_attempt(worker, node):
+def test_full_disk_that_refuses_the_state_costs_no_attempt(worker, node):
     job, serve = worker.get(), node._script
 
     def refuse_values(fake, request):

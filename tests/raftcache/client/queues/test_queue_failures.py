@@ -34,7 +34,6 @@ pytestmark = pytest.mark.sampled
 HOUR = 3_600
 plain = pytest.mark.parametrize("variant", ["plain"])
 lost_replies = pytest.mark.parametrize("variant", ["lost replies"])
-both_versions = pytest.mark.parametrize("node", [{}, {"version": 5}], indirect=True, ids=str)
 
 
 @pytest.fixture
@@ -239,7 +238,6 @@ def test_worker_notices_a_deleted_job_with_the_next_renewal(start, monkeypatch):
         job.check()
 
 
-@both_versions
 @lost_replies
 def test_large_job_survives_lost_replies(start):
     worker = start(max_attempts=1, codec="bytes")
@@ -249,7 +247,6 @@ def test_large_job_survives_lost_replies(start):
 
 
 @plain
-@both_versions
 def test_no_step_needs_a_saved_reply(start, node):
     worker, dropped = start(max_attempts=1), set()
 
@@ -270,7 +267,6 @@ def test_no_step_needs_a_saved_reply(start, node):
     assert worker.queue.stats() == QueueStats(0, 0, 1)
 
 
-@both_versions
 @pytest.mark.parametrize("then", ["continues", "closes"])
 @pytest.mark.parametrize("ops", [{"txn", "claim_job"}, {"get"}], ids=["claim", "read"])
 @lost_replies
@@ -423,7 +419,6 @@ def test_failed_reads_only_the_values_that_it_returns(start, node):
 
 
 @plain
-@both_versions
 def test_loop_continues_through_an_outage_and_logs_it_once(start, node, caplog, monkeypatch):
     monkeypatch.setattr(queues, "OUTAGE_PAUSE_S", 0)
     worker = start()
@@ -494,19 +489,19 @@ def test_put_many_tells_how_many_jobs_were_added_before_a_refusal(start):
 
 @plain
 @pytest.mark.parametrize("node", [{"version": 5}], indirect=True)
-def test_worker_changes_to_the_command_when_the_cluster_is_upgraded(start, node):
+def test_jobs_wait_until_the_cluster_has_enabled_claims(start, node):
     worker = start(retry_delay=HOUR)
     worker.queue.put("job")
     with pytest.raises(Unsupported, match="upgrade all nodes"):
         worker.queue.put("later", delay=1)
-    fail(worker.get(), OSError())
-    assert worker.cache.count() == 3
+    with pytest.raises(Unsupported, match="upgrade all nodes"):
+        worker.get()
 
     node.upgrade()
     worker.cache.until(lambda: node.store.server.store.command_version > 5)
     assert "claim_job" not in [request["op"] for request in node.requests]
 
-    assert worker.get().attempt == 2
+    assert worker.get().attempt == 1
     assert "claim_job" in [request["op"] for request in node.requests]
 
 

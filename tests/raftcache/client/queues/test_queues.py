@@ -22,10 +22,8 @@ from raftcache.client import (
     Undecodable,
     Unsupported,
 )
-from raftcache.client.queues import legacy_claims
 from raftcache.client.recipes import AsyncWorkQueue, QueueStats, WorkQueue
 from raftcache.client.requests.steps import Changed, Within
-from raftcache.store.commands import COMMAND_VERSION
 from tests.support.clients import Blocking
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S
@@ -34,18 +32,10 @@ from .queue_worker import Worker
 
 pytestmark = pytest.mark.sampled
 
-both_versions = pytest.mark.parametrize("version", [5, COMMAND_VERSION])
-not_upgraded = pytest.mark.parametrize("version", [5])
-
 
 @pytest.fixture
-def version():
-    return COMMAND_VERSION
-
-
-@pytest.fixture
-def node(request, version):
-    with MemoryNode(version, **getattr(request, "param", {})) as made:
+def node(request):
+    with MemoryNode(**getattr(request, "param", {})) as made:
         yield made
 
 
@@ -66,7 +56,6 @@ def other(node, variant):
         yield client.namespace("" if variant == "plain" else "shop/").queue("mail", max_attempts=99)
 
 
-@both_versions
 def test_jobs_are_taken_in_order_and_leave_only_the_counter(start):
     worker = start()
     ids = [worker.queue.put({"to": "ada"}), *worker.queue.put_many(range(11))]
@@ -148,7 +137,6 @@ def test_block_acknowledges_its_job_or_releases_it_after_an_exception(start):
 
 
 @pytest.mark.parametrize("failure", ["release", "close"])
-@both_versions
 def test_job_is_set_aside_after_exactly_max_attempts(start, failure):
     observer = start()
     observer.queue.put_many(["bad", "good"])
@@ -198,7 +186,6 @@ def test_names_with_slashes_are_different_queues(start):
     assert [start(name).drain() for name in names] == [[name] for name in names]
 
 
-@both_versions
 def test_idle_worker_waits_in_a_watch_without_other_requests(start, other):
     worker, steps = start(), []
     worker.spy(lambda step, _: steps.append(type(step)))
@@ -212,32 +199,6 @@ def test_idle_worker_waits_in_a_watch_without_other_requests(start, other):
     later.join()
 
 
-@pytest.mark.parametrize("variant", ["plain"])
-@not_upgraded
-def test_get_reads_few_keys_however_many_jobs_wait_or_are_claimed(start, monkeypatch):
-    monkeypatch.setattr(legacy_claims, "SCANNED_MAX", 5)
-    worker, read = start(), []
-    worker.queue.put_many(range(500))
-    jobs = [worker.get() for _ in range(30)]
-    worker.spy(lambda _, result: read.extend(getattr(result, "items", ())))
-
-    assert worker.get().value == 30
-    assert len(read) <= 3
-    jobs[7].release()
-    assert [worker.get().value, worker.get().value] == [7, 31]
-
-
-@not_upgraded
-def test_get_finds_a_job_behind_more_claims_than_a_page_has(start, monkeypatch):
-    monkeypatch.setattr("raftcache.client.requests.specs.PAGE_LIMIT", 3)
-    worker = start()
-    worker.queue.put_many(range(10))
-
-    assert [worker.get().value for _ in range(10)] == [*range(10)]
-    assert worker.get() is None
-
-
-@both_versions
 def test_claim_whose_reply_was_lost_is_released(start):
     worker, other = start(), start()
     worker.queue.put("job")
@@ -253,25 +214,6 @@ def test_claim_whose_reply_was_lost_is_released(start):
     worker.cache.until(lambda: other.queue.stats().claimed == 0)
     job = other.get()
     assert (job.value, job.attempt) == ("job", 1)
-
-
-@pytest.mark.parametrize("steps", range(4))
-@not_upgraded
-def test_attempts_are_counted_exactly_if_another_worker_releases_a_job_meanwhile(
-    start, other, steps
-):
-    worker, numbers, attempts = start(max_attempts=99), itertools.count(), []
-    worker.queue.put("job")
-
-    def overtake(_step, _result):
-        if next(numbers) == steps and (job := other.get(0)):
-            attempts.append(job.attempt)
-            job.release()
-
-    worker.spy(overtake)
-    attempts.append(worker.get().attempt)
-
-    assert attempts == [*range(1, len(attempts) + 1)]
 
 
 @pytest.mark.parametrize("end", ["ack", "release"])
@@ -333,7 +275,6 @@ def test_queue_needs_a_client_of_its_kind(dead_endpoint):
         AsyncWorkQueue(cache, "mail")
 
 
-@both_versions
 def test_concurrent_workers_take_each_job_once_and_in_order(node):
     async def work(queue):
         taken = []
@@ -356,7 +297,6 @@ def test_concurrent_workers_take_each_job_once_and_in_order(node):
 
 @pytest.mark.parametrize("node", [{"cache_bytes": 2**20, "eviction": "allkeys-lru"}], indirect=True)
 @pytest.mark.parametrize("variant", ["plain"])
-@both_versions
 def test_queue_that_fills_the_cache_loses_no_job_and_can_be_emptied(start):
     worker, ids = start(max_attempts=1, codec="bytes"), []
     for size in (50_000, 2_000, 0):

@@ -93,7 +93,7 @@ def test_no_request_overtakes_the_name_when_a_connection_becomes_ready(kind, mon
     assert sent[: sent.index("get")].count("members") >= 2
 
 
-def test_each_connection_is_named_once_and_a_node_that_refuses_the_name_is_asked_again():
+def test_each_connection_is_named_once():
     nodes, sent = KnownNodes([GIVEN]), []
 
     def send(request):
@@ -103,12 +103,9 @@ def test_each_connection_is_named_once_and_a_node_that_refuses_the_name_is_asked
     first, second = (SimpleNamespace(is_named=False, try_send=send) for _ in range(2))
     for connection in (first, first, second, second):
         nodes.ask(connection, GIVEN, 0)
-    nodes.learn(refusal("unsupported"))
-    nodes.ask(second, GIVEN, 0)
-    nodes.ask(second, GIVEN, 0)
 
     name = f"{os.uname().nodename}:{os.getpid()}"
-    assert sent == [name, name, None]
+    assert sent == [name, name]
 
 
 @pytest.mark.parametrize(

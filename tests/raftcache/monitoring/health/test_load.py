@@ -46,12 +46,6 @@ def test_the_operations_of_batches_count_instead_of_the_batches():
     assert (load.operations, load.reads, load.writes) == (905, 900, 5)
 
 
-def test_batches_on_a_node_of_an_earlier_release_make_reads_and_writes_unknown():
-    load = measured({"n1": status(1)}, {"n1": status(2, ("batch", "ok", 2))})
-
-    assert (load.operations, load.reads, load.writes) == (2, None, None)
-
-
 @pytest.mark.parametrize("after", [status(9, pid=2), status(1), status(9), {"pid": 1}])
 def test_the_load_of_a_restarted_node_is_unknown(after):
     load = measured({"n1": status(5, ("set", "ok", 3))}, {"n1": after})

@@ -252,8 +252,6 @@ def test_sessions_have_their_locks_and_bound_keys():
     assert waiter.locks == [Place("lock", b"x", b"app:", 2)]
     assert (holder.client, holder.locks[0].position, holder.bound_count) == ("web:7", 1, 21)
     assert holder.bound_keys == [*bound][:10]
-    report = collect(cluster, topics.clients(), earlier=cluster.names)
-    assert (report.sessions, len(report.nodes)) == (None, 3)
 
 
 @pytest.mark.parametrize("name", ["", "x" * 81, "a\n", "\x1b[2J", "ü"])
