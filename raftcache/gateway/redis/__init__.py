@@ -1,5 +1,5 @@
-"""The Redis gateway: serves Redis' protocol with the client library (docs/guides/redis.md).
+"""The Redis gateway: serves Redis' protocol with the client library (docs/internals/gateways.md).
 
-``server`` accepts ``connections``. The dispatcher in ``commands`` turns their commands into plans,
-also those of ``transactions`` and Lua ``scripts``, and the ``backend`` sends these to the cluster.
+``server`` accepts ``connections``. The table in ``commands`` describes each command, ``execution``
+runs it in the way that the table names, and ``cluster`` sends the requests and retries them.
 """

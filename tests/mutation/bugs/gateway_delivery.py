@@ -6,13 +6,13 @@ GATEWAY_DELIVERY_BUGS = (
     bug(
         "requeues an element that was delivered",
         "an element is delivered once",
-        in_gateway("blocking.held:HeldElements._send", "self._due[number]", "False"),
+        in_gateway("blocking.unacknowledged:HeldElements._send", "self._due[number]", "False"),
     ),
     bug(
         "requeues elements in the order of their pops",
         "requeued elements return to their place",
         in_gateway(
-            "blocking.held:HeldElements._settle_all",
+            "blocking.unacknowledged:HeldElements._settle_all",
             "sorted(self._due, reverse=True)",
             "sorted(self._due)",
         ),
@@ -20,7 +20,7 @@ GATEWAY_DELIVERY_BUGS = (
     bug(
         "acknowledges the element of a pop whose reply was lost",
         "an element that no client has got is requeued",
-        in_gateway("blocking.held:HeldElements.undo", "False", "True"),
+        in_gateway("blocking.unacknowledged:HeldElements.undo", "False", "True"),
     ),
     bug(
         "acknowledges an element whose reply is still buffered below TLS",
@@ -50,16 +50,18 @@ GATEWAY_DELIVERY_BUGS = (
     bug(
         "delivers a message again when two polls overlap",
         "a subscriber gets each message once",
-        in_gateway("channels:Channels._poll", 'event["rev"] < watch.next_rev', "False"),
+        in_gateway("pubsub.channels:Channels._poll", 'event["rev"] < watch.next_rev', "False"),
     ),
     bug(
         "confirms a subscription before earlier messages are delivered",
         "a subscriber gets only later messages",
-        in_gateway("channels:Channels._reach", "watch.next_rev < rev", "False"),
+        in_gateway("pubsub.channels:Channels._reach", "watch.next_rev < rev", "False"),
     ),
     bug(
         "keeps a subscriber connected that has missed messages",
         "a subscriber learns of a gap by the end of its connection",
-        in_gateway("channels:Channels._closing_after_gap", "subscriber.link.hang_up()", "pass"),
+        in_gateway(
+            "pubsub.channels:Channels._closing_after_gap", "subscriber.link.hang_up()", "pass"
+        ),
     ),
 )

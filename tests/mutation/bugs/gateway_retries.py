@@ -6,81 +6,89 @@ GATEWAY_RETRY_BUGS = (
     bug(
         "retries a write with an unknown outcome like a read",
         "a write is applied at most once",
-        in_gateway("callers:is_unavailable", "not writes", "True"),
+        in_gateway("commands.error_replies:is_unavailable", "not writes", "True"),
     ),
     bug(
         "retries a transaction of a job database after any error",
         "a write is applied at most once",
-        in_gateway(
-            "backend:Backend.outcome_of",
-            "is_outage(outcome, operations)",
-            "isinstance(outcome, RequestError)",
-        ),
+        in_gateway("cluster.backend:Backend._retry", "has_writes(entry.operations)", "False"),
     ),
     bug(
         "retries a large transaction as if it were a read",
         "a write is applied at most once",
         in_gateway(
-            "backend:Backend.request",
-            "self.outage.repeat(attempt, writes=writes)",
-            "self.outage.repeat(attempt)",
+            "cluster.backend:Backend.request",
+            "self.quorum.retry(attempt, deadline, writes=writes)",
+            "self.quorum.retry(attempt, deadline)",
         ),
     ),
     bug(
         "resends the commands of a pipeline singly after any error",
         "a write is applied at most once",
-        in_gateway("connections.pipeline:Pipeline._on_outcome", "PARTIAL_REFUSALS", "RequestError"),
+        in_gateway("execution.pipeline:Pipeline._on_outcome", "PARTIAL_REFUSALS", "RequestError"),
     ),
     bug(
         "splits and resends a shared request after any error",
         "a write is applied at most once",
-        in_gateway("command_queue:CommandQueue._recover", "PARTIAL_REFUSALS", "RequestError"),
+        in_gateway(
+            "cluster.command_queue:CommandQueue._recover", "PARTIAL_REFUSALS", "RequestError"
+        ),
     ),
     bug(
         "retries a write whose result had no room in the reply",
         "a write is applied at most once",
-        in_gateway("command_queue:CommandQueue._is_repeated", "not self._writes", "True"),
+        in_gateway("cluster.command_queue:CommandQueue._is_repeated", "not self._writes", "True"),
     ),
     bug(
         "gives up a sent write of a job database at its deadline",
         "a command in a job database waits through an outage",
-        in_gateway("backend:Backend.send", "prolong", "None"),
+        in_gateway("cluster.backend:Backend.send", "extend", "None"),
     ),
     bug(
         "sends a lone write of a job database on the path that cannot wait",
         "a command in a job database waits through an outage",
-        in_gateway("command_queue:CommandQueue._send_now", "first.callers", "False"),
+        in_gateway(
+            "cluster.command_queue:CommandQueue._send_now", "first.deadline.callers", "False"
+        ),
     ),
     bug(
         "retries a failing write for ever although the cluster answers",
         "other writes wait behind a write, so it must end",
-        in_gateway("callers:Outage.prolongation", "left >= 0", "True"),
+        in_gateway("cluster.deadline:Deadline.extend", "self.extensions <= EXTENSIONS_MAX", "True"),
     ),
     bug(
         "sends new writes of a job database during an outage",
         "an unsent write of a client that has left is dropped",
-        in_gateway("backend:Backend.submit", "self.outage.is_on", "False"),
+        in_gateway(
+            "cluster.backend:Backend._attempt", "self.quorum.defers(entry.deadline)", "False"
+        ),
     ),
     bug(
         "sends a large transaction of a job database during an outage",
         "an unsent write of a client that has left is dropped",
-        in_gateway("backend:Backend.request", "self.outage.is_on", "False"),
+        in_gateway("cluster.backend:Backend.request", "self.quorum.defers(deadline)", "False"),
     ),
     bug(
         "retries the commands of a client that has left during an outage",
         "an unsent write of a client that has left is dropped",
-        in_gateway("callers:Outage.wait", "any_stays(callers)", "bool(callers)"),
+        in_gateway(
+            "cluster.deadline:Deadline.extend", "self.waits_through_outage", "bool(self.callers)"
+        ),
     ),
     bug(
         "sends a queued write of a client that has given up",
         "an unsent write of a client that has left is dropped",
-        in_gateway("command_queue:CommandQueue._drops", "any_stays(entry.callers)", "True"),
+        in_gateway(
+            "cluster.command_queue:CommandQueue._drops",
+            "entry.deadline.waits_through_outage",
+            "True",
+        ),
     ),
     bug(
         "applies the whole limit of a read to each of its chunks",
         "a read in chunks returns what a single reply would",
         in_gateway(
-            "commands.collections.large_reads:_Reader._slice",
+            "chunking.element_reads:_Reader._slice",
             "action.limit - count",
             "action.limit",
         ),

@@ -6,61 +6,61 @@ GATEWAY_TRANSACTION_BUGS = (
     bug(
         "forgets a failed WATCH at the next WATCH",
         "EXEC runs only if all its keys were watched",
-        in_gateway("transactions.multi_exec:Session._watch", "had_failed", "False"),
+        in_gateway("execution.session_commands:_watch", "had_failed", "False"),
     ),
     bug(
         "forgets a change when its key is watched again",
         "EXEC fails after any change since the first WATCH",
-        in_gateway("transactions.multi_exec:Session._watch", "key not in self._marks", "True"),
+        in_gateway("execution.session_commands:_watch", "key not in session.marks", "True"),
     ),
     bug(
         "runs the rest of a transaction after a refused command",
         "a refused command discards its transaction",
-        in_gateway("transactions.multi_exec:Session.abort", "self.in_multi", "False"),
+        in_gateway("execution.session:Session.abort", "self.in_multi", "False"),
     ),
     bug(
         "selects the database of a transaction that did not run",
         "a discarded transaction has no effect",
-        in_gateway("transactions.multi_exec:Session._commit", "isinstance(reply, list)", "True"),
+        in_gateway("execution.multi_exec:_Exec._finish", "isinstance(reply, list)", "True"),
     ),
     bug(
         "ignores WATCH if a script writes a single string",
         "EXEC fails after a change of a watched key",
-        in_gateway("scripts.sending:_send", "not watches", "True"),
+        in_gateway("scripts.commit:_send", "not watches", "True"),
     ),
     bug(
         "commits a single string of a script without its condition",
         "a script is atomic",
-        in_gateway("scripts.sending:_as_one_set", '{**write, "if_mod_rev": check["to"]}', "write"),
+        in_gateway("scripts.commit:_as_one_set", '{**write, "if_mod_rev": check["to"]}', "write"),
     ),
     bug(
         "does not check the reads of a script that writes nothing",
         "a script sees one state",
-        in_gateway("scripts.commits:_commit", "read_count <= 1", "True"),
+        in_gateway("scripts.commit:commit_group", "read_count <= 1", "True"),
     ),
     bug(
         "runs a script of a job database again after any error",
         "a write is applied at most once",
         in_gateway(
-            "scripts.commits:_is_unavailable", "is_unavailable(outcome, writes=True)", "True"
+            "scripts.scheduler:_is_unavailable", "is_unavailable(outcome, writes=True)", "True"
         ),
     ),
     bug(
         "runs the scripts of an unconfirmed commit again",
         "a write is applied at most once",
-        in_gateway("scripts.commits:_fail", "is_uncertain", "False"),
+        in_gateway("scripts.scheduler:_fail", "is_uncertain", "False"),
     ),
     bug(
         "denies a script whose commit is unanswered at the deadline",
         "UNAVAILABLE means that nothing was applied",
-        in_gateway("scripts.commits:_commit", "bool(changes.writes)", "False"),
+        in_gateway("scripts.commit:commit_group", "bool(changes.writes)", "False"),
     ),
     bug(
         "gives up the commit of a script of a job database at its deadline",
         "a command in a job database waits through an outage",
         in_gateway(
-            "scripts.commits:_Transaction.time_out",
-            "self.is_committing and any_stays(self.callers)",
+            "scripts.transactions:Transaction.time_out",
+            "self.is_committing and self.deadline.waits_through_outage",
             "False",
         ),
     ),

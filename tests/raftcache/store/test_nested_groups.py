@@ -71,7 +71,10 @@ def test_a_limit_discards_the_changes_before_and_after_it(setup, ops):
 
     result = apply_nested(machine, *ops, c.Group((), (TOO_LARGE,)), *ops)
 
-    assert (result, state_of(machine)) == (Failure("too_large", "a limit"), before)
+    assert (result, state_of(machine)) == (
+        Failure("too_large", "a limit; nothing was changed"),
+        before,
+    )
 
 
 @pytest.mark.parametrize(("version", "is_kept"), [(7, False), (8, True)])

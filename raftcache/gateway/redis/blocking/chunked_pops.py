@@ -5,32 +5,39 @@ stay in the cluster until the reply is written, as the elements of a blocking po
 requeued if its outcome is unknown, or if the client leaves.
 """
 
+from typing import Final
+
 from msgspec.structs import replace
 
 from ....client.raw import Fields, error_of
 from ....errors import RequestError, TooLarge
 from ....store.collections.actions import ELEMENTS_MAX, PopRandom
-from ....store.saved_elements import RESULT_BYTES_MAX
-from ..backend import Backend
-from ..callers import CALLERS
-from ..commands.collections import large_reads
+from ..chunking import element_reads
+from ..cluster.backend import Backend
+from ..cluster.deadline import Deadline
 from ..commands.collections.plans import seed
 from ..commands.plans import Plan
 from ..links import Link
-from ..replies import NO_REPLY, Reply
-from .held import HeldElements
+from ..resp.replies import NO_REPLY, Reply
+from .unacknowledged import HeldElements
+
+SMALL_CHUNK_BYTES: Final = 4 * 1024 * 1024
+"""After a smaller chunk, the next chunk has twice as many elements."""
 
 
 class ChunkedPop:
     """One command, whose plan has a single pop."""
 
-    def __init__(self, backend: Backend, held: HeldElements, link: Link, plan: Plan) -> None:
+    def __init__(
+        self, backend: Backend, held: HeldElements, link: Link, plan: Plan, deadline: Deadline
+    ) -> None:
+        self._deadline = deadline
         self._backend = backend
         self._held = held
         self._link = link
         self._plan = plan
         [self._operation] = plan.operations
-        self._popped = large_reads.Collected()
+        self._popped = element_reads.Collected()
         self._holds: list[int] = []
 
     async def run(self) -> Reply:
@@ -40,7 +47,7 @@ class ChunkedPop:
             RequestError: The first chunk has failed.
         """
         try:
-            async with self._backend.large_read():
+            async with self._backend.large_read(self._deadline):
                 self._link.protect_reply()
                 await self._pop_all()
         except RequestError:
@@ -65,10 +72,10 @@ class ChunkedPop:
                 continue
             self._stay_at_key(result.pop("position", None))
             popped.add(result)
-            is_full = popped.size >= large_reads.REPLY_BYTES_MAX
+            is_full = popped.size >= element_reads.REPLY_BYTES_MAX
             if is_full or not result["length"]:
                 return
-            if large_reads.elements_bytes(result) < RESULT_BYTES_MAX // 4:
+            if element_reads.elements_bytes(result) < SMALL_CHUNK_BYTES:
                 chunk_size = min(2 * chunk_size, ELEMENTS_MAX)
 
     def _stay_at_key(self, position: int | None) -> None:
@@ -82,7 +89,7 @@ class ChunkedPop:
         action = replace(self._operation["action"], count=count)
         if isinstance(action, PopRandom):
             if self._popped.count:  # Members of a set can't be requeued, so the outcome is needed.
-                CALLERS.set((self._link.caller,))
+                self._deadline = Deadline(self._deadline.seconds, (self._link.caller,))
             return await self._send(self._operation | {"action": replace(action, seed=seed())})
         hold, result = await self._held.pop(self._operation | {"action": action}, self._send)
         if hold is not None:
@@ -90,7 +97,7 @@ class ChunkedPop:
         return result
 
     async def _send(self, operation: Fields) -> Fields:
-        [result] = await self._backend.execute([operation])
+        [result] = await self._backend.execute([operation], self._deadline)
         if not result["ok"]:
             raise error_of(result)
         return result

@@ -13,8 +13,8 @@ from os.path import commonprefix
 from typing import Final, NamedTuple
 
 from ....errors import Compacted, RequestError
-from ..backend import Backend
-from ..watches import Watch
+from ..cluster.backend import Backend
+from ..cluster.watches import Watch
 
 WATCHES_MAX: Final = 32
 REVIEW_SECONDS: Final = 1.0

@@ -17,9 +17,10 @@ from dataclasses import dataclass, field
 
 from ....client.raw import Fields, error_of
 from ....errors import RequestError
-from ..backend import OPERATIONS_MAX, Backend
+from ..cluster.backend import OPERATIONS_MAX, Backend
+from ..cluster.deadline import Deadline
+from ..cluster.watches import RETRY_SECONDS
 from ..commands.waits import Blocking, BlockingPop
-from ..watches import RETRY_SECONDS
 from .key_watches import KeyWatches
 
 
@@ -28,6 +29,7 @@ class Waiter:
     """A command in the queues. ``changed`` is set whenever it has something to do."""
 
     command: Blocking
+    deadline: Deadline
     arrival: float = field(default_factory=time.monotonic)
     changed: asyncio.Event = field(default_factory=asyncio.Event)
     was_examined: bool = False
@@ -209,7 +211,8 @@ class Queues:
         stats: list[Fields] = []
         for start in range(0, len(keys), OPERATIONS_MAX):
             part = keys[start : start + OPERATIONS_MAX]
-            stats += await self._backend.execute([{"op": "stat", "key": key} for key in part])
+            operations = [{"op": "stat", "key": key} for key in part]
+            stats += await self._backend.execute(operations, self._backend.new_deadline())
             self.answered = time.monotonic()
         if failure := next((stat for stat in stats if not stat["ok"]), None):
             raise error_of(failure)

@@ -1,1 +1,1 @@
-"""The commands for strings, keys and expiry, as operations of the store."""
+"""Describes commands: their arguments, operations and replies. Nothing here sends a request."""

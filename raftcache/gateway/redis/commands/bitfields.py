@@ -6,7 +6,7 @@ from itertools import islice
 from typing import Final
 
 from ....limits import INT64_MIN
-from ..replies import LimitError, Reply, ReplyError
+from ..resp.replies import LimitError, Reply, ReplyError
 from .databases import Database
 from .plans import SYNTAX_ERROR, Arguments, Execute, Plan, Results, integer
 from .strings import STRING_TOO_LARGE, get, setrange

@@ -1,15 +1,14 @@
 """A row of the table of commands: all that the dispatcher knows about one."""
 
+import enum
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final
 
 import msgspec
 
-from ..replies import Reply
 from .databases import Database
-from .large import Runner
 from .plans import Arguments, Computation, Planner, integer
-from .server.state import ClientState, Wait
 from .waits import Blocking
 
 READ: Final = ("readonly",)
@@ -20,11 +19,51 @@ TWO_KEYS: Final = (1, 2, 1)
 ALL_KEYS: Final = (1, -1, 1)
 
 
-class Command(msgspec.Struct, frozen=True):
-    """The fields before ``plan`` are those of Redis' ``COMMAND``.
+class Execution(enum.Enum):
+    """How a command is executed outside transactions and scripts."""
 
-    A command without a ``plan`` and a ``reply`` is executed by the connection's session.
-    """
+    SHARED_REQUEST = enum.auto()
+    """Its plan is small, and shares a request with other commands."""
+    ONE_REQUEST = enum.auto()
+    """Its plan may be large, but is never chunked."""
+    KEY_WRITE = enum.auto()
+    KEY_READ = enum.auto()
+    VALUE_READ = enum.auto()
+    """It has an independent operation for each key, and is chunked by key if necessary."""
+    ELEMENT_WRITE = enum.auto()
+    ELEMENT_READ = enum.auto()
+    POP = enum.auto()
+    """It works on a collection, and is chunked by element if necessary."""
+    KEY_LISTING = enum.auto()
+    KEY_SCAN = enum.auto()
+    ELEMENT_SCAN = enum.auto()
+    FLUSH = enum.auto()
+    SCRIPT = enum.auto()
+    """It runs in a Lua process: a script, or a command with ``compute``."""
+    SCRIPT_CACHE = enum.auto()
+    SESSION = enum.auto()
+    """It changes the database or the transaction of its connection."""
+    SERVER = enum.auto()
+    """It reads or changes other state of its connection, or the state of the gateway."""
+
+    __hash__ = object.__hash__  # That of Enum is too slow for a lookup in each command.
+
+
+class Needs(enum.Enum):
+    """What must be awaited before a command begins; in a transaction, before it is queued."""
+
+    QUORUM = enum.auto()
+    SENTINEL_MONITOR = enum.auto()
+    STATISTICS = enum.auto()
+    CLUSTER_SETTINGS = enum.auto()
+    KEY_CURSOR = enum.auto()
+    ELEMENT_CURSOR = enum.auto()
+    EARLIER_MESSAGES = enum.auto()
+    LAST_MESSAGES = enum.auto()
+
+
+class Command(msgspec.Struct, frozen=True):
+    """The fields before ``plan`` are those of Redis' ``COMMAND``."""
 
     name: str
     arity: int
@@ -35,16 +74,12 @@ class Command(msgspec.Struct, frozen=True):
     step: int = 0
     plan: Planner | None = None
     """For a command that needs only a database. Scripts can call it too."""
-    run: Runner | None = None
-    """Executes the plan outside a transaction, if one request may not be enough."""
+    execution: Execution = Execution.SHARED_REQUEST
     compute: Computation | None = None
     """For a command that one plan cannot express. Scripts can call it too."""
     block: Callable[[Database, Arguments], Blocking | None] | None = None
     """Returns what it waits for outside transactions and scripts; None: it has its ``plan``."""
-    reply: Callable[[ClientState, Arguments], Reply] | None = None
-    """For a command that reads or changes the state of its connection, or of the server."""
-    needs: Callable[[ClientState, Arguments], Wait | None] | None = None
-    """Returns what must be awaited first; in a transaction, before the command is queued."""
+    needs: Needs | None = None
     subcommands: Mapping[bytes, int] | None = None
     """Their arities."""
     key_count_at: int = 0
@@ -66,7 +101,7 @@ class Command(msgspec.Struct, frozen=True):
     @property
     def is_for_scripts(self) -> bool:
         """Whether it runs or manages scripts, or runs like one."""
-        return self.compute is not None or self.name.startswith(("eval", "script"))
+        return self.execution in (Execution.SCRIPT, Execution.SCRIPT_CACHE)
 
     def keys_in(self, arguments: Arguments) -> Arguments:
         """Return the names of the keys.
@@ -88,3 +123,7 @@ class Command(msgspec.Struct, frozen=True):
 def fits(arity: int, arguments: Arguments) -> bool:
     """Return whether a command has the right number of arguments."""
     return len(arguments) == arity or 0 < -arity <= len(arguments)
+
+
+computed: Final = partial(Command, execution=Execution.SCRIPT)
+"""Makes the row of a command with ``compute``."""

@@ -1,16 +1,15 @@
 """The numbered databases of Redis. Each is a prefix in the keyspace of the cluster."""
 
-import asyncio
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Final
 
 from ....limits import KEY_BYTES_MAX
 from ....operations import REDIS_PREFIXES
-from ..job_databases import JobDatabases
-from ..replies import LimitError, ReplyError
+from ..resp.replies import LimitError, ReplyError
 from .cursors import Cursors
+from .job_databases import JobDatabases
 
 PREFIXES: Final = REDIS_PREFIXES
 DATABASE_COUNT: Final = len(PREFIXES)
@@ -18,6 +17,12 @@ DATABASE_COUNT: Final = len(PREFIXES)
 MISSING_KEY: Final = b"redis/\xff/missing"
 """It is in no database, so no command creates it."""
 _CLOCK_DRIFT_MS_MAX: Final = 250
+
+
+def end_of(key: bytes) -> bytes:
+    """Return the first key after the database of a key; an empty one if it is in none."""
+    prefix = next((prefix for prefix in PREFIXES if key.startswith(prefix)), None)
+    return b"" if prefix is None else prefix[:-1] + bytes([prefix[-1] + 1])
 
 
 def unix_ms() -> int:
@@ -37,8 +42,6 @@ class Shared:
     """Returns how many subscriptions at this gateway would get a message on a channel."""
     sampled: dict[int, bytes] = field(default_factory=dict)
     """By database, the last key that ``RANDOMKEY`` has considered."""
-    script_outcomes: set[asyncio.Future[Any]] = field(default_factory=set)
-    """Those of the scripts that wait or run."""
     _offset_ms: int = 0
 
     def to_unix_ms(self, deadline_ms: int, ttl_ms: int) -> int:

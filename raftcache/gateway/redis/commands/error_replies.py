@@ -7,12 +7,13 @@ Clients repeat a command after ``LOADING``, ``TRYAGAIN``, ``MASTERDOWN``, ``CLUS
 from typing import Final
 
 from .... import errors
+from ....errors import RequestError
 from ....settings import JOB_SHARE_SETTING
-from ..callers import is_unavailable
-from ..replies import ReplyError
+from ..resp.replies import ErrorCode, ReplyError, unavailable
 
 WRONG_TYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
+_TEMPORARY: Final = (errors.NoLeader, errors.NotLeader, errors.Overloaded, errors.Unreachable)
 _OUT_OF_MEMORY: Final = "OOM command not allowed when used memory > 'maxmemory'."
 
 
@@ -44,7 +45,28 @@ def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
         return ReplyError(f"ERR nothing was changed, because of an internal error ({error})")
     if is_unavailable(error, writes=writes):
         outcome = "the write was not applied" if writes else "nothing was read"
-        return ReplyError(
-            f"UNAVAILABLE {cause_of(error)}, and {outcome}: try again later ({error})"
-        )
+        return unavailable(f"{cause_of(error)}, and {outcome}: try again later ({error})")
     return ReplyError(f"ERR {error}")
+
+
+def is_unavailable(error: errors.RequestError | ReplyError, *, writes: bool) -> bool:
+    """Return whether a command has done nothing, only because the cluster has not answered."""
+    if isinstance(error, ReplyError):
+        return error.code is ErrorCode.UNAVAILABLE
+    if error.applied == "no":
+        return isinstance(error, _TEMPORARY)
+    return not writes and not isinstance(error, errors.InternalError)
+
+
+def partly_done(what: str, error: RequestError) -> ReplyError:
+    """Return the reply of a write that has failed after some of its parts."""
+    return ReplyError(
+        f"UNCERTAIN the command was interrupted, and may have been applied only to {what}: repeat"
+        f" it ({error})"
+    )
+
+
+def check_reply_size(size: int, bytes_max: int, advice: str) -> None:
+    """Refuse a reply of ``size`` bytes if it exceeds a limit."""
+    if size > bytes_max:
+        raise ReplyError(f"ERR the reply would exceed {bytes_max >> 20} MiB: {advice}")

@@ -4,7 +4,7 @@ from typing import Final, NamedTuple
 
 from ....client.raw import Fields
 from ....limits import INT64_MAX, INT64_MIN
-from ..replies import Reply, ReplyError, shown
+from ..resp.replies import Reply, ReplyError, shown
 from .databases import Database, unix_ms
 from .plans import Arguments, Plan, Results, integer, name_of
 

@@ -4,7 +4,7 @@ from itertools import zip_longest
 
 from ....client.raw import Fields
 from ....sizing import DEADLINE_BYTES, RECORD_BYTES
-from ..replies import OK, Reply, ReplyError, Status, shown
+from ..resp.replies import OK, Reply, ReplyError, Status, shown
 from .databases import Database
 from .plans import SYNTAX_ERROR, Arguments, Plan, Results, constant, integer, numbered, wrong_arity
 

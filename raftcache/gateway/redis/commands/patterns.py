@@ -3,7 +3,7 @@
 import re
 from typing import Final
 
-from ..replies import LimitError
+from ..resp.replies import LimitError
 
 PATTERN_BYTES_MAX: Final = 4096
 

@@ -5,7 +5,7 @@ and a script. Operations and results are the maps of docs/reference/protocol.md.
 """
 
 import re
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
@@ -13,9 +13,9 @@ import msgspec
 
 from ....client.raw import Fields, error_of
 from ....limits import INT64_MAX, INT64_MIN
-from ..backend import has_writes
-from ..replies import NULL_ARRAY, OK, Reply, ReplyError
+from ..resp.replies import NULL_ARRAY, OK, Reply, ReplyError
 from .databases import Database
+from .effects import has_writes
 from .error_replies import reply_of
 
 Arguments: TypeAlias = list[bytes]
@@ -72,12 +72,6 @@ Execute: TypeAlias = Callable[[Plan], Any]
 """Executes a plan on a private copy of the keys. Returns its reply, or raises that if an error."""
 Computation: TypeAlias = Callable[[Execute, Database, Arguments], Reply]
 """A command whose later plans depend on the replies of earlier ones. It runs like a script."""
-
-
-def size_of(operations: Sequence[Fields]) -> int:
-    """Count operations and conditions, as the limit of a request does."""
-    groups = [operation for operation in operations if operation["op"] == "group"]
-    return len(operations) + sum(size_of(group["do"]) + len(group["compare"]) for group in groups)
 
 
 def constant(reply: Reply) -> Plan:
@@ -143,28 +137,3 @@ def numbered(database: Database, argument: bytes) -> Database:
             f"ERR value is out of range, value must between {-(2**31)} and {2**31 - 1}"
         )
     return Database(number, database.shared)
-
-
-def keys_of(operations: Iterable[Fields]) -> Iterator[bytes]:
-    """Yield the keys of operations, and of the operations and conditions in them."""
-    for operation in operations:
-        yield from (operation[name] for name in ("key", "target") if name in operation)
-        yield from operation.get("others", ())
-        yield from keys_of((*operation.get("compare", ()), *operation.get("do", ())))
-
-
-def first_uses(operations: list[Fields]) -> dict[bytes, str]:
-    """Return the name of the first operation on each key. ``set``: it keeps nothing of the key."""
-    uses: dict[bytes, str] = {}
-    for operation in operations:
-        name = operation["op"]
-        if name == "group" and not operation.get("compare"):
-            for key, use in first_uses(operation["do"]).items():
-                uses.setdefault(key, use)
-        elif name == "group" or "target" in operation or "others" in operation:
-            for key in keys_of([operation]):
-                uses.setdefault(key, name)
-        elif "key" in operation:
-            reads = operation.get("keep_ttl") or operation.get("prev")
-            uses.setdefault(operation["key"], "get" if reads else name)
-    return uses

@@ -6,7 +6,7 @@ from typing import Final
 
 from ....client.raw import Fields
 from ....limits import INT64_MIN, TTL_MS_MAX
-from ..replies import OK, Reply, ReplyError
+from ..resp.replies import OK, Reply, ReplyError
 from .databases import Database
 from .error_replies import WRONG_TYPE
 from .expiry import UNITS, deadline, no_deadline

@@ -4,12 +4,23 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
-from ..replies import ReplyError, shown
-from . import bitfields, expiry, flush, introspection, keys, large, listing, pubsub, scans, strings
+from ..resp.replies import ReplyError, shown
+from . import bitfields, expiry, health, keys, listing, pubsub, strings
 from .collections import algebra, blocking_pops, hashes, lists, sets, sorted_sets, streams
-from .command import ALL_KEYS, NO_KEYS, ONE_KEY, READ, TWO_KEYS, WRITE, Command, fits
+from .command import (
+    ALL_KEYS,
+    NO_KEYS,
+    ONE_KEY,
+    READ,
+    TWO_KEYS,
+    WRITE,
+    Command,
+    Execution,
+    Needs,
+    computed,
+    fits,
+)
 from .plans import Arguments, wrong_arity
-from .server import clients, health, information, sentinel
 from .unsupported import refusal
 
 _SESSION: Final = ("noscript",)
@@ -21,14 +32,24 @@ _NO_AUTH: Final = ("no_auth",)
 _SETUP: Final = ("no_auth", "no_multi")
 _CLIENT: Final = {b"GETNAME": 2, b"ID": 2, b"INFO": 2, b"LIST": -2, b"SETINFO": 4, b"SETNAME": 3}
 _COMMAND: Final = {b"COUNT": 2, b"DOCS": -2, b"GETKEYS": -4, b"INFO": -2, b"LIST": 2}
-_server: Final = partial(Command, uses_data=False)
+_SENTINEL: Final = {
+    b"GET-MASTER-ADDR-BY-NAME": 3,
+    b"MASTER": 3,
+    b"MASTERS": 2,
+    b"REPLICAS": 3,
+    b"SENTINELS": 3,
+    b"SLAVES": 3,
+}
+_session: Final = partial(Command, execution=Execution.SESSION)
+_script: Final = partial(Command, execution=Execution.SCRIPT, key_count_at=2)
+_server: Final = partial(Command, execution=Execution.SERVER, uses_data=False)
 
 COMMANDS: Final[dict[bytes, Command]] = {}
 """By their names in upper case."""
 
 _TABLE: Final = (
     Command("append", 3, WRITE, *ONE_KEY, strings.append),
-    Command("bitfield", -2, WRITE, *ONE_KEY, compute=bitfields.bitfield),
+    computed("bitfield", -2, WRITE, *ONE_KEY, compute=bitfields.bitfield),
     Command("bitfield_ro", -2, READ, *ONE_KEY, bitfields.bitfield_ro),
     Command("decr", 2, WRITE, *ONE_KEY, partial(strings.incr, -1)),
     Command("decrby", 3, WRITE, *ONE_KEY, partial(strings.incr, -1)),
@@ -40,9 +61,9 @@ _TABLE: Final = (
     Command("incr", 2, WRITE, *ONE_KEY, partial(strings.incr, 1)),
     Command("incrby", 3, WRITE, *ONE_KEY, partial(strings.incr, 1)),
     Command("incrbyfloat", 3, WRITE, *ONE_KEY, strings.incrbyfloat),
-    Command("mget", -2, READ, *ALL_KEYS, strings.mget, large.values),
-    Command("mset", -3, WRITE, *_PAIRS, strings.mset, large.in_parts),
-    Command("msetnx", -3, WRITE, *_PAIRS, strings.msetnx, large.at_once),
+    Command("mget", -2, READ, *ALL_KEYS, strings.mget, Execution.VALUE_READ),
+    Command("mset", -3, WRITE, *_PAIRS, strings.mset, Execution.KEY_WRITE),
+    Command("msetnx", -3, WRITE, *_PAIRS, strings.msetnx, Execution.ONE_REQUEST),
     Command("psetex", 4, WRITE, *ONE_KEY, partial(strings.setex, b"PX")),
     Command("set", -3, WRITE, *ONE_KEY, strings.set_),
     Command("setex", 4, WRITE, *ONE_KEY, partial(strings.setex, b"EX")),
@@ -58,15 +79,19 @@ _TABLE: Final = (
     *streams.ROWS,
     *blocking_pops.ROWS,
     Command("copy", -3, WRITE, *TWO_KEYS, keys.copy),
-    Command("del", -2, WRITE, *ALL_KEYS, _DELETE, large.in_parts),
-    Command("exists", -2, READ, *ALL_KEYS, partial(keys.count, "stat", "found"), large.in_parts),
+    Command("del", -2, WRITE, *ALL_KEYS, _DELETE, Execution.KEY_WRITE),
+    Command(
+        "exists", -2, READ, *ALL_KEYS, partial(keys.count, "stat", "found"), Execution.KEY_READ
+    ),
     Command("memory", -2, READ, *NO_KEYS, keys.memory),
     Command("move", 3, WRITE, *ONE_KEY, keys.move),
     Command("rename", 3, WRITE, *TWO_KEYS, partial(keys.rename, replace=True)),
     Command("renamenx", 3, WRITE, *TWO_KEYS, partial(keys.rename, replace=False)),
-    Command("touch", -2, READ, *ALL_KEYS, partial(keys.count, "get", "found"), large.values),
+    Command(
+        "touch", -2, READ, *ALL_KEYS, partial(keys.count, "get", "found"), Execution.VALUE_READ
+    ),
     Command("type", 2, READ, *ONE_KEY, keys.type_),
-    Command("unlink", -2, WRITE, *ALL_KEYS, _DELETE, large.in_parts),
+    Command("unlink", -2, WRITE, *ALL_KEYS, _DELETE, Execution.KEY_WRITE),
     Command("expire", -3, WRITE, *ONE_KEY, partial(expiry.expire, b"EX")),
     Command("expireat", -3, WRITE, *ONE_KEY, partial(expiry.expire, b"EXAT")),
     Command("expiretime", 2, READ, *ONE_KEY, partial(expiry.ttl, b"EXAT")),
@@ -77,59 +102,40 @@ _TABLE: Final = (
     Command("pttl", 2, READ, *ONE_KEY, partial(expiry.ttl, b"PX")),
     Command("ttl", 2, READ, *ONE_KEY, partial(expiry.ttl, b"EX")),
     Command("dbsize", 1, READ, *NO_KEYS, listing.dbsize),
-    Command("flushall", -1, WRITE, *NO_KEYS, listing.flush, flush.run),
-    Command("flushdb", -1, WRITE, *NO_KEYS, listing.flush, flush.run),
-    Command("keys", 2, READ, *NO_KEYS, listing.keys, large.keys),
+    Command("flushall", -1, WRITE, *NO_KEYS, listing.flush, Execution.FLUSH),
+    Command("flushdb", -1, WRITE, *NO_KEYS, listing.flush, Execution.FLUSH),
+    Command("keys", 2, READ, *NO_KEYS, listing.keys, Execution.KEY_LISTING),
     Command("randomkey", 1, READ, *NO_KEYS, listing.randomkey),
-    Command("scan", -2, READ, *NO_KEYS, listing.scan, scans.run, needs=scans.needs_cursor),
+    Command("scan", -2, READ, *NO_KEYS, listing.scan, Execution.KEY_SCAN, needs=Needs.KEY_CURSOR),
     *pubsub.ROWS,
-    Command("select", 2, (), *NO_KEYS),
-    Command("discard", 1, _SESSION, *NO_KEYS, is_queued=False),
-    Command("exec", 1, _SESSION, *NO_KEYS, is_queued=False),
-    Command("multi", 1, _SESSION, *NO_KEYS, is_queued=False),
-    Command("unwatch", 1, _SESSION, *NO_KEYS),
-    Command("watch", -2, _SESSION, *ALL_KEYS, is_queued=False),
-    Command("eval", -3, _SCRIPTS, *NO_KEYS, key_count_at=2),
-    Command("eval_ro", -3, _SCRIPTS, *NO_KEYS, key_count_at=2),
-    Command("evalsha", -3, _SCRIPTS, *NO_KEYS, key_count_at=2),
-    Command("evalsha_ro", -3, _SCRIPTS, *NO_KEYS, key_count_at=2),
-    Command("script", -2, _SCRIPTS, *NO_KEYS),
-    _server("auth", -2, _SETUP, reply=clients.auth),
-    _server("hello", -1, _SETUP, reply=clients.hello),
-    _server("quit", -1, _NO_AUTH, reply=clients.quit_, is_queued=False),
-    _server("reset", 1, _NO_AUTH, reply=clients.reset, is_queued=False),
-    _server("ping", -1, plan=health.ping, needs=health.needs_majority),
-    _server("echo", 2, plan=health.echo),
-    _server("time", 1, plan=health.time_),
-    _server(
-        "info",
-        -1,
-        reply=information.info,
-        needs=information.needs_for_info,
-        replies_to_scripts=True,
-    ),
-    _server("role", 1, reply=health.role, needs=health.needs_majority),
-    _server("wait", 3, reply=health.wait),
-    _server("client", -2, reply=clients.client_, subcommands=_CLIENT),
-    _server(
-        "config",
-        -2,
-        reply=information.config,
-        needs=information.needs_for_config,
-        subcommands={b"GET": -3},
-    ),
-    _server("command", -1, reply=partial(introspection.describe, COMMANDS), subcommands=_COMMAND),
-    _server(
-        "sentinel",
-        -2,
-        ("no_multi",),
-        reply=sentinel.sentinel,
-        needs=sentinel.needs,
-        subcommands=sentinel.SENTINEL_ARITIES,
-    ),
-    _server("cluster", -2, reply=health.no_cluster),
-    _server("readonly", 1, reply=health.no_cluster),
-    _server("readwrite", 1, reply=health.no_cluster),
+    _session("select", 2),
+    _session("discard", 1, _SESSION, is_queued=False),
+    _session("exec", 1, _SESSION, is_queued=False),
+    _session("multi", 1, _SESSION, is_queued=False),
+    _session("unwatch", 1, _SESSION),
+    _session("watch", -2, _SESSION, *ALL_KEYS, is_queued=False),
+    _script("eval", -3, _SCRIPTS),
+    _script("eval_ro", -3, _SCRIPTS),
+    _script("evalsha", -3, _SCRIPTS),
+    _script("evalsha_ro", -3, _SCRIPTS),
+    Command("script", -2, _SCRIPTS, execution=Execution.SCRIPT_CACHE),
+    _server("auth", -2, _SETUP),
+    _server("hello", -1, _SETUP),
+    _server("quit", -1, _NO_AUTH, is_queued=False),
+    _server("reset", 1, _NO_AUTH, is_queued=False),
+    Command("ping", -1, plan=health.ping, needs=Needs.QUORUM, uses_data=False),
+    Command("echo", 2, plan=health.echo, uses_data=False),
+    Command("time", 1, plan=health.time_, uses_data=False),
+    _server("info", -1, needs=Needs.STATISTICS, replies_to_scripts=True),
+    _server("role", 1, needs=Needs.QUORUM),
+    _server("wait", 3),
+    _server("client", -2, subcommands=_CLIENT),
+    _server("config", -2, needs=Needs.CLUSTER_SETTINGS, subcommands={b"GET": -3}),
+    _server("command", -1, subcommands=_COMMAND),
+    _server("sentinel", -2, ("no_multi",), needs=Needs.SENTINEL_MONITOR, subcommands=_SENTINEL),
+    _server("cluster", -2),
+    _server("readonly", 1),
+    _server("readwrite", 1),
 )
 COMMANDS.update({command.name.upper().encode(): command for command in _TABLE})
 

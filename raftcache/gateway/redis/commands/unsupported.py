@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from ..replies import ReplyError, shown
+from ..resp.replies import ErrorCode, ReplyError, shown
 from .plans import Arguments
 
 _MISSING: Final = {
@@ -39,5 +39,6 @@ def refusal(arguments: Arguments) -> ReplyError:
             break
         start += b"'%b' " % argument[: _SHOWN_BYTES - len(start)].partition(b"\0")[0]
     return ReplyError(
-        f"ERR unknown command '{name}', with args beginning with: {shown(start, len(start))}"
+        f"ERR unknown command '{name}', with args beginning with: {shown(start, len(start))}",
+        ErrorCode.UNKNOWN_COMMAND,
     )

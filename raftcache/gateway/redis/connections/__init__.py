@@ -1,1 +1,1 @@
-"""The connections of clients: input, the order of commands, and the commands without keys."""
+"""The sockets of clients: reading, writing, backpressure and closing."""

@@ -3,14 +3,13 @@
 from typing import Final
 
 from ....client.raw import Fields
+from ....common.redis_databases import CHANNELS_PREFIX
 from ....errors import InternalError
-from ..channels import PREFIX as CHANNELS
-from ..commands.databases import MISSING_KEY, PREFIXES
-from ..commands.plans import keys_of
-from .listings import end_of
+from ..commands.databases import MISSING_KEY, PREFIXES, end_of
+from ..commands.effects import keys_of
 from .messages import Changes
 
-_KEY_PREFIXES: Final = (*PREFIXES, CHANNELS, MISSING_KEY)
+_KEY_PREFIXES: Final = (*PREFIXES, CHANNELS_PREFIX, MISSING_KEY)
 _READS: Final = frozenset({"get", "stat", "collection_read"})
 _WRITES: Final = frozenset(
     {"set", "delete", "incr", "incr_float", "append", "copy", "set_deadline", "collection"}
@@ -42,7 +41,6 @@ def check_changes(changes: Changes, *, may_write: bool) -> None:
         _require(_is_key(condition.get("key")) and "end" not in condition)
     for condition in changes.ranges:
         _check_span(condition.get("key"), condition.get("end"))
-    _require(all(map(_is_key, changes.only_listed)))
     if changes.revisions is not None:
         _require(all(write["op"] == "delete" for write in changes.writes))
 

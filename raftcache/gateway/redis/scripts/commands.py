@@ -7,19 +7,19 @@ from typing import Final
 
 from ....client.raw import Fields
 from ...access.roles import Role
-from ..backend import Backend
-from ..commands.command import Command
-from ..commands.databases import Database, Shared
-from ..commands.large import SMALL_OPERATIONS
-from ..commands.plans import Arguments, Plan, constant, first_uses, integer
-from ..commands.server.state import ClientState
-from ..replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown
-from . import commits
-from .commits import TOO_LATE, Rights, Transactions
+from ..cluster.deadline import Deadline
+from ..commands.command import Command, Execution
+from ..commands.databases import Database
+from ..commands.effects import SMALL_OPERATIONS, first_uses, flattened
+from ..commands.plans import Arguments, Plan, constant, integer
+from ..resp.replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown, unavailable
+from . import group_runs
+from .cache import ScriptCache
 from .messages import Computed, Script
 from .sandbox import digest_of
-from .sources import Sources
-from .steps import Step, step_of
+from .scheduler import Scheduler
+from .steps import CallServer, Step, step_of
+from .transactions import TOO_LATE, Rights
 from .workers import Workers
 
 _NO_SCRIPT: Final = "NOSCRIPT No matching script. Please use EVAL."
@@ -45,10 +45,11 @@ class ScriptCommand:
     """A command for scripts or one that runs like a script, with the state of its connection."""
 
     row: Command
-    client: ClientState
     database: Database
     arguments: Arguments
     role: Role
+    protocol: int
+    call_server: CallServer
 
     @property
     def may_write(self) -> bool:
@@ -59,18 +60,16 @@ class ScriptCommand:
 class Scripts:
     """The scripts of one gateway."""
 
-    def __init__(
-        self, backend: Backend, sources: Sources, shared: Shared, *, may_split: bool
-    ) -> None:
-        self._seconds = backend.seconds
-        self._transactions = Transactions(backend, shared, may_split=may_split)
+    def __init__(self, scheduler: Scheduler, cache: ScriptCache) -> None:
+        self._scheduler = scheduler
+        self.pending_outcomes = scheduler.pending_outcomes
         self._rights = {
             (role, writes): Rights(Workers(), role >= Role.WRITE, writes)
             for role in Role
             for writes in (False, True)
         }
         self._pools = [rights.workers for rights in self._rights.values()]
-        self._sources = sources
+        self._cache = cache
 
     async def close(self) -> None:
         """End the processes that interpret Lua."""
@@ -80,7 +79,7 @@ class Scripts:
         return self._rights[role, writes and role >= Role.WRITE]
 
     async def run_some(
-        self, first: ScriptCommand, others: list[Plan | ScriptCommand]
+        self, first: ScriptCommand, others: list[Plan | ScriptCommand], deadline: Deadline
     ) -> list[Reply]:
         """Run a script, and as many of the next commands as share its commit; return the replies.
 
@@ -88,18 +87,18 @@ class Scripts:
             ReplyError: The script cannot be run.
         """
         if first.row.compute is None or others:
-            await self._sources.drop_flushed()
-        steps = [await self._step_of(first)]
+            await self._cache.drop_flushed()
+        steps = [await self._step_of(first, deadline)]
         rights = self._rights_for(first.role, writes=steps[0].may_write)
         for command in others:
-            if (step := await self._follower(command, first.role, rights)) is None:
+            if (step := await self._follower(command, first.role, rights, deadline)) is None:
                 break
             steps.append(step)
         await rights.workers.prepare()
-        return await self._transactions.execute_some(steps, rights)
+        return await self._scheduler.execute_some(steps, rights, deadline)
 
     async def _follower(
-        self, command: Plan | ScriptCommand, role: Role, rights: Rights
+        self, command: Plan | ScriptCommand, role: Role, rights: Rights, deadline: Deadline
     ) -> Step | None:
         """Return the step of a command; None: it needs other rights, or takes long to prepare.
 
@@ -111,12 +110,12 @@ class Scripts:
             try:
                 known = self._known_step_of(command)
                 if known is None and command.row.name.startswith("evalsha"):
-                    async with asyncio.timeout(commits.GROUP_SECONDS):
-                        known = await self._step_of(command)
+                    async with asyncio.timeout(group_runs.GROUP_SECONDS):
+                        known = await self._step_of(command, deadline)
             except TimeoutError:
                 return None
             except ReplyError as error:
-                return step_of(constant(ReplyError(error.text)), [])
+                return step_of(constant(error.detached()), [])
             if known is None or command.role is not role:
                 return None
             step = known
@@ -125,39 +124,41 @@ class Scripts:
         return step if own is rights or is_harmless else None
 
     async def run_all(
-        self, commands: list[Plan | ScriptCommand], conditions: list[Fields]
+        self, commands: list[Plan | ScriptCommand], conditions: list[Fields], deadline: Deadline
     ) -> Reply:
         """Execute the commands of a transaction if the conditions hold; return the reply of EXEC.
 
         Raises:
             ReplyError: The transaction has failed as a whole.
         """
-        await self._sources.drop_flushed()
+        await self._cache.drop_flushed()
         steps: list[Step] = []
         for command in commands:
             try:
                 if isinstance(command, Plan):
                     steps.append(_step_of_plan(command))
-                elif command.row.name == "script":
-                    steps.append(step_of(constant(await self.manage(command)), []))
+                elif command.row.execution is Execution.SCRIPT_CACHE:
+                    steps.append(step_of(constant(await self.manage(command, deadline)), []))
                 else:
-                    steps.append(await self._step_of(command))
+                    steps.append(await self._step_of(command, deadline))
             except ReplyError as error:
                 steps.append(step_of(constant(error), []))
         role = next(command.role for command in commands if isinstance(command, ScriptCommand))
         rights = self._rights_for(role, writes=any(step.may_write for step in steps))
         await rights.workers.prepare()
-        replies = await self._transactions.execute(steps, conditions, rights)
+        replies = await self._scheduler.execute(steps, conditions, rights, deadline)
         return NULL_ARRAY if replies is None else replies
 
-    async def _step_of(self, command: ScriptCommand) -> Step:
+    async def _step_of(self, command: ScriptCommand, deadline: Deadline) -> Step:
         """Return the step of a command. Its script is first loaded, or fetched from the nodes."""
         if (step := self._known_step_of(command)) is not None:
             return step
         script = command.arguments[1]
         if not command.row.name.startswith("evalsha"):
-            return _step_of_script(command, (await self._load(command, script)).decode(), script)
-        if (source := await self._sources.find(script)) is None:
+            return _step_of_script(
+                command, (await self._load(command, script, deadline)).decode(), script
+            )
+        if (source := await self._cache.find(script, deadline)) is None:
             raise ReplyError(_NO_SCRIPT)
         return _step_of_script(command, digest_of(source), source)
 
@@ -165,7 +166,7 @@ class Scripts:
         """Return the step of a command; None: this gateway does not have its script."""
         row, arguments = command.row, command.arguments
         if row.compute is not None:
-            task = Computed(command.database.number, arguments, command.client.protocol, row.writes)
+            task = Computed(command.database.number, arguments, command.protocol, row.writes)
             return Step(task, _keys_of(command))
         is_digest = row.name.startswith("evalsha")
         if is_digest and len(arguments[1]) != 40:
@@ -175,30 +176,30 @@ class Scripts:
         if count < 0:
             raise ReplyError("ERR Number of keys can't be negative")
         digest = arguments[1].decode("latin-1").lower() if is_digest else digest_of(arguments[1])
-        source = self._sources.find_here(digest)
+        source = self._cache.find_here(digest)
         return None if source is None else _step_of_script(command, digest, source)
 
-    async def _load(self, command: ScriptCommand, source: bytes) -> bytes:
+    async def _load(self, command: ScriptCommand, source: bytes, deadline: Deadline) -> bytes:
         """Keep a script if it can be compiled, and return its digest."""
         digest = digest_of(source)
-        is_new = self._sources.find_here(digest) is None
+        is_new = self._cache.find_here(digest) is None
         if is_new:
             is_read_only = _is_read_only(source, command.row.name.endswith("_ro"))
             rights = self._rights_for(command.role, writes=not is_read_only)
             await rights.workers.prepare()
             try:
-                async with asyncio.timeout(self._seconds):
+                async with asyncio.timeout(deadline.seconds):
                     error = await rights.workers.compile(source)
             except TimeoutError:
-                raise ReplyError(TOO_LATE) from None
+                raise unavailable(TOO_LATE) from None
             if isinstance(error, ReplyError):
                 raise error
-        is_loaded = command.row.name == "script"
+        is_loaded = command.row.execution is Execution.SCRIPT_CACHE
         if is_new or is_loaded:
-            await self._sources.add(digest, source, is_loaded=is_loaded)
+            await self._cache.add(digest, source, deadline, is_loaded=is_loaded)
         return digest.encode()
 
-    async def manage(self, command: ScriptCommand) -> Reply:
+    async def manage(self, command: ScriptCommand, deadline: Deadline) -> Reply:
         """Execute ``SCRIPT``."""
         name = shown(command.arguments[1]).lower()
         rest = command.arguments[2:]
@@ -206,16 +207,18 @@ class Scripts:
             raise ReplyError(
                 f"NOPERM this user has no permissions to run the 'script|{name}' command"
             )
-        await self._sources.drop_flushed()
+        await self._cache.drop_flushed()
         match name, rest:
             case "load", [source]:
-                return await self._load(command, source)
+                return await self._load(command, source, deadline)
             case "exists", [_, *_]:
-                return [int(await self._sources.find(digest) is not None) for digest in rest]
+                return [
+                    int(await self._cache.find(digest, deadline) is not None) for digest in rest
+                ]
             case "flush", _:
                 if [option.upper() for option in rest] not in ([], [b"SYNC"], [b"ASYNC"]):
                     raise ReplyError("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
-                await self._sources.flush()
+                await self._cache.flush(deadline)
                 return OK
             case "kill", []:
                 if not sum(pool.kill_busy() for pool in self._pools):
@@ -232,9 +235,8 @@ class Scripts:
 
 def can_follow(plan: Plan) -> bool:
     """Return whether a plain command has the same result on a scratch copy as in the cluster."""
-    operations = [*plan.operations]
+    operations = [*flattened(plan.operations)]
     for operation in operations:
-        operations += operation.get("do", ())
         if any(check["field"] != "exists" for check in operation.get("compare", ())):
             return False
     has_range = any(operation["op"] in _OF_RANGES for operation in operations)
@@ -254,7 +256,7 @@ def _step_of_script(command: ScriptCommand, digest: str, source: bytes) -> Step:
     arguments, database = command.arguments, command.database
     end = 3 + int(arguments[2])
     task = Script(digest, database.number, arguments[3:end], arguments[end:], is_read_only)
-    return Step(task, [*map(database.lookup, task.keys)], None, source, command.client)
+    return Step(task, [*map(database.lookup, task.keys)], None, source, command.call_server)
 
 
 def _keys_of(command: ScriptCommand) -> list[bytes]:

@@ -15,7 +15,8 @@ from pathlib import Path
 from typing import Final
 
 from ....common.build import PACKAGE
-from . import launcher, sandbox
+from . import sandbox
+from .sandbox import launcher
 
 _RUN_LAUNCHER: Final = "import json, sys; exec(json.loads(sys.stdin.buffer.readline()))"
 _INHERITED_PREFIXES: Final = ("PYTHON", "LD_", "LANG", "LC_", "MALLOC_")

@@ -15,8 +15,8 @@ from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from orchestrator.hosting.supervision.gateway import STOP_SECONDS_MAX
 from raftcache import sizing
 from raftcache.common import redis_state
+from raftcache.gateway.redis.execution.running_memory import RUNNING_BYTES_MAX
 from raftcache.gateway.redis.server import MEMORY_BYTES_MAX
-from raftcache.gateway.redis.transactions.multi_exec import RUNNING_BYTES_MAX
 from raftcache.gateway.settings import Address, Tls
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import Running, Store

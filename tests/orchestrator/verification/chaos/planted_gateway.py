@@ -6,8 +6,8 @@ import sys
 
 from raftcache.common.parent_watch import ParentWatch
 from raftcache.gateway.main import main
-from raftcache.gateway.redis.blocking.held import HeldElements
-from raftcache.gateway.redis.channels import Channels
+from raftcache.gateway.redis.blocking.unacknowledged import HeldElements
+from raftcache.gateway.redis.pubsub.channels import Channels
 
 DELIVERIES, MESSAGES = itertools.count(1), itertools.count(1)
 

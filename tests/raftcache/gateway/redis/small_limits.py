@@ -18,7 +18,7 @@ NAME_BYTES = KEY_BYTES_MAX - len("redis/0/")
 COUNTS = {
     ("store/collections/actions.py", "ELEMENTS_MAX"): 20,
     ("store/transactions.py", "DELETED_MAX"): 20,
-    ("gateway/redis/scripts/scratch.py", "KEYS_MAX"): 40,
+    ("gateway/redis/scripts/sandbox/scratch.py", "KEYS_MAX"): 40,
     ("gateway/redis/scripts/sandbox/values.py", "ITEMS_MAX"): 40,
     ("limits.py", "GROUP_OPS_MAX"): 120,
     ("limits.py", "RANGE_LIMIT_MAX"): 120,
@@ -28,18 +28,18 @@ SIZES = {
     ("store/saved_elements.py", "BATCH_BYTES_MAX"): 24 * KIB,
     ("gateway/redis/scripts/sandbox/values.py", "BYTES_MAX"): REQUEST_BYTES,
     ("store/saved_elements.py", "RESULT_BYTES_MAX"): 64 * KIB,
-    ("gateway/redis/commands/large.py", "REPLY_BYTES_MAX"): 64 * KIB,
-    ("gateway/redis/transactions/multi_exec.py", "QUEUE_BYTES_MAX"): 64 * KIB,
-    ("gateway/redis/scripts/scratch.py", "BYTES_MAX"): 96 * KIB,
-    ("gateway/redis/commands/collections/large_reads.py", "REPLY_BYTES_MAX"): 96 * KIB,
+    ("gateway/redis/chunking/key_reads.py", "REPLY_BYTES_MAX"): 64 * KIB,
+    ("gateway/redis/execution/session.py", "QUEUE_BYTES_MAX"): 64 * KIB,
+    ("gateway/redis/scripts/sandbox/scratch.py", "BYTES_MAX"): 96 * KIB,
+    ("gateway/redis/chunking/element_reads.py", "REPLY_BYTES_MAX"): 96 * KIB,
 }
 _THRESHOLDS = {
     ("limits.py", "RANGE_LIMIT_DEFAULT"): 100,
-    ("gateway/redis/commands/collections/large_writes.py", "SMALL_ELEMENTS"): 10,
-    ("gateway/redis/commands/collections/large_writes.py", "PART_ELEMENTS"): 5,
-    ("gateway/redis/commands/collections/large_writes.py", "_POPPED_BYTES"): 56 * KIB,
-    ("gateway/redis/commands/large.py", "_SMALL_VALUE_BYTES"): 100,
-    ("gateway/redis/scripts/fetched.py", "LISTED_KEYS_MAX"): 16,
+    ("gateway/redis/chunking/element_writes.py", "SMALL_ELEMENTS"): 10,
+    ("gateway/redis/chunking/element_writes.py", "PART_ELEMENTS"): 5,
+    ("gateway/redis/chunking/element_writes.py", "_POPPED_BYTES"): 56 * KIB,
+    ("gateway/redis/chunking/key_chunks.py", "_SMALL_VALUE_BYTES"): 100,
+    ("gateway/redis/scripts/sandbox/fetched.py", "LISTED_KEYS_MAX"): 16,
     ("gateway/redis/scripts/messages.py", "FETCH_KEYS"): 5,
 }
 """They must stay below the limits."""

@@ -14,7 +14,7 @@ import pytest
 from raftcache import Client
 from raftcache.errors import OutcomeUnknown
 from raftcache.gateway import app
-from raftcache.gateway.redis.blocking import held, key_watches
+from raftcache.gateway.redis.blocking import key_watches, unacknowledged
 from raftcache.gateway.redis.blocking.waiters import POPS_MAX
 from raftcache.operations import HELD_PREFIX
 from tests.support.nodes import Nodes, write_settings
@@ -354,7 +354,7 @@ def test_elements_are_held_until_the_socket_has_taken_their_reply(gateway, endpo
 
 def test_new_members_leave_an_element_held_and_waiters_waiting(endpoints, wire, monkeypatch):
     waits = threading.Event()
-    await_settled = held.HeldElements.await_settled
+    await_settled = unacknowledged.HeldElements.await_settled
 
     async def record(self):
         waits.set()
@@ -363,7 +363,7 @@ def test_new_members_leave_an_element_held_and_waiters_waiting(endpoints, wire, 
     async def at_once(_seconds):
         pass
 
-    monkeypatch.setattr(held.HeldElements, "await_settled", record)
+    monkeypatch.setattr(unacknowledged.HeldElements, "await_settled", record)
     monkeypatch.setattr(app, "asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": at_once}))
     pops = Pops(monkeypatch)
     wire.ask("RPUSH", "b", 1)
@@ -434,7 +434,9 @@ def test_the_end_of_a_gateways_session_follows_the_setting(
     endpoints, wire, monkeypatch, mode, left
 ):
     # As if the gateway had died, it leaves the hold as it is.
-    monkeypatch.setattr(held.HeldElements, "settle", lambda self, number, _: self.forget(number))
+    monkeypatch.setattr(
+        unacknowledged.HeldElements, "settle", lambda self, number, _: self._open.discard(number)
+    )
     wire.ask("RPUSH", "b", 1, 2)
     with RedisGateway(endpoints, unconfirmed_pops=mode) as gateway, gateway.wire() as waiter:
         assert waiter.ask("BLPOP", "b", 0) == command("b", 1)

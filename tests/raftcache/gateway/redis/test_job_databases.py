@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.gateway.redis.job_databases import JobDatabases
+from raftcache.gateway.redis.commands.job_databases import JobDatabases
 from tests.support.nodes import Nodes, write_settings
 from tests.support.redis_gateway import RedisGateway, command
 from tests.support.waiting import wait_until

@@ -72,23 +72,3 @@ def test_a_failure_has_one_reply_and_only_an_outage_fails_the_next_command(clust
 
     assert [reply.split()[0] for reply in read(cluster.wire, 2)] == replies
     assert cluster.wire.ask("ECHO", 1) == b"$1\r\n1\r\n"
-
-
-def test_nodes_of_an_earlier_release_get_batches_and_conditions_on_revisions(node, wire):
-    def refuse_newer(request):
-        if request["op"] == "get_many":
-            message = "unknown `op` `get_many`"
-        elif "'size'" in repr(request):
-            message = "`compare[0]`: Invalid enum value 'size'"
-        else:
-            return None
-        return {"ok": False, "error": "bad_request", "message": message, "applied": "no"}
-
-    node.store.refuse = refuse_newer
-    for _ in range(3):
-        assert wire.ask_all([["GET", "a"], ["GET", "b"]]) == [b"$4\r\ntext\r\n", b"$-1\r\n"]
-    replies = wire.ask_all([["INCR", "n"], ["GET", "n"]] * 20)
-
-    assert replies[-1] == b"$2\r\n20\r\n"
-    assert "get_many" in node.store.ops()
-    assert len({request["seq"] for request in node.requests if "seq" in request}) < 10

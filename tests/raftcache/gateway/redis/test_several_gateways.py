@@ -10,9 +10,9 @@ import redis
 from raftcache import Client
 from raftcache.client.requests.routing import RoutedCall
 from raftcache.common import redis_state
-from raftcache.gateway.redis import nodes as asking
-from raftcache.gateway.redis import state_exchange
-from raftcache.gateway.redis.scripts import sources
+from raftcache.gateway.redis.cluster import nodes as asking
+from raftcache.gateway.redis.scripts import cache as sources
+from raftcache.gateway.redis.scripts import state_exchange
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Store
 from tests.support.memory_node import MemoryNode
@@ -184,14 +184,6 @@ def test_scripts_are_flushed_after_the_highest_generation(node, connect, generat
         assert client.evalsha(client.script_load(SCRIPT), 0) == 7
         assert client.script_flush()
         assert node.ask("redis_script", name=DIGEST)["value"] is None
-
-
-def test_a_node_that_refuses_the_field_loaded_gets_the_script_without_it(connect):
-    store = Store(lambda request: refusal("bad_request") if "loaded" in request else None)
-    with FakeNode(store) as old:
-        connect([old.endpoint]).script_load(SCRIPT)
-
-        assert connect([old.endpoint]).script_exists(DIGEST) == [True]
 
 
 def restart(node):

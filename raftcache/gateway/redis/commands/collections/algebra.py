@@ -26,9 +26,9 @@ from .....store.collections.actions import (
     ReadAction,
     Slice,
 )
-from ... import replies
-from ...replies import Pairs, Reply, ReplyError
-from ..command import ALL_KEYS, NO_KEYS, ONE_KEY, READ, TWO_KEYS, WRITE, Command
+from ...resp import replies
+from ...resp.replies import Pairs, Reply, ReplyError
+from ..command import ALL_KEYS, NO_KEYS, ONE_KEY, READ, TWO_KEYS, WRITE, Command, computed
 from ..databases import Database
 from ..error_replies import WRONG_TYPE
 from ..plans import SYNTAX_ERROR, Arguments, Execute, Plan, integer, name_of, ok
@@ -294,11 +294,11 @@ def zrangestore(execute: Execute, database: Database, arguments: Arguments) -> R
 
 
 def _rows(name: str, operation: Operation) -> tuple[Command, ...]:
-    counted = partial(Command, key_count_at=1)
-    stored = partial(Command, key_count_at=2)
+    counted = partial(computed, key_count_at=1)
+    stored = partial(computed, key_count_at=2)
     return (
-        Command(f"s{name}", -2, READ, *ALL_KEYS, compute=partial(combine_sets, operation)),
-        Command(f"s{name}store", -3, WRITE, *ALL_KEYS, compute=partial(store_sets, operation)),
+        computed(f"s{name}", -2, READ, *ALL_KEYS, compute=partial(combine_sets, operation)),
+        computed(f"s{name}store", -3, WRITE, *ALL_KEYS, compute=partial(store_sets, operation)),
         counted(f"z{name}", -3, READ, *NO_KEYS, compute=partial(combine_sorted_sets, operation)),
         stored(f"z{name}store", -4, WRITE, *ONE_KEY, compute=partial(store_sorted_sets, operation)),
     )
@@ -308,7 +308,7 @@ ROWS: Final = (
     *_rows("diff", _difference),
     *_rows("inter", _intersection),
     *_rows("union", _union),
-    Command("sintercard", -3, READ, *NO_KEYS, compute=sintercard, key_count_at=1),
-    Command("zintercard", -3, READ, *NO_KEYS, compute=zintercard, key_count_at=1),
-    Command("zrangestore", -5, WRITE, *TWO_KEYS, compute=zrangestore),
+    computed("sintercard", -3, READ, *NO_KEYS, compute=sintercard, key_count_at=1),
+    computed("zintercard", -3, READ, *NO_KEYS, compute=zintercard, key_count_at=1),
+    computed("zrangestore", -5, WRITE, *TWO_KEYS, compute=zrangestore),
 )

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from .....limits import INT64_MAX
-from ...replies import ReplyError
+from ...resp.replies import ReplyError
 from ..plans import SYNTAX_ERROR, Arguments, integer
 
 _NOT_POSITIVE: Final = "ERR value is out of range, must be positive"

@@ -6,11 +6,10 @@ from typing import Final
 
 from .....store import long_double
 from .....store.collections.actions import Increment, LookUp, Put, Ranks, Remove, Slice
-from ...replies import Reply, ReplyError
-from ..command import ONE_KEY, READ, WRITE, Command
+from ...resp.replies import Reply, ReplyError
+from ..command import ONE_KEY, READ, WRITE, Command, Execution
 from ..databases import Database
 from ..plans import Arguments, Plan, Results, integer, ok, wrong_arity
-from . import large_reads, large_writes
 from .plans import checked, count, members, random_members, reading, size, writing
 from .scans import scan_row
 
@@ -131,20 +130,20 @@ def _incrementing(
 _HRANDFIELD: Final = partial(random_members, "hash", b"WITHVALUES")
 
 ROWS: Final = (
-    Command("hdel", -3, WRITE, *ONE_KEY, hdel, large_writes.run),
+    Command("hdel", -3, WRITE, *ONE_KEY, hdel, Execution.ELEMENT_WRITE),
     Command("hexists", 3, READ, *ONE_KEY, hexists),
     Command("hget", 3, READ, *ONE_KEY, hget),
-    Command("hgetall", 2, READ, *ONE_KEY, hgetall, large_reads.run),
+    Command("hgetall", 2, READ, *ONE_KEY, hgetall, Execution.ELEMENT_READ),
     Command("hincrby", 4, WRITE, *ONE_KEY, hincrby),
     Command("hincrbyfloat", 4, WRITE, *ONE_KEY, hincrbyfloat),
-    Command("hkeys", 2, READ, *ONE_KEY, hkeys, large_reads.run),
+    Command("hkeys", 2, READ, *ONE_KEY, hkeys, Execution.ELEMENT_READ),
     Command("hlen", 2, READ, *ONE_KEY, partial(size, "hash")),
-    Command("hmget", -3, READ, *ONE_KEY, hmget, large_reads.run),
-    Command("hmset", -4, WRITE, *ONE_KEY, partial(hset, ok), large_writes.run),
-    Command("hrandfield", -2, READ, *ONE_KEY, _HRANDFIELD, large_reads.run),
+    Command("hmget", -3, READ, *ONE_KEY, hmget, Execution.ELEMENT_READ),
+    Command("hmset", -4, WRITE, *ONE_KEY, partial(hset, ok), Execution.ELEMENT_WRITE),
+    Command("hrandfield", -2, READ, *ONE_KEY, _HRANDFIELD, Execution.ELEMENT_READ),
     scan_row("hscan", "hash"),
-    Command("hset", -4, WRITE, *ONE_KEY, partial(hset, count), large_writes.run),
+    Command("hset", -4, WRITE, *ONE_KEY, partial(hset, count), Execution.ELEMENT_WRITE),
     Command("hsetnx", 4, WRITE, *ONE_KEY, hsetnx),
     Command("hstrlen", 3, READ, *ONE_KEY, hstrlen),
-    Command("hvals", 2, READ, *ONE_KEY, hvals, large_reads.run),
+    Command("hvals", 2, READ, *ONE_KEY, hvals, Execution.ELEMENT_READ),
 )

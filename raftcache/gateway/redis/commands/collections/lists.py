@@ -15,11 +15,10 @@ from .....store.collections.actions import (
     Slice,
     Trim,
 )
-from ...replies import NULL_ARRAY, OK, Reply, ReplyError
-from ..command import NO_KEYS, ONE_KEY, READ, TWO_KEYS, WRITE, Command
+from ...resp.replies import NULL_ARRAY, OK, Reply, ReplyError
+from ..command import NO_KEYS, ONE_KEY, READ, TWO_KEYS, WRITE, Command, Execution
 from ..databases import Database
 from ..plans import SYNTAX_ERROR, Arguments, Plan, Results, integer, ok, wrong_arity
-from . import large_reads, large_writes
 from .arguments import at_least, is_second, multi_pop, pop_count
 from .plans import (
     checked,
@@ -179,17 +178,21 @@ ROWS: Final = (
     Command("linsert", 5, WRITE, *ONE_KEY, linsert),
     Command("llen", 2, READ, *ONE_KEY, partial(size, "list")),
     Command("lmove", 5, WRITE, *TWO_KEYS, lmove),
-    Command("lmpop", -4, WRITE, *NO_KEYS, lmpop, large_writes.run, key_count_at=1),
-    Command("lpop", -2, WRITE, *ONE_KEY, partial(pop, last=False), large_writes.run),
-    Command("lpos", -3, READ, *ONE_KEY, lpos, large_reads.run),
-    Command("lpush", -3, WRITE, *ONE_KEY, _PUSH_LEFT, large_writes.run),
-    Command("lpushx", -3, WRITE, *ONE_KEY, partial(_PUSH_LEFT, if_exists=True), large_writes.run),
-    Command("lrange", 4, READ, *ONE_KEY, lrange, large_reads.run),
+    Command("lmpop", -4, WRITE, *NO_KEYS, lmpop, Execution.POP, key_count_at=1),
+    Command("lpop", -2, WRITE, *ONE_KEY, partial(pop, last=False), Execution.POP),
+    Command("lpos", -3, READ, *ONE_KEY, lpos, Execution.ELEMENT_READ),
+    Command("lpush", -3, WRITE, *ONE_KEY, _PUSH_LEFT, Execution.ELEMENT_WRITE),
+    Command(
+        "lpushx", -3, WRITE, *ONE_KEY, partial(_PUSH_LEFT, if_exists=True), Execution.ELEMENT_WRITE
+    ),
+    Command("lrange", 4, READ, *ONE_KEY, lrange, Execution.ELEMENT_READ),
     Command("lrem", 4, WRITE, *ONE_KEY, lrem),
     Command("lset", 4, WRITE, *ONE_KEY, lset),
     Command("ltrim", 4, WRITE, *ONE_KEY, ltrim),
-    Command("rpop", -2, WRITE, *ONE_KEY, partial(pop, last=True), large_writes.run),
+    Command("rpop", -2, WRITE, *ONE_KEY, partial(pop, last=True), Execution.POP),
     Command("rpoplpush", 3, WRITE, *TWO_KEYS, rpoplpush),
-    Command("rpush", -3, WRITE, *ONE_KEY, _PUSH_RIGHT, large_writes.run),
-    Command("rpushx", -3, WRITE, *ONE_KEY, partial(_PUSH_RIGHT, if_exists=True), large_writes.run),
+    Command("rpush", -3, WRITE, *ONE_KEY, _PUSH_RIGHT, Execution.ELEMENT_WRITE),
+    Command(
+        "rpushx", -3, WRITE, *ONE_KEY, partial(_PUSH_RIGHT, if_exists=True), Execution.ELEMENT_WRITE
+    ),
 )

@@ -13,7 +13,7 @@ from .....store.collections.actions import (
     Sample,
     WriteAction,
 )
-from ...replies import NULL_ARRAY, Pairs, Reply, ReplyError
+from ...resp.replies import NULL_ARRAY, Pairs, Reply, ReplyError
 from ..databases import Database
 from ..plans import Arguments, Plan, Results
 from .arguments import sample_size

@@ -5,7 +5,7 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from .....store.collections.actions import Members, Ranks, Scores, Selection, Slice
-from ...replies import ReplyError
+from ...resp.replies import ReplyError
 from ..plans import SYNTAX_ERROR, Arguments, integer
 from .scores import score_end
 

@@ -11,14 +11,11 @@ from typing import Final
 from .....client.raw import Fields
 from .....store.collections.actions import ELEMENTS_MAX, CollectionType, Members, Slice
 from .....store.records import prefix_end
-from ...backend import Backend
-from ...replies import LimitError, Reply, ReplyError
-from ..command import ONE_KEY, READ, Command
+from ...resp.replies import LimitError, Reply, ReplyError
+from ..command import ONE_KEY, READ, Command, Execution, Needs
 from ..databases import Database
 from ..listing import cursor_in, scan_options
 from ..plans import Arguments, Plan, Results
-from ..scans import needs_cursor
-from . import large_reads
 from .plans import error_if_found, members, reading
 
 WHOLE_MAX: Final = 128
@@ -83,14 +80,14 @@ def _elements(results: Results) -> list[tuple[bytes, ...]]:
     return [*zip(*columns, strict=True)]
 
 
-async def _run(backend: Backend, plan: Plan, database: Database, arguments: Arguments) -> Reply:
-    """Reply with a page when the nodes have its cursor."""
-    reply = await large_reads.at_once_if_possible(backend, plan, database, arguments)
-    await database.shared.cursors.wait_until_shared()
-    return reply
-
-
 def scan_row(name: str, kind: CollectionType) -> Command:
     """Return the row of the command that scans a type."""
-    needs = partial(needs_cursor, position=2)
-    return Command(name, -3, READ, *ONE_KEY, partial(scan, kind), _run, needs=needs)
+    return Command(
+        name,
+        -3,
+        READ,
+        *ONE_KEY,
+        partial(scan, kind),
+        Execution.ELEMENT_SCAN,
+        needs=Needs.ELEMENT_CURSOR,
+    )

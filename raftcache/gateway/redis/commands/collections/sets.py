@@ -4,11 +4,10 @@ from functools import partial
 from typing import Final
 
 from .....store.collections.actions import LookUp, PopRandom, Put, Ranks, Remove, Slice
-from ...replies import Members, Reply, ReplyError
-from ..command import ONE_KEY, READ, TWO_KEYS, WRITE, Command
+from ...resp.replies import Members, Reply, ReplyError
+from ..command import ONE_KEY, READ, TWO_KEYS, WRITE, Command, Execution
 from ..databases import Database
 from ..plans import SYNTAX_ERROR, Arguments, Plan, Results
-from . import large_reads, large_writes
 from .arguments import pop_count
 from .plans import (
     checked,
@@ -85,14 +84,14 @@ def srandmember(database: Database, arguments: Arguments) -> Plan:
 
 
 ROWS: Final = (
-    Command("sadd", -3, WRITE, *ONE_KEY, sadd, large_writes.run),
+    Command("sadd", -3, WRITE, *ONE_KEY, sadd, Execution.ELEMENT_WRITE),
     Command("scard", 2, READ, *ONE_KEY, partial(size, "set")),
     Command("sismember", 3, READ, *ONE_KEY, sismember),
-    Command("smembers", 2, READ, *ONE_KEY, smembers, large_reads.run),
-    Command("smismember", -3, READ, *ONE_KEY, smismember, large_reads.run),
+    Command("smembers", 2, READ, *ONE_KEY, smembers, Execution.ELEMENT_READ),
+    Command("smismember", -3, READ, *ONE_KEY, smismember, Execution.ELEMENT_READ),
     Command("smove", 4, WRITE, *TWO_KEYS, smove),
-    Command("spop", -2, WRITE, *ONE_KEY, spop, large_writes.run),
-    Command("srandmember", -2, READ, *ONE_KEY, srandmember, large_reads.run),
-    Command("srem", -3, WRITE, *ONE_KEY, srem, large_writes.run),
+    Command("spop", -2, WRITE, *ONE_KEY, spop, Execution.POP),
+    Command("srandmember", -2, READ, *ONE_KEY, srandmember, Execution.ELEMENT_READ),
+    Command("srem", -3, WRITE, *ONE_KEY, srem, Execution.ELEMENT_WRITE),
     scan_row("sscan", "set"),
 )

@@ -6,11 +6,10 @@ from itertools import chain, takewhile
 from typing import Final, Literal
 
 from .....store.collections.actions import Count, LookUp, Pop, PutScores, Remove, RemoveRange
-from ...replies import Reply, ReplyError
-from ..command import NO_KEYS, ONE_KEY, READ, WRITE, Command
+from ...resp.replies import Reply, ReplyError
+from ..command import NO_KEYS, ONE_KEY, READ, WRITE, Command, Execution
 from ..databases import Database
 from ..plans import SYNTAX_ERROR, Arguments, Plan, Results
-from . import large_reads, large_writes
 from .arguments import multi_pop, pop_count
 from .plans import (
     checked,
@@ -153,31 +152,31 @@ def name_and_pairs(name: bytes, results: Results) -> Reply:
 
 def _range_row(name: str, parser: RangeParser | None, *, reverse: bool | None) -> Command:
     planner = partial(zrange, parser, reverse=reverse)
-    return Command(name, -4, READ, *ONE_KEY, planner, large_reads.run)
+    return Command(name, -4, READ, *ONE_KEY, planner, Execution.ELEMENT_READ)
 
 
 def _removal_row(name: str, parser: RangeParser) -> Command:
-    return Command(name, 4, WRITE, *ONE_KEY, partial(zremrange, parser), large_writes.run)
+    return Command(name, 4, WRITE, *ONE_KEY, partial(zremrange, parser), Execution.ELEMENT_WRITE)
 
 
 _ZRANDMEMBER: Final = partial(random_members, "zset", b"WITHSCORES")
 
 ROWS: Final = (
-    Command("zadd", -4, WRITE, *ONE_KEY, zadd, large_writes.run),
+    Command("zadd", -4, WRITE, *ONE_KEY, zadd, Execution.ELEMENT_WRITE),
     Command("zcard", 2, READ, *ONE_KEY, partial(size, "zset")),
     Command("zcount", 4, READ, *ONE_KEY, partial(zcount, by_score)),
     Command("zincrby", 4, WRITE, *ONE_KEY, partial(zadd, options=(b"INCR",))),
     Command("zlexcount", 4, READ, *ONE_KEY, partial(zcount, by_member)),
-    Command("zmpop", -4, WRITE, *NO_KEYS, zmpop, large_writes.run, key_count_at=1),
-    Command("zmscore", -3, READ, *ONE_KEY, zmscore, large_reads.run),
-    Command("zpopmax", -2, WRITE, *ONE_KEY, partial(zpop, last=True), large_writes.run),
-    Command("zpopmin", -2, WRITE, *ONE_KEY, zpop, large_writes.run),
-    Command("zrandmember", -2, READ, *ONE_KEY, _ZRANDMEMBER, large_reads.run),
+    Command("zmpop", -4, WRITE, *NO_KEYS, zmpop, Execution.POP, key_count_at=1),
+    Command("zmscore", -3, READ, *ONE_KEY, zmscore, Execution.ELEMENT_READ),
+    Command("zpopmax", -2, WRITE, *ONE_KEY, partial(zpop, last=True), Execution.POP),
+    Command("zpopmin", -2, WRITE, *ONE_KEY, zpop, Execution.POP),
+    Command("zrandmember", -2, READ, *ONE_KEY, _ZRANDMEMBER, Execution.ELEMENT_READ),
     _range_row("zrange", None, reverse=None),
     _range_row("zrangebylex", by_member, reverse=False),
     _range_row("zrangebyscore", by_score, reverse=False),
     Command("zrank", 3, READ, *ONE_KEY, zrank),
-    Command("zrem", -3, WRITE, *ONE_KEY, zrem, large_writes.run),
+    Command("zrem", -3, WRITE, *ONE_KEY, zrem, Execution.ELEMENT_WRITE),
     _removal_row("zremrangebylex", by_member),
     _removal_row("zremrangebyrank", by_rank),
     _removal_row("zremrangebyscore", by_score),

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 from .....limits import INT64_MIN
 from .....store.collections.actions import Members, Ranks, RemoveRange, Selection
 from .....store.collections.streams import ID_PART_MAX, pack_id
-from ...replies import ReplyError
+from ...resp.replies import ReplyError
 from ..plans import SYNTAX_ERROR, Arguments, integer
 from .arguments import at_least
 

@@ -4,19 +4,15 @@ from functools import partial
 from typing import Final
 
 import msgspec
-from msgspec.structs import replace
 
 from .....client.raw import Fields
-from .....errors import WrongType
 from .....store.collections.actions import AddEntry, Members, Remove, Slice
 from .....store.collections.streams import pack_id, unpack_id
-from ...backend import OPERATIONS_MAX, Backend, is_cut_short
-from ...replies import NULL_ARRAY, NestedMap, Reply, ReplyError
-from ..command import NO_KEYS, ONE_KEY, READ, WRITE, Command
+from ...resp.replies import NULL_ARRAY, NestedMap, Reply, ReplyError
+from ..command import NO_KEYS, ONE_KEY, READ, WRITE, Command, Execution
 from ..databases import Database, unix_ms
 from ..plans import SYNTAX_ERROR, Arguments, Plan, Results, integer, wrong_arity
 from ..waits import BlockingRead
-from . import large_reads, large_writes
 from .plans import count, error_if_found, reading, size, writing
 from .stream_arguments import (
     WriteOptions,
@@ -32,6 +28,7 @@ _ADD_ERRORS: Final = {
     " item",
     "ids_exhausted": "ERR The stream has exhausted the last possible ID, unable to add more items",
 }
+_FIRST_ID: Final = pack_id(0, 0)
 _NO_ENTRIES: Final = Slice(Members(), limit=0)
 
 _pack_fields: Final = msgspec.msgpack.Encoder().encode
@@ -115,7 +112,7 @@ def xread(database: Database, arguments: Arguments) -> Plan:
     except ReplyError as error:  # Redis first checks the types of the keys up to this one.
         checked_names = names[: len(starts) + 1]
         checks = _reading_after(database, checked_names, [None] * len(checked_names), None)
-        problem = ReplyError(error.text)
+        problem = error.detached()
         return Plan(checks.operations, lambda _: problem)
     return _reading_after(database, names, starts, limit)
 
@@ -129,38 +126,15 @@ def _blocking_read(database: Database, arguments: Arguments) -> BlockingRead | N
         starts = [*map(read_start, ids)]
     except ReplyError:
         return None
-    whole = _reading_after(database, names, starts, limit)
-    waiting: list[Plan] = []
 
-    def first_reply(results: Results) -> Reply:
-        for name, start, result in zip(names, starts, results, strict=True):
-            known = start or result.get("last_id") or pack_id(0, 0)
-            waiting.append(_reading_after(database, [name], [known], limit))
-        return whole.reply(results)
+    def plans_after(results: Results) -> list[Plan]:
+        return [
+            _reading_after(database, [name], [start or result.get("last_id") or _FIRST_ID], limit)
+            for name, start, result in zip(names, starts, results, strict=True)
+        ]
 
-    async def attempt(backend: Backend) -> Reply:
-        if waiting:
-            return await _first_with_entries(backend, waiting, database)
-        first = replace(whole, reply=first_reply)
-        return await large_reads.at_once_if_possible(backend, first, database, arguments)
-
-    return BlockingRead([*map(database.lookup, names)], timeout_ms / 1_000, attempt)
-
-
-async def _first_with_entries(backend: Backend, plans: list[Plan], database: Database) -> Reply:
-    """Return the reply for the first stream with new entries. Keys of other types are skipped."""
-    for start in range(0, len(plans), OPERATIONS_MAX):
-        chunk = plans[start : start + OPERATIONS_MAX]
-        results = await backend.execute([plan.operations[0] for plan in chunk])
-        for plan, result in zip(chunk, results, strict=True):
-            if result.get("error") == WrongType.code:
-                continue
-            reply = plan.answer([result])
-            if is_cut_short([result]):
-                reply = await large_reads.run(backend, plan, database, [])
-            if reply is not NULL_ARRAY:
-                return reply
-    return NULL_ARRAY
+    first = _reading_after(database, names, starts, limit)
+    return BlockingRead([*map(database.lookup, names)], timeout_ms / 1_000, first, plans_after)
 
 
 def _reading_after(
@@ -179,19 +153,19 @@ def _reading_after(
 
 ROWS: Final = (
     Command("xadd", -5, WRITE, *ONE_KEY, xadd),
-    Command("xdel", -3, WRITE, *ONE_KEY, xdel, large_writes.run),
+    Command("xdel", -3, WRITE, *ONE_KEY, xdel, Execution.ELEMENT_WRITE),
     Command("xlen", 2, READ, *ONE_KEY, partial(size, "stream")),
-    Command("xrange", -4, READ, *ONE_KEY, xrange, large_reads.run),
+    Command("xrange", -4, READ, *ONE_KEY, xrange, Execution.ELEMENT_READ),
     Command(
         "xread",
         -4,
         READ,
         *NO_KEYS,
         xread,
-        large_reads.run,
+        Execution.ELEMENT_READ,
         block=_blocking_read,
         find_keys=lambda arguments: read_options(arguments[1:]).names,
     ),
-    Command("xrevrange", -4, READ, *ONE_KEY, partial(xrange, reverse=True), large_reads.run),
+    Command("xrevrange", -4, READ, *ONE_KEY, partial(xrange, reverse=True), Execution.ELEMENT_READ),
     Command("xtrim", -4, WRITE, *ONE_KEY, xtrim),
 )

@@ -3,7 +3,7 @@
 import io
 from typing import Any
 
-from ...replies import Reply, encode
+from ...resp.replies import Reply, encode
 
 
 def as_in_lua(reply: Reply, protocol: int) -> Any:

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 
-from raftcache.gateway.redis.scripts import commits
+from raftcache.gateway.redis.scripts.transactions import Transaction
 from raftcache.store.collections.actions import ELEMENTS_MAX
 from tests.support.redis_gateway import intercept_requests
 from tests.support.waiting import BOUND_S
@@ -106,13 +106,13 @@ def test_a_result_that_exceeds_a_request_changes_nothing(r):
 )
 def test_a_command_has_time_for_as_long_as_its_pages_arrive(r, monkeypatch, command, is_prolonged):
     r.sadd("thirds", *SETS["thirds"])
-    start_timer, timers = commits._Transaction.start_timer, []
+    start_timer, timers = Transaction.start_timer, []
 
     def record(transaction):
         start_timer(transaction)
         timers.append(transaction.timer)
 
-    monkeypatch.setattr(commits._Transaction, "start_timer", record)
+    monkeypatch.setattr(Transaction, "start_timer", record)
 
     assert r.execute_command(*command) == len(SETS["thirds"])
     assert (len(timers) > 1) == is_prolonged

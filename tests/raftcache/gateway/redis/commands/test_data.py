@@ -9,7 +9,8 @@ import redis
 
 from raftcache import Client, errors
 from raftcache.client.requests.wire_format import check_result_kept
-from raftcache.gateway.redis.commands import large, plans
+from raftcache.gateway.redis.chunking import key_reads
+from raftcache.gateway.redis.cluster import backend
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.limits import GROUP_OPS_MAX, TTL_MS_MAX
 from tests.support.paths import ROOT
@@ -107,9 +108,9 @@ def test_commands_for_more_keys_than_fit_into_a_request_run_in_parts(r):
 
 
 def test_a_read_in_parts_does_not_examine_all_keys_for_each_part(r, monkeypatch):
-    examined, has_writes = [], plans.has_writes
+    examined, has_writes = [], backend.has_writes
     monkeypatch.setattr(
-        plans, "has_writes", lambda some: examined.append(len(some)) or has_writes(some)
+        backend, "has_writes", lambda some: examined.append(len(some)) or has_writes(some)
     )
     keys = [*numbered(GROUP_OPS_MAX + 1)]
 
@@ -123,25 +124,25 @@ def test_mset_and_mget_exceed_the_size_of_a_request_and_a_reply(r, monkeypatch):
     assert r.mset(values)
     assert r.mget(values) == [*values.values()]
     assert r.touch(*values) == len(values)
-    monkeypatch.setattr(large, "REPLY_BYTES_MAX", 2 * MIB)
+    monkeypatch.setattr(key_reads, "REPLY_BYTES_MAX", 2 * MIB)
     with pytest.raises(redis.ResponseError, match="exceed 2 MiB: ask for fewer keys"):
         r.mget(values)
 
 
 @pytest.mark.slow
 def test_only_two_commands_at_a_time_collect_values_from_several_replies(r, monkeypatch):
-    check_size, collecting, counts = large._check_size, set(), []
+    check_size, collecting, counts = key_reads.check_reply_size, set(), []
 
-    def record(size, advice):
+    def record(size, *limit):
         (collecting.add if size < 9 * MIB else collecting.discard)(asyncio.current_task())
         counts.append(len(collecting))
-        check_size(size, advice)
+        check_size(size, *limit)
 
-    monkeypatch.setattr(large, "_check_size", record)
-    r.set("a", bytes(MIB))
+    monkeypatch.setattr(key_reads, "check_reply_size", record)
+    r.mset(dict.fromkeys(range(9), bytes(MIB)))
 
     with ThreadPoolExecutor(6) as pool:
-        assert [*pool.map(lambda _: len(r.mget(["a"] * 9)), range(6))] == [9] * 6
+        assert [*pool.map(lambda _: len(r.mget(range(9))), range(6))] == [9] * 6
     assert max(counts) <= 2
 
 

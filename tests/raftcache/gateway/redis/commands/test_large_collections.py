@@ -6,7 +6,7 @@ import pytest
 import redis
 
 from raftcache.errors import Compacted, NoLeader
-from raftcache.gateway.redis.commands.collections import large_reads
+from raftcache.gateway.redis.chunking import element_reads
 from raftcache.limits import KEY_BYTES_MAX
 from raftcache.store import list_searches
 from raftcache.store.collections.actions import ELEMENTS_MAX
@@ -145,7 +145,7 @@ def test_a_reply_has_a_maximum_size(r, monkeypatch):
     with pytest.raises(redis.ResponseError, match="would exceed 256 MiB"):
         r.hrandfield("hash", -(2**62))
 
-    monkeypatch.setattr(large_reads, "REPLY_BYTES_MAX", 18 * MIB)
+    monkeypatch.setattr(element_reads, "REPLY_BYTES_MAX", 18 * MIB)
     with pytest.raises(redis.ResponseError, match="would exceed 18 MiB"):
         r.hgetall("hash")
 

@@ -4,7 +4,6 @@ import pytest
 import redis
 
 from raftcache import Client
-from raftcache.protocol import fields
 from tests.support.memory_node import MemoryNode
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import BOUND_S
@@ -58,9 +57,5 @@ def test_a_key_that_is_too_long_is_a_miss(r, length):
 
 
 @pytest.mark.parametrize("r", [5], indirect=True)
-@pytest.mark.parametrize("is_old", [False, True])
-def test_a_long_key_is_a_miss_until_all_nodes_are_upgraded(r, monkeypatch, is_old):
-    if is_old:  # The node that answers has the limit of earlier releases itself.
-        monkeypatch.setitem(fields.key_of.__kwdefaults__, "limit", 1_024)
-
+def test_a_long_key_is_a_miss_until_all_nodes_are_upgraded(r):
     assert_is_a_miss(r, b"k" * 2_048)

@@ -5,11 +5,13 @@ import pytest
 from raftcache import errors
 from raftcache.common.redis_state import CURSORS_MAX
 from raftcache.gateway.redis.commands import databases
+from raftcache.gateway.redis.commands.command import Execution
 from raftcache.gateway.redis.commands.cursors import Cursors
 from raftcache.gateway.redis.commands.error_replies import reply_of
 from raftcache.gateway.redis.commands.patterns import PATTERN_BYTES_MAX, Pattern
 from raftcache.gateway.redis.commands.table import COMMANDS, command_of
-from raftcache.gateway.redis.replies import ReplyError
+from raftcache.gateway.redis.execution.server.handlers import PREREQUISITES, REPLIES
+from raftcache.gateway.redis.resp.replies import ReplyError
 
 
 @pytest.mark.parametrize(
@@ -125,3 +127,14 @@ def test_a_command_needs_the_role_write_exactly_if_it_can_change_keys(name):
             command_of(arguments, may_write=False)
     else:
         assert command_of(arguments, may_write=False) is command
+
+
+@pytest.mark.parametrize("row", COMMANDS.values(), ids=lambda row: row.name)
+def test_each_row_has_what_its_way_of_execution_needs(row):
+    if row.execution is Execution.SERVER:
+        assert row.name in REPLIES
+    elif row.compute is not None or row.name.startswith("eval"):
+        assert row.execution is Execution.SCRIPT
+    else:
+        assert (row.plan is None) == (row.execution in (Execution.SESSION, Execution.SCRIPT_CACHE))
+    assert row.needs is None or row.needs in PREREQUISITES

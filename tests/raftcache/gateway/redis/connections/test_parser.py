@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.gateway.redis.connections.parser import (
+from raftcache.gateway.redis.resp.parser import (
     ARGUMENT_OVERHEAD_BYTES,
     COMMAND_ARGUMENTS_MAX,
     LINE_BYTES_MAX,
@@ -16,7 +16,7 @@ from raftcache.gateway.redis.connections.parser import (
     ProtocolError,
     short_command,
 )
-from raftcache.gateway.redis.replies import ReplyError
+from raftcache.gateway.redis.resp.replies import ReplyError
 from tests.support.redis_gateway import command
 
 LIMITS = Limits(4_096, 10_000)

@@ -6,8 +6,9 @@ import random
 import pytest
 
 from raftcache import errors
-from raftcache.gateway.redis.connections import connection, mixed, pipeline
-from raftcache.gateway.redis.majority import Majority
+from raftcache.gateway.redis.cluster.quorum import Quorum
+from raftcache.gateway.redis.connections import connection
+from raftcache.gateway.redis.execution import mixed, pipeline
 from tests.support.redis_cluster import (
     is_write,
 )
@@ -167,7 +168,7 @@ def test_a_command_that_is_skipped_in_an_outage_aborts_its_transaction(wire, mon
         return await request.send()
 
     intercept_requests(monkeypatch, fail_once)
-    monkeypatch.setattr(Majority, "has_just_answered", False)
+    monkeypatch.setattr(Quorum, "has_just_answered", False)
 
     replies = wire.ask_all([["GET", "a"], ["MULTI"], ["SET", "a", 1], words])
 

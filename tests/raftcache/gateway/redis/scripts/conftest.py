@@ -2,8 +2,8 @@
 
 import pytest
 
-from raftcache.gateway.redis.scripts import commits
-from raftcache.gateway.redis.scripts.forecast import Forecast
+from raftcache.gateway.redis.scripts import group_runs
+from raftcache.gateway.redis.scripts.prediction import Forecast
 from tests.support.redis_cluster import Cluster
 
 from .calls import script
@@ -23,7 +23,7 @@ def lua_cluster():
 @pytest.fixture
 def cluster(lua_cluster, monkeypatch):
     """Return the module's cluster without keys and faults. A Lua process is slow to start."""
-    monkeypatch.setattr(commits, "GROUP_SECONDS", 1_000)
+    monkeypatch.setattr(group_runs, "GROUP_SECONDS", 1_000)
     lua_cluster.wire.ask(*script())
     lua_cluster.node.requests.clear()
     yield lua_cluster

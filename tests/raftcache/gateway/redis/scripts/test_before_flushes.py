@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from raftcache.gateway.redis.commands import flush
+from raftcache.gateway.redis.execution import flush
 from tests.support.redis_gateway import command, intercept_requests
 from tests.support.waiting import BOUND_S, async_wait_until
 

@@ -5,7 +5,7 @@ import random
 import msgspec
 import pytest
 
-from raftcache.gateway.redis.scripts import commits
+from raftcache.gateway.redis.scripts import group_runs
 from raftcache.gateway.redis.scripts.steps import Answers
 from raftcache.limits import GROUP_OPS_MAX
 from raftcache.store.collections.actions import ELEMENTS_MAX, Push
@@ -92,7 +92,7 @@ def reads(monkeypatch):
         return results
 
     monkeypatch.setattr(Answers, "read", measure)
-    monkeypatch.setattr(commits, "GROUP_SECONDS", 1_000)
+    monkeypatch.setattr(group_runs, "GROUP_SECONDS", 1_000)
     return sizes
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from raftcache.client.requests.routing import RoutedCall
-from raftcache.gateway.redis.scripts import commits
+from raftcache.gateway.redis.scripts import group_runs
 from tests.support.fake_node import refusal
 from tests.support.redis_cluster import COMMAND_SECONDS, is_write, mentions, read
 from tests.support.redis_gateway import command
@@ -133,7 +133,7 @@ def test_a_long_key_that_an_earlier_release_refuses_does_not_fail_the_others_of_
 
 
 def test_a_slow_script_does_not_use_up_the_time_of_the_script_before_it(cluster, monkeypatch):
-    monkeypatch.setattr(commits, "GROUP_SECONDS", COMMAND_SECONDS / 50)
+    monkeypatch.setattr(group_runs, "GROUP_SECONDS", COMMAND_SECONDS / 50)
     cluster.delay(mentions("slow"))
     cluster.wire.send(command(*script("INCR z")) + command(*script("GET slow")))
     cluster.await_delayed()

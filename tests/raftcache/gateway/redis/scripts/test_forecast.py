@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.gateway.redis.scripts import forecast
+from raftcache.gateway.redis.scripts import prediction
 from tests.support.redis_cluster import (
     Cluster,
     is_hold,
@@ -30,7 +30,7 @@ def lua_cluster():
 
 
 def test_after_a_conflict_some_runs_with_the_same_keys_begin_with_a_hold(cluster, monkeypatch):
-    monkeypatch.setattr(forecast, "HELD_RUNS", 2)
+    monkeypatch.setattr(prediction, "HELD_RUNS", 2)
     cluster.before(is_write, INCREMENT, once=True)
     counts = []
 
@@ -67,7 +67,7 @@ def test_undeclared_keys_that_recur_are_fetched_with_the_declared_ones_while_the
         return "".join({*names_in(first)} - {"lock"})
 
     assert [fetched_first("INCR a", f"INCR {name}") for name in "xxyyz"] == ["", "", "", "a", "a"]
-    for _ in range(forecast.SCORE_MAX):
+    for _ in range(prediction.SCORE_MAX):
         fetched_first("SET b 1")
 
     assert fetched_first("GET a") == ""

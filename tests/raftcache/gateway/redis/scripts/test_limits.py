@@ -177,7 +177,6 @@ OWN = {"op": "set", "key": b"redis/0/a", "value": b"1"}
         ("EVAL", {"writes": [{"op": "group", "key": OWN["key"], "do": [OWN]}]}),
         ("EVAL", {"writes": [OWN], "conditions": [{"key": b"native", "field": "exists"}]}),
         ("EVAL", {"writes": [OWN], "ranges": [{"key": OWN["key"], "end": b"z"}]}),
-        ("EVAL", {"writes": [OWN], "only_listed": [b"native"]}),
         ("EVAL", {"writes": [OWN], "revisions": [None]}),
         ("EVAL", {"writes": [{"op": "collection", "key": OWN["key"], "others": [b"native"]}]}),
         ("EVAL", {"writes": [{"op": "collection", "key": OWN["key"], "hold": b"native"}]}),

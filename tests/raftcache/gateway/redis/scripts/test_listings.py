@@ -8,11 +8,10 @@ import pytest
 
 from raftcache import AsyncClient
 from raftcache.client import raw
-from raftcache.errors import Unsupported
-from raftcache.gateway.redis.scripts import commits, holds
-from raftcache.gateway.redis.scripts.fetched import OutdatedError
+from raftcache.gateway.redis.scripts import barrier, scheduler
 from raftcache.gateway.redis.scripts.messages import Details
-from raftcache.gateway.redis.scripts.scratch import Scratch
+from raftcache.gateway.redis.scripts.sandbox.fetched import OutdatedError
+from raftcache.gateway.redis.scripts.sandbox.scratch import Scratch
 from raftcache.limits import GROUP_OPS_MAX, HOLD_MS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
 from tests.support.waiting import BOUND_S
@@ -174,21 +173,6 @@ def test_deletions_of_listed_keys_have_the_replies_of_redis(wire, real_redis, na
         assert wire.ask_all(sent) == real.ask_all(sent)
 
 
-def test_with_nodes_that_lack_ranges_and_holds_the_used_keys_are_checked(
-    wire, monkeypatch, before_commit
-):
-    async def refuse_new(request):
-        if request.op == "redis_hold" or "max_create_rev" in repr(request.fields):
-            raise Unsupported("unknown", applied="no")
-        return await request.send()
-
-    fill(wire, 3)
-    intercept_requests(monkeypatch, refuse_new)
-    before_commit.append({"op": "delete", "key": b"redis/0/k0"})
-
-    assert wire.ask("EVAL", BY_KEYS, 0) == b":2\r\n"
-
-
 def test_every_script_succeeds_beside_the_writers_of_another_gateway(gateway, wire):
     script = "local n = redis.call('getset', 'new', 0) return redis.call('incrby', 'sum', n or 0)"
     stop = threading.Event()
@@ -215,13 +199,16 @@ def test_every_script_succeeds_beside_the_writers_of_another_gateway(gateway, wi
 @pytest.fixture
 def expiring(monkeypatch):
     """Let the first key expire during each hold or run, before the commit."""
-    monkeypatch.setattr(holds, "MARGIN_SECONDS", HOLD_MS_MAX / 1_000)
-    attempt, commit = commits.Transactions._attempt, commits._commit
+    monkeypatch.setattr(barrier, "MARGIN_SECONDS", HOLD_MS_MAX / 1_000)
+    attempt, commit = scheduler.Scheduler._attempt, scheduler.commit_group
     keys = []
 
     async def set_deadline(self, *arguments):
         keys.append(b"redis/0/k%d" % len(keys))
-        await self._backend.execute([{"op": "set", "key": keys[-1], "value": b"", "ttl_ms": 300}])
+        await self._backend.execute(
+            [{"op": "set", "key": keys[-1], "value": b"", "ttl_ms": 300}],
+            self._backend.new_deadline(),
+        )
         return await attempt(self, *arguments)
 
     async def wait_for_expiry(backend, *arguments):
@@ -229,8 +216,8 @@ def expiring(monkeypatch):
             await asyncio.sleep(0.02)
         return await commit(backend, *arguments)
 
-    monkeypatch.setattr(commits.Transactions, "_attempt", set_deadline)
-    monkeypatch.setattr(commits, "_commit", wait_for_expiry)
+    monkeypatch.setattr(scheduler.Scheduler, "_attempt", set_deadline)
+    monkeypatch.setattr(scheduler, "commit_group", wait_for_expiry)
 
 
 @pytest.mark.slow

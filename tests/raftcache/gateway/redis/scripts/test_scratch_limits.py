@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 import msgspec
 import pytest
 
-from raftcache.gateway.redis.scripts import commands, commits, messages, scratch
-from raftcache.gateway.redis.scripts.sandbox import runs
+from raftcache.gateway.redis.scripts import commands, group_runs, messages
+from raftcache.gateway.redis.scripts.sandbox import runs, scratch
 from raftcache.gateway.redis.scripts.workers import Workers
 from raftcache.limits import GROUP_OPS_MAX
 from tests.support.redis_cluster import (
@@ -58,7 +58,7 @@ class Threads(Workers):
 @pytest.fixture
 def cluster(monkeypatch):
     monkeypatch.setattr(commands, "Workers", Threads)
-    monkeypatch.setattr(commits, "GROUP_SECONDS", 1_000)
+    monkeypatch.setattr(group_runs, "GROUP_SECONDS", 1_000)
     with Cluster() as running:
         yield running
 

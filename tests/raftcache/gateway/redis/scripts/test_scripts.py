@@ -6,9 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from raftcache.gateway.redis.commands.server.statistics import Statistics
-from raftcache.gateway.redis.replies import ReplyError
-from raftcache.gateway.redis.scripts import scratch
+from raftcache.gateway.redis.cluster.statistics import Statistics
+from raftcache.gateway.redis.resp.replies import ReplyError
+from raftcache.gateway.redis.scripts.sandbox import scratch
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_cluster import is_hold, is_write, send
 from tests.support.redis_gateway import RedisGateway, Wire, command

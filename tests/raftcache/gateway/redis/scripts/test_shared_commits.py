@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from raftcache.gateway.redis.scripts import commits
+from raftcache.gateway.redis.scripts import group_runs
 from tests.support.effort import scaled
 from tests.support.redis_cluster import (
     is_write,
@@ -30,7 +30,7 @@ def requests(wire, monkeypatch):
         return await request.send()
 
     intercept_requests(monkeypatch, record)
-    monkeypatch.setattr(commits, "GROUP_SECONDS", 1_000)
+    monkeypatch.setattr(group_runs, "GROUP_SECONDS", 1_000)
     return sent
 
 

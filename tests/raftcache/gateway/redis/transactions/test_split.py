@@ -7,10 +7,11 @@ import threading
 import pytest
 
 from raftcache import errors
-from raftcache.gateway.redis.commands import large
+from raftcache.gateway.redis.chunking import key_writes
+from raftcache.gateway.redis.cluster import backend
+from raftcache.gateway.redis.cluster.reservations import Reservation
 from raftcache.gateway.redis.connections import connection
-from raftcache.gateway.redis.reservations import Reservation
-from raftcache.gateway.redis.transactions import multi_exec, split
+from raftcache.gateway.redis.execution import executor, running_memory, session
 from raftcache.limits import GROUP_OPS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
 from tests.support.waiting import BOUND_S, async_wait_until, wait_until
@@ -85,8 +86,8 @@ def random_write(chance):
 def test_the_replies_and_the_keys_are_those_of_redis(
     splitting, batch, real_redis, monkeypatch, seed
 ):
-    monkeypatch.setattr(large, "GROUP_OPS_MAX", 200)
-    monkeypatch.setattr(split, "OPERATIONS_MAX", 20)
+    monkeypatch.setattr(backend, "GROUP_OPS_MAX", 200)
+    monkeypatch.setattr(key_writes, "OPERATIONS_MAX", 20)
     chance, before = random.Random(seed), split_count(splitting)
     commands = [random_write(chance) for _ in range(600)]
 
@@ -156,7 +157,7 @@ def test_exec_is_refused_if_one_key_has_too_much_for_a_request(batch, same):
 def test_keys_are_written_only_by_an_exec_within_the_limit(batch, wire, monkeypatch):
     batch.ask_all([["MULTI"], *pages(10)])
     assert wire.ask("DBSIZE") == b":0\r\n"
-    monkeypatch.setattr(multi_exec, "SPLIT_BYTES_MAX", 10 * MIB)
+    monkeypatch.setattr(session, "SPLIT_BYTES_MAX", 10 * MIB)
 
     assert batch.ask("SET", "a", 1).startswith(b"-ERR the transaction exceeds 10 MiB")
     assert batch.ask("EXEC").startswith(b"-EXECABORT")
@@ -183,13 +184,13 @@ def test_an_interruption_leaves_no_key_without_its_time_to_live(
     intercept(fail)
 
     assert transact(batch, SET_MANY).startswith(start)
-    written = (part - 1) * split.OPERATIONS_MAX
+    written = (part - 1) * key_writes.OPERATIONS_MAX
     assert batch.ask("DBSIZE") == b":%d\r\n" % written
     assert b":-1\r\n" not in batch.ask_all([["TTL", name] for name in NAMES[:written]])
 
 
 def test_parts_become_smaller_until_the_nodes_accept_them(batch, monkeypatch):
-    monkeypatch.setattr(split, "PART_BYTES", 100 * MIB)
+    monkeypatch.setattr(key_writes, "PART_BYTES", 100 * MIB)
 
     assert transact(batch, pages(10)) == b"*10\r\n" + OK * 10
     assert batch.ask("DBSIZE") == b":10\r\n"
@@ -205,14 +206,14 @@ def test_a_transaction_goes_on_without_its_client_and_counts_for_the_limit_of_al
         await asyncio.to_thread(may_go_on.wait, BOUND_S)
 
     intercept(hold)
-    monkeypatch.setattr(multi_exec, "RUNNING_BYTES_MAX", 15 * MIB)
+    monkeypatch.setattr(running_memory, "RUNNING_BYTES_MAX", 15 * MIB)
     with splitting.wire() as leaving:
         leaving.ask_all([["MULTI"], *pages(10)])
         leaving.send(command("EXEC"))
         assert has_begun.wait(BOUND_S)
 
     assert b"nothing was done; try again" in transact(batch, pages(11))
-    monkeypatch.setattr(multi_exec, "LARGE_COMMAND_BYTES", MIB)
+    monkeypatch.setattr(executor, "LARGE_COMMAND_BYTES", MIB)
     mset = ["MSET", *(part for page in pages(6) for part in page[1:3])]
     assert b"nothing was done; try again" in batch.ask(*mset)
     may_go_on.set()
@@ -239,8 +240,8 @@ def test_the_client_receives_something_while_the_parts_run(
     monkeypatch.setattr(connection.Connection, "flush", note)
     monkeypatch.setattr(connection, "REPLY_PAUSE_SECONDS", 0.001)
     monkeypatch.setattr(connection, "BYTE_PAUSE_SECONDS", 0.001)
-    monkeypatch.setattr(large, "GROUP_OPS_MAX", 100)
-    monkeypatch.setattr(split, "OPERATIONS_MAX", 20)
+    monkeypatch.setattr(backend, "GROUP_OPS_MAX", 100)
+    monkeypatch.setattr(key_writes, "OPERATIONS_MAX", 20)
 
     replies = batch.ask_all([["MULTI"], *[["DEL", *NAMES[:101]]] * count, ["EXEC"]])
 
@@ -345,7 +346,7 @@ def test_what_a_transaction_can_write_it_can_read(batch, count, size):
 
 
 def test_the_values_that_a_transaction_reads_in_parts_are_limited(batch, monkeypatch):
-    monkeypatch.setattr(multi_exec, "SPLIT_BYTES_MAX", 6 * MIB)
+    monkeypatch.setattr(session, "SPLIT_BYTES_MAX", 6 * MIB)
     batch.ask("SET", "a", bytes(MIB))
 
     assert transact(batch, [["GET", "a"]] * 6).startswith(b"*6\r\n")

@@ -1,0 +1,1 @@
+"""Executes commands that exceed one request or one reply in several chunks."""

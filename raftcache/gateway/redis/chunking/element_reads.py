@@ -1,0 +1,209 @@
+"""Reads a collection in parts, if one reply has no room for the elements.
+
+The leader keeps the tree of the first part for the others. So the read sees one revision, and
+writers neither wait for it nor disturb it.
+"""
+
+import asyncio
+import contextlib
+import random
+from itertools import chain
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from ....client.raw import Fields
+from ....errors import Compacted, Overloaded, TooLarge
+from ....store.collections.actions import (
+    ELEMENTS_MAX,
+    Count,
+    Find,
+    LookUp,
+    Ranks,
+    ReadAction,
+    Sample,
+    Slice,
+)
+from ..cluster.backend import Backend
+from ..cluster.deadline import Deadline
+from ..commands.collections.plans import seed
+from ..commands.effects import is_truncated
+from ..commands.error_replies import check_reply_size
+from ..commands.plans import Plan
+from ..resp.replies import Reply, unavailable
+
+REPLY_BYTES_MAX: Final = 256 * 1024 * 1024
+"""The maximum of the elements that one command collects, with ``ITEM_BYTES`` for each."""
+ITEM_BYTES: Final = 48
+"""About what a member, a value or a score takes in memory besides its bytes."""
+ATTEMPTS: Final = 3
+"""How often a read begins, if the leader loses its tree."""
+
+_COLUMNS: Final = ("members", "values", "scores", "numbers")
+_PAUSE_SECONDS: Final = 0.05
+
+
+def elements_bytes(result: Fields) -> int:
+    """Return about the memory of the elements in a result."""
+    if "results" in result:
+        return sum(map(elements_bytes, result["results"]))
+    count = sum([len(result.get(name) or ()) for name in _COLUMNS])
+    texts = chain(result.get("members") or (), filter(None, result.get("values") or ()))
+    return ITEM_BYTES * count + sum(map(len, texts))
+
+
+class Collected:
+    """The elements of several results, as one result."""
+
+    def __init__(self) -> None:
+        self.result: Fields = {"ok": True, "length": 0, "count": 0}
+        self.count = 0
+        self.size = 0
+
+    def add(self, result: Fields) -> int:
+        """Append the elements of a result, and return their number."""
+        count = 0
+        for name, value in result.items():
+            if name not in _COLUMNS:
+                self.result[name] = value
+            elif value is not None:
+                self.result.setdefault(name, []).extend(value)
+                count = len(value)
+        self.count += count
+        self.size += elements_bytes(result)
+        return count
+
+
+class _Reader:
+    """One attempt to read. The reply of its command has ``used_bytes`` already."""
+
+    def __init__(
+        self, backend: Backend, operation: Fields, used_bytes: int, deadline: Deadline
+    ) -> None:
+        self._backend = backend
+        self._deadline = deadline
+        self._fields = {"key": operation["key"], "type": operation["type"], "reader": seed()}
+        self._collected = Collected()
+        self._collected.size = used_bytes
+
+    async def read(self, action: ReadAction) -> Fields:
+        """Return the result of an action.
+
+        Raises:
+            Compacted: The leader no longer has the tree.
+        """
+        if isinstance(action, LookUp):
+            await self._look_up(action)
+        elif isinstance(action, Sample):
+            await self._sample(action)
+        elif isinstance(action, Slice | Find):
+            await self._slice(action)
+        else:
+            return await self._ask(action, last=True)
+        return self._collected.result
+
+    async def _slice(self, action: Slice | Find) -> None:
+        while True:
+            result = await self._ask(action, last=True)
+            _check_size(ITEM_BYTES * result["count"])
+            count = self._add(result)
+            if not result["more"]:
+                return
+            limit = None if action.limit is None else action.limit - count
+            action = replace(action, offset=action.offset + count, limit=limit)
+
+    async def _look_up(self, action: LookUp) -> None:
+        while rest := action.members[self._collected.count :][: ELEMENTS_MAX + 1]:
+            part = replace(action, members=rest[: _fitting(rest, self._backend.value_bytes)])
+            self._add(await self._ask(part, last=len(part.members) == len(rest)))
+
+    async def _sample(self, action: Sample) -> None:
+        length = (await self._ask(Count(), last=False))["length"]
+        wanted = action.count if action.repeats and length else min(action.count, length)
+        _check_size(ITEM_BYTES * wanted)
+        if not action.repeats and 2 * wanted >= length:
+            await self._slice(Slice(Ranks(), values=action.values))
+            chosen = random.sample(range(length), wanted)
+            self._collected.result = _selected(self._collected.result, chosen)
+            return
+        seen: set[bytes] = set()
+        while missing := wanted - self._collected.count:
+            part = replace(action, seed=seed(), count=min(missing, ELEMENTS_MAX))
+            result = await self._ask(part, last=False)
+            if not action.repeats:
+                names = result["members"]
+                result = _selected(result, [n for n, name in enumerate(names) if name not in seen])
+                seen.update(names)
+            self._add(result)
+        await self._ask(Count(), last=True)
+
+    def _add(self, result: Fields) -> int:
+        count = self._collected.add(result)
+        _check_size(self._collected.size)
+        return count
+
+    async def _ask(self, action: ReadAction, *, last: bool) -> Fields:
+        fields: dict[str, Any] = {**self._fields, "action": action, "last": last}
+        for _ in range(int(self._backend.seconds / _PAUSE_SECONDS)):
+            with contextlib.suppress(Overloaded):
+                return await self._request(fields)
+            await asyncio.sleep(_PAUSE_SECONDS)
+        return await self._request(fields)
+
+    async def _request(self, fields: Fields) -> Fields:
+        result = await self._backend.request({"op": "collection_read", **fields}, self._deadline)
+        self._fields["mod_rev"] = result["mod_rev"]
+        return result
+
+
+def _fitting(members: list[bytes], bytes_max: int) -> int:
+    """Return how many of the first members certainly fit into a request; at least one."""
+    count = min(len(members), ELEMENTS_MAX)
+    while count > 1 and sum(map(len, members[:count])) + 4 * count > bytes_max:
+        count //= 2
+    return count
+
+
+def _selected(result: Fields, positions: list[int]) -> Fields:
+    columns = {name: result[name] for name in _COLUMNS if result.get(name)}
+    return result | {name: [items[n] for n in positions] for name, items in columns.items()}
+
+
+def _check_size(size: int) -> None:
+    advice = "read fewer elements at once, by ranges or with a cursor"
+    check_reply_size(size, REPLY_BYTES_MAX, advice)
+
+
+async def result_of(
+    backend: Backend, operation: Fields, used_bytes: int, deadline: Deadline
+) -> Fields:
+    """Execute a read in parts. The caller must be within :meth:`Backend.large_read`."""
+    if operation["op"] == "group":  # Its condition keeps the result small.
+        return (await backend.execute([operation], deadline))[0]
+    for _ in range(ATTEMPTS):
+        with contextlib.suppress(Compacted):
+            return await _Reader(backend, operation, used_bytes, deadline).read(operation["action"])
+    raise unavailable(
+        f"the leader has changed {ATTEMPTS} times during the command, and nothing was"
+        " read: try again later"
+    )
+
+
+async def run(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+    """Execute the plan of a read that had no room in a request or its reply."""
+    results = []
+    used_bytes = 0
+    async with backend.large_read(deadline):
+        for read in plan.operations:
+            results.append(await result_of(backend, read, used_bytes, deadline))
+            used_bytes += elements_bytes(results[-1])
+        return plan.answer(results)
+
+
+async def at_once_if_possible(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+    """Execute the plan of a read, in a request with others if its reply has room."""
+    with contextlib.suppress(TooLarge):
+        results = await backend.execute(plan.operations, deadline)
+        if not is_truncated(results):
+            return plan.answer(results)
+    return await run(backend, plan, deadline)

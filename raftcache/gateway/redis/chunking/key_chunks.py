@@ -1,0 +1,120 @@
+"""The loop that executes independent operations on many keys, in chunks.
+
+``MSET``, ``DEL``, ``MGET``, ``EXISTS`` and split transactions all use it. The operations on one key
+always share a request, so a chunked command is atomic for each key. Each chunk has a full timeout.
+"""
+
+import math
+from itertools import chain
+from typing import Final
+
+from ....client.raw import Fields
+from ....errors import TooLarge
+from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX
+from ..cluster.backend import OPERATIONS_MAX, Backend
+from ..cluster.deadline import Deadline
+from ..cluster.reservations import Reservation
+from ..commands.databases import unix_ms
+from ..commands.effects import SMALL_OPERATIONS, bytes_of, has_writes, is_truncated, only_sets
+from ..commands.plans import Plan, Results
+
+_SMALL_VALUE_BYTES: Final = 16 * 1024
+
+
+def is_small(plan: Plan) -> bool:
+    """Return whether a request and its reply certainly have room for a plan."""
+    return len(plan.operations) <= SMALL_OPERATIONS and all(
+        operation["op"] in ("set", "delete", "stat")
+        and len(operation.get("value", b"")) <= _SMALL_VALUE_BYTES
+        for operation in plan.operations
+    )
+
+
+def chunk_size_for(operations: list[Fields]) -> int:
+    """Return the size of the chunks of one command. It gets a single chunk whenever possible."""
+    if len(operations) <= GROUP_OPS_MAX:
+        return GROUP_OPS_MAX
+    # It can't be atomic, and small chunks delay other clients less.
+    return OPERATIONS_MAX if only_sets(operations) else BATCH_OPS_MAX
+
+
+class KeyChunks:
+    """Executes the operations in ``keys.pending``, which has a list of operations for each key.
+
+    A chunk with several keys has at most ``operations_max`` operations and ``bytes_max`` bytes.
+    """
+
+    def __init__(
+        self,
+        backend: Backend,
+        deadline: Deadline,
+        keys: Reservation,
+        operations_max: int,
+        bytes_max: float = math.inf,
+    ) -> None:
+        self.done_count = 0
+        """How many keys have their results."""
+        self.sent_count = 0
+        """How many keys the last chunk had."""
+        self._backend = backend
+        self._deadline = deadline
+        self._keys = keys
+        self._operations_max = operations_max
+        self._bytes_max = bytes_max
+
+    async def execute_next(self) -> dict[bytes, Results]:
+        """Execute a chunk, and return the results by key. They are empty when all keys are done.
+
+        Raises:
+            RequestError: The chunk has failed. Earlier chunks stay applied.
+        """
+        while chunk := self._next_chunk():
+            self.sent_count = len(chunk)
+            operations = [*map(_with_present_ttl, chain.from_iterable(chunk.values()))]
+            try:
+                results = await self._backend.execute_large(operations, self._deadline)
+            except TooLarge:
+                if len(chunk) == 1:
+                    raise
+                self._operations_max = len(operations) // 2
+            else:
+                may_retry = is_truncated(results) and not has_writes(operations)
+                done = _by_key(chunk, results, may_retry=may_retry)
+                self._keys.release(done)
+                self.done_count += len(done)
+                return done
+        return {}
+
+    def _next_chunk(self) -> dict[bytes, list[Fields]]:
+        chunk: dict[bytes, list[Fields]] = {}
+        count = size = 0
+        for key in self._keys.next_keys():
+            operations = self._keys.pending[key]
+            count += len(operations)
+            if self._bytes_max < math.inf:
+                size += bytes_of(operations)
+            if chunk and (count > self._operations_max or size > self._bytes_max):
+                break
+            chunk[key] = operations
+        return chunk
+
+
+def _with_present_ttl(operation: Fields) -> Fields:
+    """Convert a Unix time again, because the operation has waited for earlier chunks."""
+    if "unix_ms" in operation:
+        return operation | {"ttl_ms": operation["unix_ms"] - unix_ms()}
+    return operation
+
+
+def _by_key(
+    chunk: dict[bytes, list[Fields]], results: Results, *, may_retry: bool
+) -> dict[bytes, Results]:
+    """Group results by key. Reads that did not fit behind other keys wait for the next chunk."""
+    done: dict[bytes, Results] = {}
+    end = 0
+    for key, operations in chunk.items():
+        own = results[end : (end := end + len(operations))]
+        if may_retry and done and is_truncated(own):
+            break
+        done[key] = own
+    return done

@@ -1,0 +1,125 @@
+"""Reads many keys in chunks: ``MGET``, ``TOUCH``, ``EXISTS`` and split transactions."""
+
+import asyncio
+import contextlib
+from collections.abc import Iterable
+from itertools import chain
+from typing import Final
+
+import msgspec
+
+from ....client.raw import Fields
+from ....errors import TooLarge
+from ....limits import GROUP_OPS_MAX
+from ..cluster.backend import OPERATIONS_MAX, Backend
+from ..cluster.deadline import Deadline
+from ..cluster.reservations import Reservation
+from ..commands.effects import is_truncated
+from ..commands.error_replies import check_reply_size
+from ..commands.plans import Plan
+from ..resp.replies import Reply
+from .element_reads import elements_bytes, result_of
+from .key_chunks import KeyChunks, chunk_size_for
+
+REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
+"""The maximum of the keys or values that one command collects."""
+
+_READS: Final = ("get", "stat", "collection_read")
+
+
+def reads_keys(plan: Plan) -> bool:
+    """Return whether a plan does nothing but read the keys that it names."""
+    return all(_read_in(operation)["op"] in _READS for operation in plan.operations)
+
+
+def _read_in(operation: Fields) -> Fields:
+    """Return an operation without the condition that the first page of a scan has."""
+    inner: list[Fields] = operation.get("do", [])
+    return inner[0] if len(inner) == 1 else operation
+
+
+def _name_of(operation: Fields) -> str | bytes:
+    """Return what is equal for the operations on a key that have the same result."""
+    name: str = operation["op"]
+    return msgspec.msgpack.encode(operation) if "action" in _read_in(operation) else name
+
+
+async def read_values(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+    """Execute ``MGET`` or ``TOUCH``."""
+    with contextlib.suppress(TooLarge):
+        results = await backend.execute_large(plan.operations, deadline)
+        if not is_truncated(results):
+            return plan.answer(results)
+        del results  # They would take memory during the wait.
+    async with backend.large_read(deadline):
+        return await read_keys(backend, plan, deadline)
+
+
+async def read_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+    """Execute a command with one read for each key."""
+    reads = KeyReads(REPLY_BYTES_MAX, "ask for fewer keys")
+    await reads.add(plan)
+    [reply] = await reads.run(backend, deadline, chunk_size_for(plan.operations))
+    return reply
+
+
+class KeyReads:
+    """Collects commands, and then reads at most ``bytes_max`` of values for them."""
+
+    def __init__(self, bytes_max: int, advice: str) -> None:
+        self._bytes_max = bytes_max
+        self._advice = advice
+        self._plans: list[Plan] = []
+        self._keys: dict[bytes, dict[str | bytes, Fields]] = {}
+        """The distinct reads of each key. Their results replace them."""
+
+    async def add(self, plan: Plan) -> bool:
+        """Add the next command; return False if it must not be chunked."""
+        if not reads_keys(plan):
+            return False
+        self._plans.append(plan)
+        for number, read in enumerate(plan.operations, 1):
+            self._keys.setdefault(_read_in(read)["key"], {})[_name_of(read)] = read
+            if not number % GROUP_OPS_MAX:
+                await asyncio.sleep(0)  # Other connections have their turn.
+        return True
+
+    async def run(self, backend: Backend, deadline: Deadline, chunk_size: int) -> list[Reply]:
+        """Execute the commands, and return their replies.
+
+        Raises:
+            RequestError: A chunk has failed.
+        """
+        await self._read_all(backend, deadline, chunk_size)
+        replies = []
+        size = 0  # A value may be in the reply many times.
+        for plan in self._plans:
+            results = [
+                self._keys[_read_in(read)["key"]][_name_of(read)] for read in plan.operations
+            ]
+            size = self._checked(size, results)
+            replies.append(plan.answer(results))
+            if not len(replies) % OPERATIONS_MAX:
+                await asyncio.sleep(0)
+        return replies
+
+    async def _read_all(self, backend: Backend, deadline: Deadline, chunk_size: int) -> None:
+        pending = {key: [*reads.values()] for key, reads in self._keys.items()}
+        chunks = KeyChunks(backend, deadline, Reservation(pending), chunk_size)
+        size = 0
+        while done := await chunks.execute_next():
+            key, results = next(iter(done.items()))  # Only the first key can be truncated.
+            first, *others = self._keys[key].values()
+            is_only_read = all("do" in other for other in others)
+            if is_truncated(results) and is_only_read and "action" in first:
+                results[0] = await result_of(backend, first, size, deadline)
+            size = self._checked(size, chain.from_iterable(done.values()))
+            for key, results in done.items():
+                self._keys[key] = dict(zip(self._keys[key], results, strict=True))
+
+    def _checked(self, size: int, results: Iterable[Fields]) -> int:
+        """Return a size with the values of these results added, unless that is too much."""
+        for result in results:
+            size += len(result.get("value") or b"") if "found" in result else elements_bytes(result)
+        check_reply_size(size, self._bytes_max, self._advice)
+        return size

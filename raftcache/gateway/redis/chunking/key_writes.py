@@ -1,0 +1,121 @@
+"""Writes many keys in chunks: ``MSET``, ``DEL``, and split transactions.
+
+Libraries use ``MULTI`` only to save round trips. An operation that sets, deletes or expires a key
+without a condition depends on no other key. So the operations are regrouped by key, and those of
+one key share a request: the replies stay the same, and no key is left without its time to live.
+"""
+
+import asyncio
+import heapq
+from typing import Any, Final
+
+from ....client.raw import Fields
+from ....errors import OutcomeUnknown, RequestError
+from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX, TTL_MS_MAX
+from ..cluster.backend import OPERATIONS_MAX, Backend
+from ..cluster.deadline import Deadline
+from ..cluster.reservations import Reservation
+from ..commands.effects import bytes_of
+from ..commands.error_replies import partly_done, reply_of
+from ..commands.plans import Plan, Results
+from ..resp.replies import OK, Reply
+from .key_chunks import KeyChunks, chunk_size_for
+
+PART_BYTES: Final = 1024 * 1024
+"""A part with several keys has at most that many bytes, and ``OPERATIONS_MAX`` operations."""
+
+
+_NO_EFFECT: Final = {"ok": True, "deleted": False, "changed": False}
+
+
+async def write_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+    """Execute ``MSET`` or ``DEL``. For a key that is repeated, the last operation is enough."""
+    last = {operation["key"]: operation for operation in plan.operations}
+    pending = {key: [operation] for key, operation in last.items()}
+    results: dict[bytes, Results] = {}
+    with backend.reservations.reserve(pending, deadline) as reservation:
+        chunks = KeyChunks(backend, deadline, reservation, chunk_size_for([*last.values()]))
+        try:
+            while done := await chunks.execute_next():
+                results |= done
+        except RequestError as error:
+            count = chunks.done_count + (0 if error.applied == "no" else chunks.sent_count)
+            if not 0 < count < len(last):
+                raise
+            what = f"the first {count} keys" if reservation.is_in_order else "some keys"
+            raise partly_done(what, error) from error
+    return Plan([*last.values()], plan.reply).answer([results[key][0] for key in last])
+
+
+class SplitTransaction:
+    """Collects the commands of a transaction, and then runs them."""
+
+    def __init__(self) -> None:
+        self._keys: dict[bytes, list[Fields]] = {}
+        self._positions: dict[bytes, list[int]] = {}
+        """For each operation in ``_keys``, the position of its command."""
+        self._replies: list[Any] = []
+        """``OK``, or a count that the results add to. Plans take too much memory to be kept."""
+        self._without_operations: dict[int, Plan] = {}
+
+    async def add(self, plan: Plan) -> bool:
+        """Add the next command; return False if it must not run in parts."""
+        position = len(self._replies)
+        if not all(map(_is_unconditional, plan.operations)):
+            return False
+        if not plan.operations:
+            self._without_operations[position] = plan
+        self._replies.append(plan.reply([_NO_EFFECT]) if plan.operations else None)
+        for number, operation in enumerate(plan.operations, 1):
+            if not number % BATCH_OPS_MAX:
+                await asyncio.sleep(0)  # Other connections have their turn.
+            earlier = self._keys.setdefault(operation["key"], [])
+            if earlier and _merge(earlier[-1], operation):
+                self._replies[position] = 1
+                continue
+            earlier.append(operation)
+            self._positions.setdefault(operation["key"], []).append(position)
+            if len(earlier) > GROUP_OPS_MAX:
+                return False
+        return True
+
+    async def run(self, backend: Backend, reservation: Reservation, deadline: Deadline) -> Reply:
+        """Execute the commands, and return the reply of ``EXEC``."""
+        keys = self._keys
+        # If a key has too much for any request, that should show before anything is written.
+        repeated = (key for key, operations in keys.items() if len(operations) > 1)
+        reservation.replace(keys, heapq.nlargest(1, repeated, lambda key: bytes_of(keys[key])))
+        chunks = KeyChunks(backend, deadline, reservation, OPERATIONS_MAX, PART_BYTES)
+        try:
+            while done := await chunks.execute_next():
+                for key, results in done.items():
+                    self._count(self._positions.pop(key), results)
+        except RequestError as error:
+            if not chunks.done_count and error.applied == "no":
+                return reply_of(error, writes=True)
+            return partly_done("some keys", error)
+        for position, plan in self._without_operations.items():
+            self._replies[position] = plan.answer([])
+        return self._replies
+
+    def _count(self, positions: list[int], results: Results) -> None:
+        for position, result in zip(positions, results, strict=True):
+            if not result["ok"]:  # The other operations were applied.
+                raise OutcomeUnknown(result["message"])
+            if self._replies[position] is not OK:
+                self._replies[position] += result.get("deleted") or result.get("changed", 0)
+
+
+def _is_unconditional(operation: Fields) -> bool:
+    if operation["op"] == "set_deadline":  # `PERSIST` has `if_ttl` only for its reply.
+        return operation["ttl_ms"] is None or operation.keys().isdisjoint(("if_ttl", "only"))
+    return operation["op"] in ("set", "delete")
+
+
+def _merge(write: Fields, ending: Fields) -> bool:
+    """Make ``EXPIRE`` a part of the ``SET`` before it, which halves the work of the nodes."""
+    is_plain = write["op"] == "set" and "keep_ttl" not in write and "unix_ms" not in ending
+    if is_plain and ending["op"] == "set_deadline" and 0 < (ending["ttl_ms"] or 0) <= TTL_MS_MAX:
+        write["ttl_ms"] = ending["ttl_ms"]
+        return True
+    return False

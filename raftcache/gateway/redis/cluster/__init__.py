@@ -1,0 +1,1 @@
+"""Sends requests to the nodes, and owns batching, deadlines and retries."""

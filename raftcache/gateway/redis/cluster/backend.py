@@ -1,0 +1,358 @@
+"""Sends the operations of all connections to the cluster, as few requests.
+
+What arrives while a request is in flight is merged into the next one (``command_queue``). Reads and
+writes have separate queues, and so have the commands that wait through an outage (``deadline``).
+"""
+
+import asyncio
+import contextlib
+import enum
+import logging
+from collections.abc import AsyncIterator, Callable, Coroutine
+from functools import partial
+from time import monotonic
+from typing import Any, Final, TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from ....client import AsyncClient, raw
+from ....client.raw import Deliver, Fields, Kind
+from ....errors import (
+    InternalError,
+    OverQuota,
+    RequestError,
+    ResultsFull,
+    TooLarge,
+    Unreachable,
+)
+from ....limits import GROUP_OPS_MAX
+from ..commands.effects import (
+    SMALL_OPERATIONS,
+    count_operations,
+    flattened,
+    has_writes,
+    is_pop,
+    keys_of,
+    only_sets,
+    prefixes_of,
+    uses_request_budget,
+)
+from .batches import Outcome
+from .command_queue import CommandQueue, Entry, Gathering
+from .deadline import Deadline
+from .job_writes import JobWrites
+from .quorum import Quorum
+from .reservations import Reservation, Reservations
+
+OPERATIONS_MAX: Final = 500
+"""The size of the parts of a large command. Larger ones would delay other clients more."""
+LARGE_READS_MAX: Final = 2
+"""How many commands can collect keys or values from several replies at the same time."""
+RESULTS_PAUSE_SECONDS: Final = 0.002
+"""Before a write is repeated for whose results the nodes had no room."""
+FULL_SECONDS: Final = 60.0
+"""For this long after a refusal for lack of memory, the writes of jobs name their kind."""
+CHECKED_PREFIX: Final = b"\0ready"
+"""Its keys are counted to check for a majority. A `get` would count as a miss."""
+
+_T = TypeVar("_T")
+
+_log = logging.getLogger("raftcache.gateway")
+
+
+class Lane(enum.Enum):
+    """With which other operations some operations can share a request."""
+
+    READS = enum.auto()
+    WRITES = enum.auto()
+    POPS = enum.auto()
+    """A pop, which shares a request with writes, and is repeated if it had no room in the reply. Or
+    a pop and the single writes behind it, whose own request may end early (``count_executed``)."""
+    ALONE = enum.auto()
+    """A request has limits for what it reads and deletes, which others must not use up."""
+
+
+_READS, _WRITES = Lane.READS, Lane.WRITES  # Members of an enum are slow to look up.
+COMMON_LANES: Final = {
+    **dict.fromkeys(("get", "stat", "collection_read"), _READS),
+    **dict.fromkeys(("set", "delete", "incr"), _WRITES),
+}
+"""The lanes of the most frequent single operations."""
+_READ, _MUTATION = Kind.READ, Kind.MUTATION
+
+
+def lane_of(operations: list[Fields]) -> Lane:
+    """Return with which others these operations can share a request."""
+    if len(operations) == 1 and (lane := COMMON_LANES.get(operations[0]["op"])):
+        return lane
+    if len(operations) == 1 and operations[0]["op"] == "collection":
+        return Lane.POPS if is_pop(operations[0]) else _WRITES
+    if not has_writes(operations):
+        return Lane.ALONE if any("do" in operation for operation in operations) else _READS
+    return Lane.ALONE if any(map(uses_request_budget, flattened(operations))) else _WRITES
+
+
+def _resolve(future: asyncio.Future[list[Fields]], outcome: Outcome) -> None:
+    if future.cancelled():
+        return
+    if isinstance(outcome, list):
+        future.set_result(outcome)
+    else:
+        future.set_exception(outcome)
+
+
+class Backend:
+    """The cluster, as the commands of one gateway use it.
+
+    ``seconds`` is the time limit of a command, and ``value_bytes`` the maximum length of a value.
+    A probe for the quorum has ``probe_seconds``.
+    """
+
+    def __init__(
+        self, client: AsyncClient, seconds: float, probe_seconds: float, value_bytes: int
+    ) -> None:
+        self.client = client
+        self.seconds = seconds
+        self.value_bytes = value_bytes
+        self.probe_seconds = probe_seconds
+        self.reservations = Reservations()
+        self.job_writes = JobWrites()
+        self._loop = asyncio.get_running_loop()
+        self.quorum = Quorum(self._probe, self.start)
+        self._full_until = 0.0
+        self._gathering = Gathering()
+        queue = partial(CommandQueue, self, self._gathering)
+        self._reads = queue(writes=False)
+        self._writes = queue(writes=True)
+        self._job_reads = queue(writes=False)
+        self._job_writes = queue(writes=True)
+        self._large_reads = asyncio.Semaphore(LARGE_READS_MAX)
+        self._tasks: set[asyncio.Task[Any]] = set()
+
+    def new_deadline(self) -> Deadline:
+        """Return a deadline for background work, which does not wait through an outage."""
+        return Deadline(self.seconds)
+
+    def submit(
+        self,
+        operations: list[Fields],
+        lane: Lane,
+        size: int,
+        deliver: Callable[[Outcome], None],
+        deadline: Deadline,
+        *,
+        needs_revisions: bool = False,
+    ) -> None:
+        """Execute operations of ``size`` bytes in order and atomically; deliver the outcome."""
+        entry = Entry(operations, len(operations), size, deliver, deadline, needs_revisions)
+        if deadline.callers:
+            if len(deadline.callers) == 1 and lane is not _READS:
+                self.job_writes.note_workers(deadline.callers, operations)
+            self._attempt(
+                replace(entry, deliver=partial(self._deliver_or_retry, entry, lane)), lane
+            )
+        elif self.reservations:
+            self._attempt(entry, lane)
+        else:
+            self._enqueue(entry, lane)
+
+    def _attempt(self, entry: Entry, lane: Lane) -> None:
+        if self.quorum.defers(entry.deadline):
+            self._loop.call_soon(entry.deliver, self.quorum.report_not_sent())
+        elif earlier := self.reservations.blocking(entry.operations, entry.deadline):
+            self.start(self._enqueue_after(earlier, entry, lane))
+        else:
+            self._enqueue(entry, lane)
+
+    def _deliver_or_retry(self, entry: Entry, lane: Lane, outcome: Outcome) -> None:
+        if isinstance(outcome, list):
+            entry.deliver(outcome)
+        else:
+            self.start(self._retry(entry, lane, outcome))
+
+    async def _retry(self, entry: Entry, lane: Lane, failure: RequestError) -> None:
+        def attempt() -> asyncio.Future[list[Fields]]:
+            future = self._loop.create_future()
+            self._attempt(replace(entry, deliver=partial(_resolve, future)), lane)
+            return future
+
+        outcome: Outcome
+        try:
+            writes = has_writes(entry.operations)
+            outcome = await self.quorum.retry(
+                attempt, entry.deadline, writes=writes, failure=failure
+            )
+        except RequestError as error:
+            outcome = error
+        entry.deliver(outcome)
+
+    async def _enqueue_after(self, earlier: list[Reservation], entry: Entry, lane: Lane) -> None:
+        try:
+            await self._wait_for(earlier, entry.operations, entry.deadline)
+        except Unreachable as error:
+            entry.deliver(error)
+        else:
+            entry.deadline.renew()
+            self._enqueue(entry, lane)
+
+    async def _wait_for(
+        self, earlier: list[Reservation], operations: list[Fields], deadline: Deadline
+    ) -> None:
+        """Wait until earlier chunked commands have written the keys of these operations.
+
+        Raises:
+            Unreachable: The cluster has not answered meanwhile.
+        """
+        queued_at = monotonic()
+        for reservation in earlier:
+            await reservation.wait({*keys_of(operations)}, prefixes_of(operations))
+            self.quorum.check_after_queueing(deadline, queued_at)
+
+    def _enqueue(self, entry: Entry, lane: Lane) -> None:
+        gathering = self._gathering
+        deadline = entry.deadline
+        entry.deadline_ms = deadline.expires_at * 1_000
+        if lane is _READS:
+            queue = self._job_reads if deadline.callers else self._reads
+        elif lane is _WRITES or (lane is Lane.POPS and entry.count == 1):
+            queue = self._job_writes if deadline.callers else self._writes
+        else:  # In a queue of its own, it waits for no other.
+            alone = CommandQueue(self, Gathering(), writes=has_writes(entry.operations))
+            self.start(alone.send_alone(entry, may_end_early=lane is Lane.POPS))
+            return
+        queue.add(entry)
+        if gathering.awaited:
+            gathering.count_arrival()
+        if entry.count > 1:
+            queue.flush_if_enough()
+
+    def results_of(
+        self, operations: list[Fields], lane: Lane, size: int, deadline: Deadline
+    ) -> asyncio.Future[list[Fields]]:
+        """Like :meth:`submit`, with a future for the results or for the ``RequestError``."""
+        future = self._loop.create_future()
+        deadline.renew()
+        self.submit(
+            operations, lane, size, partial(_resolve, future), deadline, needs_revisions=True
+        )
+        return future
+
+    async def execute(self, operations: list[Fields], deadline: Deadline) -> list[Fields]:
+        """Execute operations in order and atomically; return their results.
+
+        Raises:
+            RequestError: The request has failed as a whole.
+        """
+        size = len(msgspec.msgpack.encode(operations))
+        return await self.results_of(operations, lane_of(operations), size, deadline)
+
+    async def execute_large(self, operations: list[Fields], deadline: Deadline) -> list[Fields]:
+        """Like :meth:`execute`, but many operations do not share their request with others."""
+        count = count_operations(operations)
+        # Nodes need half as long for a batch of `set`, which only the queue of writes may send.
+        if count <= SMALL_OPERATIONS or (count <= OPERATIONS_MAX and only_sets(operations)):
+            return await self.execute(operations, deadline) if count else []
+        count -= len(operations) == 1  # The only group of a request does not count.
+        if count > GROUP_OPS_MAX:
+            raise TooLarge(
+                f"this needs {count} operations, and at most {GROUP_OPS_MAX} can be atomic: nothing"
+                " was done; send fewer keys or commands at once, or a pipeline without MULTI"
+            )
+        reply = await self.request({"op": "group", "do": operations}, deadline)
+        results: list[Fields] = reply["results"]
+        return results
+
+    async def request(self, operation: Fields, deadline: Deadline) -> Fields:
+        """Send an operation as a request of its own, and return the reply.
+
+        Raises:
+            RequestError: The request has failed.
+        """
+        writes = has_writes([operation])
+        fields = {name: value for name, value in operation.items() if name != "op"}
+
+        async def attempt() -> Fields:
+            earlier = self.reservations.blocking([operation], deadline)
+            await self._wait_for(earlier, [operation], deadline)
+            if self.quorum.defers(deadline):
+                raise self.quorum.report_not_sent()
+            deadline.renew()
+            return await self.send(operation["op"], fields, deadline, writes=writes)
+
+        return await self.quorum.retry(attempt, deadline, writes=writes)
+
+    async def send(self, op: str, fields: Fields, deadline: Deadline, *, writes: bool) -> Fields:
+        """Send a request at once. A write that waits through outages gets a known outcome.
+
+        Raises:
+            RequestError: The request has failed.
+        """
+        callers = deadline.callers
+        extend = partial(self.quorum.extend, deadline) if writes and callers else None
+        kind = _MUTATION if writes else _READ
+        job_operations = (fields.get("do") or fields.get("ops")) if writes and callers else None
+        while (seconds := deadline.seconds_left) > 0:
+            if job_operations and monotonic() < self._full_until:
+                fields = {**fields, "job_write": self.job_writes.kind_of(callers, job_operations)}
+            try:
+                return await raw.request(self.client, op, fields, kind, seconds, prolong=extend)
+            except ResultsFull:  # The next request acknowledges the results that have arrived.
+                await asyncio.sleep(RESULTS_PAUSE_SECONDS)
+            except OverQuota as error:
+                # Compatibility with 0.3.0: its nodes have no reserve, and refuse `job_write`.
+                if not (job_operations and error.extra.get("has_job_reserve")):
+                    raise
+                self._full_until = monotonic() + FULL_SECONDS
+                if "job_write" in fields:
+                    raise
+            except RequestError as error:
+                self.quorum.report(error)
+                raise
+        raise self.quorum.report_not_sent()
+
+    def send_now(
+        self, op: str, fields: Fields, seconds: float, deliver: Deliver, *, writes: bool
+    ) -> bool:
+        """Send a request without a task, if that is possible; return whether it was sent."""
+        kind = _MUTATION if writes else _READ
+        return raw.send_now(self.client, op, fields, kind, seconds=seconds, deliver=deliver)
+
+    async def _probe(self) -> None:
+        await self.client.count(CHECKED_PREFIX, timeout=self.probe_seconds)
+
+    def failure(self, error: BaseException) -> RequestError:
+        """Report an outage or log a defect, and return the outcome of the commands."""
+        if not isinstance(error, RequestError):
+            _log.error("an error in the Redis gateway", exc_info=error)
+            return InternalError("an error in the gateway: see its log")
+        self.quorum.report(error)
+        return error
+
+    @contextlib.asynccontextmanager
+    async def large_read(self, deadline: Deadline) -> AsyncIterator[None]:
+        """Wait until there is memory for a reply that is collected from several requests.
+
+        Raises:
+            Unreachable: No majority has answered meanwhile. Further timeouts would add up.
+        """
+        queued_at = monotonic()
+        async with self._large_reads:
+            self.quorum.check_after_queueing(deadline, queued_at)
+            yield
+
+    def start(self, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:
+        """Run a coroutine until it ends or the gateway stops."""
+        task = self._loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def close(self) -> None:
+        """Cancel what is under way."""
+        queues = (self._reads, self._writes, self._job_reads, self._job_writes)
+        sending = [future for queue in queues for future in queue.close()]
+        self._gathering.end()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, *sending, return_exceptions=True)

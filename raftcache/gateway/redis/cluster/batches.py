@@ -1,0 +1,98 @@
+"""Turns the operations of many commands into one request, and its reply into their results."""
+
+from operator import itemgetter
+from typing import Final, TypeAlias
+
+from ....client.raw import Fields, OneWrite
+from ....errors import (
+    BadRequest,
+    NoSpace,
+    OutcomeUnknown,
+    OverQuota,
+    RequestError,
+    ResultsFull,
+    TooLarge,
+    Unsupported,
+    WrongType,
+)
+from ....limits import BATCH_OPS_MAX
+
+PARTIAL_REFUSALS: Final = (BadRequest, NoSpace, OverQuota, TooLarge, Unsupported)
+"""Errors of a whole request that only some of its operations may have caused."""
+
+Outcome: TypeAlias = list[Fields] | RequestError
+
+_READS_IN_BATCHES: Final = frozenset({"get"})
+_WRITES_IN_BATCHES: Final = frozenset({"set", "delete", "incr"})
+"""Requests with only these operations are batches. They are faster than groups, and also work in a
+new cluster that has not raised its version of commands yet."""
+_DONE: Final = {"ok": True}
+_RESULT_LOST: Final = {
+    "ok": False,
+    "error": OutcomeUnknown.code,
+    "applied": "yes",
+    "message": "its result is no longer stored: read the key again",
+}
+_NO_VALUE: Final = {"ok": True, "found": False, "value": None}
+_KEY: Final = itemgetter("key")
+_NAME: Final = itemgetter("op")
+
+
+def request_of(
+    operations: list[Fields], *, writes: bool, may_end_early: bool = False
+) -> tuple[str, Fields]:
+    """Return the name and the fields of a request that executes operations in order."""
+    first = operations[0]
+    # A lone read is faster without a batch.
+    if len(operations) == 1 and first["op"] == "get":
+        return "get", first
+    names = _WRITES_IN_BATCHES if writes else _READS_IN_BATCHES
+    is_plain = len(operations) <= BATCH_OPS_MAX and names.issuperset(map(_NAME, operations))
+    if is_plain or may_end_early:
+        return "batch", {"ops": OneWrite(operations)}
+    return "group", {"do": operations}
+
+
+def request_of_values(operations: list[Fields]) -> Fields | None:
+    """Return the fields of ``get_many`` for several ``get``; None for other operations."""
+    if len(operations) <= BATCH_OPS_MAX and _READS_IN_BATCHES.issuperset(map(_NAME, operations)):
+        return {"keys": [*map(_KEY, operations)]}
+    return None
+
+
+def results_of(op: str, reply: Fields) -> list[Fields]:
+    """Return the results in the reply to such a request."""
+    if op == "get_many":
+        found = [
+            _NO_VALUE if value is None else {"ok": True, "found": True, "value": value}
+            for value in reply["strings"]
+        ]
+        for error in reply["errors"]:
+            found[error["position"]] = error
+        return found
+    results: list[Fields] = reply.get("results") or [reply]
+    return results
+
+
+def outcome_after(error: RequestError, op: str, operations: list[Fields]) -> Outcome:
+    """Return the outcome of such a request that has failed."""
+    if op == "get" and isinstance(error, WrongType):
+        message = error.message.removeprefix(f"{error.code}: ")
+        fields = {"error": error.code, "message": message, "applied": error.applied}
+        return [{"ok": False, **fields, **error.extra}]
+    if op == "batch" and error.applied == "yes":  # After a failover.
+        return [*map(_in_place_of_result, operations)]
+    return error
+
+
+def _in_place_of_result(operation: Fields) -> Fields:
+    """Return what is known of an operation in an executed batch, where its condition may fail."""
+    if "if_mod_rev" in operation:
+        return _RESULT_LOST | {"applied": "unknown"}
+    return _DONE if operation["op"] == "set" else _RESULT_LOST
+
+
+def count_executed(results: list[Fields]) -> int:
+    """Return how many operations of a batch ran before it had returned too many elements."""
+    errors = [result.get("error") for result in results]
+    return errors.index(ResultsFull.code) if ResultsFull.code in errors else len(errors)

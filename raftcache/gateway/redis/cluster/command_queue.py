@@ -1,0 +1,263 @@
+"""Queues the operations of all connections, as the asyncio client queues its calls.
+
+Callbacks receive the results, because a task or a future for each command would take as much time
+as the rest of its work.
+"""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from operator import attrgetter
+from time import monotonic
+from typing import Final, Protocol
+
+import msgspec
+
+from ....client.raw import Deliver, Fields, QueueLimits, RequestQueue
+from ....errors import RequestError, ResultsFull
+from ....limits import BATCH_OPS_MAX
+from ..commands.effects import is_pop, is_truncated
+from . import batches
+from .batches import PARTIAL_REFUSALS, Outcome
+from .deadline import Deadline
+from .quorum import Quorum
+
+BYTES_MAX: Final = 256 * 1024
+"""With that many bytes, nothing more is merged into a request."""
+READS_IN_FLIGHT: Final = 4
+ENOUGH_OPERATIONS: Final = 400
+"""This many are worth a request. The nodes answer such reads while the next ones are parsed."""
+BUSY_CONNECTIONS: Final = 8
+GATHER_SECONDS: Final = 0.002
+"""While this many connections are busy, a request waits this long at most for further commands."""
+LEFT_MS: Final = 500
+"""Operations that have waited this long are not sent if their callers have left. A client may also
+close its side right after sending, and still read the replies."""
+
+_NEEDS_REVISIONS: Final = attrgetter("needs_revisions")
+
+
+class Entry(msgspec.Struct, gc=False):
+    """Operations that are executed in order and atomically."""
+
+    operations: list[Fields]
+    count: int
+    size: int
+    deliver: Callable[[Outcome], None]
+    deadline: Deadline
+    needs_revisions: bool
+    """Otherwise, the result of a ``get`` may have only ``found`` and ``value``."""
+    deadline_ms: float = 0
+    """When the deadline expires. It is set when the entry is queued."""
+
+
+class Sender(Protocol):
+    """What a queue needs of the backend."""
+
+    seconds: float
+    quorum: Quorum
+
+    def send_now(
+        self, op: str, fields: Fields, seconds: float, deliver: Deliver, *, writes: bool
+    ) -> bool:
+        """Send a request without a task, if that is possible; return whether it was sent."""
+
+    async def send(self, op: str, fields: Fields, deadline: Deadline, *, writes: bool) -> Fields:
+        """Send a request, and return its reply."""
+
+    def failure(self, error: BaseException) -> RequestError:
+        """Report an outage or log a defect, and return the outcome of the commands."""
+
+
+class Gathering:
+    """Waits briefly for the next commands of the connections that were just answered.
+
+    Otherwise busy connections form two groups that take turns, with twice as many requests. A
+    connection may go on with a read after a write, so all queues share this.
+    """
+
+    def __init__(self) -> None:
+        self.awaited = 0
+        self._ends: list[tuple[asyncio.TimerHandle, Callable[[], None]]] = []
+
+    def begin(self, count: int, seconds: float, on_end: Callable[[], None]) -> None:
+        """Call ``on_end`` when this many further entries have arrived, or the time is over."""
+        self.awaited += count
+        self._ends.append((asyncio.get_running_loop().call_later(seconds, self.end), on_end))
+
+    def count_arrival(self) -> None:
+        """Count one of the ``awaited`` entries."""
+        self.awaited -= 1
+        if not self.awaited:
+            self.end()
+
+    def end(self) -> None:
+        """Stop waiting."""
+        self.awaited = 0
+        ends, self._ends = self._ends, []
+        for timer, on_end in ends:
+            timer.cancel()
+            on_end()
+
+
+class CommandQueue(RequestQueue[Entry]):
+    """The reads or the writes of a gateway.
+
+    Batches of writes are sent one at a time, so that the nodes can keep their results for a
+    failover. The entries of a batch have about the same deadline, and fail at the first one.
+    """
+
+    def __init__(self, sender: Sender, gathering: Gathering, *, writes: bool) -> None:
+        in_flight = 1 if writes else READS_IN_FLIGHT
+        limits = QueueLimits(
+            operations=BATCH_OPS_MAX,
+            size_bytes=BYTES_MAX,
+            batches_in_flight=in_flight,
+            operations_in_flight=in_flight * BATCH_OPS_MAX,
+            enough_operations=ENOUGH_OPERATIONS,
+            deadlines_ms=sender.seconds * 100,
+        )
+        super().__init__(asyncio.get_running_loop(), limits)
+        self._sender = sender
+        self._gathering = gathering
+        self._writes = writes
+        self._may_end_early = False
+        self._is_gathering = False
+
+    def flush_if_enough(self) -> None:
+        """Send at once if enough operations wait, and not when all connections had their turn."""
+        if self._waiting_count >= ENOUGH_OPERATIONS and self._may_send():
+            self._send_batch()
+
+    async def send_alone(self, entry: Entry, *, may_end_early: bool) -> None:
+        """Send an entry that must not share its request. No other may be added to this queue."""
+        self._may_end_early = may_end_early
+        await self._send([entry])
+
+    def close(self) -> list[asyncio.Future[None]]:
+        """Send nothing more. Cancel and return what is in flight."""
+        self._stop_collecting()
+        self._waiting.clear()
+        sending = [*self._in_flight]
+        self._in_flight.clear()
+        for future in sending:
+            future.cancel()
+        return sending
+
+    def _may_send(self) -> bool:
+        if self._is_gathering and self._waiting_count < ENOUGH_OPERATIONS:
+            return False
+        return super()._may_send()
+
+    def _drops(self, entry: Entry) -> bool:
+        if not entry.deadline.callers or entry.deadline.waits_through_outage:
+            return False
+        if entry.deadline_ms + LEFT_MS > (monotonic() + self._sender.seconds) * 1_000:
+            return False
+        self._loop.call_soon(entry.deliver, self._sender.quorum.report_not_sent())
+        return True
+
+    def _request_of(self, batch: list[Entry]) -> tuple[str, Fields]:
+        operations = batch[0].operations if len(batch) == 1 else _operations_of(batch)
+        if len(operations) > 1 and not self._writes:
+            fields = batches.request_of_values(operations)
+            if fields is not None and not any(map(_NEEDS_REVISIONS, batch)):
+                return "get_many", fields
+        return batches.request_of(
+            operations, writes=self._writes, may_end_early=self._may_end_early
+        )
+
+    def _send_now(self, batch: list[Entry]) -> bool:
+        first = batch[0]
+        if first.deadline.callers:  # Only a task can wait for the end of an outage.
+            return False
+        op, fields = self._request_of(batch)
+        now = monotonic()
+        end = self._loop.create_future()
+        deliver = partial(self._on_reply, end, op, now)
+        seconds = first.deadline_ms / 1_000 - now
+        if not self._sender.send_now(op, fields, seconds, deliver, writes=self._writes):
+            return False
+        self._in_flight[end] = batch
+        return True
+
+    def _on_reply(
+        self,
+        end: asyncio.Future[None],
+        op: str,
+        sent: float,
+        reply: Fields | BaseException,
+    ) -> None:
+        if (batch := self._in_flight.pop(end, None)) is None:
+            return
+        if isinstance(reply, dict):
+            self._distribute(batch, batches.results_of(op, reply), sent)
+            if self._waiting and not (self._flush_is_due or self._is_gathering):
+                self._flush_soon()
+        else:
+            self._start(batch, self._recover(batch, op, self._sender.failure(reply), sent))
+
+    async def _send(self, batch: list[Entry]) -> None:
+        deadline = Deadline.shared([entry.deadline for entry in batch])
+        op, fields = self._request_of(batch)
+        now = monotonic()
+        try:
+            reply = await self._sender.send(op, fields, deadline, writes=self._writes)
+        except RequestError as error:
+            await self._recover(batch, op, error, now)
+        except Exception as error:  # noqa: BLE001 - the connections must get an answer
+            await self._recover(batch, op, self._sender.failure(error), now)
+        else:
+            self._distribute(batch, batches.results_of(op, reply), now)
+
+    async def _recover(self, batch: list[Entry], op: str, error: RequestError, sent: float) -> None:
+        """Deliver an error, but not to entries that others may have caused it for."""
+        outcome = batches.outcome_after(error, op, _operations_of(batch))
+        if isinstance(outcome, list):
+            self._distribute(batch, outcome, sent)
+        elif isinstance(error, ResultsFull):
+            await self._send(batch)
+        elif isinstance(error, PARTIAL_REFUSALS) and len(batch) > 1:
+            await self._send(batch[: len(batch) // 2])
+            await self._send(batch[len(batch) // 2 :])
+        else:
+            for entry in batch:
+                entry.deliver(error)
+
+    def _distribute(self, batch: list[Entry], results: list[Fields], sent: float) -> None:
+        """Deliver the results. Reads and pops that did not fit behind others are sent again."""
+        self._expects_more = len(batch) > 1
+        if len(batch) + len(self._waiting) >= BUSY_CONNECTIONS:
+            self._is_gathering = self._expects_more = True
+            seconds = min(GATHER_SECONDS, monotonic() - sent)
+            self._gathering.begin(len(batch), seconds, self._stop_gathering)
+        if len(batch) == 1:
+            batch[0].deliver(results)
+            return
+        has_truncated = is_truncated(results)
+        again = []
+        end = 0
+        for entry in batch:
+            start = end
+            end += entry.count
+            if has_truncated and start and self._is_repeated(entry, results[start:end]):
+                again.append(entry)
+            else:
+                entry.deliver(results[start:end])
+        self._put_back(again)
+
+    def _is_repeated(self, entry: Entry, results: list[Fields]) -> bool:
+        is_unchanged = not self._writes or is_pop(entry.operations[0])  # A pop is alone.
+        return is_unchanged and is_truncated(results)
+
+    def _stop_gathering(self) -> None:
+        self._is_gathering = False
+        if self._waiting and not self._flush_is_due:
+            self._flush_soon()
+
+
+def _operations_of(batch: list[Entry]) -> list[Fields]:
+    operations: list[Fields] = []
+    for entry in batch:
+        operations += entry.operations
+    return operations

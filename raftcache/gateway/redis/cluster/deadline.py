@@ -1,0 +1,84 @@
+"""The deadline of a command, which accompanies each of its requests.
+
+A command in a cache database fails when its deadline passes. A command in a job database waits
+through an outage instead, for as long as its client stays connected (``quorum``).
+"""
+
+import asyncio
+from collections.abc import Sequence
+from time import monotonic
+from typing import Final, TypeAlias
+
+EXTENSIONS_MAX: Final = 2
+"""How often a command that waits through outages gets more time although there is a quorum."""
+
+
+class Caller:
+    """The client of a connection."""
+
+    def __init__(self) -> None:
+        self.departure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.is_worker = False
+        """Whether it has ever taken a job, or waited for a job (``job_writes``)."""
+
+    def leave(self) -> None:
+        """Record that the client sends nothing more, or that the gateway stops."""
+        if not self.departure.done():
+            self.departure.set_result(None)
+
+
+Callers: TypeAlias = tuple[Caller, ...]
+
+
+class Deadline:
+    """Until when a command waits for the cluster. Each of its requests has ``seconds``.
+
+    The command waits through an outage while one of its ``callers`` is connected. Commands in cache
+    databases and background work have no callers.
+    """
+
+    __slots__ = ("callers", "expires_at", "extensions", "seconds", "started_at")
+
+    def __init__(self, seconds: float, callers: Callers = ()) -> None:
+        self.seconds = seconds
+        self.callers = callers
+        self.extensions = 0
+        self.started_at = now = monotonic()
+        self.expires_at = now + seconds
+
+    @classmethod
+    def shared(cls, deadlines: Sequence["Deadline"]) -> "Deadline":
+        """Return the deadline of a request for several commands. It expires with the first."""
+        callers = tuple([caller for deadline in deadlines for caller in deadline.callers])
+        shared = cls(deadlines[0].seconds, callers)
+        shared.expires_at = deadlines[0].expires_at
+        return shared
+
+    @property
+    def waits_through_outage(self) -> bool:
+        """Whether a client still waits for the command, however long an outage lasts."""
+        return not all(caller.departure.done() for caller in self.callers)
+
+    @property
+    def seconds_left(self) -> float:
+        """The remaining time of the present request."""
+        return self.expires_at - monotonic()
+
+    @property
+    def seconds_with_extensions(self) -> float:
+        """The time for work that can't be retried, such as the run of a script."""
+        return self.seconds * (1 + EXTENSIONS_MAX if self.callers else 1)
+
+    def renew(self) -> None:
+        """Give the next request of the command its full time."""
+        self.expires_at = monotonic() + self.seconds
+
+    def extend(self, *, timed_out: bool, had_outage: bool) -> bool:
+        """Renew the deadline after a failed request; return False if the command must end.
+
+        A request may time out although there is a quorum, for example on a full disk. Other
+        requests wait behind it, so it gets only a few extensions.
+        """
+        self.extensions = 0 if had_outage else self.extensions + timed_out
+        self.renew()
+        return self.waits_through_outage and self.extensions <= EXTENSIONS_MAX

@@ -1,0 +1,124 @@
+"""Tells the writes of workers from the writes of producers, for a cache that is full.
+
+The nodes refuse producers first, and keep a reserve for workers (``node.memory.job_reserve``). They
+can't tell the two apart, for two reasons. A request merges the commands of many connections. And a
+scheduler that has just removed a due job pushes it with the same command as a producer.
+
+So the gateway names the kind of each write in a job database, once the nodes have refused a write.
+A merged request gets nothing of the reserve. If it is refused, it is split as after any refusal.
+"""
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from ....client.raw import Fields
+from ....operations import JobWrite
+from ....store.collections import actions
+from ..commands.effects import flattened
+from .deadline import Callers
+
+_QUEUE_TYPES: Final = ("list", "zset")
+_REMOVALS: Final = (actions.Pop, actions.Remove, actions.RemoveEqual, actions.RemoveRange)
+_PUSHES: Final = (actions.Push, actions.Insert)
+
+# Celery pops on one connection and writes on others, so only their contents identify its workers.
+_CELERY_UNACKED: Final = b"unacked"
+"""The end of the name of the hash in which a worker records the tasks that it has popped."""
+_CELERY_PARENT: Final = b'"parent_id": "'
+"""In the message of a task that another task has sent, such as a retry or a step of a chain."""
+
+# Dramatiq uses any connection of a pool, but each of its scripts names the process.
+_DRAMATIQ_HEARTBEATS: Final = b":__heartbeats__"
+"""The end of the name of the sorted set to which each script adds the ID of its process."""
+_DRAMATIQ_ACKS: Final = re.compile(rb":__acks__\.([^.]{1,64})\.")
+"""In the name of the set of the jobs that the process with this ID has taken."""
+WORKER_IDS_MAX: Final = 10_000
+
+
+class JobWrites:
+    """Recognizes the workers at one gateway, and classifies writes."""
+
+    def __init__(self) -> None:
+        self._worker_ids: dict[bytes, None] = {}
+        """The IDs of Dramatiq's workers, the oldest first."""
+
+    def note_workers(self, callers: Callers, operations: list[Fields]) -> None:
+        """Mark the callers as workers if the operations take a job from a list or a sorted set."""
+        if all(caller.is_worker for caller in callers):
+            return
+        writes = [*_collection_writes(operations)]
+        taken = {write["key"] for write in writes if _takes_jobs(write)}
+        if not taken:
+            return
+        self._note_worker_ids(writes)
+        added = {write["key"] for write in writes if _pushes(write) or _schedules(write)}
+        may_include_producer = bool(added) and len({*callers}) > 1
+        # A producer may remove an older copy of its job from the same key.
+        if taken - added and not may_include_producer:
+            for caller in callers:
+                caller.is_worker = True
+
+    def kind_of(self, callers: Callers, operations: list[Fields]) -> JobWrite:
+        """Return the kind of a write, after :meth:`note_workers` has seen it."""
+        if len({*callers}) > 1:
+            return "merged"
+        writes = [*_collection_writes(operations)]
+        is_worker = callers[0].is_worker or any(map(self._names_worker, writes))
+        if pushes := [*filter(_pushes, writes)]:
+            if is_worker and any(map(_takes_jobs, writes)):
+                return "worker"
+            return "follow_up" if is_worker or all(map(_has_parent, pushes)) else "new_job"
+        if is_worker or any(write["key"].endswith(_CELERY_UNACKED) for write in writes):
+            return "worker"
+        return "delayed_job" if any(map(_schedules, writes)) else "other"
+
+    def _note_worker_ids(self, writes: list[Fields]) -> None:
+        for write in writes:
+            if match := _DRAMATIQ_ACKS.search(write["key"]):
+                self._worker_ids[match[1]] = None
+        while len(self._worker_ids) > WORKER_IDS_MAX:
+            del self._worker_ids[next(iter(self._worker_ids))]
+
+    def _names_worker(self, write: Fields) -> bool:
+        action = write["action"]
+        return (
+            write["key"].endswith(_DRAMATIQ_HEARTBEATS)
+            and isinstance(action, actions.PutScores)
+            and action.members[0] in self._worker_ids
+        )
+
+
+def _collection_writes(operations: list[Fields]) -> Iterator[Fields]:
+    for operation in flattened(operations):
+        if operation["op"] == "collection":
+            if isinstance(operation["action"], list):  # A Lua process has encoded it.
+                action = msgspec.convert(operation["action"], actions.WriteAction)
+                yield {**operation, "action": action}
+            else:
+                yield operation
+
+
+def _takes_jobs(write: Fields) -> bool:
+    if write["key"].endswith(_DRAMATIQ_HEARTBEATS):  # Producers also remove dead workers there.
+        return False
+    return write["type"] in _QUEUE_TYPES and isinstance(write["action"], _REMOVALS)
+
+
+def _pushes(write: Fields) -> bool:
+    return isinstance(write["action"], _PUSHES)
+
+
+def _schedules(write: Fields) -> bool:
+    """Return whether a write may add an element to a sorted set or a stream."""
+    action = write["action"]
+    if isinstance(action, actions.PutScores):
+        return action.only != "existing"
+    return isinstance(action, actions.AddEntry)
+
+
+def _has_parent(push: Fields) -> bool:
+    action = push["action"]
+    return isinstance(action, actions.Push) and _CELERY_PARENT in action.elements[0]

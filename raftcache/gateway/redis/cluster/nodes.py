@@ -1,0 +1,164 @@
+"""Asks all nodes for what each has for itself: its status, and its scripts and cursors."""
+
+import asyncio
+import math
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from ....client import AsyncClient
+from ....client.raw import Fields, ask_node
+from ....common.redis_state import RedisState
+from ....errors import Forbidden, RequestError, Unreachable
+from ...settings import NodeAddress, Settings
+from ..commands.job_databases import JobDatabases
+from ..resp.replies import ReplyError, unavailable
+from .backend import Backend
+from .batches import PARTIAL_REFUSALS
+from .deadline import Deadline
+
+GRACE_SECONDS: Final = 0.4
+"""After one node has answered, others are awaited only until they have been silent that long."""
+SKIP_SECONDS: Final = 1.0
+"""After its connection has failed, a node is asked this long only if a majority needs it."""
+RETRY_SECONDS: Final = 0.1
+
+
+@dataclass(slots=True)
+class _Question:
+    """A request for several nodes, and their replies so far."""
+
+    op: str
+    fields: Fields
+    deadline: float
+    replies_wanted: float
+    replies: dict[str, Fields] = field(default_factory=dict)
+    """By node, because several endpoints may lead to one."""
+    has_answer: bool = False
+    """Whether a node has replied, or has refused the request."""
+
+    def add(self, reply: Fields | RequestError) -> None:
+        if isinstance(reply, dict):
+            self.replies[reply["node"]] = reply
+        elif isinstance(reply, Forbidden):
+            raise ReplyError(f"ERR the credential of the gateway is refused ({reply})")
+        self.has_answer |= isinstance(reply, (dict, *PARTIAL_REFUSALS))
+
+
+class Nodes:
+    """Sends a request to every node. Those that fail do no harm.
+
+    It has its own client, because a node that is cut off would mislead that of the commands about
+    the leader. It also asks the seeds, which may be the only addresses that the gateway reaches.
+    """
+
+    def __init__(self, backend: Backend, settings: Settings) -> None:
+        self.backend = backend
+        self.state = RedisState()
+        """The gateway's own copy of the scripts and cursors."""
+        self.job_databases = JobDatabases(settings.never_evict)
+        self._seeds = settings.seeds
+        self.use(settings.nodes)
+        self._client = AsyncClient(self.endpoints, exactly_once=False, key=settings.key)
+        self._silent_since: dict[str, float] = {}
+        self._failed_until: dict[str, float] = {}
+
+    def use(self, nodes: Sequence[NodeAddress]) -> None:
+        """Ask these nodes from now on."""
+        self.count = len(nodes)
+        self.majority = self.count // 2 + 1
+        self.endpoints = [*dict.fromkeys([*(node.client for node in nodes), *self._seeds])]
+        self.job_databases.keep_only(self.endpoints)
+
+    async def close(self) -> None:
+        """Close the connections."""
+        await self._client.close()
+
+    async def ask(
+        self, op: str, fields: Fields, deadline: Deadline, *, of_all: bool = False
+    ) -> list[Fields]:
+        """Return the replies of a majority, or ``of_all`` nodes; fewer if some do not answer.
+
+        Raises:
+            ReplyError: No node has answered, or the role of the gateway is too low.
+        """
+
+        async def attempt() -> list[Fields]:
+            replies = await self.try_to_ask(op, fields, of_all=of_all)
+            if replies is None:
+                self.backend.quorum.report_unanswered()
+                raise unavailable("no node answered in time: try again later")
+            return replies
+
+        return await self.backend.quorum.retry(attempt, deadline)
+
+    async def try_to_ask(
+        self, op: str, fields: Fields, *, of_all: bool = False, is_urgent: bool = False
+    ) -> list[Fields] | None:
+        """Like :meth:`ask`; None if no node answers in time, which ``is_urgent`` makes short."""
+        now = time.monotonic()
+        deadline = now + (GRACE_SECONDS if is_urgent else self.backend.seconds)
+        question = _Question(op, fields, deadline, math.inf if of_all else self.majority)
+        failed = [name for name in self.endpoints if self._failed_until.get(name, 0) > now]
+        await self._collect(question, [name for name in self.endpoints if name not in failed])
+        if len(question.replies) < self.majority:  # One of them may be back.
+            await self._collect(question, failed)
+        while not question.has_answer and time.monotonic() + RETRY_SECONDS < deadline:
+            await asyncio.sleep(RETRY_SECONDS)
+            await self._collect(question, self.endpoints)
+        return [*question.replies.values()] if question.has_answer else None
+
+    async def _collect(self, question: _Question, endpoints: list[str]) -> None:
+        """Ask these endpoints once, and wait until the question has enough replies."""
+        now = time.monotonic()
+        waiting = {
+            self.backend.start(self.ask_one(endpoint, question.op, question.fields)): (
+                self._silent_since.setdefault(endpoint, now) + GRACE_SECONDS
+            )
+            for endpoint in endpoints
+        }
+        while waiting and len(question.replies) < question.replies_wanted:
+            end = max(waiting.values()) if question.has_answer else question.deadline
+            left = end - time.monotonic()
+            done, _ = await asyncio.wait(waiting, timeout=left, return_when=asyncio.FIRST_COMPLETED)
+            if not done:
+                break
+            for task in done:
+                del waiting[task]
+                question.add(task.result())
+
+    async def ask_one(self, endpoint: str, op: str, fields: Fields) -> Fields | RequestError:
+        """Return the reply of one node, or the error. A failed connection is not tried again."""
+        reply: Fields | RequestError
+        try:
+            reply = await ask_node(
+                self._client, endpoint, op, fields, self.backend.seconds, reconnects=False
+            )
+        except (Forbidden, *PARTIAL_REFUSALS) as refusal:
+            reply = refusal
+        except RequestError as error:
+            if isinstance(error, Unreachable):
+                self._failed_until[endpoint] = time.monotonic() + SKIP_SECONDS
+            return error
+        self._failed_until.pop(endpoint, None)
+        self._silent_since.pop(endpoint, None)
+        return reply
+
+
+class SharedRefresh:
+    """Lets all who wait for fresh information share one call of ``refresh``."""
+
+    def __init__(self, refresh: Callable[[], Awaitable[object]]) -> None:
+        self._refresh = refresh
+        self._turn = asyncio.Lock()
+        self._started = -math.inf
+
+    async def wait(self, age_seconds: float = 0) -> None:
+        """Return when a call that began at most this long ago has ended. Callers stay in order."""
+        oldest = time.monotonic() - age_seconds
+        async with self._turn:
+            if self._started <= oldest:
+                started = time.monotonic()
+                await self._refresh()
+                self._started = started

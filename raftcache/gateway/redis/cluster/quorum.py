@@ -1,0 +1,169 @@
+"""Knows whether the gateway reaches a quorum, and retries the commands that wait through an outage.
+
+A request is retried only if it has certainly changed nothing. A write whose outcome is unknown is
+never retried here: its deadline is extended, and the client resends it with the same sequence
+number, so that the nodes apply it once.
+"""
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Coroutine
+from time import monotonic
+from typing import Any, Final, TypeVar
+
+from ....errors import IndefiniteError, NoLeader, RequestError, Timeout, Unreachable
+from ..commands.error_replies import cause_of, is_unavailable
+from ..resp.replies import ReplyError, unavailable
+from .deadline import Deadline
+
+FRESH_SECONDS: Final = 0.5
+"""For how long a successful probe counts."""
+RETRY_SECONDS: Final = 0.05
+"""The pause before a probe after a failure, so that immediate failures cause no busy loop."""
+
+_NOT_SENT: Final = "it was not sent, because earlier commands are unanswered"
+_T = TypeVar("_T")
+
+
+class Quorum:
+    """The state of the cluster. ``probe`` is a linearizable read, and ``start`` runs a task."""
+
+    def __init__(
+        self,
+        probe: Callable[[], Awaitable[object]],
+        start: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
+    ) -> None:
+        self._probe = probe
+        self._start = start
+        self._probing: asyncio.Task[None] | None = None
+        self._recovering: asyncio.Task[None] | None = None
+        self._probe_error: RequestError | None = None
+        self._probe_answered_at = -math.inf
+        self._probe_failed_at = -math.inf
+        self._request_failed_at = -math.inf
+
+    @property
+    def is_reached(self) -> bool:
+        """Whether the last probe was answered."""
+        return self._probe_error is None
+
+    @property
+    def has_just_answered(self) -> bool:
+        """Whether :meth:`require` has nothing to wait for."""
+        return self.is_reached and monotonic() - self._probe_answered_at < FRESH_SECONDS
+
+    def defers(self, deadline: Deadline) -> bool:
+        """Return whether a command must wait for the end of an outage before it is sent.
+
+        A command that was never sent can be dropped if its client leaves.
+        """
+        return self._recovering is not None and bool(deadline.callers)
+
+    def has_failed_since(self, moment: float) -> bool:
+        """Return whether any request was unanswered after a time of the monotonic clock."""
+        return self._request_failed_at >= moment
+
+    def check_after_queueing(self, deadline: Deadline, queued_at: float) -> None:
+        """Fail a command that has queued behind unanswered requests, so timeouts do not add up.
+
+        Raises:
+            Unreachable: A request has failed since, and the command does not wait through outages.
+        """
+        if self.has_failed_since(queued_at) and not deadline.waits_through_outage:
+            raise Unreachable(_NOT_SENT)
+
+    def report_unanswered(self) -> None:
+        """Record that the cluster has not answered a request in time."""
+        self._request_failed_at = monotonic()
+
+    def report(self, error: RequestError) -> None:
+        """Record the error of a request, if it means that the cluster has not answered."""
+        if isinstance(error, IndefiniteError | NoLeader | Unreachable) and error.applied != "yes":
+            self.report_unanswered()
+
+    def report_not_sent(self) -> RequestError:
+        """Record that a request could not be sent in time, and return its error."""
+        self.report_unanswered()
+        return Unreachable(_NOT_SENT)
+
+    def check(self) -> asyncio.Task[None]:
+        """Return the running probe, or start a probe."""
+        if self._probing is None or self._probing.done():
+            self._probing = self._start(self._probe_once())
+        return self._probing
+
+    async def require(self) -> None:
+        """Wait for a quorum: through a failover, but only briefly if the last probe has failed.
+
+        Raises:
+            ReplyError: The cluster has not answered.
+        """
+        if not self.has_just_answered:
+            await asyncio.wait([self.check()], timeout=None if self.is_reached else FRESH_SECONDS)
+        if (error := self._probe_error) is not None:
+            self.report_unanswered()
+            raise unavailable(f"{cause_of(error)} ({error})")
+
+    async def retry(
+        self,
+        attempt: Callable[[], Awaitable[_T]],
+        deadline: Deadline,
+        *,
+        writes: bool = False,
+        failure: RequestError | ReplyError | None = None,
+    ) -> _T:
+        """Return the result of ``attempt``, and retry it after an outage if the deadline allows.
+
+        ``failure`` is the error of a first attempt that the caller has made.
+        """
+        while True:
+            if failure is not None and not (
+                is_unavailable(failure, writes=writes)
+                and await self._await_recovery(deadline, timed_out=isinstance(failure, Timeout))
+            ):
+                raise failure
+            try:
+                return await attempt()
+            except (RequestError, ReplyError) as error:
+                if not deadline.callers:
+                    raise
+                failure = error
+
+    async def extend(self, deadline: Deadline) -> float:
+        """Return further seconds for a write whose outcome is unknown, or 0 to give it up."""
+        self.report_unanswered()
+        return deadline.seconds if await self._await_recovery(deadline, timed_out=True) else 0
+
+    async def _await_recovery(self, deadline: Deadline, *, timed_out: bool) -> bool:
+        """Wait for a quorum, or until the callers have left; return whether the command goes on."""
+        began = monotonic()
+        if self._recovering is None:
+            self._recovering = self._start(self._probe_until_answered())
+        recovering = self._recovering
+        for caller in deadline.callers:
+            await asyncio.wait((recovering, caller.departure), return_when=asyncio.FIRST_COMPLETED)
+        if deadline.extend(timed_out=timed_out, had_outage=self._probe_failed_at >= began):
+            return True
+        self.report_unanswered()
+        return False
+
+    async def _probe_until_answered(self) -> None:
+        try:
+            while True:
+                await asyncio.sleep(RETRY_SECONDS)
+                await self.check()
+                error = self._probe_error
+                if error is None or not is_unavailable(error, writes=False):
+                    return
+        finally:
+            self._recovering = None
+
+    async def _probe_once(self) -> None:
+        try:
+            await self._probe()
+        except RequestError as error:
+            self._probe_error = error
+            self._probe_failed_at = monotonic()
+        else:
+            self._probe_error = None
+            self._probe_answered_at = monotonic()

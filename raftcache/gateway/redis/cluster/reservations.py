@@ -1,0 +1,86 @@
+"""Keeps work that runs in parts from overwriting later writes at the same gateway.
+
+Such work reserves its keys when it begins, and releases each when its part is applied. A later
+write of a reserved key waits for that, and the key is moved into the next part. So the write waits
+for about two commits, however large the work is.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Iterable, Iterator
+from itertools import chain
+from typing import Any
+
+from ....client.raw import Fields
+from ..commands.effects import has_writes, keys_of, prefixes_of
+from .deadline import Deadline
+
+
+class Reservation:
+    """The keys that one piece of work has yet to write."""
+
+    def __init__(self, pending: dict[bytes, Any]) -> None:
+        self.pending = pending
+        """In the order of writing, with what the work needs for each."""
+        self.is_in_order = True
+        """Whether no key was moved ahead."""
+        self._urgent: dict[bytes, None] = {}
+        self._has_changed = asyncio.Event()
+
+    def next_keys(self) -> Iterator[bytes]:
+        """Return the pending keys, beginning with those that others wait for."""
+        urgent = self._urgent = {key: None for key in self._urgent if key in self.pending}
+        return chain(urgent, (key for key in self.pending if key not in urgent))
+
+    def replace(self, pending: dict[bytes, Any], first: Iterable[bytes] = ()) -> None:
+        """Reserve only these keys from now on, and begin with ``first``."""
+        self.pending = pending
+        self._urgent = dict.fromkeys(first) | self._urgent
+        self.release([])
+
+    def release(self, keys: Iterable[bytes]) -> None:
+        """Let later writes of these keys go on."""
+        for key in keys:
+            del self.pending[key]
+        self._has_changed.set()
+        self._has_changed = asyncio.Event()
+
+    def covers(self, keys: set[bytes], prefixes: tuple[bytes, ...]) -> bool:
+        """Return whether a pending key is one of these, or has one of the prefixes."""
+        if not self.pending.keys().isdisjoint(keys):
+            return True
+        return bool(prefixes) and any(key.startswith(prefixes) for key in self.pending)
+
+    async def wait(self, keys: set[bytes], prefixes: tuple[bytes, ...]) -> None:
+        """Wait until none of these keys and prefixes is reserved."""
+        if urgent := self.pending.keys() & keys:
+            self._urgent |= dict.fromkeys(urgent)
+            self.is_in_order = False
+        while self.covers(keys, prefixes):
+            await self._has_changed.wait()
+
+
+class Reservations(dict[Deadline, Reservation]):
+    """The reservations of a gateway, oldest first. A deadline identifies its command."""
+
+    @contextlib.contextmanager
+    def reserve(self, pending: dict[bytes, Any], owner: Deadline) -> Iterator[Reservation]:
+        """Reserve keys for a command. Its own writes wait only for earlier reservations."""
+        reservation = self[owner] = Reservation(pending)
+        try:
+            yield reservation
+        finally:
+            del self[owner]
+            reservation.replace({})
+
+    def blocking(self, operations: list[Fields], owner: Deadline) -> list[Reservation]:
+        """Return the reservations that the operations of a command have to wait for."""
+        earlier = []
+        for other, reservation in self.items():
+            if other is owner:
+                break
+            earlier.append(reservation)
+        if not (earlier and has_writes(operations)):
+            return []
+        keys, prefixes = {*keys_of(operations)}, prefixes_of(operations)
+        return [reservation for reservation in earlier if reservation.covers(keys, prefixes)]

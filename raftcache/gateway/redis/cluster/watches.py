@@ -1,0 +1,58 @@
+"""Follows the changes of keys at the leader, also through failovers and outages."""
+
+import asyncio
+from typing import Final
+
+from ....client import raw
+from ....client.raw import Fields
+from ....errors import Compacted, RequestError
+from .backend import Backend
+
+HOLD_MS: Final = 1_000
+"""How long a node holds a poll without changes. A watch takes about as long to leave a node that
+hangs or is cut off."""
+RETRY_SECONDS: Final = 0.05
+
+
+class Watch:
+    """The position of a watch. ``keys`` has its field ``key`` or ``prefix``."""
+
+    def __init__(self, backend: Backend, keys: Fields) -> None:
+        self.next_rev = 0
+        """The first revision that was not handled. The owner advances it. 0: it has not begun."""
+        self._backend = backend
+        self._keys = keys
+        self._cluster_id = ""
+
+    async def present_rev(self) -> int:
+        """Return a revision after all writes that were acknowledged before the call.
+
+        Raises:
+            RequestError: No majority has answered.
+        """
+        return int((await self._request({}, 0))["next_rev"])
+
+    async def poll(self, hold_ms: int = HOLD_MS) -> tuple[list[Fields], int]:
+        """Return the events from ``next_rev`` on, and the revision after them.
+
+        Raises:
+            Compacted: Some events are gone.
+            RequestError: No node has answered.
+        """
+        reply = await self._request({"from_rev": self.next_rev}, hold_ms)
+        return reply["events"], reply["next_rev"]
+
+    async def _request(self, fields: Fields, hold_ms: int) -> Fields:
+        seconds = self._backend.seconds + hold_ms / 1_000
+        try:
+            reply = await raw.poll(self._backend.client, self._keys | fields, hold_ms, seconds)
+        except Compacted:
+            raise
+        except RequestError:
+            await asyncio.sleep(RETRY_SECONDS)  # The caller will try again.
+            raise
+        former = self._cluster_id
+        self._cluster_id = reply.get("cluster_id", "")
+        if former and former != self._cluster_id:
+            raise Compacted("a new cluster has replaced the one that was watched", oldest=1)
+        return reply

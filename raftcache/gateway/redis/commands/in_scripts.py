@@ -1,0 +1,39 @@
+"""Decides which commands a script may call."""
+
+from typing import Final
+
+from ..resp.replies import ErrorCode, ReplyError
+from .collections.stream_arguments import asks_to_block
+from .command import Command
+from .plans import Arguments
+from .table import COMMANDS, command_of
+
+NOT_IN_SCRIPTS: Final = "ERR This Redis command is not allowed from script"
+
+
+def command_in_script(arguments: Arguments, *, may_write: bool, is_read_only: bool) -> Command:
+    """Return the row of a command that a script calls.
+
+    Raises:
+        ReplyError: The command is refused, in the words that Redis has for scripts.
+    """
+    try:
+        command = command_of(arguments, may_write=True)
+    except ReplyError as error:
+        if arguments[0].upper() in COMMANDS:
+            raise ReplyError("ERR Wrong number of args calling Redis command from script") from None
+        if error.code is ErrorCode.UNKNOWN_COMMAND:
+            raise ReplyError("ERR Unknown Redis command called from script") from None
+        raise
+    if "noscript" in command.flags or not (
+        command.plan or command.compute or command.replies_to_scripts or command.name == "select"
+    ):
+        raise ReplyError(NOT_IN_SCRIPTS)
+    if command.name == "xread" and asks_to_block(arguments):
+        name = arguments[0].decode()
+        raise ReplyError(f"ERR {name} command is not allowed with BLOCK option from scripts")
+    if command.writes and not may_write:
+        raise ReplyError("ERR The user executing the script can't run this command or subcommand")
+    if command.writes and is_read_only:
+        raise ReplyError("ERR Write commands are not allowed from read-only scripts.")
+    return command

@@ -1,1 +1,0 @@
-"""The commands about connections and the server. They do not touch keys."""

@@ -1,0 +1,137 @@
+"""Checks a command of a connection by its row in the table, and turns it into work."""
+
+from typing import Final, TypeAlias
+
+from ...access.roles import Role
+from ..commands.collections import lists, sorted_sets
+from ..commands.command import Command, Execution
+from ..commands.plans import Arguments, Plan, constant
+from ..commands.table import COMMANDS, command_of
+from ..commands.waits import Blocking, Wait
+from ..resp.replies import QUEUED, Reply, ReplyError
+from ..scripts.commands import ScriptCommand
+from . import executor
+from .server import subscriptions
+from .server.handlers import prerequisite_of, script_command, server_plan
+from .session_commands import change_session
+from .state import ClientState, Waiting
+
+Work: TypeAlias = Plan | ScriptCommand | Waiting
+
+_QUEUED: Final = constant(QUEUED)
+_AFTER_POPS: Final = frozenset(
+    {row.name for row in (*lists.ROWS, *sorted_sets.ROWS) if row.plan is not None}
+    - {"lpush", "rpush", "zadd"}
+    | {"del", "unlink", "exists", "type", "rename", "renamenx", "copy", "move"}
+)
+"""These could see or remove an element that is due to a waiting pop. Senders of jobs never wait."""
+_RETURN_REMOVED_DATA: Final = frozenset(
+    {"lpop", "rpop", "lmpop", "spop", "zpopmin", "zpopmax", "zmpop"}
+    | {"getdel", "getset", "eval", "evalsha"}
+)
+"""Blocking pops are not among them, because an element that is not delivered is requeued."""
+_WRITE: Final = Role.WRITE  # Members of an enum are slow to look up.
+_SHARED_REQUEST: Final = Execution.SHARED_REQUEST
+
+
+def needs_token(arguments: Arguments) -> bool:
+    """Return whether a command is refused before ``AUTH``."""
+    command = COMMANDS.get(arguments[0].upper())
+    return command is None or "no_auth" not in command.flags
+
+
+def begin(  # noqa: C901 - one flat list of checks, on the path of every command
+    client: ClientState, arguments: Arguments
+) -> Work:
+    """Return what a command of a connection has to do.
+
+    Raises:
+        ReplyError: The command is refused.
+    """
+    session = client.session
+    try:
+        command = command_of(arguments, may_write=client.role >= _WRITE)
+    except ReplyError as error:
+        raise session.refuse(arguments, error) from None
+    if client.subscriber.count:
+        command = subscriptions.when_subscribed(client, command, arguments)
+    if command.uses_data:
+        client.has_used_data = True
+    if session.in_multi and command.is_queued:
+        return _enqueue(client, command, arguments)
+    if command.name in _RETURN_REMOVED_DATA and client.role >= _WRITE:
+        client.link.protect_reply()
+    if command.needs is not None and (wait := prerequisite_of(client, command, arguments)):
+        return _execute_after(wait, client, command, arguments)
+    if command.name in _AFTER_POPS and (wait := _needs_earlier_pops(client, command, arguments)):
+        return _execute_after(wait, client, command, arguments)
+    if command.block is not None and (blocking := command.block(session.database, arguments)):
+        return _block(client, blocking)
+    if command.plan is None:
+        return _begin_without_plan(client, command, arguments)
+    plan = command.plan(session.database, arguments)
+    if command.execution is _SHARED_REQUEST:
+        return plan
+    return executor.work_of(client, command.execution, plan, arguments)
+
+
+def _begin_without_plan(client: ClientState, command: Command, arguments: Arguments) -> Work:
+    if command.execution is Execution.SESSION:
+        return change_session(client, command.name, arguments)
+    if command.execution is Execution.SERVER:
+        return server_plan(client, command, arguments)
+    script = script_command(client, command, client.session.database, arguments)
+    return script if command.execution is Execution.SCRIPT else _manage_scripts(client, script)
+
+
+async def _manage_scripts(client: ClientState, command: ScriptCommand) -> Reply:
+    return await client.gateway.scripts.manage(command, client.deadline)
+
+
+async def _block(client: ClientState, command: Blocking) -> Reply:
+    waiters = client.gateway.waiters
+    return await waiters.wait(client.link, client.session.database, command, client.deadline)
+
+
+def _needs_earlier_pops(client: ClientState, command: Command, arguments: Arguments) -> Wait | None:
+    waiters = client.gateway.waiters
+    if not waiters.roles:
+        return None
+    try:
+        names = command.keys_in(arguments)
+    except ReplyError:  # Its plan has the right error.
+        return None
+    return waiters.needs_earlier_pops(map(client.session.database.prefix.__add__, names))
+
+
+async def _execute_after(
+    wait: Wait,
+    client: ClientState,
+    command: Command,
+    arguments: Arguments,
+) -> Reply:
+    await client.gateway.backend.quorum.retry(wait, client.deadline)
+    if command.plan is None:
+        return server_plan(client, command, arguments).answer([])
+    plan = command.plan(client.session.database, arguments)
+    return await executor.execute(client, command.execution, plan, arguments)
+
+
+def _enqueue(client: ClientState, command: Command, arguments: Arguments) -> Plan | Waiting:
+    session = client.session
+    if "no_multi" in command.flags:
+        raise session.refuse(arguments, ReplyError("ERR Command not allowed inside a transaction"))
+    is_for_server = command.execution is Execution.SERVER
+    step = server_plan(client, command, arguments) if is_for_server else command
+    session.enqueue(step, arguments)
+    wait = prerequisite_of(client, command, arguments)
+    return _QUEUED if wait is None else _queued_after(wait, client)
+
+
+async def _queued_after(wait: Wait, client: ClientState) -> Reply:
+    try:
+        await client.gateway.backend.quorum.retry(wait, client.deadline)
+    except ReplyError:
+        client.session.abort()
+        raise
+    return QUEUED

@@ -1,0 +1,85 @@
+"""Executes the plans that may need more than a shared request, in the way that their row names."""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from ....errors import RequestError
+from ..chunking import element_reads, element_writes, key_chunks, key_listing, key_reads, key_writes
+from ..cluster.backend import Backend
+from ..cluster.deadline import Deadline
+from ..commands.command import Execution
+from ..commands.effects import SMALL_OPERATIONS
+from ..commands.error_replies import reply_of
+from ..commands.patterns import Pattern
+from ..commands.plans import Arguments, Plan
+from ..resp.replies import Reply
+from . import flush
+from .running_memory import LARGE_COMMAND_BYTES, command_bytes
+from .state import ClientState, Waiting
+
+_ON_ELEMENTS: Final = frozenset({Execution.ELEMENT_WRITE, Execution.POP})
+_WITH_FALLBACK: Final = frozenset({Execution.ELEMENT_READ, Execution.VALUE_READ})
+"""These reads first try to share a request."""
+_CHUNKED: Final[Mapping[Execution, Callable[[Backend, Plan, Deadline], Waiting]]] = {
+    Execution.KEY_WRITE: key_writes.write_keys,
+    Execution.KEY_READ: key_reads.read_keys,
+    Execution.VALUE_READ: key_reads.read_values,
+    Execution.ELEMENT_WRITE: element_writes.run,
+    Execution.ELEMENT_READ: element_reads.run,
+}
+
+
+def work_of(
+    client: ClientState, execution: Execution, plan: Plan, arguments: Arguments
+) -> Plan | Waiting:
+    """Return a plan that can share a request with other commands, or else a coroutine."""
+    database = client.session.database
+    if execution in _ON_ELEMENTS and element_writes.is_small(plan, database, arguments):
+        return plan
+    if key_chunks.is_small(plan):
+        return plan
+    run = partial(execute, client, execution, plan, arguments)
+    if execution in _WITH_FALLBACK and len(plan.operations) <= SMALL_OPERATIONS:
+        return replace(plan, fallback=run)
+    return run()
+
+
+async def execute(
+    client: ClientState, execution: Execution, plan: Plan, arguments: Arguments
+) -> Reply:
+    """Execute a plan within the gateway's limit for large commands."""
+    gateway = client.gateway
+    size = command_bytes(arguments, len(plan.operations))
+    is_large = size > LARGE_COMMAND_BYTES + gateway.backend.value_bytes
+    try:
+        with gateway.running_memory.reserve(size if is_large else 0):
+            return await _run(client, execution, plan, arguments)
+    except RequestError as error:
+        return reply_of(error, writes=plan.writes)
+
+
+async def _run(
+    client: ClientState, execution: Execution, plan: Plan, arguments: Arguments
+) -> Reply:
+    gateway, deadline = client.gateway, client.deadline
+    backend = gateway.backend
+    if execution in _CHUNKED:
+        return await _CHUNKED[execution](backend, plan, deadline)
+    match execution:
+        case Execution.POP:
+            return await gateway.waiters.pop_many(client.link, plan, deadline)
+        case Execution.FLUSH:
+            return await flush.run(gateway, plan, deadline)
+        case Execution.KEY_LISTING:
+            pattern = Pattern(arguments[1])
+            return await key_listing.run(backend, plan, client.session.database, pattern, deadline)
+        case Execution.ELEMENT_SCAN:
+            reply = await element_reads.at_once_if_possible(backend, plan, deadline)
+        case _:
+            reply = plan.answer(await backend.execute_large(plan.operations, deadline))
+    if execution in (Execution.KEY_SCAN, Execution.ELEMENT_SCAN):
+        await gateway.cursors.wait_until_shared()  # The client may continue at another gateway.
+    return reply

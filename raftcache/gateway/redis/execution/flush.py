@@ -1,0 +1,53 @@
+"""Executes ``FLUSHDB`` and ``FLUSHALL`` outside transactions, with any number of keys."""
+
+import asyncio
+from functools import partial
+from typing import Final
+
+from ....client import raw
+from ....client.raw import Fields
+from ....errors import RequestError, Unsupported
+from ..cluster.backend import Backend
+from ..cluster.deadline import Deadline
+from ..commands.error_replies import partly_done
+from ..commands.plans import Plan
+from ..resp.replies import OK, Reply
+from .state import GatewayState
+
+SCRIPT_SECONDS_MAX: Final = 1.0
+"""How long a flush waits for earlier scripts. They take several round trips, so it would overtake
+them, and a test that kills its workers and then flushes would find their keys."""
+
+
+async def run(gateway: GatewayState, plan: Plan, deadline: Deadline) -> Reply:
+    """Flush the databases of a plan, in one request unless the nodes refuse that."""
+    backend = gateway.backend
+    if outcomes := gateway.scripts.pending_outcomes:
+        await asyncio.wait([*outcomes], timeout=SCRIPT_SECONDS_MAX)
+    refused = await _flush(backend, plan.operations, deadline)
+    send = partial(backend.request, deadline=deadline)
+    try:
+        for deletion in refused:
+            await raw.flush_in_parts(deletion["prefix"], send)
+    except RequestError as error:
+        return partly_done("some keys", error)
+    return OK
+
+
+async def _flush(backend: Backend, deletions: list[Fields], deadline: Deadline) -> list[Fields]:
+    """Flush prefixes together, and return the deletions that need chunks.
+
+    The nodes refuse a database with too many keys of native work queues. They refuse any flush
+    while the cluster has an old version of commands, because a member has not started yet.
+    """
+    flushes = [deletion | {"flush": True} for deletion in deletions]
+    try:
+        reply = await backend.request({"op": "group", "do": flushes}, deadline)
+    except Unsupported:
+        return deletions
+    except RequestError as error:
+        if error.applied == "yes":  # The lost result may have been a refusal.
+            error.applied = "unknown"
+        raise
+    results = zip(deletions, reply["results"], strict=True)
+    return [deletion for deletion, result in results if not result["ok"]]

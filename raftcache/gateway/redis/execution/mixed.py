@@ -1,0 +1,177 @@
+"""Lets writes share a commit although there are reads between them.
+
+A read that finds no room in its reply is repeated, which is wrong once a later write was applied.
+So the values are measured first. The commands whose values are small then run in one request, on
+condition that these values have hardly grown meanwhile.
+"""
+
+from collections.abc import Iterable
+from typing import Final
+
+import msgspec
+
+from ....client.raw import Fields, error_of
+from ....errors import RequestError, Unreachable
+from ....store.collections.actions import Count, LookUp, Sample
+from ..cluster.backend import OPERATIONS_MAX, Backend, Lane
+from ..cluster.batches import PARTIAL_REFUSALS, Outcome
+from ..cluster.command_queue import BYTES_MAX
+from ..cluster.deadline import Deadline
+from ..commands.effects import flattened, is_pop, returns_string
+from ..commands.plans import Plan
+
+RESULT_BYTES_MAX: Final = 32 * 1024
+"""The values that one commit returns. For a failover, the nodes keep twice as much of results."""
+ELEMENT_BYTES_MAX: Final = 8 * 1024 * 1024
+"""The elements that one commit may return: half of what the nodes allow."""
+
+_NUMBER_BYTES: Final = 24
+_GROWTH_BYTES: Final = 1_024
+_ELEMENT_BYTES: Final = 32
+"""What a result may need for an element besides its bytes."""
+_KEEP_SIZE: Final = frozenset(
+    {"group", "get", "collection_read", "stat", "delete", "set_deadline", "incr"}
+)
+"""After these, a value is no longer than it was, or than a number."""
+
+
+def candidates(steps: Iterable[object]) -> list[Plan]:
+    """Return the first steps, up to the last write that may share a commit with them."""
+    plans = []
+    count = 0
+    for step in steps:
+        if not isinstance(step, Plan):
+            break
+        operations = [*flattened(step.operations)]
+        count += len(operations)
+        if count > OPERATIONS_MAX or not all("key" in op or "do" in op for op in operations):
+            break
+        plans.append(step)
+    return _up_to_last_write(plans)
+
+
+async def execute(
+    backend: Backend, plans: list[Plan], least: int, deadline: Deadline
+) -> tuple[int, Outcome]:
+    """Execute the first plans in one commit; return their number and their outcome.
+
+    The number is 0, and nothing was done, unless more than ``least`` can share the commit.
+    """
+    keys = _read_keys(plans)
+    reads = [{"op": "stat", "key": key} for key in keys]
+    try:
+        stats = await backend.execute(reads, deadline) if keys else []
+    except PARTIAL_REFUSALS:
+        return 0, []
+    except RequestError as error:
+        return 1, Unreachable(f"it was not sent: {error}")
+    if not all(stat["ok"] for stat in stats):
+        return 0, []
+    found = dict(zip(keys, stats, strict=True))
+    plans, result_bytes = _fitting(plans, {key: _size_of(stat) for key, stat in found.items()})
+    if len(plans) <= least:
+        return 0, []
+    keys = _read_keys(plans)
+    small = [
+        {"key": key, "field": "size", "cmp": "<", "to": _grown(found[key]) + 1} for key in keys
+    ]
+    outcome = await _commit(backend, plans, small, result_bytes, deadline)
+    if outcome is None or isinstance(outcome, PARTIAL_REFUSALS):
+        return 0, []
+    return len(plans), outcome
+
+
+async def _commit(
+    backend: Backend,
+    plans: list[Plan],
+    conditions: list[Fields],
+    result_bytes: int,
+    deadline: Deadline,
+) -> Outcome | None:
+    """Execute plans if the conditions hold. None: they do not."""
+    operations = [operation for plan in plans for operation in plan.operations]
+    group = {"op": "group", "compare": conditions, "do": operations}
+    # It counts as full with the most results, so that merged requests keep that limit too.
+    size = max(len(msgspec.msgpack.encode(group)), result_bytes * BYTES_MAX // RESULT_BYTES_MAX)
+    lane = Lane.ALONE if any(map(_copies_of_elements, flattened(operations))) else Lane.WRITES
+    try:
+        [result] = await backend.results_of([group], lane, size, deadline)
+    except RequestError as error:
+        return error
+    if not result["ok"]:
+        return error_of(result)
+    return result["results"] if result["succeeded"] else None
+
+
+def _grown(stat: Fields) -> int:
+    """Return the size that other clients may give a key before the commit."""
+    size: int = stat.get("size") or 0
+    return size + size // 4 + (_GROWTH_BYTES if stat.get("type") else _NUMBER_BYTES)
+
+
+def _size_of(stat: Fields) -> int:
+    """Return a bound for what reading all of a key returns. An element has at least a byte."""
+    size = _grown(stat)
+    if not stat.get("type"):
+        return size
+    length: int = stat["length"] + size - stat["size"]
+    return size + _ELEMENT_BYTES * length
+
+
+def _fitting(plans: list[Plan], sizes: dict[bytes, int]) -> tuple[list[Plan], int]:
+    """Return the first plans whose results certainly fit, and a bound for their values."""
+    total = elements = 0
+    for position, plan in enumerate(plans):
+        before = total
+        for operation in flattened(plan.operations):
+            if returns_string(operation):
+                total += sizes[operation["key"]] + _NUMBER_BYTES
+            elif copies := _copies_of_elements(operation):
+                elements += copies * (
+                    max(map(sizes.__getitem__, _keys(operation))) + _ELEMENT_BYTES
+                )
+            if (key := operation.get("target") or operation.get("key")) in sizes:
+                sizes[key] = _size_after(operation, sizes[key])
+        if total > RESULT_BYTES_MAX or elements > ELEMENT_BYTES_MAX:
+            return _up_to_last_write(plans[:position]), before
+    return plans, total
+
+
+def _size_after(operation: Fields, size: int) -> int:
+    """Return a bound for a key that an operation may have written."""
+    name = operation["op"]
+    if name in _KEEP_SIZE:
+        return size
+    if name == "set":
+        return max(size, len(operation["value"]))
+    if name == "collection" and "target" not in operation:  # Each element has at least a byte.
+        return size + (1 + _ELEMENT_BYTES) * len(msgspec.msgpack.encode(operation["action"]))
+    return ELEMENT_BYTES_MAX
+
+
+def _copies_of_elements(operation: Fields) -> int:
+    """Return how often an operation may return each element of a collection."""
+    if operation["op"] != "collection_read":
+        return int(is_pop(operation))
+    action = operation["action"]
+    if isinstance(action, LookUp):
+        return max(1, len(action.members))
+    if isinstance(action, Sample) and action.repeats:
+        return max(1, action.count)
+    return int(not isinstance(action, Count))
+
+
+def _keys(operation: Fields) -> list[bytes]:
+    return [operation["key"], *operation.get("others", ())]
+
+
+def _up_to_last_write(plans: list[Plan]) -> list[Plan]:
+    while plans and not plans[-1].writes:
+        plans.pop()
+    return plans
+
+
+def _read_keys(plans: list[Plan]) -> list[bytes]:
+    operations = (operation for plan in plans for operation in flattened(plan.operations))
+    reads = (op for op in operations if returns_string(op) or _copies_of_elements(op))
+    return [*dict.fromkeys(key for op in reads for key in _keys(op))]

@@ -1,0 +1,321 @@
+"""Executes the commands of one connection, so that they take effect in the order of their arrival.
+
+Consecutive reads share a request, and so do consecutive writes. Writes with reads between them
+share a commit by the rules of ``mixed``. Scripts share one too, also with the plain commands
+between them.
+"""
+
+import logging
+from collections import deque
+from collections.abc import Coroutine
+from itertools import chain, islice
+from operator import attrgetter, itemgetter, methodcaller
+from typing import Any, Final, Protocol
+
+import msgspec
+
+from ....client.raw import Fields
+from ....errors import RequestError, TooLarge, Unreachable
+from ....limits import BATCH_OPS_MAX
+from ..cluster.backend import COMMON_LANES, OPERATIONS_MAX, Lane, lane_of
+from ..cluster.batches import PARTIAL_REFUSALS, Outcome, count_executed
+from ..cluster.deadline import Callers, Deadline
+from ..commands.effects import is_truncated
+from ..commands.error_replies import reply_of
+from ..commands.plans import Plan
+from ..resp.replies import Reply, ReplyError
+from ..scripts.commands import ScriptCommand, can_follow
+from ..scripts.transactions import GROUP_MAX
+from . import mixed
+from .dispatch import Work
+from .state import ClientState, Waiting
+
+_SKIPPED: Final = Unreachable("it was not sent, because an earlier command got no answer")
+_DEFECT: Final = "ERR an error in the gateway: see its log; a write may have taken effect"
+_IS_OK: Final = methodcaller("get", "ok")
+_NAME: Final = itemgetter("op")
+_OPERATIONS: Final = attrgetter("operations")
+_COMMON_NAMES: Final = {
+    lane: {name for name, own in COMMON_LANES.items() if own is lane}
+    for lane in COMMON_LANES.values()
+}
+_encode: Final = msgspec.msgpack.Encoder().encode
+
+_log = logging.getLogger("raftcache.gateway")
+
+
+def reply_to(error: Exception) -> ReplyError:
+    """Return the reply of a command that has raised an exception, and log a defect."""
+    if isinstance(error, ReplyError):
+        return error.detached()
+    _log.error("an error in the Redis gateway", exc_info=error)
+    return ReplyError(_DEFECT)
+
+
+class Owner(Protocol):
+    """The connection of a pipeline."""
+
+    def reply(self, replies: list[Reply]) -> None:
+        """Take the next replies."""
+
+    def advance(self) -> None:
+        """Go on, because the pipeline no longer waits."""
+
+    def reply_last(self, reply: Reply) -> None:
+        """Take the reply of the last command in the pipeline, and go on."""
+
+    def abort_transaction(self) -> None:
+        """Make the present transaction fail, if there is one."""
+
+
+class Pipeline:
+    """The commands of a connection that have begun and are not answered."""
+
+    def __init__(self, client: ClientState, owner: Owner) -> None:
+        self.steps: deque[Work] = deque()
+        self.size_bytes = 0
+        """The length of the commands when they began."""
+        self.is_waiting = False
+        self.is_failing = False
+        """Whether no majority has answered. Then commands that have already arrived fail at once,
+        so that their timeouts do not add up. The connection receives no others meanwhile."""
+        self.callers: Callers = ()
+        """The client, if these commands wait for a majority."""
+        self._client = client
+        self._backend = client.gateway.backend
+        self._scripts = client.gateway.scripts
+        self._shared_max = GROUP_MAX
+        """How many commands may try to share the commit of a script."""
+        self._owner = owner
+        self._sent: list[Plan] = []
+        self._lane = Lane.ALONE
+        self._singly = 0
+        """How many plans are sent one by one, because they were refused together."""
+        self._unmixed = 0
+        """How many plans do not try to share a commit with reads, because that has just failed."""
+        self._mixed_max = OPERATIONS_MAX
+        """How many plans may try to share a commit with reads."""
+
+    def run(self) -> None:
+        """Answer the first command, or send it with those that can follow it at once."""
+        step = self.steps[0]
+        backend = self._backend
+        deadline = self._client.deadline = Deadline(backend.seconds, self.callers)
+        if not isinstance(step, Plan):
+            self._start(step)
+        elif not (operations := step.operations):
+            self._answer([step], [])
+        elif self.is_failing:
+            self._answer([step], _SKIPPED)
+        else:
+            self.is_waiting = True
+            lane = COMMON_LANES.get(operations[0]["op"])
+            if len(operations) != 1 or len(self.steps) != 1 or self._singly or self._unmixed:
+                self._send(step)
+            elif lane is not None or (lane := lane_of(operations)) is not Lane.ALONE:
+                backend.submit(operations, lane, self.size_bytes, self._on_last, deadline)
+            else:
+                self._send(step)
+
+    def close(self) -> None:
+        """Drop the commands that were not sent."""
+        for step in islice(self.steps, int(self.is_waiting), None):
+            if isinstance(step, Coroutine):
+                step.close()
+
+    def _start(self, step: ScriptCommand | Waiting) -> None:
+        work = self._run_scripts(step) if isinstance(step, ScriptCommand) else step
+        if self.is_failing:
+            work.close()
+            if work is step:  # It may be queued already, and `EXEC` must not run after its error.
+                self._owner.abort_transaction()
+            self._finish([reply_of(_SKIPPED, writes=True)])
+        else:
+            self.is_waiting = True
+            self._backend.start(self._await(work))
+
+    def _send(self, first: Plan) -> None:
+        lane = self._lane = lane_of(first.operations)
+        if lane is Lane.ALONE or self._singly:
+            self._sent, operations = [first], first.operations
+        else:
+            self._sent, operations = self._of_lane(lane)
+        has_room = len(self._sent) < len(self.steps) and len(operations) < OPERATIONS_MAX
+        if has_room and not (self._singly or self._unmixed) and first.writes:
+            plans = mixed.candidates(islice(self.steps, self._mixed_max))
+            if len(plans) > len(self._sent):
+                self._backend.start(self._send_mixed(plans))
+                return
+            self._mixed_max = min(OPERATIONS_MAX, 2 * self._mixed_max)  # It may have been too low.
+        size = len(_encode(operations))
+        self._backend.submit(operations, lane, size, self._on_outcome, self._client.deadline)
+
+    def _of_lane(self, lane: Lane) -> tuple[list[Plan], list[Fields]]:
+        """Return the first plans that can share a request in this lane, and their operations."""
+        steps: Any = self.steps
+        if lane in _COMMON_NAMES and {*map(type, steps)} == {Plan}:  # Mostly, all of them can.
+            operations = [*chain.from_iterable(map(_OPERATIONS, steps))]
+            names = _COMMON_NAMES[lane]
+            if len(operations) <= BATCH_OPS_MAX and names.issuperset(map(_NAME, operations)):
+                return [*steps], operations
+        plans: list[Plan] = []
+        operations = []
+        room = BATCH_OPS_MAX
+        for step in self.steps:
+            if type(step) is not Plan:
+                break
+            own = step.operations
+            room -= len(own)
+            if (own and not _can_join(own, lane)) or (room < 0 and plans):
+                break
+            plans.append(step)
+            operations += own
+        return plans, operations
+
+    async def _send_mixed(self, plans: list[Plan]) -> None:
+        try:
+            count, outcome = await mixed.execute(
+                self._backend, plans, len(self._sent), self._client.deadline
+            )
+        except Exception as error:  # noqa: BLE001 - the connection must get its replies
+            self._finish([reply_to(error)] * len(plans))
+            self._go_on()
+            return
+        if count:
+            shared = self._mixed_max if count == len(plans) else count
+            self._mixed_max = min(OPERATIONS_MAX, 2 * shared)
+            self._sent = plans[:count]
+            self._lane = Lane.WRITES
+            self._on_outcome(outcome)
+        else:
+            self._unmixed = len(plans)
+            self._go_on()
+
+    def _on_last(self, outcome: Outcome) -> None:
+        """Like :meth:`_on_outcome`, but faster for the one operation of the only command."""
+        plan: Any = self.steps[0]
+        if (
+            type(outcome) is not list
+            or not outcome[0]["ok"]
+            or (self.callers and not self._client.deadline.waits_through_outage)
+        ):
+            self._sent = [plan]
+            self._on_outcome(outcome)
+            return
+        try:
+            reply = plan.reply(outcome)
+        except Exception as error:  # noqa: BLE001 - other connections wait for their results
+            reply = reply_to(error)
+        self.steps.clear()
+        self.is_waiting = False
+        self._owner.reply_last(reply)
+
+    def _on_outcome(self, outcome: Outcome) -> None:
+        plans = self._sent
+        self._sent = []
+        self._check_for_outage(has_failed=isinstance(outcome, RequestError))
+        first = plans[0]
+        if isinstance(outcome, PARTIAL_REFUSALS) and len(plans) > 1:
+            self._singly = len(plans)
+        elif first.fallback and _had_no_room(first, outcome):
+            self._backend.start(self._await(first.fallback()))
+            return
+        elif isinstance(outcome, RequestError):
+            self._answer(plans, outcome)
+        elif all(map(_IS_OK, outcome)):
+            self._answer(plans, outcome, is_ok=True)
+        else:
+            self._answer(_executed(plans, outcome, self._lane), outcome)
+        self._go_on()
+
+    def _check_for_outage(self, *, has_failed: bool) -> None:
+        """After an outage, fail the next commands unless their client waits through it."""
+        deadline = self._client.deadline
+        if self._backend.quorum.has_failed_since(deadline.started_at):
+            self.is_failing = not deadline.waits_through_outage if self.callers else has_failed
+
+    async def _run_scripts(self, first: ScriptCommand) -> Reply:
+        """Answer a script and the commands that share its commit, but return the last reply."""
+        others: list[Plan | ScriptCommand] = []
+        for step in islice(self.steps, 1, self._shared_max):
+            if not (isinstance(step, ScriptCommand) or (type(step) is Plan and can_follow(step))):
+                break
+            others.append(step)
+        while others and isinstance(others[-1], Plan):  # Without a copy, they cannot conflict.
+            others.pop()
+        *replies, last = await self._scripts.run_some(first, others, self._client.deadline)
+        shared = self._shared_max if len(replies) == len(others) else len(replies) + 1
+        self._shared_max = min(GROUP_MAX, 2 * shared)
+        self._finish(replies)
+        return last
+
+    def _answer(self, plans: list[Plan], outcome: Outcome, *, is_ok: bool = False) -> None:
+        replies: list[Reply] = []
+        results = outcome if isinstance(outcome, list) else []
+        end = 0
+        for plan in plans:
+            try:
+                own = results[end : (end := end + len(plan.operations))]
+                if is_ok:
+                    replies.append(plan.reply(own))
+                elif isinstance(outcome, RequestError) and plan.operations:
+                    replies.append(reply_of(outcome, writes=plan.writes))
+                else:
+                    replies.append(plan.answer(own))
+            except Exception as error:  # noqa: BLE001 - other commands must not fail with it
+                replies.append(reply_to(error))
+        self._finish(replies)
+
+    def _finish(self, replies: list[Reply]) -> None:
+        """Remove the first commands, and pass on their replies."""
+        count = len(replies)
+        if count == len(self.steps):
+            self.steps.clear()
+        else:
+            for _ in replies:
+                self.steps.popleft()
+        self._singly = max(0, self._singly - count)
+        self._unmixed = max(0, self._unmixed - count)
+        self._owner.reply(replies)
+
+    async def _await(self, work: Waiting) -> None:
+        reply: Reply
+        try:
+            reply = await work
+        except Exception as error:  # noqa: BLE001 - as above
+            reply = reply_to(error)
+        self._check_for_outage(has_failed=isinstance(reply, ReplyError))
+        self._finish([reply])
+        self._go_on()
+
+    def _go_on(self) -> None:
+        self.is_waiting = False
+        self._owner.advance()
+
+
+def _can_join(operations: list[Fields], lane: Lane) -> bool:
+    """Return whether a plan can share a request of this lane with the plans before it."""
+    if lane is not Lane.POPS:
+        return lane_of(operations) is lane
+    is_single = len(operations) == 1 and "do" not in operations[0]
+    return is_single and lane_of(operations) in (Lane.POPS, Lane.WRITES)
+
+
+def _had_no_room(plan: Plan, outcome: Outcome) -> bool:
+    """Return whether the first plan of a request was too large for it, or for its reply."""
+    if isinstance(outcome, list):
+        results = outcome[: len(plan.operations)]
+        return is_truncated(results[0].get("results", results))
+    return isinstance(outcome, TooLarge)
+
+
+def _executed(plans: list[Plan], results: list[Fields], lane: Lane) -> list[Plan]:
+    """Return the plans before the first that had no room behind others, which is repeated."""
+    count = count_executed(results) if lane is Lane.POPS else len(results)
+    end = 0
+    for position, plan in enumerate(plans):
+        start = end
+        end += len(plan.operations)
+        if end > count or (lane is Lane.READS and start and is_truncated(results[start:end])):
+            return plans[:position]
+    return plans

@@ -1,0 +1,44 @@
+"""Limits the memory of large commands and split transactions, which outlive their connections."""
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from ..resp.replies import ReplyError
+
+RUNNING_BYTES_MAX: Final = 256 * 1024 * 1024
+"""The memory for all transactions that run in parts at one time, and for large commands."""
+LARGE_COMMAND_BYTES: Final = 16 * 1024 * 1024
+"""A command counts for that limit if it has more, besides one value of the maximum size."""
+ARGUMENT_BYTES: Final = 64
+
+
+def command_bytes(arguments: Sequence[bytes], keys: int) -> int:
+    """Return about the memory of a command, of which this many keys become operations."""
+    return sum(map(len, arguments)) + ARGUMENT_BYTES * (1 + len(arguments) + 2 * keys)
+
+
+class RunningMemory:
+    """The memory of the chunked commands of one gateway."""
+
+    def __init__(self) -> None:
+        self._running_bytes = 0
+
+    @contextlib.contextmanager
+    def reserve(self, size: int) -> Iterator[None]:
+        """Count the memory of work that runs in parts. It goes on without its connection.
+
+        Raises:
+            ReplyError: Other such work leaves no room.
+        """
+        if self._running_bytes + size > RUNNING_BYTES_MAX:
+            raise ReplyError(
+                "ERR the large commands and transactions of this gateway would exceed"
+                f" {RUNNING_BYTES_MAX >> 20} MiB: nothing was done; try again when the others have"
+                " ended"
+            )
+        self._running_bytes += size
+        try:
+            yield
+        finally:
+            self._running_bytes -= size

@@ -1,0 +1,95 @@
+"""The functions behind the rows of the command table that need the state of a connection."""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final
+
+from ...commands.command import Command, Needs
+from ...commands.databases import Database
+from ...commands.in_scripts import NOT_IN_SCRIPTS
+from ...commands.plans import Arguments, Plan
+from ...commands.table import command_of
+from ...commands.waits import Wait
+from ...resp.replies import Reply, ReplyError
+from ...scripts.commands import ScriptCommand
+from ..state import ClientState
+from . import clients, health, information, introspection, sentinel, subscriptions
+
+REPLIES: Final[Mapping[str, Callable[[ClientState, Arguments], Reply]]] = {
+    "auth": clients.auth,
+    "client": clients.client_,
+    "cluster": health.no_cluster,
+    "command": introspection.describe,
+    "config": information.config,
+    "hello": clients.hello,
+    "info": information.info,
+    "ping": subscriptions.ping,
+    "psubscribe": partial(subscriptions.subscribe, is_pattern=True),
+    "pubsub": subscriptions.pubsub,
+    "punsubscribe": partial(subscriptions.unsubscribe, is_pattern=True),
+    "quit": clients.quit_,
+    "readonly": health.no_cluster,
+    "readwrite": health.no_cluster,
+    "reset": clients.reset,
+    "role": health.role,
+    "sentinel": sentinel.sentinel,
+    "subscribe": partial(subscriptions.subscribe, is_pattern=False),
+    "unsubscribe": partial(subscriptions.unsubscribe, is_pattern=False),
+    "wait": health.wait,
+}
+"""For the commands with ``Execution.SERVER``, by name."""
+
+
+def _needs_cursor(position: int, client: ClientState, arguments: Arguments) -> Wait:
+    return partial(client.gateway.cursors.fetch, arguments[position])
+
+
+PREREQUISITES: Final[Mapping[Needs, Callable[[ClientState, Arguments], Wait | None]]] = {
+    Needs.QUORUM: health.needs_quorum,
+    Needs.SENTINEL_MONITOR: sentinel.needs,
+    Needs.STATISTICS: information.needs_for_info,
+    Needs.CLUSTER_SETTINGS: information.needs_for_config,
+    Needs.KEY_CURSOR: partial(_needs_cursor, 1),
+    Needs.ELEMENT_CURSOR: partial(_needs_cursor, 2),
+    Needs.EARLIER_MESSAGES: subscriptions.needs_earlier_messages,
+    Needs.LAST_MESSAGES: subscriptions.needs_last_messages,
+}
+"""Each function returns what a command must await, or None if it can begin at once."""
+
+
+class ServerPlan(Plan, frozen=True):
+    """A plan that may change how the next command is treated, so the next command waits for it."""
+
+
+def prerequisite_of(client: ClientState, command: Command, arguments: Arguments) -> Wait | None:
+    """Return what a command must await before it begins."""
+    return None if command.needs is None else PREREQUISITES[command.needs](client, arguments)
+
+
+def server_plan(client: ClientState, command: Command, arguments: Arguments) -> Plan:
+    """Return the plan of a command with ``Execution.SERVER``. It takes effect with its reply."""
+
+    def reply(_results: object) -> Reply:
+        try:
+            return REPLIES[command.name](client, arguments)
+        except ReplyError as error:
+            return error.detached()
+
+    return ServerPlan([], reply)
+
+
+def script_command(
+    client: ClientState, command: Command, database: Database, arguments: Arguments
+) -> ScriptCommand:
+    """Return a command for a Lua process, with what it needs of its connection."""
+    call_server = partial(_reply_to_script, client)
+    return ScriptCommand(command, database, arguments, client.role, client.protocol, call_server)
+
+
+async def _reply_to_script(client: ClientState, arguments: Arguments) -> Reply:
+    command = command_of(arguments, may_write=False)
+    if not command.replies_to_scripts:
+        raise ReplyError(NOT_IN_SCRIPTS)
+    if wait := prerequisite_of(client, command, arguments):
+        await wait()
+    return server_plan(client, command, arguments).answer([])

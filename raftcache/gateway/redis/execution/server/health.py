@@ -1,0 +1,30 @@
+"""The commands with which clients check a server and its replication."""
+
+from ...commands.plans import Arguments, integer
+from ...commands.waits import Wait
+from ...resp.replies import Reply, ReplyError
+from ..state import ClientState
+
+
+def needs_quorum(client: ClientState, _arguments: Arguments) -> Wait | None:
+    """Make a command fail without a majority, because health checks send it."""
+    quorum = client.gateway.backend.quorum
+    return None if quorum.has_just_answered else quorum.require
+
+
+def role(_client: ClientState, _arguments: Arguments) -> Reply:
+    """``ROLE``."""
+    return [b"master", 0, []]
+
+
+def wait(client: ClientState, arguments: Arguments) -> Reply:
+    """``WAIT``: the followers in a majority, which had each write before it was answered."""
+    integer(arguments[1])
+    if integer(arguments[2]) < 0:
+        raise ReplyError("ERR timeout is negative")
+    return client.gateway.nodes.count // 2
+
+
+def no_cluster(_client: ClientState, _arguments: Arguments) -> Reply:
+    """Refuse a command of Redis Cluster."""
+    raise ReplyError("ERR This instance has cluster support disabled")

@@ -1,0 +1,114 @@
+"""``INFO`` and ``CONFIG GET``. They show what was fetched just before them."""
+
+import os
+import time
+from fnmatch import fnmatchcase
+from typing import Final
+
+from .....version import __version__
+from ...commands.plans import Arguments
+from ...commands.waits import Wait
+from ...resp.replies import Reply, Verbatim
+from ..state import ClientState, GatewayState
+
+REDIS_VERSION: Final = b"7.0.15"
+"""The release of Redis whose replies the gateway gives. Clients choose their commands by it."""
+
+_MEMORY_SETTINGS: Final = {b"maxmemory": "maxmemory", b"maxmemory-policy": "maxmemory_policy"}
+"""With their fields in ``INFO``."""
+
+
+def needs_for_info(client: ClientState, arguments: Arguments) -> Wait:
+    """Require a majority, and the numbers of the cluster if they are wanted."""
+
+    async def wait() -> None:
+        await client.gateway.backend.quorum.require()
+        if any(_has_section(arguments, title) for title in ("Memory", "Stats", "Keyspace")):
+            await client.gateway.statistics.update()
+
+    return wait
+
+
+def info(client: ClientState, arguments: Arguments) -> Reply:
+    """``INFO [section ...]``."""
+    texts = [
+        "".join([f"# {title}\r\n", *(f"{name}:{value}\r\n" for name, value in fields.items())])
+        for title, fields in _sections(client.gateway, client.session.database.number).items()
+        if _has_section(arguments, title)
+    ]
+    return Verbatim("\r\n".join(texts).encode())
+
+
+def _has_section(arguments: Arguments, title: str) -> bool:
+    wanted = {name.lower() for name in arguments[1:]} or {b"all"}
+    return not wanted.isdisjoint({b"all", b"default", b"everything", title.lower().encode()})
+
+
+def _sections(server: GatewayState, database: int) -> dict[str, dict[str, object]]:
+    counters = server.counters
+    cluster = server.statistics
+    used = os.times()
+    uptime = int(time.monotonic() - server.started)
+    return {
+        "Server": {
+            "redis_version": REDIS_VERSION.decode(),
+            "raftcache_version": __version__,
+            "redis_mode": "standalone",
+            "arch_bits": 64,
+            "process_id": os.getpid(),
+            "tcp_port": server.port,
+            "uptime_in_seconds": uptime,
+            "uptime_in_days": uptime // 86_400,
+        },
+        "Clients": {
+            "connected_clients": len(server.clients),
+            "maxclients": server.settings.connections,
+            "blocked_clients": len(server.waiters.roles),
+        },
+        "Memory": cluster.memory(database),
+        "Persistence": {"loading": 0, "rdb_bgsave_in_progress": 0, "aof_rewrite_in_progress": 0},
+        "Stats": {
+            "total_connections_received": counters.connections,
+            "total_commands_processed": counters.commands,
+            "rejected_connections": counters.refused_connections,
+            "pubsub_channels": len(server.channels.by_channel),
+            "pubsub_patterns": len(server.channels.by_pattern),
+            "total_error_replies": counters.errors,
+            **cluster.uses(),
+        },
+        "Replication": {"role": "master", "connected_slaves": 0},
+        "CPU": {"used_cpu_sys": f"{used.system:.6f}", "used_cpu_user": f"{used.user:.6f}"},
+        "Cluster": {"cluster_enabled": 0},
+        "Keyspace": cluster.keyspace(),
+    }
+
+
+def needs_for_config(client: ClientState, arguments: Arguments) -> Wait | None:
+    """Require the settings of the cluster, if they are wanted."""
+    is_wanted = any(_has_setting(arguments, name) for name in _MEMORY_SETTINGS)
+    return client.gateway.statistics.update if is_wanted else None
+
+
+def config(client: ClientState, arguments: Arguments) -> Reply:
+    """``CONFIG GET pattern [pattern ...]``."""
+    settings = client.gateway.settings
+    memory = client.gateway.statistics.memory(client.session.database.number)
+    values = {
+        b"appendonly": b"yes",
+        b"databases": b"16",
+        b"maxclients": b"%d" % settings.connections,
+        **{
+            name: str(memory[field]).encode()
+            for name, field in _MEMORY_SETTINGS.items()
+            if field in memory
+        },
+        b"notify-keyspace-events": b"",
+        b"proto-max-bulk-len": b"%d" % settings.value_bytes,
+        b"save": b"",
+        b"timeout": b"0",
+    }
+    return {name: value for name, value in values.items() if _has_setting(arguments, name)}
+
+
+def _has_setting(arguments: Arguments, name: bytes) -> bool:
+    return any(fnmatchcase(name, pattern[:128].lower()) for pattern in arguments[2:130])

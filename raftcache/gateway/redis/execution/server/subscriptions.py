@@ -1,0 +1,124 @@
+"""The commands of subscribers. ``pubsub`` delivers the messages."""
+
+import contextlib
+from functools import partial
+from typing import Final
+
+from ...commands.command import Command, Execution, Needs
+from ...commands.patterns import Pattern
+from ...commands.plans import Arguments, name_of, wrong_arity
+from ...commands.waits import Wait
+from ...links import while_connected
+from ...resp.replies import PONG, Encoded, Reply, ReplyError, push, unavailable
+from ..state import ClientState
+
+_NOT_ANSWERED: Final = "the cluster did not answer in time: try again later"
+_PING: Final = Command(
+    "ping", -1, execution=Execution.SERVER, needs=Needs.EARLIER_MESSAGES, uses_data=False
+)
+
+
+def needs_earlier_messages(client: ClientState, _arguments: Arguments) -> Wait:
+    """Let a command take effect after the messages that were published before it."""
+    return partial(_catch_up, client)
+
+
+def needs_last_messages(client: ClientState, _arguments: Arguments) -> Wait | None:
+    """The same for the end of subscriptions, which never fails."""
+    return partial(_try_to_catch_up, client) if client.subscriber.count else None
+
+
+async def _catch_up(client: ClientState) -> None:
+    gateway = client.gateway
+
+    async def attempt() -> None:
+        if not await gateway.channels.catch_up(client.subscriber):
+            gateway.backend.quorum.report_unanswered()
+            raise unavailable(_NOT_ANSWERED)
+
+    try:
+        async with while_connected(client.link, None):
+            await gateway.backend.quorum.retry(attempt, client.deadline)
+    except (TimeoutError, ReplyError):
+        if not client.subscriber.count:
+            gateway.channels.remove(client.subscriber)
+        if client.link.is_ending:
+            client.link.hang_up()
+        raise unavailable(_NOT_ANSWERED) from None
+
+
+async def _try_to_catch_up(client: ClientState) -> None:
+    with contextlib.suppress(TimeoutError):
+        async with while_connected(client.link, None):
+            await client.gateway.channels.catch_up(client.subscriber)
+
+
+def subscribe(client: ClientState, arguments: Arguments, *, is_pattern: bool) -> Reply:
+    """``SUBSCRIBE channel [channel ...]`` and ``PSUBSCRIBE``."""
+    subscriber = client.subscriber
+    names = arguments[1:]
+    patterns = [Pattern(name).matches if is_pattern else None for name in names]
+    confirmations = []
+    for name, pattern in zip(names, patterns, strict=True):
+        if not client.link.is_ending:
+            client.gateway.channels.subscribe(subscriber, name, pattern)
+        confirmations.append(push(arguments[0].lower(), name, subscriber.count))
+    return _joined(confirmations)
+
+
+def unsubscribe(client: ClientState, arguments: Arguments, *, is_pattern: bool) -> Reply:
+    """``UNSUBSCRIBE [channel ...]`` and ``PUNSUBSCRIBE``."""
+    subscriber = client.subscriber
+    kind = arguments[0].lower()
+    confirmations = []
+    for name in arguments[1:] or [*subscriber.names(is_pattern=is_pattern)]:
+        client.gateway.channels.unsubscribe(subscriber, name, is_pattern=is_pattern)
+        confirmations.append(push(kind, name, subscriber.count))
+    return _joined(confirmations or [push(kind, None, subscriber.count)])
+
+
+def _joined(pushes: list[Encoded]) -> Encoded:
+    return Encoded(b"".join(each.resp2 for each in pushes), b"".join(each.resp3 for each in pushes))
+
+
+def ping(client: ClientState, arguments: Arguments) -> Reply:
+    """``PING [message]`` of a subscriber. In RESP2 its reply looks like a message."""
+    if len(arguments) > 2:
+        raise wrong_arity(arguments)
+    if client.protocol == 2:
+        return [b"pong", b"".join(arguments[1:])]
+    return arguments[1] if len(arguments) == 2 else PONG
+
+
+def pubsub(client: ClientState, arguments: Arguments) -> Reply:
+    """``PUBSUB subcommand``, about the subscribers of this gateway."""
+    channels = client.gateway.channels
+    match arguments[1].upper(), *arguments[2:]:
+        case [b"NUMPAT"]:
+            return len(channels.by_pattern)
+        case [b"NUMSUB", *names]:
+            counts = [(name, len(channels.by_channel.get(name, ()))) for name in names]
+            return [part for pair in counts for part in pair]
+        case [b"CHANNELS"]:
+            return [*channels.by_channel]
+        case [b"CHANNELS", pattern]:
+            return [*filter(Pattern(pattern).matches, channels.by_channel)]
+        case _:
+            raise wrong_arity([b"pubsub|channels"])
+
+
+def when_subscribed(client: ClientState, command: Command, arguments: Arguments) -> Command:
+    """Return the row that a command has on a connection with subscriptions.
+
+    Raises:
+        ReplyError: RESP2 does not allow it, because its reply could be taken for a message.
+    """
+    if command.name == "ping":
+        return _PING
+    if client.protocol == 3 or command.name.endswith(("subscribe", "quit", "reset")):
+        return command
+    name = name_of([b"|".join(arguments[: 2 if command.subcommands else 1])])
+    raise ReplyError(
+        f"ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET"
+        " are allowed in this context"
+    )

@@ -1,0 +1,104 @@
+"""The selected database, the watched keys and the queued transaction of one connection."""
+
+from typing import Final, TypeAlias
+
+from ....limits import GROUP_OPS_MAX
+from ..commands.command import Command
+from ..commands.databases import Database
+from ..commands.plans import Arguments, Plan
+from ..resp.replies import ReplyError
+from .running_memory import command_bytes
+
+QUEUE_BYTES_MAX: Final = 8 * 1024 * 1024
+"""The memory for the commands of a transaction, besides one value of the maximum size."""
+SPLIT_BYTES_MAX: Final = 192 * 1024 * 1024
+"""The same if it may run in parts."""
+WATCHED_MAX: Final = GROUP_OPS_MAX // 2
+WHEN_SPLIT: Final = (
+    "With the setting `gateway.large_transactions: split`, a transaction runs in parts if it has no"
+    " WATCH, and only reads of keys, or only sets, deletes and expiries without conditions, of"
+    " which those for each key fit into one request"
+)
+
+QueuedSteps: TypeAlias = list[tuple[Command, Arguments] | Plan]
+
+
+class Session:
+    """The state of a connection. With ``may_split``, a large transaction may be chunked."""
+
+    def __init__(self, first_database: Database, *, may_split: bool) -> None:
+        self._first_database = first_database
+        self.may_split = may_split
+        self.reset()
+
+    def reset(self) -> None:
+        """Return to the state of a new connection."""
+        self.database = self._first_database
+        self.end_transaction()
+
+    def end_transaction(self) -> None:
+        """Forget the queued commands and the watched keys."""
+        self.in_multi = False
+        self.is_aborted = False
+        self.queue: QueuedSteps = []
+        self.queue_bytes = 0
+        self.unwatch()
+
+    def unwatch(self) -> None:
+        """Forget the watched keys."""
+        self.marks: dict[bytes, int] = {}
+        self.marks_bytes = 0
+        self.has_failed_watch = False
+
+    @property
+    def held_bytes(self) -> int:
+        """The memory of the queued commands and the watched keys."""
+        return self.queue_bytes + self.marks_bytes
+
+    def refuse(self, arguments: Arguments, error: ReplyError) -> ReplyError:
+        """Make the transaction fail because of a command, and return its reply."""
+        if arguments[0].upper() != b"EXEC":
+            self.abort()
+            return error
+        self.end_transaction()
+        return discarded(error)
+
+    def abort(self) -> None:
+        """Make the present transaction fail, if there is one, because a command was refused."""
+        self.is_aborted = self.in_multi
+        self.queue, self.queue_bytes = [], 0
+
+    def enqueue(self, step: Command | Plan, arguments: Arguments) -> None:
+        """Keep a command for ``EXEC``.
+
+        Raises:
+            ReplyError: The transaction has become too large.
+        """
+        if self.is_aborted:
+            return
+        self.queue.append(step if isinstance(step, Plan) else (step, arguments))
+        further_keys = 0
+        if isinstance(step, Command) and step.last_key < 0:
+            further_keys = (len(arguments) - 2) // step.step
+        self.queue_bytes += command_bytes(arguments, further_keys)
+        if self.may_split and not self.marks:
+            if self.queue_bytes > SPLIT_BYTES_MAX:
+                self.abort()
+                raise ReplyError(f"ERR {transaction_exceeds(SPLIT_BYTES_MAX)}")
+        elif self.queue_bytes > QUEUE_BYTES_MAX + self.database.shared.value_bytes:
+            self.abort()
+            raise ReplyError(f"ERR {transaction_exceeds(QUEUE_BYTES_MAX)}. {WHEN_SPLIT}")
+
+
+def discarded(error: ReplyError) -> ReplyError:
+    """Return the reply of ``EXEC`` for a transaction that an error has discarded."""
+    reason = error.text.removeprefix(b"ERR ")
+    return ReplyError(b"EXECABORT Transaction discarded because of: " + reason)
+
+
+def transaction_exceeds(size: int) -> str:
+    """Return the message for a transaction that exceeds a limit in bytes."""
+    return (
+        f"the transaction exceeds {size >> 20} MiB: nothing was done; send fewer commands in each,"
+        " or a pipeline without MULTI"
+    )

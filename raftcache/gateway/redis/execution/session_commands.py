@@ -1,0 +1,70 @@
+"""``MULTI``, ``EXEC``, ``DISCARD``, ``WATCH``, ``UNWATCH`` and ``SELECT``."""
+
+from typing import Final
+
+from ....client.raw import Fields
+from ....errors import RequestError
+from ..commands.databases import Database
+from ..commands.error_replies import reply_of
+from ..commands.plans import Arguments, Plan, constant, numbered
+from ..resp.replies import OK, Reply, ReplyError
+from .multi_exec import begin_exec
+from .running_memory import ARGUMENT_BYTES
+from .server.handlers import ServerPlan
+from .session import WATCHED_MAX, Session
+from .state import ClientState, Waiting
+
+_OK: Final = constant(OK)
+
+
+def change_session(client: ClientState, name: str, arguments: Arguments) -> Plan | Waiting:
+    """Begin a command with ``Execution.SESSION``."""
+    session = client.session
+    if name in ("exec", "discard") and not session.in_multi:
+        raise ReplyError(f"ERR {name.upper()} without MULTI")
+    match name:
+        case "exec":
+            return begin_exec(client)
+        case "watch" if session.in_multi:  # These two errors do not abort the transaction.
+            return constant(ReplyError("ERR WATCH inside MULTI is not allowed"))
+        case "multi" if session.in_multi:
+            return constant(ReplyError("ERR MULTI calls can not be nested"))
+        case "watch":
+            had_failed, session.has_failed_watch = session.has_failed_watch, True
+            return _watch(client, arguments[1:], had_failed=had_failed)
+        case "multi":
+            session.in_multi = True
+        case "discard":
+            session.end_transaction()
+        case "unwatch":
+            session.unwatch()
+        case _:
+            return _select(session, numbered(session.database, arguments[1]))
+    return _OK
+
+
+def _select(session: Session, database: Database) -> Plan:
+    """Commands that wait through an outage must not share a deadline with other commands."""
+    former, session.database = session.database, database
+    return _OK if former.holds_jobs == database.holds_jobs else ServerPlan([], _OK.reply)
+
+
+async def _watch(client: ClientState, names: list[bytes], *, had_failed: bool) -> Reply:
+    """Get the WATCH tokens of keys. If that fails, a pipelined ``EXEC`` must fail too."""
+    session = client.session
+    keys = [key for key in {*map(session.database.lookup, names)} if key not in session.marks]
+    if len(session.marks) + len(keys) > WATCHED_MAX:
+        raise ReplyError(f"ERR a connection can watch at most {WATCHED_MAX} keys")
+
+    def keep(results: list[Fields]) -> Reply:
+        session.marks.update(zip(keys, [result["mark"] for result in results], strict=True))
+        session.marks_bytes += sum(map(len, keys)) + 2 * ARGUMENT_BYTES * len(keys)
+        session.has_failed_watch = had_failed
+        return OK
+
+    plan = Plan([{"op": "mark", "key": key} for key in keys], keep)
+    try:
+        results = await client.gateway.backend.execute_large(plan.operations, client.deadline)
+    except RequestError as error:
+        return reply_of(error, writes=False)
+    return plan.answer(results)

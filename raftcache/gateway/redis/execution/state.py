@@ -1,0 +1,102 @@
+"""The state of a gateway, and the state of each of its connections."""
+
+import time
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias
+
+from ...access.roles import Role
+from ...settings import Settings
+from ..blocking.waiters import Waiters
+from ..cluster.backend import Backend
+from ..cluster.deadline import Deadline
+from ..cluster.nodes import Nodes
+from ..cluster.sentinel_monitor import SentinelMonitor
+from ..cluster.shared_cursors import SharedCursors
+from ..cluster.statistics import Statistics
+from ..commands.databases import Database
+from ..links import Link
+from ..pubsub.channels import Channels, Subscriber
+from ..resp.replies import Reply
+from ..scripts.commands import Scripts
+from .running_memory import RunningMemory
+from .session import Session
+
+Waiting: TypeAlias = Coroutine[Any, Any, Reply]
+"""It must run when the earlier commands of its connection are answered, and before later ones."""
+
+
+@dataclass(slots=True)
+class Counters:
+    """What a gateway has counted since its start."""
+
+    connections: int = 0
+    refused_connections: int = 0
+    dropped_connections: int = 0
+    """Those that were closed because of a limit, or of input that is not Redis' protocol."""
+    commands: int = 0
+    errors: int = 0
+    split_transactions: int = 0
+
+
+@dataclass(slots=True)
+class GatewayState:
+    """What all connections of a gateway share."""
+
+    settings: Settings
+    port: int
+    backend: Backend
+    sentinel: SentinelMonitor
+    role_of: Callable[[bytes], Role] | None
+    """Returns the role of a token, or raises a ``ReplyError``. None: no token is needed."""
+    nodes: Nodes
+    statistics: Statistics
+    channels: Channels
+    waiters: Waiters
+    scripts: Scripts
+    cursors: SharedCursors
+    first_database: Database
+    has_room_for_removals: Callable[[], bool]
+    """Tells whether the unread replies with removed data are within their limit."""
+    clients: dict[int, "ClientState"] = field(default_factory=dict)
+    running_memory: RunningMemory = field(default_factory=RunningMemory)
+    counters: Counters = field(default_factory=Counters)
+    started: float = field(default_factory=time.monotonic)
+
+
+@dataclass(slots=True)
+class ClientState:
+    """The state of one connection."""
+
+    gateway: GatewayState
+    id: int
+    session: Session
+    address: tuple[str, int]
+    local_address: tuple[str, int]
+    link: Link
+    subscriber: Subscriber
+    deadline: Deadline
+    """The deadline of the command that runs. The pipeline sets it when its turn comes."""
+    protocol: int = 2
+    token: bytes = b""
+    role: Role = Role.NONE
+    has_quit: bool = False
+    has_used_data: bool = False
+    labels: dict[bytes, bytes] = field(default_factory=dict)
+    """``name``, ``lib-name`` and ``lib-ver``."""
+    started: float = field(default_factory=time.monotonic)
+
+    def check_token(self) -> None:
+        """Find the role that the token has now.
+
+        Raises:
+            ReplyError: The tokens cannot be read.
+        """
+        role_of = self.gateway.role_of
+        before = self.role
+        self.role = Role.NONE
+        try:
+            self.role = Role.WRITE if role_of is None else role_of(self.token)
+        finally:
+            if self.role < before:
+                self.session.abort()  # It may have queued what it may no longer do.

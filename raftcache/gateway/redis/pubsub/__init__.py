@@ -1,0 +1,1 @@
+"""Delivers published messages to subscribers."""

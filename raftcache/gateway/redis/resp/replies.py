@@ -1,0 +1,163 @@
+"""The values that commands return, and their encoding in RESP2 and RESP3.
+
+``bytes`` is a bulk string, ``int`` an integer, ``None`` the null string, ``list`` an array and
+``dict`` a map. ``float`` and ``bool`` are those of RESP3. The classes here are the other types.
+"""
+
+import enum
+from dataclasses import dataclass
+from itertools import chain
+from typing import Any, Final, TypeAlias
+
+
+class ErrorCode(enum.Enum):
+    """What the gateway itself needs to know about an error. It never examines the text."""
+
+    OTHER = enum.auto()
+    UNKNOWN_COMMAND = enum.auto()
+    UNAVAILABLE = enum.auto()
+    """The command has changed nothing, and may succeed when it is retried."""
+
+
+class ReplyError(Exception):
+    """An error reply, which may be raised or returned. Its text starts with a word like ``ERR``.
+
+    A ``str`` is encoded as UTF-8, with the bytes that :func:`shown` has kept.
+    """
+
+    def __init__(self, text: str | bytes, code: ErrorCode = ErrorCode.OTHER) -> None:
+        super().__init__(text)
+        self.code = code
+        self.text = text.encode(errors="surrogateescape") if isinstance(text, str) else text
+
+    def detached(self) -> "ReplyError":
+        """Return a copy without the traceback, which would keep the arguments in memory."""
+        return ReplyError(self.text, self.code)
+
+
+class LimitError(ReplyError):
+    """A command exceeds a limit that Redis does not have.
+
+    Programs do not expect that, so the transaction or script of the command must change nothing.
+    """
+
+
+class Status(bytes):
+    """A simple string, such as ``OK``."""
+
+    __slots__ = ()
+
+
+class Verbatim(bytes):
+    """Text that a client shows without quotes."""
+
+    __slots__ = ()
+
+
+class Members(list[Any]):
+    """A set, in the order in which it is sent."""
+
+    __slots__ = ()
+
+
+class Pairs(list[Any]):
+    """Pairs, such as members with scores: an array of arrays, but one flat array in RESP2."""
+
+    __slots__ = ()
+
+
+class NestedMap(list[Any]):
+    """Lists of a key and a value: a map, but an array of these arrays in RESP2."""
+
+    __slots__ = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Encoded:
+    """A reply that the other types cannot express, as it is sent in each protocol."""
+
+    resp2: bytes
+    resp3: bytes
+
+
+class Null(enum.Enum):
+    """The null that is not ``None``."""
+
+    ARRAY = enum.auto()
+
+
+Reply: TypeAlias = (
+    bytes | int | float | list[Any] | dict[Any, Any] | ReplyError | Encoded | Null | None
+)
+
+OK: Final = Status(b"OK")
+PONG: Final = Status(b"PONG")
+QUEUED: Final = Status(b"QUEUED")
+NULL_ARRAY: Final = Null.ARRAY
+NO_REPLY: Final = Encoded(b"", b"")
+"""The reply was written already, or the connection is closed without one."""
+
+_ONE_LINE: Final = bytes.maketrans(b"\r\n", b"  ")
+
+
+def unavailable(reason: str) -> ReplyError:
+    """Return the error of a command that has changed nothing, and can be retried."""
+    return ReplyError(f"UNAVAILABLE {reason}", ErrorCode.UNAVAILABLE)
+
+
+def shown(argument: bytes, length: int = 128) -> str:
+    """Return the start of an argument, for the text of an error."""
+    return argument[:length].partition(b"\0")[0].decode(errors="surrogateescape")
+
+
+def encode(reply: Reply, protocol: int) -> bytes:
+    """Return a reply in version 2 or 3 of the protocol."""
+    if type(reply) is bytes:
+        return b"$%d\r\n%b\r\n" % (len(reply), reply)
+    if reply is OK:
+        return b"+OK\r\n"
+    if type(reply) is int:
+        return b":%d\r\n" % reply
+    if reply is None or reply is NULL_ARRAY:
+        return b"_\r\n" if protocol == 3 else b"$-1\r\n" if reply is None else b"*-1\r\n"
+    if isinstance(reply, list | dict):
+        return _encode_aggregate(reply, protocol)
+    if isinstance(reply, Status):
+        return b"+%b\r\n" % reply.translate(_ONE_LINE)
+    if isinstance(reply, ReplyError):
+        return b"-%b\r\n" % reply.text.translate(_ONE_LINE)
+    return _encode_newer_type(reply, protocol)
+
+
+def push(*parts: bytes | int | None) -> Encoded:
+    """Return a message that is no reply to a command, or one of several replies to it."""
+    resp2 = encode([*parts], 2)
+    return Encoded(resp2, b">" + (encode([*parts], 3) if None in parts else resp2)[1:])
+
+
+def _encode_aggregate(reply: list[Any] | dict[Any, Any], protocol: int) -> bytes:
+    if type(reply) is NestedMap and protocol == 3:
+        parts = [encode(part, protocol) for part in chain.from_iterable(reply)]
+        return b"".join([b"%%%d\r\n" % len(reply), *parts])
+    if type(reply) is Pairs:
+        reply = [*chain.from_iterable(reply)] if protocol == 2 else [*map(list, reply)]
+    items = [*chain.from_iterable(reply.items())] if isinstance(reply, dict) else reply
+    if protocol == 2 or type(reply) is list:
+        head = b"*%d\r\n" % len(items)
+    else:
+        head = b"%b%d\r\n" % (b"%" if isinstance(reply, dict) else b"~", len(reply))
+    return b"".join([head, *[encode(item, protocol) for item in items]])
+
+
+def _encode_newer_type(reply: bytes | float | Encoded, protocol: int) -> bytes:
+    """Encode a type that RESP2 lacks."""
+    if isinstance(reply, Encoded):
+        return reply.resp2 if protocol == 2 else reply.resp3
+    if isinstance(reply, bytes):
+        if protocol == 2:
+            return encode(bytes(reply), protocol)
+        return b"=%d\r\ntxt:%b\r\n" % (len(reply) + 4, reply)
+    if isinstance(reply, bool):
+        return b":%d\r\n" % reply if protocol == 2 else b"#t\r\n" if reply else b"#f\r\n"
+    digits = b"%.17g" % reply
+    return encode(digits, protocol) if protocol == 2 else b",%b\r\n" % digits

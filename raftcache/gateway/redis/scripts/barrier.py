@@ -1,0 +1,54 @@
+"""Asks the leader to delay other writes while scripts run again (``node/requests/holds.py``)."""
+
+import contextlib
+import secrets
+from collections.abc import Collection
+from typing import Final
+
+from ....client.raw import Fields
+from ....errors import RequestError
+from ....limits import HOLD_MS_MAX, SESSION_NUMBER_MAX
+from ..cluster.backend import Backend
+from ..commands.databases import PREFIXES
+
+MARGIN_SECONDS: Final = 0.1
+SLOWDOWN: Final = 3
+"""A hold allows for a run that is this much slower than the last one. Its commit ends it."""
+
+
+class Hold:
+    """One hold. ``number`` is None unless the leader has granted it and it was not ended."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self.number: int | None = None
+        self.index = 0
+        """With this, the leader can tell that the hold has had no break since its reply."""
+
+    async def acquire(self, keys: Collection[bytes], seconds: float) -> None:
+        """Wait for a hold on the databases of keys, for a run that last took ``seconds``.
+
+        Without one, as with the role read, the run may conflict again.
+        """
+        databases = [
+            number
+            for number, prefix in enumerate(PREFIXES)
+            if any(key.startswith(prefix) for key in keys)
+        ]
+        hold_ms = min(HOLD_MS_MAX, round(1_000 * (MARGIN_SECONDS + SLOWDOWN * seconds)))
+        number = secrets.randbelow(SESSION_NUMBER_MAX)
+        if reply := await self._ask(hold=number, hold_ms=hold_ms, databases=databases):
+            self.number, self.index = number, reply["hold_index"]
+
+    def release(self) -> None:
+        """End the hold, unless a commit has done so."""
+        if self.number is not None:
+            self._backend.start(self._ask(hold=self.number, hold_ms=0))
+            self.number = None
+
+    async def _ask(self, **fields: object) -> Fields | None:
+        with contextlib.suppress(RequestError):
+            return await self._backend.request(
+                {"op": "redis_hold", **fields}, self._backend.new_deadline()
+            )
+        return None

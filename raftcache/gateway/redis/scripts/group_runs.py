@@ -1,0 +1,157 @@
+"""Has a Lua process run a group of transactions once, and answers its reads."""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from functools import partial
+from time import monotonic
+from typing import Final
+
+from ....errors import InternalError, RequestError, TooLarge
+from ..commands.plans import constant
+from ..resp.replies import ReplyError
+from .checks import check_changes, check_written_keys
+from .messages import Answer, Ending, Failed, Finished, Progress, Question, Run, Script, Stopped
+from .steps import Answers, computes_on_pages, step_of, writable_keys
+from .transactions import Transaction, is_settled
+from .workers import NoWorkerError, StoppedError
+
+GROUP_SECONDS: Final = 0.1
+"""No further transaction joins a commit after this many seconds."""
+READING_PERIODS: Final = 4
+"""A group that still reads from the cluster gets ``GROUP_SECONDS`` again, this often. With slow
+round trips, groups would otherwise shrink until each script has a commit of its own."""
+PROLONGED_CONFLICTS_MAX: Final = 2
+"""Like a large read, set algebra has time while its pages arrive, up to this many conflicts."""
+
+_log = logging.getLogger("raftcache.gateway")
+
+
+class GroupRun:
+    """One run. Transactions that take no part in it are removed from ``group``.
+
+    ``on_shortened`` is called when a slow group has been cut after the running transaction.
+    """
+
+    def __init__(
+        self, group: list[Transaction], answers: Answers, on_shortened: Callable[[], None]
+    ) -> None:
+        self._group = group
+        self._members = [*group]
+        self._answers = answers
+        self._on_shortened = on_shortened
+        self._position = 0
+        """The position of the transaction that ran last."""
+        self._question_count = 0
+        self._limit = asyncio.timeout_at(group[0].expires_at)
+        self._timer: asyncio.TimerHandle
+
+    async def run(self, run: Run) -> Finished | None:
+        """Return the checked result of the process. None: nothing may be committed."""
+        group = self._group
+        try:
+            async with self._limit:
+                ending = await self._converse(run)
+            if self._answers.failure is not None:
+                raise self._answers.failure
+        except TimeoutError:
+            if not self._position:
+                group[0].time_out()
+            del group[self._position or 1 :]
+        except NoWorkerError as error:
+            group[0].settle(error.detached())
+        except StoppedError as error:
+            _stop(group, self._position, error)
+        else:
+            return self._checked(ending)
+        return None
+
+    def _checked(self, ending: Ending) -> Finished | None:
+        group = self._group
+        if isinstance(ending, Stopped) and self._position:
+            del group[self._position :]
+        elif isinstance(ending, Stopped):
+            _stop(group, 0, StoppedError(ending.reason))
+        elif isinstance(ending, Failed):
+            raise _error_of(ending)
+        elif len(ending.replies) <= len(group):
+            check_changes(ending.changes, may_write=group[0].rights.may_write)
+            steps = (step for member in group for step in member.steps)
+            check_written_keys(ending.changes, writable_keys(steps))
+            del group[len(ending.replies) or len(group) :]
+            return None if any(map(is_settled, group)) else ending
+        return None
+
+    async def _converse(self, run: Run) -> Ending:
+        for member in self._members:
+            run.transactions.append([step.task for step in member.steps])
+            for step in member.steps:
+                if isinstance(step.task, Script):
+                    run.sources[step.task.digest] = step.source
+        async with self._group[0].rights.workers.take() as worker:
+            progress = worker.progress
+            progress[Progress.TRANSACTION] = progress[Progress.TASK] = 0
+            progress[Progress.LIMIT] = len(self._members)
+            self._start_period(progress, READING_PERIODS)
+            try:
+                return await worker.converse(run, partial(self._answer, progress))
+            finally:
+                self._timer.cancel()
+                self._position = progress[Progress.TRANSACTION]
+
+    async def _answer(self, progress: memoryview, question: Question) -> Answer:
+        self._question_count += 1
+        position = progress[Progress.TRANSACTION]
+        step = self._members[position].steps[progress[Progress.TASK]]
+        answered = await self._answers.answer(question, step)
+        if not (position or answered.has_failed) and computes_on_pages(step, question):
+            self._renew(self._members[0])
+        return answered
+
+    def _renew(self, first: Transaction) -> None:
+        """Give each chunk of pages the full time. The size of the copy limits their number."""
+        has_ended = self._limit.expired() or is_settled(first)
+        if first.conflicts <= PROLONGED_CONFLICTS_MAX and not has_ended:
+            first.start_timer()
+            self._limit.reschedule(first.expires_at)
+
+    def _start_period(self, progress: memoryview, periods_left: int) -> None:
+        self._timer = asyncio.get_running_loop().call_later(
+            GROUP_SECONDS, self._end_period, progress, periods_left, self._question_count
+        )
+
+    def _end_period(self, progress: memoryview, periods_left: int, earlier_count: int) -> None:
+        """End a slow group with the transaction that runs, unless the group is still reading."""
+        if periods_left and self._question_count > earlier_count:
+            self._start_period(progress, periods_left - 1)
+            return
+        group = self._group
+        progress[Progress.LIMIT] = 1
+        del group[progress[Progress.TRANSACTION] + 1 :]
+        if len(group) > 1 and not self._limit.expired():
+            # The first transaction needs enough time to run again without the slow transaction.
+            self._limit.reschedule((monotonic() + group[0].expires_at) / 2)
+        self._on_shortened()
+
+
+def _stop(group: list[Transaction], position: int, error: StoppedError) -> None:
+    """Fail the whole transaction of a step that was stopped. The group can then run again."""
+    if position >= len(group):
+        return
+    transaction = group[position]
+    text = error.text
+    if len(transaction.steps) > 1:
+        text = text.replace(b"script", b"transaction", 1)
+    elif not isinstance(transaction.steps[0].task, Script):
+        text = text.replace(b"script", b"command", 1)
+    if any(transaction in first.followers for first in group):  # Its reply must wait for its turn.
+        transaction.steps[0] = step_of(constant(ReplyError(text)), [])
+    else:
+        transaction.settle(ReplyError(text))
+
+
+def _error_of(failed: Failed) -> RequestError:
+    if failed.is_too_large:
+        return TooLarge(failed.text, applied="no")
+    _log.error("an error in a Lua process of the Redis gateway: %s", failed.text)
+    return InternalError("an error in the gateway: see its log")

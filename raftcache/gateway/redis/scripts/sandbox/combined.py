@@ -1,0 +1,102 @@
+"""Combines successive writes to a collection, such as a thousand ``RPUSH``, into one operation.
+
+A commit is atomic, so a write may move ahead of those to other keys.
+"""
+
+from collections.abc import Iterator
+from itertools import chain
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from .....client.raw import Fields
+from .....store.collections.actions import ELEMENTS_MAX, Pop, Push, Put, PutScores, Remove
+from ...commands.effects import keys_of
+
+_ITEMS: Final[dict[type, tuple[str, ...]]] = {
+    Push: ("elements",),
+    Put: ("members", "values"),
+    PutScores: ("members", "scores"),
+    Remove: ("members",),
+    Pop: (),
+}
+"""The actions that can be combined, with their fields that have an item for each element."""
+_PLAIN_FIELDS: Final = frozenset({"op", "key", "type", "action", "quiet"})
+
+
+class _Series:
+    """Writes to one key that differ only in their elements."""
+
+    __slots__ = ("element_count", "writes")
+
+    def __init__(self, write: Fields) -> None:
+        self.writes = [write]
+        self.element_count = 0
+        """It is counted when a second write follows."""
+
+    def extend(self, write: Fields) -> bool:
+        """Add the next write to the key, unless it needs an operation of its own."""
+        first = self.writes[0]
+        if not _are_alike(first, write):
+            return False
+        count = self.element_count or _element_count(first["action"])
+        count += _element_count(write["action"])
+        if count > ELEMENTS_MAX:
+            return False
+        self.writes.append(write)
+        self.element_count = count
+        return True
+
+    def operation(self) -> Fields:
+        first = self.writes[0]
+        if len(self.writes) == 1:
+            return first
+        action = first["action"]
+        if type(action) is Pop:
+            return first | {"action": replace(action, count=self.element_count)}
+        actions = [write["action"] for write in self.writes]
+        items = {
+            name: [*chain.from_iterable(getattr(each, name) for each in actions)]
+            for name in _ITEMS[type(action)]
+        }
+        return first | {"action": replace(action, **items)}
+
+
+class CombinedWrites:
+    """The operations that have the effect of all writes that were added."""
+
+    def __init__(self) -> None:
+        self._series: list[_Series] = []
+        self._last: dict[bytes, _Series] = {}
+        """The last series that names each key."""
+
+    def __len__(self) -> int:
+        """Return the number of operations."""
+        return len(self._series)
+
+    def __iter__(self) -> Iterator[Fields]:
+        """Yield the operations in the order of their first writes."""
+        return map(_Series.operation, self._series)
+
+    def add(self, write: Fields) -> None:
+        """Add a write after the others."""
+        last = self._last.get(write["key"])
+        if last is None or not last.extend(write):
+            self._series.append(series := _Series(write))
+            self._last |= dict.fromkeys(keys_of([write]), series)
+
+
+def _are_alike(first: Fields, second: Fields) -> bool:
+    """Return whether two writes do the same to one collection, except for their elements."""
+    one: Any = first.get("action")
+    other: Any = second.get("action")
+    if type(one) is not type(other) or type(one) not in _ITEMS or getattr(one, "increment", False):
+        return False
+    if first["type"] != second["type"] or not _PLAIN_FIELDS.issuperset(first | second):
+        return False
+    elements = {name: getattr(one, name) for name in _ITEMS[type(one)] or ("count",)}
+    return bool(one == replace(other, **elements))
+
+
+def _element_count(action: Any) -> int:
+    return action.count if type(action) is Pop else len(getattr(action, _ITEMS[type(action)][0]))

@@ -1,0 +1,98 @@
+"""The names of keys that scripts have listed, and the conditions that they are still the same."""
+
+from bisect import bisect_left
+from collections.abc import Callable, Iterator
+from typing import NamedTuple, TypeAlias
+
+from .....client.raw import Fields
+from .....limits import RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
+
+Reader: TypeAlias = Callable[[list[Fields]], list[Fields]]
+"""Returns the results of operations in the cluster."""
+
+
+class Bounds(NamedTuple):
+    """The keys from ``start`` up to, but not including, ``end``."""
+
+    start: bytes
+    end: bytes
+
+
+class Page(NamedTuple):
+    """All keys of a span, in order, and the revision at which the newest was created."""
+
+    span: Bounds
+    keys: list[bytes]
+    max_create_rev: int
+
+    @classmethod
+    def of(cls, span: Bounds, result: Fields) -> "Page":
+        """Return the page in the result of listing a span."""
+        items = result["items"]
+        if result["more"]:  # The next possible key after the last one may be too long for an end.
+            span = Bounds(span.start, items.pop()["key"])
+        newest = max([item["create_rev"] for item in items], default=0)
+        return cls(span, [item["key"] for item in items], newest)
+
+    def covers(self, key: bytes) -> bool:
+        """Return whether a key is in the span."""
+        return self.span.start <= key < self.span.end
+
+    def keys_in(self, start: bytes, end: bytes) -> Iterator[bytes]:
+        """Iterate over the keys from ``start`` up to, but not including, ``end``."""
+        positions = range(bisect_left(self.keys, start), bisect_left(self.keys, end))
+        return map(self.keys.__getitem__, positions)
+
+
+class Listings:
+    """Lists and counts the keys of the cluster. Each range is read once, in large pages."""
+
+    def __init__(self, read: Reader) -> None:
+        self._read_all = read
+        self.pages: list[Page] = []
+        self.counts: dict[Bounds, int] = {}
+        self.revisions: dict[bytes, int] = {}
+        """The ``mod_rev`` of each listed key."""
+        self.types: dict[bytes, str] = {}
+        """The type of each listed key that is a collection."""
+        self.key_count = 0
+        """The keys of all pages, which may overlap."""
+
+    def first_page(self, span: Bounds, wanted: int) -> Page:
+        """Return a page that includes the start of a span, if possible with ``wanted`` keys."""
+        for page in reversed(self.pages):
+            if page.covers(span.start):
+                return page
+        limit = min(max(wanted, RANGE_LIMIT_DEFAULT), RANGE_LIMIT_MAX)
+        result = self._read(span, keys_only=True, limit=limit)
+        self.pages.append(page := Page.of(span, result))
+        items = result["items"]
+        self.revisions.update({item["key"]: item["mod_rev"] for item in items})
+        self.types.update({item["key"]: item["type"] for item in items if item.get("type")})
+        self.key_count += len(items)
+        return page
+
+    def count(self, span: Bounds) -> int:
+        """Return the number of keys in a span."""
+        if span not in self.counts:
+            self.counts[span] = self._read(span, count_only=True)["count"]
+        return self.counts[span]
+
+    def conditions(self, exact_pages: int | None) -> list[Fields]:
+        """Return the conditions. Pages after the first ``exact_pages`` may lose keys."""
+        conditions = [_counted(span, "=", count) for span, count in self.counts.items()]
+        for position, page in enumerate(self.pages):
+            if exact_pages is None or position < exact_pages:
+                counted = _counted(page.span, "=", len(page.keys))
+            else:
+                counted = _counted(page.span, "<", len(page.keys) + 1)
+            conditions.append({**counted, "max_create_rev": page.max_create_rev})
+        return conditions
+
+    def _read(self, span: Bounds, **options: int) -> Fields:
+        operation = {"op": "range", "start": span.start, "end": span.end, **options}
+        return self._read_all([operation])[0]
+
+
+def _counted(span: Bounds, sign: str, count: int) -> Fields:
+    return {"end": span.end, "key": span.start, "field": "count", "cmp": sign, "to": count}

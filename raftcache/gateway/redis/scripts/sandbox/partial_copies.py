@@ -1,0 +1,137 @@
+"""Executes commands on collections of which a scratch copy has only some pages.
+
+A command that reaches a gap has changed nothing. Its pages are fetched, and it runs again.
+"""
+
+from bisect import bisect
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import accumulate
+from typing import Any, Final
+
+import msgspec
+
+from .....client.raw import Fields
+from .....store import elements, writes
+from .....store.collections.actions import ELEMENTS_MAX, ReadPages, Wanted
+from .....store.collections.execute import execute
+from .....store.collections.outcome import Outcome
+from .....store.collections.partial import copy_of, filled
+from .....store.collections.tree import GapError
+from .....store.collections.values import Collection
+from .....store.commands import CollectionMove, CollectionPop, Copy
+from .....store.context import ExecutionContext, Handler, StagedChanges
+from .....store.results import CopyResult
+from .fetched import OutdatedError
+from .listings import Reader
+
+AHEAD_PAGES_MAX: Final = 16
+AHEAD_BYTES: Final = 4 << 20
+"""Neighbours are fetched with a page, more with each read, until a collection has this size."""
+SCATTERED_READS: Final = 8
+"""The first reads for single members fetch no neighbours."""
+_WANTED_BYTES: Final = 16
+
+
+@dataclass(slots=True)
+class _Original:
+    """A collection in the cluster, and how much of it was fetched."""
+
+    key: bytes
+    mod_rev: int
+    fetched_bytes: int
+    reads: int = 0
+
+
+class PartialCopies:
+    """The collections of one scratch copy. ``on_filled`` gets a key that has got more pages."""
+
+    def __init__(
+        self, read: Reader, on_filled: Callable[[bytes], None], request_bytes: int
+    ) -> None:
+        self._request_bytes = request_bytes
+        self._read = read
+        self._on_filled = on_filled
+        self._originals: dict[bytes, _Original] = {}
+        """By the key in the copy, which differs after ``RENAME`` and ``COPY``."""
+
+    def handlers(self) -> Mapping[type, Handler]:
+        """Return the handlers that take the place of those of the store."""
+        completing = {
+            kind: partial(self._complete, handler) for kind, handler in elements.HANDLERS.items()
+        }
+        return {**completing, Copy: self._copy}
+
+    def load(self, key: bytes, result: Fields) -> Collection:
+        """Return the collection with the first pages that were fetched of it."""
+        collection = copy_of(_outcome_of(result))
+        assert collection is not None, "the key exists"
+        self._originals[key] = _Original(key, result["mod_rev"], collection.size)
+        return collection
+
+    def missing_bytes(self, key: bytes, stat_of: Callable[[bytes], Fields]) -> int:
+        """Return the size of the pages that were not fetched."""
+        if (original := self._originals.get(key)) is None:
+            return 0
+        return max(0, int(stat_of(original.key)["size"] or 0) - original.fetched_bytes)
+
+    def _copy(self, context: ExecutionContext, command: Copy) -> Any:
+        result = writes.copy(context, command)
+        if isinstance(result, CopyResult) and result.copied and command.key in self._originals:
+            self._originals[command.target] = replace(self._originals[command.key])
+        return result
+
+    def _complete(self, handler: Handler, context: ExecutionContext, command: Any) -> Any:
+        while True:
+            try:
+                return handler(context, command)
+            except GapError as gap:
+                self._fill(context, _key_with_gap(context, command), gap.wanted)
+
+    def _fill(self, context: ExecutionContext, key: bytes, wanted: list[Wanted]) -> None:
+        original, record = self._originals[key], context.view.get(key)
+        assert record is not None, "it has a gap"
+        assert isinstance(record.value, Collection), "it has a gap"
+        original.reads += 1
+        ahead = original.reads - (0 if wanted[0].key is None else SCATTERED_READS)
+        ahead = min(max(ahead, 0), AHEAD_PAGES_MAX) if original.fetched_bytes < AHEAD_BYTES else 0
+        action = ReadPages(_fitting(wanted, self._request_bytes), ahead)
+        read = {"op": "collection_read", "key": original.key, "mod_rev": original.mod_rev}
+        [result] = self._read([read | {"action": action}])
+        if not result["ok"]:
+            raise OutdatedError
+        collection = filled(record.value, _outcome_of(result))
+        original.fetched_bytes += collection.size - record.value.size
+        assert isinstance(context.view, StagedChanges), "it is a copy"
+        context.view.records[key] = msgspec.structs.replace(record, value=collection)
+        self._on_filled(key)
+
+
+def _fitting(wanted: list[Wanted], request_bytes: int) -> list[Wanted]:
+    """Return the first of the wanted pages: as many as one request can name."""
+    sizes = accumulate(_WANTED_BYTES + len(pages.key or b"") for pages in wanted[:ELEMENTS_MAX])
+    return wanted[: max(1, bisect([*sizes], request_bytes))]
+
+
+def _key_with_gap(context: ExecutionContext, command: Any) -> bytes:
+    """Return the key of the collection in which a command has reached a gap."""
+    if isinstance(command, CollectionPop):
+        return next(key for key in (command.key, *command.others) if context.view.get(key))
+    if isinstance(command, CollectionMove):
+        source: Any = context.view.get(command.key)
+        try:
+            execute(command.collection_type, source.value, command.action)
+        except GapError:
+            return command.key
+        return command.target
+    return bytes(command.key)
+
+
+def _outcome_of(result: Fields) -> Outcome:
+    return Outcome(
+        result["length"],
+        result["collection_type"],
+        last_id=result["last_id"],
+        trees=result["trees"],
+    )

@@ -1,0 +1,76 @@
+"""The writes to a scratch copy, and the fewest operations that have their effect."""
+
+from collections.abc import Callable, Container
+from typing import Final
+
+from .....client.raw import Fields
+from .....limits import TTL_MS_MAX
+from ...commands.effects import keys_of
+
+FINAL_VALUE_BYTES: Final = 256
+"""A longer value is not sent in place of the operations that have changed it."""
+
+_DECIDED: Final = ("only", "prev")
+"""Fields that a commit leaves out: a comparison with the time could have another result there."""
+_OF_VALUES: Final = frozenset({"set", "incr", "incr_float", "append"})
+
+
+def without_decisions(write: Fields) -> Fields:
+    """Return a write that has succeeded, as it is committed. A pop returns no elements there."""
+    if write.keys().isdisjoint(_DECIDED):
+        return write | {"quiet": True} if write["op"] == "collection" else write
+    return {name: value for name, value in write.items() if name not in _DECIDED}
+
+
+def merged(
+    writes: list[Fields], value_of: Callable[[bytes], bytes | None], absent: Container[bytes]
+) -> list[Fields]:
+    """Return the writes, with one ``set`` for all those of a key that ends as a short string.
+
+    It takes the place of the first. A key that shares an operation with another keeps its writes.
+    The ``absent`` keys do not exist before the first write.
+    """
+    by_key: dict[bytes, list[Fields]] = {}
+    kept: set[bytes] = set()
+    for write in writes:
+        by_key.setdefault(write["key"], []).append(write)
+        if "target" in write or "others" in write:
+            kept.update(keys_of([write]))
+    finals: dict[bytes, list[Fields]] = {}
+    for key, own in by_key.items():
+        value = None if key in kept else value_of(key)
+        if value is not None and len(value) <= FINAL_VALUE_BYTES:
+            finals[key] = _final_writes(key, value, own, is_new=key in absent)
+    result: list[Fields] = []
+    for write in writes:
+        if (final := finals.get(write["key"])) is None:
+            result.append(write)
+        else:
+            result += final
+            final.clear()
+    return result
+
+
+def _final_writes(key: bytes, value: bytes, writes: list[Fields], *, is_new: bool) -> list[Fields]:
+    """Return the operations that give a key its last value and its last deadline."""
+    lifetime: Fields = {} if is_new else {"keep_ttl": True}
+    deadline = None
+    has_new_value = False
+    for write in writes:
+        name = write["op"]
+        has_new_value = has_new_value or name in _OF_VALUES
+        if name == "set_deadline" and (write["ttl_ms"] is None or write["ttl_ms"] > 0):
+            deadline = write
+        elif name not in _OF_VALUES or (name == "set" and not write.get("keep_ttl")):
+            lifetime = {"ttl_ms": write["ttl_ms"]} if name == "set" and "ttl_ms" in write else {}
+            deadline = None
+    final = {"op": "set", "key": key, "value": value}
+    if not has_new_value:
+        return [*writes]
+    if deadline is None:
+        return [final | lifetime]
+    deadline = {name: item for name, item in deadline.items() if name != "if_ttl"}
+    is_plain = "unix_ms" not in deadline and 0 < (deadline["ttl_ms"] or 0) <= TTL_MS_MAX
+    if is_plain and "keep_ttl" not in lifetime:
+        return [final | {"ttl_ms": deadline["ttl_ms"]}]
+    return [final | lifetime, deadline]

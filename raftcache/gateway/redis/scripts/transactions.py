@@ -1,0 +1,146 @@
+"""A transaction that runs in a Lua process, with its timer and outcome, and a batch of them."""
+
+import asyncio
+import math
+from collections import deque
+from dataclasses import dataclass, field
+from itertools import islice
+from time import monotonic
+from typing import Final, NamedTuple, TypeAlias
+
+from ....client.raw import Fields
+from ....errors import OutcomeUnknown, RequestError
+from ..cluster.deadline import Deadline
+from ..commands.error_replies import reply_of
+from ..resp.replies import Reply, ReplyError, unavailable
+from .steps import Step
+from .workers import Workers
+
+GROUP_MAX: Final = 64
+"""How many transactions can share a commit."""
+
+TOO_LATE: Final = (
+    "the script was not applied in time, because it, earlier scripts or the replies of"
+    " the cluster take too long: try again later"
+)
+_CONTENDED: Final = (
+    "the script was not applied in time, because other clients have changed its keys"
+    " during {} attempts: try again later"
+)
+
+ScriptOutcome: TypeAlias = list[Reply] | ReplyError | None
+"""The replies, the error of the whole transaction, or None if a watch has failed."""
+
+
+class Rights(NamedTuple):
+    """What transactions may do. Those with different rights never share a process."""
+
+    workers: Workers
+    role_writes: bool
+    """Whether the role allows writes. Then other writes may have to wait for the transaction."""
+    may_write: bool
+
+
+@dataclass(slots=True, eq=False)
+class Transaction:
+    """A script, a command that runs like a script, or an ``EXEC`` with either."""
+
+    steps: list[Step]
+    keys: frozenset[bytes]
+    rights: Rights
+    deadline: Deadline
+    conditions: list[Fields] = field(default_factory=list)
+    followers: "list[Transaction]" = field(default_factory=list)
+    expires_at: float = math.inf
+    """A follower has none: its time begins when it is the first command of its connection."""
+    timer: asyncio.TimerHandle | None = None
+    outcome: asyncio.Future[ScriptOutcome] = field(default_factory=asyncio.Future)
+    conflicts: int = 0
+    has_begun: bool = False
+    has_timed_out: bool = False
+    has_written: bool = False
+    is_committing: bool = False
+
+    @property
+    def size(self) -> int:
+        """How many places it takes in a batch. One with conditions has a batch of its own."""
+        return GROUP_MAX if self.conditions else 1 + len(self.followers)
+
+    def is_like(self, other: "Transaction") -> bool:
+        """Return whether two transactions may share a batch."""
+        return self.rights is other.rights and bool(self.deadline.callers) == bool(
+            other.deadline.callers
+        )
+
+    def settle(self, outcome: ScriptOutcome) -> None:
+        """Set the outcome, unless there is an outcome already."""
+        if not self.outcome.done():
+            self.outcome.set_result(outcome)
+
+    def fail(self, error: RequestError) -> None:
+        """Set the outcome for a request that has failed."""
+        self.settle(reply_of(error, writes=self.is_committing and self.has_written))
+
+    def start_timer(self) -> None:
+        """Give the transaction its full time from now on."""
+        # The error is chosen at the deadline itself: a commit may end before its task continues.
+        self.stop_timer()
+        self.expires_at = monotonic() + self.deadline.seconds_with_extensions
+        self.timer = asyncio.get_running_loop().call_at(self.expires_at, self.time_out)
+
+    def begin(self) -> None:
+        """Note that its turn has come. With callers, the time until then does not count."""
+        is_waiting = self.timer is not None and not (self.has_begun or self.outcome.done())
+        if is_waiting and self.deadline.callers:
+            self.has_begun = True
+            self.start_timer()
+
+    def stop_timer(self) -> None:
+        """Let the transaction no longer time out."""
+        if self.timer is not None:
+            self.timer.cancel()
+
+    def time_out(self) -> None:
+        """Fail the transaction, unless its client waits for its commit or for its turn."""
+        if self.is_committing and self.deadline.waits_through_outage:
+            return  # Its commit goes on until the outcome is known.
+        if not self.has_begun and self.deadline.waits_through_outage:
+            self.start_timer()
+        elif self.is_committing:
+            for transaction in (self, *filter(lambda other: other.is_committing, self.followers)):
+                transaction.fail(OutcomeUnknown("no reply arrived in time"))
+        else:
+            self.has_timed_out = True
+            self.settle(
+                unavailable(_CONTENDED.format(self.conflicts) if self.conflicts else TOO_LATE)
+            )
+
+
+@dataclass(slots=True, eq=False)
+class Batch:
+    """Transactions that are scheduled together. They run in one or more groups."""
+
+    waiting: deque[Transaction] = field(default_factory=deque)
+    keys: set[bytes] = field(default_factory=set)
+    group_max: int = GROUP_MAX
+    conflict: tuple[list[bytes], float] | None = None
+    """The keys and the starts of the ranges in the last run, if it has lost, and its duration."""
+    checked: list[bytes] = field(default_factory=list)
+    """The keys that the last run has read, which are fetched with the declared ones."""
+
+    def next_group(self) -> list[Transaction]:
+        """Return the first transactions without an outcome, each with its followers."""
+        while self.waiting and self.waiting[0].outcome.done():
+            self.waiting.popleft()
+        pending = (first for first in self.waiting if not first.outcome.done())
+        return [
+            *islice(
+                (member for first in pending for member in (first, *first.followers)),
+                self.group_max,
+            )
+        ]
+
+
+def is_settled(transaction: Transaction) -> bool:
+    """Return whether a transaction has its outcome."""
+    return transaction.outcome.done()

@@ -1,1 +1,0 @@
-"""Transactions: ``MULTI``, ``EXEC``, ``DISCARD`` and ``WATCH``."""
