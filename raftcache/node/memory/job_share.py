@@ -6,17 +6,21 @@ from ...alarms import jobs_almost_full
 from ...operations import JobWrite
 from ...settings import JOB_SHARE_SETTING
 from ..context import NodeContext
+from .dry_runs import DryRuns
 from .exemptions import storing_parts
 from .job_reserve import RESERVE_PERCENT, JobReserve
 
 WARNING_PERCENT: Final = 80
 """There is an alarm when the job databases use more than this part of their share."""
+KEPT_FREE_PERCENT: Final = 10
+"""Beyond their reserve, workers may use the free memory of the cache, except for this part."""
 
 
 class JobShare:
     """The memory that the job databases of a node use, and may use."""
 
-    def __init__(self, node: NodeContext) -> None:
+    def __init__(self, node: NodeContext, dry_runs: DryRuns) -> None:
+        self._dry_runs = dry_runs
         self._node = node
         self._reserve = JobReserve(node.limits.job_bytes_max)
 
@@ -56,7 +60,11 @@ class JobShare:
         reserve = JobReserve(limits.job_bytes_max) if table.protected.uncounted else self._reserve
         size = limits.job_bytes_max * RESERVE_PERCENT // 100
         reserve.update(limit=limits.job_bytes_max, size=size, used=table.job_bytes)
-        return reserve.room(kind, limits.request_bytes)
+        room = reserve.room(kind, limits.request_bytes)
+        if kind != "worker":
+            return room
+        usable = limits.cache_bytes * (100 - KEPT_FREE_PERCENT) // 100
+        return max(room, usable - self._node.store.data_bytes)
 
     def growth(self, command: Any, more_growth: int = 0) -> int:
         """Return the most that a write adds to the job databases, apart from deadlines.
@@ -77,8 +85,11 @@ class JobShare:
 
     def net_growth(self, command: Any) -> int:
         """Return what a write would add to the job databases if it were applied next."""
-        _, changes = self._node.store.dry_run(command)
-        return sum([change for key, change in changes.items() if key.startswith(self._prefixes)])
+        return self.total_of(self._dry_runs.effect_of(command, self._node.store).changes)
+
+    def total_of(self, sizes: dict[bytes, int]) -> int:
+        """Return the sum of the sizes that belong to keys of job databases."""
+        return sum([size for key, size in sizes.items() if key.startswith(self._prefixes)])
 
     @property
     def _prefixes(self) -> tuple[bytes, ...]:

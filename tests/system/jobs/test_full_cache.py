@@ -1,6 +1,7 @@
 """Real job systems whose sender fills the memory, with the worker at another gateway."""
 
 import pytest
+import redis
 
 from tests.support.nodes import Nodes, write_settings
 from tests.support.redis_gateway import RedisGateway
@@ -29,6 +30,11 @@ def send_until(jobs: JobSystem, condition, what: str) -> None:
     wait_until(send_more, what, 2 * BOUND_S, pause_s=0.05)
 
 
+def refusals(nodes: Nodes) -> int:
+    requests = nodes.done("n1", "status")["metrics"]["requests"]
+    return sum(count for _, code, count in requests if code == "over_quota")
+
+
 @pytest.fixture(params=SYSTEMS)
 def jobs(request, tmp_path):
     with JobSystem(request.param, tmp_path) as system:
@@ -43,8 +49,7 @@ def test_a_new_worker_runs_all_accepted_jobs_while_the_sender_keeps_the_memory_f
     jobs, limit, delay_seconds, tmp_path, monkeypatch
 ):
     monkeypatch.setenv("JOB_BYTES", str(JOB_BYTES))
-    # Huey's delayed jobs grow fourfold when a worker schedules them, which exceeds the reserve.
-    monkeypatch.setenv("DELAY", str(0 if jobs.name == "huey" else delay_seconds))
+    monkeypatch.setenv("DELAY", str(delay_seconds))
     with Nodes(tmp_path, 1, durability="memory") as nodes:
         write_settings(nodes["n1"], cache={"never_evict": NEVER_EVICT, **limit})
         nodes.start()
@@ -64,3 +69,34 @@ def test_a_new_worker_runs_all_accepted_jobs_while_the_sender_keeps_the_memory_f
             wait_until(lambda: jobs.runs().keys() == {*jobs.accepted()}, "all jobs have run")
             assert {*jobs.runs().values()} == {1}
             assert not jobs.exited()
+
+
+@pytest.mark.parametrize("jobs", ["rq", "bullmq"], indirect=True)
+def test_a_worker_that_has_used_up_the_reserve_continues_when_memory_is_freed(jobs, tmp_path):
+    with Nodes(tmp_path, 1, durability="memory") as nodes:
+        write_settings(nodes["n1"], cache={"never_evict": NEVER_EVICT, **WHOLE_CACHE})
+        nodes.start()
+        with (
+            RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as gateway,
+            redis.Redis.from_url(f"{gateway.redis_url}/15") as other_worker,
+        ):
+            jobs.start(SENDER, f"{gateway.redis_url}/15")
+            for _ in range(JOBS_AHEAD):
+                jobs.send()
+            wait_until(lambda: not jobs.unanswered(), "the sender has finished")
+            other_worker.lpop("empty")
+            other_worker.set("first", bytes(MIB // 2))
+            other_worker.set("second", bytes(MIB * 3 // 4 - 100_000))
+            left = MIB * 5 // 4 - nodes.done("n1", "status")["sizes"]["job_bytes"]
+            other_worker.set("third", bytes(left - 2_000))
+            before = refusals(nodes)
+
+            jobs.start(WORKERS[0], f"{gateway.redis_url}/15")
+            wait_until(lambda: refusals(nodes) > before + 10, "the worker has retried")
+            # The waiting worker must not hold up other scripts.
+            other_worker.eval("return redis.call('DEL', KEYS[1])", 1, "first")
+
+            wait_until(lambda: jobs.runs().keys() == {*jobs.sent}, "all jobs have run")
+            assert {*jobs.runs().values()} == {1}
+            assert not jobs.exited()
+            assert "maxmemory" not in jobs.logs()

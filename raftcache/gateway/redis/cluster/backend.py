@@ -296,7 +296,7 @@ class Backend:
             if job_operations and monotonic() < self._full_until:
                 fields = {**fields, "job_write": self.job_writes.kind_of(callers, job_operations)}
             try:
-                return await raw.request(self.client, op, fields, kind, seconds, prolong=extend)
+                reply = await raw.request(self.client, op, fields, kind, seconds, prolong=extend)
             except ResultsFull:  # The next request acknowledges the results that have arrived.
                 await asyncio.sleep(RESULTS_PAUSE_SECONDS)
             except OverQuota as error:
@@ -305,10 +305,14 @@ class Backend:
                     raise
                 self._full_until = monotonic() + FULL_SECONDS
                 if "job_write" in fields:
-                    raise
+                    raise self.job_writes.on_refused(callers, job_operations, error) from None
             except RequestError as error:
                 self.quorum.report(error)
                 raise
+            else:
+                if "job_write" in fields:
+                    self.job_writes.on_accepted(callers)
+                return reply
         raise self.quorum.report_not_sent()
 
     def send_now(

@@ -20,6 +20,10 @@ class Caller:
         self.departure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.is_worker = False
         """Whether it has ever taken a job, or waited for a job (``job_writes``)."""
+        self.memory_retries = 0
+        """How often its present write was refused and has waited for memory (``job_writes``)."""
+        self.lacks_memory = False
+        """Whether its next retry waits for memory, and not for a quorum."""
 
     def leave(self) -> None:
         """Record that the client sends nothing more, or that the gateway stops."""
@@ -37,12 +41,13 @@ class Deadline:
     databases and background work have no callers.
     """
 
-    __slots__ = ("callers", "expires_at", "extensions", "seconds", "started_at")
+    __slots__ = ("callers", "expires_at", "extensions", "is_shared", "seconds", "started_at")
 
     def __init__(self, seconds: float, callers: Callers = ()) -> None:
         self.seconds = seconds
         self.callers = callers
         self.extensions = 0
+        self.is_shared = False
         self.started_at = now = monotonic()
         self.expires_at = now + seconds
 
@@ -52,6 +57,7 @@ class Deadline:
         callers = tuple([caller for deadline in deadlines for caller in deadline.callers])
         shared = cls(deadlines[0].seconds, callers)
         shared.expires_at = deadlines[0].expires_at
+        shared.is_shared = True
         return shared
 
     @property

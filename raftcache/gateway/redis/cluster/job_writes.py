@@ -6,6 +6,10 @@ scheduler that has just removed a due job pushes it with the same command as a p
 
 So the gateway names the kind of each write in a job database, once the nodes have refused a write.
 A merged request gets nothing of the reserve. If it is refused, it is split as after any refusal.
+
+When the reserve is used up, a worker's write that records a popped job waits for memory, because an
+error would lose the job. These writes are recognized by their keys. Any other write is refused: an
+application that pops and writes on one connection could otherwise wait for itself.
 """
 
 import re
@@ -15,18 +19,27 @@ from typing import Final
 import msgspec
 
 from ....client.raw import Fields
+from ....errors import Overloaded, OverQuota, RequestError
 from ....operations import JobWrite
 from ....store.collections import actions
 from ..commands.effects import flattened
-from .deadline import Callers
+from .deadline import Caller, Callers
 
 _QUEUE_TYPES: Final = ("list", "zset")
 _REMOVALS: Final = (actions.Pop, actions.Remove, actions.RemoveEqual, actions.RemoveRange)
 _PUSHES: Final = (actions.Push, actions.Insert)
 
-# Celery pops on one connection and writes on others, so only their contents identify its workers.
-_CELERY_UNACKED: Final = b"unacked"
-"""The end of the name of the hash in which a worker records the tasks that it has popped."""
+_WORKER_KEYS: Final = re.compile(rb"unacked$|/rq:worker:|/huey\.schedule\.")
+"""Only the workers of Celery, RQ and Huey write these keys, also on connections that never pop."""
+_POPPED_JOB_KEYS: Final = re.compile(rb"/rq:|/huey\.|/bull:")
+"""The keys in which the workers of RQ, Huey and BullMQ record the jobs that they have popped."""
+
+# Huey's workers move delayed tasks into a sorted set, where they need up to four times the memory.
+# Its scheduler moves them back. Each must leave room for the other, or both would wait forever.
+_HUEY_TASKS: Final = re.compile(rb"/huey\.(schedule|redis)\.")
+HUEY_RETRIES: Final = 10
+"""After this many retries, the move of a task may use the whole reserve."""
+
 _CELERY_PARENT: Final = b'"parent_id": "'
 """In the message of a task that another task has sent, such as a retry or a step of a chain."""
 
@@ -67,13 +80,33 @@ class JobWrites:
             return "merged"
         writes = [*_collection_writes(operations)]
         is_worker = callers[0].is_worker or any(map(self._names_worker, writes))
+        if _holds_job(callers[0], writes) and _has_key(writes, _HUEY_TASKS):
+            return _kind_of_huey_move(callers[0], writes)
         if pushes := [*filter(_pushes, writes)]:
             if is_worker and any(map(_takes_jobs, writes)):
                 return "worker"
             return "follow_up" if is_worker or all(map(_has_parent, pushes)) else "new_job"
-        if is_worker or any(write["key"].endswith(_CELERY_UNACKED) for write in writes):
+        if is_worker or _has_key(writes, _WORKER_KEYS):
             return "worker"
         return "delayed_job" if any(map(_schedules, writes)) else "other"
+
+    def on_refused(
+        self, callers: Callers, operations: list[Fields], error: OverQuota
+    ) -> RequestError:
+        """Return the outcome of a write that has no room. ``Overloaded`` makes the caller retry."""
+        caller, writes = callers[0], [*_collection_writes(operations)]
+        kind = self.kind_of(callers, operations)
+        may_wait = kind == "worker" or (kind != "merged" and _has_key(writes, _HUEY_TASKS))
+        if not (may_wait and _holds_job(caller, writes)):
+            return error
+        caller.lacks_memory = True
+        caller.memory_retries += 1
+        return Overloaded(str(error), applied="no")
+
+    def on_accepted(self, callers: Callers) -> None:
+        """Record that the writes of these callers no longer wait for memory."""
+        for caller in callers:
+            caller.memory_retries = 0
 
     def _note_worker_ids(self, writes: list[Fields]) -> None:
         for write in writes:
@@ -99,6 +132,23 @@ def _collection_writes(operations: list[Fields]) -> Iterator[Fields]:
                 yield {**operation, "action": action}
             else:
                 yield operation
+
+
+def _has_key(writes: list[Fields], pattern: re.Pattern[bytes]) -> bool:
+    return any(pattern.search(write["key"]) for write in writes)
+
+
+def _holds_job(caller: Caller, writes: list[Fields]) -> bool:
+    return _has_key(writes, _WORKER_KEYS) or (
+        caller.is_worker and _has_key(writes, _POPPED_JOB_KEYS)
+    )
+
+
+def _kind_of_huey_move(caller: Caller, writes: list[Fields]) -> JobWrite:
+    if caller.memory_retries >= HUEY_RETRIES:
+        return "worker"
+    is_into_schedule = _has_key(writes, _WORKER_KEYS)
+    return "delayed_job" if is_into_schedule else "follow_up"
 
 
 def _takes_jobs(write: Fields) -> bool:

@@ -20,9 +20,20 @@ FRESH_SECONDS: Final = 0.5
 """For how long a successful probe counts."""
 RETRY_SECONDS: Final = 0.05
 """The pause before a probe after a failure, so that immediate failures cause no busy loop."""
+MEMORY_RETRY_SECONDS: Final = 0.2
+"""The pause before each retry of a write that waits for memory."""
 
 _NOT_SENT: Final = "it was not sent, because earlier commands are unanswered"
 _T = TypeVar("_T")
+
+
+async def _await_memory(deadline: Deadline) -> bool:
+    """Pause before the retry of a worker's write; return whether it is retried at this level."""
+    if deadline.is_shared:  # Other scripts queue behind this commit, so the script itself retries.
+        return False
+    deadline.callers[0].lacks_memory = False
+    await asyncio.sleep(MEMORY_RETRY_SECONDS)
+    return deadline.extend(timed_out=False, had_outage=False)
 
 
 class Quorum:
@@ -136,6 +147,8 @@ class Quorum:
 
     async def _await_recovery(self, deadline: Deadline, *, timed_out: bool) -> bool:
         """Wait for a quorum, or until the callers have left; return whether the command goes on."""
+        if deadline.callers and deadline.callers[0].lacks_memory:
+            return await _await_memory(deadline)
         began = monotonic()
         if self._recovering is None:
             self._recovering = self._start(self._probe_until_answered())

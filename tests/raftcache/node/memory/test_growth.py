@@ -19,6 +19,7 @@ from raftcache.store.session_replies import BINDER_BYTES, BOUND_BYTES
 from tests.support.effort import scaled
 
 from .full_cache import POLICIES
+from .test_job_memory import JOB, SHARE_BYTES, Cache
 
 KEYS = [b"a", b"b", b"cc", b"ddd", b"e~pinned"]
 VALUES = [b"", b"9", b"10", b"-1", b"x" * 40, b"x" * 300]
@@ -36,7 +37,8 @@ class Commands:
         self.sent = []
 
     def apply(self, *commands):
-        self.store.apply(self.store.last_applied + 1, c.encode_commands(commands, 0))
+        entry = c.encode_commands(commands, self.store.keyspace.time_ms)
+        self.store.apply(self.store.last_applied + 1, entry)
 
     def single(self):
         draw = self.random.choice
@@ -120,7 +122,7 @@ class Leader:
             raft=SimpleNamespace(
                 current_term=1, is_leader=True, state=SimpleNamespace(log=self.log)
             ),
-            replies=SimpleNamespace(refuse=lambda pending, *_: self.refused.append(pending)),
+            replies=SimpleNamespace(refuse=lambda pending, *_, **__: self.refused.append(pending)),
             server_id="n",
             now_ms=0,
         )
@@ -385,3 +387,34 @@ def test_full_cache_accepts_a_string_that_replaces_a_larger_collection():
     finish_within_limit(leader)
 
     assert not leader.refused
+
+
+def test_retries_of_a_refused_write_share_a_dry_run_until_a_key_changes(monkeypatch):
+    leader = leader_with_one_evictable_key("none", c.Set(b"a", bytes(1_000)))
+    runs, dry_run = [], StateMachine.dry_run
+    monkeypatch.setattr(StateMachine, "dry_run", lambda *args: runs.append(args) or dry_run(*args))
+    write = c.IdempotentCommand(1, 1, 0, 0, c.Group((), (c.Set(b"b", bytes(500)),)))
+
+    leader.offer(write, write, write)
+    assert (len(leader.refused), len(runs)) == (3, 1)
+
+    leader.commands.apply(c.Set(b"a", b"x" * 1_000))
+    leader.offer(write)
+    assert (len(leader.refused), len(runs)) == (4, 2)
+
+
+def test_the_job_share_holds_if_an_overwrite_follows_an_unapplied_delete():
+    cache = Cache(50)
+    assert cache.fill_to(SHARE_BYTES)
+    commands = Commands(0, lifetimes=False)
+    commands.store = cache.store
+    leader = Leader(commands)
+    leader.node.limits = cache.cluster.process(cache.leader).server.limits
+
+    leader.offer(c.Delete(JOB))
+    leader.offer(c.Set(JOB, cache.store.find(JOB).value))
+    leader.apply_next()
+    leader.offer(c.Set(JOB + b"2", bytes(1_000)))
+    finish_within_limit(leader)
+
+    assert cache.store.keyspace.table.job_bytes == SHARE_BYTES

@@ -55,8 +55,9 @@ def test_each_kind_of_write_may_use_its_part_of_the_reserve(percent, limit):
         assert not cache.fill_to(end + 1, kind)
         assert cache.fill_to(end, kind)
 
-    assert cache.fill_to(limit + reserve, "worker")
-    assert not cache.fill_to(limit + reserve + 1, "worker")
+    end = max(limit + reserve, CACHE_BYTES * 9 // 10)
+    assert cache.fill_to(end, "worker")
+    assert not cache.fill_to(end + 1, "worker")
 
     session = cache.ask("session_open", ttl_ms=60_000)["session"]
     assert cache.ask("set", key=b"lock", value=b"", session=session, bind=True)["ok"]
@@ -64,11 +65,18 @@ def test_each_kind_of_write_may_use_its_part_of_the_reserve(percent, limit):
 
 @AT_BOTH_LIMITS
 def test_a_worker_may_store_one_job_that_is_larger_than_the_reserve(percent, limit):
-    reserve = limit // 4
+    end = limit * 19 // 10
     cache = Cache(percent)
     assert cache.fill_to(limit)
-    assert cache.fill_to(limit + 2 * reserve, "worker")
-    assert not cache.fill_to(limit + 2 * reserve + 1, "worker")
+    assert cache.fill_to(end, "worker")
+    assert not cache.fill_to(end + 1, "worker")
+
+
+def test_workers_evict_nothing_beyond_their_reserve():
+    cache = Cache(50)
+    assert cache.ask("set", key=b"page", value=bytes(CACHE_BYTES // 3), ttl_ms=HOUR_MS)["ok"]
+    assert cache.fill_to(SHARE_BYTES * 5 // 4, "worker")
+    assert not cache.fill_to(SHARE_BYTES * 5 // 4 + 1, "worker")
 
 
 @AT_BOTH_LIMITS
