@@ -63,6 +63,9 @@ class JobWrites:
         if all(caller.is_worker for caller in callers):
             return
         writes = [*_collection_writes(operations)]
+        # A later script may lack the heartbeat: within one millisecond, it changes nothing.
+        if len(callers) == 1 and any(map(self._names_worker, writes)):
+            callers[0].is_worker = True
         taken = {write["key"] for write in writes if _takes_jobs(write)}
         if not taken:
             return

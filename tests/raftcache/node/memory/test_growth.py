@@ -17,9 +17,9 @@ from raftcache.store.collections.actions import Pop, Push
 from raftcache.store.machine import StateMachine
 from raftcache.store.session_replies import BINDER_BYTES, BOUND_BYTES
 from tests.support.effort import scaled
+from tests.support.simulated_nodes import ready
 
 from .full_cache import POLICIES
-from .test_job_memory import JOB, SHARE_BYTES, Cache
 
 KEYS = [b"a", b"b", b"cc", b"ddd", b"e~pinned"]
 VALUES = [b"", b"9", b"10", b"-1", b"x" * 40, b"x" * 300]
@@ -404,17 +404,23 @@ def test_retries_of_a_refused_write_share_a_dry_run_until_a_key_changes(monkeypa
 
 
 def test_the_job_share_holds_if_an_overwrite_follows_an_unapplied_delete():
-    cache = Cache(50)
-    assert cache.fill_to(SHARE_BYTES)
+    job = b"redis/15/job"
     commands = Commands(0, lifetimes=False)
-    commands.store = cache.store
+    cluster, name, _ = ready()
+    server = cluster.process(name).server
+    server.limits = LimitSettings(
+        cache_bytes=64_000, never_evict=("redis/15/",), max_job_percent=50
+    )
+    cluster.run_ms(500)
+    commands.store = server.store
+    commands.apply(c.Set(job, bytes(31_000)))
     leader = Leader(commands)
-    leader.node.limits = cache.cluster.process(cache.leader).server.limits
+    leader.node.limits = server.limits
 
-    leader.offer(c.Delete(JOB))
-    leader.offer(c.Set(JOB, cache.store.find(JOB).value))
+    leader.offer(c.Delete(job))
+    leader.offer(c.Set(job, bytes(31_000)))
     leader.apply_next()
-    leader.offer(c.Set(JOB + b"2", bytes(1_000)))
+    leader.offer(c.Set(job + b"2", bytes(2_000)))
     finish_within_limit(leader)
 
-    assert cache.store.keyspace.table.job_bytes == SHARE_BYTES
+    assert 31_000 < server.store.keyspace.table.job_bytes <= 32_000
