@@ -38,6 +38,7 @@ def dry_run(keyspace: Keyspace, limits: StoreLimits, command: Any) -> Effect:
     staged = StagedChanges(keyspace)
     context = ExecutionContext(keyspace, staged, limits, _HANDLERS)
     context.delete_budget = transactions.DELETED_MAX
+    context.reply_budget = limits.reply_bytes
     _HANDLERS[type(command)](context, command)
     changes: dict[bytes, int] = {}
     bound: Counter[int] = Counter()

@@ -424,3 +424,9 @@ def test_the_job_share_holds_if_an_overwrite_follows_an_unapplied_delete():
     finish_within_limit(leader)
 
     assert 31_000 < server.store.keyspace.table.job_bytes <= 32_000
+
+
+def test_a_dry_run_has_room_for_the_previous_values_of_a_nested_group():
+    store = leader_with_one_evictable_key("none", c.Set(b"a", bytes(100))).node.store
+    nested = c.Group((), (c.Set(b"a", bytes(200), prev=True), c.Set(b"a", bytes(300), prev=True)))
+    assert store.dry_run(c.Group((), (nested,))).growth == 200
