@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from raftcache.settings import Eviction
-from raftcache.store.commands import Set
+from raftcache.store.model.commands import Set
 
 from ..options import UsageError
 from ..peers.local_cache import LocalCache, key_of

@@ -8,8 +8,14 @@ from raftcache.node.memory.evictor import Evictor
 from raftcache.node.memory.key_usage import KeyUsage
 from raftcache.node.scheduler import Scheduler
 from raftcache.settings import Eviction, LimitSettings
-from raftcache.store.commands import COMMAND_VERSION, Command, RaiseVersion, Set, encode_commands
 from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
+    COMMAND_VERSION,
+    Command,
+    RaiseVersion,
+    Set,
+    encode_commands,
+)
 
 
 def key_of(number: int) -> bytes:

@@ -23,10 +23,10 @@ from raftcache.limits import (
 )
 from raftcache.node.memory.rewrites import SUM_WEIGHT
 from raftcache.settings import LimitSettings
+from raftcache.store.apply.context import REWRITTEN_BYTES_MAX
+from raftcache.store.apply.transactions import DELETED_MAX
 from raftcache.store.collections import actions
-from raftcache.store.context import REWRITTEN_BYTES_MAX
 from raftcache.store.long_double import sum_bytes_max
-from raftcache.store.transactions import DELETED_MAX
 
 Fields: TypeAlias = dict[str, Any]
 Send: TypeAlias = Callable[[Fields], Fields]

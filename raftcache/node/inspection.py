@@ -39,9 +39,8 @@ from ..common.job_keys import (
 from ..common.progress import with_progress
 from ..operations import PINNED_SUFFIX
 from ..settings import Limits
-from ..store.keyspace import Keyspace
-from ..store.records import Record, Span, prefix_end
-from ..store.session_replies import BINDER_BYTES
+from ..store.model.records import BINDER_BYTES, Record, Span, prefix_end
+from ..store.state.keyspace import Keyspace
 from .context import NodeContext
 from .lock_holders import lock_holders
 from .messages.pending import Pending

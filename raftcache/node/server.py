@@ -27,8 +27,8 @@ from ..raft.types import RaftOptions, Role, ServerId, TraceEvent
 from ..settings import Limits
 from ..storage.identity import Identity
 from ..storage.recovery import Recovered
-from ..store.commands import Get
 from ..store.machine import StateMachine
+from ..store.model.commands import Get
 from ..transport.fault_injection import LinkFaults
 from .access.roles import refusal_of
 from .admin import NodeOperations

@@ -13,7 +13,7 @@ from ..operations import HELD_PREFIX, CollectionReadWire, CollectionWire
 from ..store.collections.actions import CollectionType, Pop, ReadAction, Remove, WriteAction
 from ..store.collections.execute import check, stored_items
 from ..store.collections.outcome import RefusedActionError
-from ..store.commands import (
+from ..store.model.commands import (
     CollectionMove,
     CollectionPop,
     CollectionRead,

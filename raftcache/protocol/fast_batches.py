@@ -12,9 +12,16 @@ from msgspec import UNSET, Meta, UnsetType
 
 from ..limits import BATCH_OPS_MAX
 from ..operations import AnyWire, BatchWire, Key, Sequence, TimeToLive
-from ..store.commands import Batch, Get, IdempotentBatch, IdempotentCommand, Operation, SetExpiring
-from ..store.commands import Set as SetCommand
-from ..store.records import pack_digests
+from ..store.model.commands import (
+    Batch,
+    Get,
+    IdempotentBatch,
+    IdempotentCommand,
+    Operation,
+    SetExpiring,
+)
+from ..store.model.commands import Set as SetCommand
+from ..store.model.records import pack_digests
 from .idempotency import digest_of
 from .schema import UNDECODABLE
 

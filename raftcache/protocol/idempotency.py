@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from ..common.progress import with_progress
 from ..operations import AnyWire
-from ..store.commands import (
+from ..store.model.commands import (
     READS,
     Append,
     Batch,

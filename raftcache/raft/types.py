@@ -37,7 +37,7 @@ class EntryKind(Enum):
     NOOP = 0
     """Nothing: the first entry of a leader's term (§8)."""
     COMMANDS = 1
-    """A versioned batch of commands, opaque to Raft (``raftcache.store.commands``)."""
+    """A versioned batch of commands, opaque to Raft (``raftcache.store.model.commands``)."""
     CONFIGURATION = 2
     """An encoded :class:`raftcache.raft.configuration.Configuration` (§6)."""
 

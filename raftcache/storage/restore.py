@@ -16,14 +16,14 @@ import msgspec
 
 from ..errors import StorageError
 from ..limits import SESSION_NUMBER_MAX
-from ..store.held_pops import return_all_held
-from ..store.keyspace import Keyspace
+from ..store.apply.unacknowledged_pops import return_all_held
 from ..store.machine import StateMachine
-from ..store.marks import MARKS_VERSION, Marks
-from ..store.records import DELETE
+from ..store.model.records import DELETE
 from ..store.snapshots.format import CorruptSnapshot
 from ..store.snapshots.reader import Restorer
 from ..store.snapshots.writer import SESSIONS_VERSION, SnapshotRun
+from ..store.state.keyspace import Keyspace
+from ..store.state.watch_tokens import MARKS_VERSION, Marks
 from .snapshot_file import SnapshotReader
 from .snapshot_format import SnapshotTime
 

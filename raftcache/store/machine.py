@@ -16,8 +16,13 @@ from typing import Any, Final
 from ..common.progress import with_progress
 from ..errors import RaftCacheError
 from ..operations import PINNED_SUFFIX
-from . import elements, exactly_once, flushes, job_claims, reads, transactions, writes
-from .commands import (
+from .apply import elements, exactly_once, flushes, job_claims, reads, transactions, writes
+from .apply.context import AccessStats, ExecutionContext, Handler, StoreLimits, empty_keyspace
+from .apply.dry_run import Effect, dry_run
+from .apply.exactly_once import expire_sessions
+from .apply.transactions import DELETED_MAX
+from .apply.watch_events import EventFeed
+from .model.commands import (
     COMMAND_VERSION,
     READS,
     Batch,
@@ -33,16 +38,11 @@ from .commands import (
     UnknownCommands,
     decode_entry,
 )
-from .context import AccessStats, ExecutionContext, Handler, StoreLimits, empty_keyspace
-from .dry_run import Effect, dry_run
-from .exactly_once import expire_sessions
-from .history import TIMES_VERSION
-from .keyspace import Keyspace, are_plain
-from .records import Record
-from .results import CompactResult, ExpireResult, Failure, Result, SingleResult
+from .model.records import Record
+from .model.results import CompactResult, ExpireResult, Failure, Result, SingleResult
 from .snapshots.writer import SnapshotRun, snapshot_bytes_of
-from .transactions import DELETED_MAX
-from .watch_events import EventFeed
+from .state.history import TIMES_VERSION
+from .state.keyspace import Keyspace, are_plain
 
 EXPIRED_MAX: Final = 1_000
 """How many keys one entry expires, which bounds its duration; part of command version 2."""

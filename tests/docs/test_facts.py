@@ -13,7 +13,8 @@ from raftcache import limits
 from raftcache.alarms import Alarm
 from raftcache.node import main
 from raftcache.node.requests import router, watches
-from raftcache.store import context, sessions
+from raftcache.store.apply import context
+from raftcache.store.state import sessions
 from tests.support.pages import PAGES
 from tests.support.paths import ROOT
 

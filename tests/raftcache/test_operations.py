@@ -19,8 +19,8 @@ from raftcache.operations import OPERATIONS, OperationType, Wire
 from raftcache.protocol.operations import OperationBuilder
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
-from raftcache.store import commands, results
 from raftcache.store.machine import StateMachine
+from raftcache.store.model import commands, results
 from tests.support.protocol_page import examples
 
 SESSIONS = {"session_open", "session_keepalive", "session_close"}
@@ -102,10 +102,10 @@ LAYERS = [
         of_store,
         lambda row: row.request in OperationBuilder.BUILDERS,
     ),
-    Layer("raftcache/store/commands.py", executed, is_in_log_format),
-    Layer("raftcache/store/results.py", lambda row: bool(row.result), has_result),
+    Layer("raftcache/store/model/commands.py", executed, is_in_log_format),
+    Layer("raftcache/store/model/results.py", lambda row: bool(row.result), has_result),
     Layer(
-        "raftcache/store/writes.py",
+        "raftcache/store/apply/writes.py",
         executed,
         lambda row: type(command_of(row)) in StateMachine()._context.handlers,
     ),

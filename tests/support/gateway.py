@@ -20,9 +20,9 @@ from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import ReplyHeader, encode_refused, encode_reply
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
-from raftcache.store.commands import encode_commands
 from raftcache.store.machine import StateMachine
-from raftcache.store.results import Failure
+from raftcache.store.model.commands import encode_commands
+from raftcache.store.model.results import Failure
 
 from .fake_node import FakeNode, Fields, Request, refusal
 from .waiting import BOUND_S

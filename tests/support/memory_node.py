@@ -3,7 +3,7 @@
 from collections import deque
 from contextlib import ExitStack, contextmanager
 
-from raftcache.store.commands import COMMAND_VERSION
+from raftcache.store.model.commands import COMMAND_VERSION
 
 from .fake_node import FakeNode
 from .memory_store import MemoryStore

@@ -7,7 +7,7 @@ from heapq import heappush
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import Profile
-from raftcache.store.commands import COMMAND_VERSION
+from raftcache.store.model.commands import COMMAND_VERSION
 
 from .fake_node import FakeNode, Fields, Request
 

@@ -12,9 +12,7 @@ from orchestrator.verification.simulation.profile import CALM, Profile
 from orchestrator.verification.simulation.world.calls import SimulatedCall, peer_frame
 from orchestrator.verification.simulation.world.network import isolated
 from raftcache.protocol.peer import PeerFrame
-from raftcache.store.commands import (
-    COMMAND_VERSION,
-)
+from raftcache.store.model.commands import COMMAND_VERSION
 
 FrameTest = Callable[[str, str, PeerFrame], bool]
 

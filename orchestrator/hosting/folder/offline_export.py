@@ -24,12 +24,12 @@ from raftcache.storage.restore import load_machine, skip_revisions
 from raftcache.storage.snapshot_export import write_snapshot
 from raftcache.storage.snapshot_file import SnapshotReader
 from raftcache.storage.snapshot_format import SnapshotMeta, SnapshotTime
+from raftcache.store.apply.context import StoreLimits, empty_keyspace
 from raftcache.store.collections.execute import execute
 from raftcache.store.collections.values import Collection
-from raftcache.store.commands import COMMAND_VERSION
-from raftcache.store.context import StoreLimits, empty_keyspace
 from raftcache.store.machine import StateMachine
-from raftcache.store.records import Record, RecordColumns, make_record, record_digest
+from raftcache.store.model.commands import COMMAND_VERSION
+from raftcache.store.model.records import Record, RecordColumns, make_record, record_digest
 from raftcache.store.snapshots.writer import SnapshotRun
 
 from ...admin.data.client import OneShotClient

@@ -34,7 +34,7 @@ _RULES: Final = (
     ("(raftcache/protocol/replies.py", {"": "encode"}),
     ("(raftcache/protocol/", {"encode": "encode", "": "decode"}),
     ("(raftcache/raft/", {"": "raft"}),
-    ("(raftcache/store/commands.py", {"encode": "encode", "": "decode"}),
+    ("(raftcache/store/model/commands.py", {"encode": "encode", "": "decode"}),
     ("(raftcache/store/", {"": "apply"}),
     ("(raftcache/storage/", {"": "wal"}),
 )

@@ -6,7 +6,7 @@ one, the leader proposes an empty entry. Such entries also free the keys of a la
 
 from ...raft.configuration import has_quorum
 from ...raft.types import Index, Term
-from ...store.records import NEVER
+from ...store.model.records import NEVER
 from ..context import NodeContext
 from ..scheduler import Task
 from .cluster_clock import ClusterTime

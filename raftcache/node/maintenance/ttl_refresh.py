@@ -14,8 +14,8 @@ from typing import Final
 
 from ...protocol.peer import KeysRead
 from ...raft.types import Index, Term
-from ...store.commands import Touch
-from ...store.records import NEVER, Record
+from ...store.model.commands import Touch
+from ...store.model.records import NEVER, Record
 from ..context import NodeContext
 from ..scheduler import Task
 from .cluster_clock import ClusterTime

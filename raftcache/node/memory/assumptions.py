@@ -8,9 +8,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
 from typing import Any
 
-from ...store.commands import keys_of
 from ...store.machine import StateMachine
-from ...store.records import Record
+from ...store.model.commands import keys_of
+from ...store.model.records import Record
 
 
 class Assumptions:

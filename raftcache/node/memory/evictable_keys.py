@@ -10,8 +10,8 @@ from collections.abc import Iterable, Sequence
 from itertools import filterfalse
 from typing import Final
 
-from ...store.containers import OrderedKeys
-from ...store.records import KeySummary
+from ...store.model.records import KeySummary
+from ...store.state.containers import OrderedKeys
 from ..context import NodeContext
 
 SCANNED_KEYS: Final = 1_000

@@ -18,7 +18,7 @@ from sys import byteorder
 from typing import Final
 from zlib import crc32
 
-from ...store.records import KeySummary
+from ...store.model.records import KeySummary
 
 EPOCHS: Final = 16
 """How many epochs pass while as many keys are used as the cache holds."""

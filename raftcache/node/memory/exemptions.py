@@ -10,7 +10,9 @@ from typing import Any, Final
 
 from ...common.job_keys import DATA, JOBS, job_key, parse_key, parse_state
 from ...common.progress import with_progress
-from ...store.commands import (
+from ...store.apply.context import REWRITTEN_BYTES_MAX
+from ...store.machine import StateMachine
+from ...store.model.commands import (
     ON_COLLECTIONS,
     ClaimJob,
     CollectionMove,
@@ -28,8 +30,6 @@ from ...store.commands import (
     contains,
     keys_of,
 )
-from ...store.context import REWRITTEN_BYTES_MAX
-from ...store.machine import StateMachine
 from .rewrites import Rewrites
 
 LOCK_VALUE_BYTES_MAX: Final = 1024

@@ -9,7 +9,7 @@ from typing import Final
 
 from ...protocol.peer import KeysRead
 from ...sizing import usage_table_bytes
-from ...store.records import KeySummary
+from ...store.model.records import KeySummary
 from ..context import NodeContext
 from ..scheduler import Task
 from .evictable_keys import EvictableKeys

@@ -18,8 +18,8 @@ from ...limits import INT64_MIN
 from ...store.collections.actions import Put
 from ...store.collections.execute import growth
 from ...store.collections.pages import PAGE_BYTES
-from ...store.commands import Append, CollectionMove, CollectionWrite, Copy, IncrFloat, Memory
 from ...store.long_double import TEXT_BYTES_MAX, sum_bytes_max
+from ...store.model.commands import Append, CollectionMove, CollectionWrite, Copy, IncrFloat, Memory
 
 SUM_WEIGHT: Final = 8
 """How often the result of ``incr_float`` counts: it is computed, and is also part of the reply."""

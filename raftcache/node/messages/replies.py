@@ -10,7 +10,14 @@ from typing import Any
 from ...protocol.peer import Answer
 from ...protocol.refusals import Refused
 from ...protocol.replies import ReplyHeader, encode_error, encode_refused, encode_reply
-from ...store.results import BatchResult, Failure, Result, TxnResult, ValuesResult, WatchResult
+from ...store.model.results import (
+    BatchResult,
+    Failure,
+    Result,
+    TxnResult,
+    ValuesResult,
+    WatchResult,
+)
 from ..monitoring.histograms import FORWARDED, OK, NodeMetrics, Reply
 from .outbox import Outbox
 from .pending import ClientOrigin, Origin, Pending

@@ -18,7 +18,7 @@ from ...common.job_keys import prefix_of_queue
 from ...common.progress import with_progress
 from ...operations import BACKGROUND_OPS, OPERATIONS
 from ...store.collections.execute import result_bytes, stored_items
-from ...store.commands import (
+from ...store.model.commands import (
     READS,
     Batch,
     ClaimJob,
@@ -36,7 +36,7 @@ from ...store.commands import (
     ReverseRange,
     Txn,
 )
-from ...store.results import BatchResult, CollectionResult, GetResult, ValuesResult
+from ...store.model.results import BatchResult, CollectionResult, GetResult, ValuesResult
 from .pending import ClientOrigin, Pending
 
 SLOW_OF_KIND: Final = 16

@@ -16,7 +16,7 @@ from ...operations import BACKGROUND_OPS, OPERATIONS
 from ...raft.messages import AppendEntries, AppendEntriesResponse, Message
 from ...raft.types import ServerId
 from ...status import Batched, Metrics, Resources
-from ...store.results import (
+from ...store.model.results import (
     CollectionStatResult,
     GetResult,
     MixedRangeResult,

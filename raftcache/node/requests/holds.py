@@ -19,8 +19,8 @@ from ...common.progress import with_progress
 from ...limits import HOLD_MS_MAX
 from ...operations import REDIS_PREFIXES
 from ...raft.types import Index
-from ...store.commands import CompareRange, Group, IdempotentCommand
-from ...store.records import Span, prefix_end
+from ...store.model.commands import CompareRange, Group, IdempotentCommand
+from ...store.model.records import Span, prefix_end
 from ..context import NodeContext
 from ..messages.pending import Pending, take_expired
 from ..scheduler import Task

@@ -9,8 +9,8 @@ from collections.abc import Callable
 from typing import Final
 
 from ...limits import READ_MS_MAX
-from ...store.commands import Group, Query
-from ...store.results import Failure, Result
+from ...store.model.commands import Group, Query
+from ...store.model.results import Failure, Result
 from ..context import NodeContext
 
 SLOW_US: Final = 75_000

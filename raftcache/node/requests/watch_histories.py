@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Final
 
-from ...store.history import change_size
-from ...store.records import Change
-from ...store.results import Watch
-from ...store.watch_events import EventFeed
+from ...store.apply.watch_events import EventFeed
+from ...store.model.records import Change
+from ...store.model.results import Watch
+from ...store.state.history import change_size
 
 HISTORIES_MAX: Final = 10_000
 """How many keys and prefixes have a history; those that were requested last."""

@@ -8,8 +8,8 @@ from collections.abc import Hashable, Iterable, Iterator
 from typing import Any, Final
 
 from ...raft.types import Index, Term
-from ...store.commands import READS, Batch, IdempotentBatch, IdempotentCommand
-from ...store.results import CollectionResult, Failure, ReplyNotKept
+from ...store.model.commands import READS, Batch, IdempotentBatch, IdempotentCommand
+from ...store.model.results import CollectionResult, Failure, ReplyNotKept
 from ..messages.pending import Pending, RequestGroup
 
 REMEMBERED_WRITES_MAX = 100_000

@@ -12,7 +12,7 @@ import msgspec
 from ..collections.actions import CollectionType
 from ..collections.pages import Page, page_from
 from ..collections.values import Collection, from_pages, pages_of, width_of
-from ..records import CollectionSummary, Value
+from ..model.records import CollectionSummary, Value
 
 PAGE_OVERHEAD_BYTES: Final = 5
 """The size of a page in a slice, without its data."""

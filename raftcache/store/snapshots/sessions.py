@@ -16,9 +16,9 @@ from typing import NoReturn
 import msgspec
 
 from ...limits import SESSION_TTL_MS_MAX
-from ..records import DIGEST_BYTES
-from ..results import Result
-from ..session_replies import (
+from ..model.records import DIGEST_BYTES
+from ..model.results import Result
+from ..state.reply_cache import (
     SavedReply,
     SavedReplyRange,
     Session,
@@ -26,7 +26,7 @@ from ..session_replies import (
     decode_run,
     has_elements,
 )
-from ..sessions import WINDOW, Sessions
+from ..state.sessions import WINDOW, Sessions
 from .format import SessionRow, SessionRows
 
 ROW_BYTES = 56

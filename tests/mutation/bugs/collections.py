@@ -71,16 +71,20 @@ COLLECTION_BUGS = (
     bug(
         "forgets the popped elements of a session with many results",
         "the result of a pop is always saved",
-        Edit("raftcache.store.sessions:Sessions.record", "has_elements([result])", "False"),
+        Edit("raftcache.store.state.sessions:Sessions.record", "has_elements([result])", "False"),
     ),
     bug(
         "returns held elements to the other end of their list",
         "held elements return to their place",
-        Edit("raftcache.store.held_pops:return_held", "not origin.last", "origin.last"),
+        Edit(
+            "raftcache.store.apply.unacknowledged_pops:return_held",
+            "not origin.last",
+            "origin.last",
+        ),
     ),
     bug(
         "restores the old TTL of a key when held elements return",
         "a key that exists keeps its TTL",
-        Edit("raftcache.store.held_pops:return_held", "before or origin", "origin"),
+        Edit("raftcache.store.apply.unacknowledged_pops:return_held", "before or origin", "origin"),
     ),
 )

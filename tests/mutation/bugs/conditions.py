@@ -2,11 +2,11 @@
 
 from ..bug import Edit, bug
 
-_TRANSACTIONS = "raftcache.store.transactions"
-_WRITES = "raftcache.store.writes"
+_TRANSACTIONS = "raftcache.store.apply.transactions"
+_WRITES = "raftcache.store.apply.writes"
 _MACHINE = "raftcache.store.machine:StateMachine"
-_DRAFT = "raftcache.store.context:StagedChanges"
-_KEYSPACE = "raftcache.store.keyspace:Keyspace"
+_DRAFT = "raftcache.store.apply.context:StagedChanges"
+_KEYSPACE = "raftcache.store.state.keyspace:Keyspace"
 _ROOM = "raftcache.node.memory.evictor:Evictor"
 _QUOTA = "raftcache.node.memory.quota:Quota"
 _ASSUMPTIONS = "raftcache.node.memory.assumptions:Assumptions"
@@ -129,7 +129,7 @@ CONDITION_BUGS = (
     bug(
         "lets keys go that are bound to a session",
         "a key that is bound goes with its session alone",
-        Edit("raftcache.store.table:RecordTable.summarize_unbound", "not is_bound", "True"),
+        Edit("raftcache.store.state.table:RecordTable.summarize_unbound", "not is_bound", "True"),
         world="full_cache",
     ),
     bug(

@@ -2,7 +2,7 @@
 
 from ..bug import Edit, bug
 
-_CLAIM = "raftcache.store.job_claims:_claim_or_set_aside"
+_CLAIM = "raftcache.store.apply.job_claims:_claim_or_set_aside"
 
 JOB_BUGS = (
     bug(
@@ -24,7 +24,7 @@ JOB_BUGS = (
         "claims a job before its delay has ended",
         "no worker gets a job during its delay",
         Edit(
-            "raftcache.store.job_claims:claim_job",
+            "raftcache.store.apply.job_claims:claim_job",
             "index.due(queue, keyspace.time_ms, JOBS_EXAMINED)",
             "index.due(queue, keyspace.time_ms + 1_000, JOBS_EXAMINED)",
         ),

@@ -2,7 +2,7 @@
 
 from ..bug import Edit, bug
 
-_SESSIONS = "raftcache.store.sessions:Sessions"
+_SESSIONS = "raftcache.store.state.sessions:Sessions"
 
 # These edits let a restore accept a state with a wrong digest.
 _UNCHECKED = (
@@ -84,7 +84,7 @@ MEMORY_BUGS = (
         "lets a fence through whose key was made anew",
         "a fence's key that was deleted and made again is another one's",
         Edit(
-            "raftcache.store.transactions:execute_fenced",
+            "raftcache.store.apply.transactions:execute_fenced",
             "record.create_rev != command.create_rev",
             "record.create_rev < command.create_rev",
         ),
@@ -93,7 +93,7 @@ MEMORY_BUGS = (
         "goes by the first of a txn's compares",
         "`then` is done if all compares hold",
         Edit(
-            "raftcache.store.transactions:execute_txn",
+            "raftcache.store.apply.transactions:execute_txn",
             "all(_holds(keyspace, compare) for compare in command.compares)",
             "all(_holds(keyspace, compare) for compare in command.compares[:1])",
         ),

@@ -14,12 +14,12 @@ _FORGETS = Edit(
 _DECODES_AGAIN = (
     _FORGETS,
     Edit(
-        "raftcache.store.exactly_once:execute_batch_once",
+        "raftcache.store.apply.exactly_once:execute_batch_once",
         "sessions.find_run(session, first_seq, command.digests, command.ack)",
         "None",
     ),
     Edit(
-        "raftcache.store.session_replies:RunReader.answer_of",
+        "raftcache.store.state.reply_cache:RunReader.answer_of",
         "if run is not self._run:",
         "if True:",
     ),

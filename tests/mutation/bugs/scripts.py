@@ -22,13 +22,13 @@ SCRIPT_BUGS = (
     bug(
         "takes as many keys in a range for the same keys",
         "no key of the range may be newer than `max_create_rev`",
-        Edit("raftcache.store.transactions:_range_holds", "max(part) > newest", "False"),
+        Edit("raftcache.store.apply.transactions:_range_holds", "max(part) > newest", "False"),
         world="edits",
     ),
     bug(
         "leaves the bound keys of a large flush to be freed later",
         "a flush spares or deletes bound keys at once",
-        Edit("raftcache.store.flushes:_special_keys", "key in span", "False"),
+        Edit("raftcache.store.apply.flushes:_special_keys", "key in span", "False"),
         world="small_limits",
     ),
 )

@@ -2,8 +2,8 @@
 
 from ..bug import Edit, bug
 
-_TABLE = "raftcache.store.sessions"
-_COMMANDS = "raftcache.store.exactly_once"
+_TABLE = "raftcache.store.state.sessions"
+_COMMANDS = "raftcache.store.apply.exactly_once"
 _MACHINE = "raftcache.store.machine:StateMachine"
 _NUMBERING = "raftcache.protocol.idempotency"
 
@@ -109,12 +109,12 @@ SESSION_BUGS = (
         "takes any operation for the one that had its number",
         "a number belongs to one operation",
         Edit(
-            "raftcache.store.session_replies:answer_of",
+            "raftcache.store.state.reply_cache:answer_of",
             "if recorded.digest != digest:",
             "if False:",
         ),
         Edit(
-            "raftcache.store.session_replies:RunReader.answer_of",
+            "raftcache.store.state.reply_cache:RunReader.answer_of",
             "if self._digests[position] != digest:",
             "if False:",
         ),
@@ -200,7 +200,7 @@ SESSION_BUGS = (
         "forgets which keys are bound when a snapshot is restored",
         "§7: all that answers depend on is in the snapshot",
         Edit(
-            "raftcache.store.table:RecordTable.load",
+            "raftcache.store.state.table:RecordTable.load",
             "self.jobs.update()",
             "self.jobs.update()\n"
             "for key, session in zip(keys, columns.sessions):\n"
@@ -210,6 +210,6 @@ SESSION_BUGS = (
     bug(
         "lets `incr` take a key's session away",
         "`incr` changes the number and nothing else",
-        Edit("raftcache.store.writes:replace_value", "before.session", "0"),
+        Edit("raftcache.store.apply.writes:replace_value", "before.session", "0"),
     ),
 )

@@ -3,9 +3,9 @@
 from ..bug import Edit, bug
 
 _MACHINE = "raftcache.store.machine"
-_KEYSPACE = "raftcache.store.keyspace"
-_TABLE = "raftcache.store.table:RecordTable"
-_WRITES = "raftcache.store.writes"
+_KEYSPACE = "raftcache.store.state.keyspace"
+_TABLE = "raftcache.store.state.table:RecordTable"
+_WRITES = "raftcache.store.apply.writes"
 
 STORE_BUGS = (
     bug(
@@ -46,7 +46,7 @@ STORE_BUGS = (
         "lets a batch's reads miss its own writes",
         "a batch's operations run in order",
         Edit(
-            "raftcache.store.transactions:execute_batch",
+            "raftcache.store.apply.transactions:execute_batch",
             "results = [context.handlers[type(op)](context, op) for op in with_progress(ops)]",
             "order = range(len(ops))\n"
             "order = sorted(order, key=lambda at: type(ops[at]).__name__ != 'Get')\n"

@@ -4,7 +4,7 @@ from ..bug import Edit, bug
 
 _TIME = "raftcache.node.maintenance.cluster_clock"
 _MACHINE = "raftcache.store.machine"
-_KEYSPACE = "raftcache.store.keyspace"
+_KEYSPACE = "raftcache.store.state.keyspace"
 
 TIME_BUGS = (
     bug(
@@ -59,7 +59,7 @@ TIME_BUGS = (
         "keeps a deadline that a later write has replaced",
         "a key has one deadline",
         Edit(
-            "raftcache.store.expiry:DeadlineIndex._find_due",
+            "raftcache.store.state.expiry:DeadlineIndex._find_due",
             "if header_of(self._records[key])[_DEADLINE] == self.next_ms:",
             "if True:",
         ),
@@ -81,7 +81,7 @@ TIME_BUGS = (
     bug(
         "lets `incr` take a key's deadline away",
         "`incr` keeps the time that a key has left",
-        Edit("raftcache.store.writes:replace_value", "before.deadline_ms", "0"),
+        Edit("raftcache.store.apply.writes:replace_value", "before.deadline_ms", "0"),
     ),
     bug(
         "lets nothing go while nobody writes",

@@ -2,8 +2,8 @@
 
 from ..bug import Edit, bug
 
-_FEED = "raftcache.store.watch_events"
-_KEYSPACE = "raftcache.store.keyspace:Keyspace"
+_FEED = "raftcache.store.apply.watch_events"
+_KEYSPACE = "raftcache.store.state.keyspace:Keyspace"
 _WATCHES = "raftcache.node.requests.watches:Watches"
 
 WATCH_BUGS = (
@@ -40,7 +40,7 @@ WATCH_BUGS = (
     bug(
         "keeps half of a revision in mind",
         "the past is forgotten by whole revisions",
-        Edit("raftcache.store.history:History.forget", "step.rev <= oldest", "False"),
+        Edit("raftcache.store.state.history:History.forget", "step.rev <= oldest", "False"),
     ),
     bug(
         "passes over in silence what is no longer kept",
@@ -75,7 +75,7 @@ WATCH_BUGS = (
         "tells that a key was deleted that went with its session",
         "an event tells why a key went",
         Edit(
-            "raftcache.store.exactly_once:_remove_bound",
+            "raftcache.store.apply.exactly_once:_remove_bound",
             "keyspace.remove(key, before, kind)",
             "keyspace.remove(key, before)",
         ),
@@ -85,7 +85,7 @@ WATCH_BUGS = (
         "tells that a key was deleted that went to make room",
         "an event tells why a key went",
         Edit(
-            "raftcache.store.writes:evict_all",
+            "raftcache.store.apply.writes:evict_all",
             "keyspace.remove_each(keys, EVICT)",
             "keyspace.remove_each(keys, 2)",
         ),

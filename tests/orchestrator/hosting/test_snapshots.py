@@ -39,9 +39,9 @@ from raftcache.storage.snapshot_catalog import SnapshotCatalog
 from raftcache.storage.snapshot_export import read_export
 from raftcache.storage.snapshot_file import SnapshotWriter
 from raftcache.storage.snapshot_format import SnapshotMeta
-from raftcache.store.commands import Set as SetCommand
-from raftcache.store.commands import encode_commands
 from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import Set as SetCommand
+from raftcache.store.model.commands import encode_commands
 from tests.support.shell import SMALL_LOG
 from tests.support.waiting import BOUND_S, wait_until
 

@@ -4,7 +4,7 @@ import pytest
 
 from raftcache.client import Client, Forbidden, NearCache, OutcomeUnknown
 from raftcache.client.requests import clearing
-from raftcache.store import flushes
+from raftcache.store.apply import flushes
 from tests.support.fake_node import refusal
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S, wait_until

@@ -8,7 +8,7 @@ from raftcache.client import Client, Expire, Incr, Record, Set
 from raftcache.client.requests import wire_format
 from raftcache.client.requests.specs import RequestBuilder
 from raftcache.client.requests.value_codecs import BYTES
-from raftcache.store.commands import COMMAND_VERSION
+from raftcache.store.model.commands import COMMAND_VERSION
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S
 

@@ -3,10 +3,10 @@
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from raftcache.store import kept_collections
 from raftcache.store.collections.actions import Count, Pop, Put, Ranks, Remove, Slice, Trim
-from raftcache.store.commands import COMMAND_VERSION
-from tests.raftcache.store.elements import add_members, add_scores, pop, push, read, write
+from raftcache.store.model.commands import COMMAND_VERSION
+from raftcache.store.state import pinned_snapshots as kept_collections
+from tests.raftcache.store.apply.elements import add_members, add_scores, pop, push, read, write
 from tests.support.simulated_nodes import (
     SNAPPY,
     ask_with_retries,

@@ -11,7 +11,7 @@ from raftcache.node.raft_driver import LONG_BYTES
 from raftcache.node.requests.log_entries import ENTRY_WORK_MAX
 from raftcache.node.server import Server
 from raftcache.node.turn_budget import APPLY_STEPS, Budget
-from raftcache.store.commands import (
+from raftcache.store.model.commands import (
     RANGE_WORK,
     Batch,
     Delete,

@@ -10,7 +10,7 @@ from raftcache.protocol.replies import _FIELDS, ReplyHeader, _encode, encode_rep
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
 from raftcache.status import Leader
-from raftcache.store.results import BatchResult, DeleteResult, Failure, GetResult, SetResult
+from raftcache.store.model.results import BatchResult, DeleteResult, Failure, GetResult, SetResult
 
 HEADER = ReplyHeader("n1", 3, Leader("n2", "tcp://127.0.0.1:7402"), 7)
 ASKED = decode_request(msgspec.msgpack.encode({"op": "ping", "id": "x"}), Limits())

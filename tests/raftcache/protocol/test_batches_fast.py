@@ -12,7 +12,7 @@ from raftcache.protocol import operations
 from raftcache.protocol.refusals import Refused
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
-from raftcache.store.commands import (
+from raftcache.store.model.commands import (
     Batch,
     Fenced,
     Get,

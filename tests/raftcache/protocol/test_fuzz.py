@@ -14,8 +14,8 @@ from raftcache.protocol.replies import ReplyHeader, encode_refused, encode_reply
 from raftcache.protocol.requests import decode_request, request_frame, split_envelope
 from raftcache.protocol.schema import REQUEST_WIRES
 from raftcache.settings import Limits
-from raftcache.store.commands import decode_commands, encode_commands
 from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import decode_commands, encode_commands
 from tests.support.effort import scaled
 
 LIMITS = Limits(value_bytes=100, request_bytes=2000)

@@ -10,7 +10,7 @@ from raftcache.operations import OPERATIONS
 from raftcache.protocol.refusals import Refused
 from raftcache.protocol.requests import Request, decode_request
 from raftcache.settings import Limits
-from raftcache.store.commands import Batch, Set
+from raftcache.store.model.commands import Batch, Set
 from tests.support.protocol_page import examples
 
 LIMITS = Limits(value_bytes=2000, request_bytes=8000)

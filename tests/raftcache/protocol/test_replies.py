@@ -9,7 +9,7 @@ from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import Request, decode_request
 from raftcache.settings import Limits
 from raftcache.status import Leader
-from raftcache.store.results import (
+from raftcache.store.model.results import (
     BatchResult,
     DeleteResult,
     Failure,

@@ -18,8 +18,14 @@ from raftcache.protocol.replies import (
 from raftcache.protocol.requests import decode_request, request_frame, split_envelope
 from raftcache.settings import Limits
 from raftcache.status import Leader
-from raftcache.store.commands import COMMAND_VERSION, Get, RaiseVersion, Range, encode_commands
 from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
+    COMMAND_VERSION,
+    Get,
+    RaiseVersion,
+    Range,
+    encode_commands,
+)
 
 HEADER = ReplyHeader("n1", 3, Leader("n2", "tcp://127.0.0.1:7402"), 7)
 COMMON = {

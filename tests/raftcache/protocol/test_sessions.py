@@ -11,7 +11,8 @@ from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import Request, decode_request
 from raftcache.settings import Limits
 from raftcache.status import Leader
-from raftcache.store.commands import (
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     Batch,
     CloseSession,
     IdempotentCommand,
@@ -23,7 +24,6 @@ from raftcache.store.commands import (
     Set,
     encode_commands,
 )
-from raftcache.store.machine import StateMachine
 
 NUMBERS = {"session": 7, "seq": 3, "ack": 2}
 

@@ -8,7 +8,7 @@ from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import ReplyHeader, encode_refused, encode_reply
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
-from raftcache.store.results import Failure
+from raftcache.store.model.results import Failure
 
 HEADER = ReplyHeader("n1", 1, None, 0)
 SET = {"op": "set", "key": b"k", "value": b""}

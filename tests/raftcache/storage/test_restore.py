@@ -17,8 +17,8 @@ from raftcache.storage.restore import (
 )
 from raftcache.storage.snapshot_export import read_export, write_snapshot
 from raftcache.storage.snapshot_format import SnapshotMeta, SnapshotTime
-from raftcache.store import commands as c
 from raftcache.store.machine import EXPIRED_MAX, StateMachine
+from raftcache.store.model import commands as c
 from raftcache.store.snapshots.reader import Restorer
 
 from .builders import CLUSTER_ID

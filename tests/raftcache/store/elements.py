@@ -7,8 +7,8 @@ from raftcache.protocol.replies import result_fields
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
 from raftcache.store.collections.actions import Pop, Push, Put, PutScores, Ranks, Slice
-from raftcache.store.commands import COMMAND_VERSION, RaiseVersion
 from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import COMMAND_VERSION, RaiseVersion
 
 from .snapshots import at
 

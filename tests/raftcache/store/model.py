@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import astuple
 
-from raftcache.store.commands import (
+from raftcache.store.model.commands import (
     Batch,
     CheckDigest,
     CloseSession,
@@ -41,7 +41,7 @@ from raftcache.store.commands import (
     Touch,
     Txn,
 )
-from raftcache.store.results import (
+from raftcache.store.model.results import (
     BatchResult,
     CompactResult,
     DeleteRangeResult,

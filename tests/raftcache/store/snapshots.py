@@ -4,7 +4,9 @@ from collections.abc import Iterable
 from typing import NoReturn
 from zlib import crc32
 
-from raftcache.store.commands import (
+from raftcache.store.apply.context import StoreLimits
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     Command,
     Delete,
     Evict,
@@ -20,16 +22,12 @@ from raftcache.store.commands import (
     encode_commands,
     version_of,
 )
-from raftcache.store.context import StoreLimits
-from raftcache.store.keyspace import CHANGE_KINDS_VERSION, Keyspace
-from raftcache.store.machine import StateMachine
-from raftcache.store.records import NEVER, UNKNOWN_KIND, Change, Span, with_lifetime
-from raftcache.store.results import (
-    Result,
-)
+from raftcache.store.model.records import NEVER, UNKNOWN_KIND, Change, Span, with_lifetime
+from raftcache.store.model.results import Result
 from raftcache.store.snapshots.format import CorruptSnapshot, End, Slice, encode_slice
 from raftcache.store.snapshots.reader import Restorer
 from raftcache.store.snapshots.writer import SnapshotRun
+from raftcache.store.state.keyspace import CHANGE_KINDS_VERSION, Keyspace
 
 from .model import Model, without_lifetimes
 

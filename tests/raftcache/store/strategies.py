@@ -2,7 +2,7 @@
 
 from hypothesis import strategies as st
 
-from raftcache.store.commands import (
+from raftcache.store.model.commands import (
     Batch,
     Compact,
     Compare,

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 import raftcache
-from raftcache.store.commands import (
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     Batch,
     CloseSession,
     Delete,
@@ -18,7 +19,6 @@ from raftcache.store.commands import (
     SetExpiring,
     SetWithOptions,
 )
-from raftcache.store.machine import StateMachine
 
 from .snapshots import assert_same, at, restored, slices_of
 

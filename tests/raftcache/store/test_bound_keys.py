@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from raftcache.store.commands import (
+from raftcache.store.machine import EXPIRED_MAX, StateMachine
+from raftcache.store.model.commands import (
     CloseSession,
     Command,
     Delete,
@@ -16,9 +17,8 @@ from raftcache.store.commands import (
     SetWithOptions,
     encode_commands,
 )
-from raftcache.store.machine import EXPIRED_MAX, StateMachine
-from raftcache.store.records import DELETE, EXPIRE, SET
-from raftcache.store.results import GetResult, Result
+from raftcache.store.model.records import DELETE, EXPIRE, SET
+from raftcache.store.model.results import GetResult, Result
 
 from .snapshots import assert_same, restored, slices_of
 

@@ -7,8 +7,10 @@ from itertools import product
 
 import pytest
 
-from raftcache.store import commands, records, writes
-from raftcache.store.commands import (
+from raftcache.store.apply import writes
+from raftcache.store.machine import StateMachine
+from raftcache.store.model import commands, records
+from raftcache.store.model.commands import (
     Compare,
     Delete,
     DeleteRange,
@@ -27,8 +29,7 @@ from raftcache.store.commands import (
     Touch,
     Txn,
 )
-from raftcache.store.machine import StateMachine
-from raftcache.store.records import (
+from raftcache.store.model.records import (
     COPIED_BYTES_MAX,
     UNIX_TIME,
     digest_with_lifetime,

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.store.containers import OrderedKeys
 from raftcache.store.snapshots.reader import Restorer
+from raftcache.store.state.containers import OrderedKeys
 
 from .snapshots import machine_of, numbered, slices_of
 

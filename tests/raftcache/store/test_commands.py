@@ -2,8 +2,8 @@
 
 import pytest
 
-from raftcache.store import commands as formats
-from raftcache.store.commands import (
+from raftcache.store.model import commands as formats
+from raftcache.store.model.commands import (
     Append,
     Batch,
     CheckDigest,

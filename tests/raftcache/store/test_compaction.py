@@ -2,10 +2,10 @@
 
 import pytest
 
-from raftcache.store.commands import Command, Compact, Range, Set, encode_commands
-from raftcache.store.context import StoreLimits
+from raftcache.store.apply.context import StoreLimits
 from raftcache.store.machine import StateMachine
-from raftcache.store.results import CompactResult, Failure, RangeResult, Result
+from raftcache.store.model.commands import Command, Compact, Range, Set, encode_commands
+from raftcache.store.model.results import CompactResult, Failure, RangeResult, Result
 
 from .snapshots import assert_same, rest_of, restored, slices_of
 

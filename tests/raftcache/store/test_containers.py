@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.store.containers import ShardedDict
+from raftcache.store.state.containers import ShardedDict
 
 KEYS = st.binary(min_size=1, max_size=2)
 

@@ -6,8 +6,10 @@ from random import Random
 
 import pytest
 
-from raftcache.store import expiry, machine
-from raftcache.store.commands import (
+from raftcache.store import machine
+from raftcache.store.apply.context import StoreLimits
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     Delete,
     Evict,
     Expire,
@@ -16,10 +18,9 @@ from raftcache.store.commands import (
     SetExpiring,
     SetWithOptions,
 )
-from raftcache.store.context import StoreLimits
-from raftcache.store.expiry import AHEAD_MS, RUN_ENTRIES, RUN_ENTRIES_MIN
-from raftcache.store.machine import StateMachine
-from raftcache.store.records import COPIED_BYTES_MAX, EXPIRE, NEVER, record_digest
+from raftcache.store.model.records import COPIED_BYTES_MAX, EXPIRE, NEVER, record_digest
+from raftcache.store.state import expiry
+from raftcache.store.state.expiry import AHEAD_MS, RUN_ENTRIES, RUN_ENTRIES_MIN
 from tests.support.effort import thinned
 
 from .snapshots import assert_same, at, next_deadline_of, restored, slices_of

@@ -9,10 +9,12 @@ from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
 from raftcache.storage.restore import skip_revisions
-from raftcache.store import commands, context, marks
-from raftcache.store.context import REWRITTEN_BYTES_MAX
+from raftcache.store.apply import context
+from raftcache.store.apply.context import REWRITTEN_BYTES_MAX
 from raftcache.store.machine import StateMachine
+from raftcache.store.model import commands
 from raftcache.store.snapshots.reader import Restorer
+from raftcache.store.state import watch_tokens as marks
 
 VALUE_MAX = Limits().value_bytes
 YEAR_3021_MS = 33_166_368_000_000

@@ -9,7 +9,7 @@ from raftcache.common.progress import listen_to_progress
 from raftcache.protocol.refusals import Refused
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
-from raftcache.store import kept_collections
+from raftcache.store.apply.context import StoreLimits
 from raftcache.store.collections.actions import (
     AddEntry,
     Count,
@@ -20,11 +20,11 @@ from raftcache.store.collections.actions import (
     Slice,
     Trim,
 )
-from raftcache.store.commands import CollectionWrite, Evict, RaiseVersion, version_of
-from raftcache.store.context import StoreLimits
-from raftcache.store.discarded_trees import STEP_BYTES
 from raftcache.store.machine import StateMachine
-from raftcache.store.results import Watch
+from raftcache.store.model.commands import CollectionWrite, Evict, RaiseVersion, version_of
+from raftcache.store.model.results import Watch
+from raftcache.store.state import pinned_snapshots as kept_collections
+from raftcache.store.state.discarded_trees import STEP_BYTES
 
 from .elements import Store, add_members, add_scores, pop, push, read, write
 from .snapshots import at

@@ -7,11 +7,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftcache.common.redis_databases import CHANNELS_PREFIX
-from raftcache.store import watch_events
-from raftcache.store.keyspace import Keyspace
-from raftcache.store.records import DELETE, EVICT, EXPIRE, Span
-from raftcache.store.results import Event, Failure, Watch, WatchResult
-from raftcache.store.watch_events import EventFeed
+from raftcache.store.apply import watch_events
+from raftcache.store.apply.watch_events import EventFeed
+from raftcache.store.model.records import DELETE, EVICT, EXPIRE, Span
+from raftcache.store.model.results import Event, Failure, Watch, WatchResult
+from raftcache.store.state.keyspace import Keyspace
 
 KEYS = [b"a", b"ab", b"abc", b"b", b"b\xff", b"\xff\xff"]
 KIND_NAMES = {DELETE: "delete", EXPIRE: "expire", EVICT: "evict"}

@@ -7,7 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftcache.limits import SESSION_TTL_MS_MAX
-from raftcache.store.commands import (
+from raftcache.store.machine import EXPIRED_MAX, StateMachine
+from raftcache.store.model.commands import (
     Batch,
     CloseSession,
     Command,
@@ -28,8 +29,7 @@ from raftcache.store.commands import (
     encode_commands,
     version_of,
 )
-from raftcache.store.machine import EXPIRED_MAX, StateMachine
-from raftcache.store.results import (
+from raftcache.store.model.results import (
     BatchResult,
     DeleteResult,
     Failure,

@@ -2,7 +2,8 @@
 
 import pytest
 
-from raftcache.store.commands import (
+from raftcache.store.machine import EXPIRED_MAX, StateDiverged, StateMachine
+from raftcache.store.model.commands import (
     COMMAND_VERSION,
     Batch,
     CheckDigest,
@@ -17,13 +18,8 @@ from raftcache.store.commands import (
     SetExpiring,
     UnknownCommands,
 )
-from raftcache.store.machine import EXPIRED_MAX, StateDiverged, StateMachine
-from raftcache.store.records import NEVER
-from raftcache.store.results import (
-    ExpireResult,
-    GetResult,
-    SetResult,
-)
+from raftcache.store.model.records import NEVER
+from raftcache.store.model.results import ExpireResult, GetResult, SetResult
 
 from .snapshots import at, keys
 

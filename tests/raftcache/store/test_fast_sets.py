@@ -6,8 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.store import machine, transactions
-from raftcache.store.commands import (
+from raftcache.store import machine
+from raftcache.store.apply import transactions
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     Batch,
     Command,
     Expire,
@@ -17,9 +19,8 @@ from raftcache.store.commands import (
     SetExpiring,
     SetWithOptions,
 )
-from raftcache.store.keyspace import SEVERAL, are_plain
-from raftcache.store.machine import StateMachine
-from raftcache.store.records import COPIED_BYTES_MAX
+from raftcache.store.model.records import COPIED_BYTES_MAX
+from raftcache.store.state.keyspace import SEVERAL, are_plain
 
 from .snapshots import SMALL, apply, next_deadline_of, rest_of, restored, slices_of
 

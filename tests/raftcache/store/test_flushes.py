@@ -5,12 +5,14 @@ from random import Random
 import pytest
 
 from raftcache.common.job_keys import CLAIMS, DATA, JOBS, encode_state, job_key
-from raftcache.store import commands as c
-from raftcache.store import flushed_keys, flushes, machine
-from raftcache.store.containers import OrderedKeys
+from raftcache.store import machine
+from raftcache.store.apply import flushes
 from raftcache.store.machine import StateMachine
-from raftcache.store.records import Span, prefix_end
-from raftcache.store.results import DeleteRangeResult, Watch
+from raftcache.store.model import commands as c
+from raftcache.store.model.records import Span, prefix_end
+from raftcache.store.model.results import DeleteRangeResult, Watch
+from raftcache.store.state import flushed_keys
+from raftcache.store.state.containers import OrderedKeys
 from tests.support.effort import scaled
 
 from .snapshots import assert_same, at, keys, rest_of, restored, slices_of

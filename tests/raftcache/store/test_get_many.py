@@ -5,7 +5,7 @@ import pytest
 
 from raftcache.limits import BATCH_OPS_MAX, KEY_BYTES_MAX
 from raftcache.protocol.requests import decode_request
-from raftcache.store.commands import version_of
+from raftcache.store.model.commands import version_of
 
 from .elements import LIMITS, Store, push
 

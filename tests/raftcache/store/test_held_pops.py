@@ -5,7 +5,7 @@ from itertools import count
 import pytest
 
 from raftcache.storage.restore import end_sessions
-from raftcache.store import flushes
+from raftcache.store.apply import flushes
 from raftcache.store.collections.actions import ELEMENTS_MAX, Pop
 
 from .elements import Store, add_members, add_scores, push, read, write

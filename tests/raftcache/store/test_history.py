@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.store.history import ChangeBatch, History, change_size
-from raftcache.store.records import DELETE, SET, Change, Record, Span, pack
+from raftcache.store.model.records import DELETE, SET, Change, Record, Span, pack
+from raftcache.store.state.history import ChangeBatch, History, change_size
 
 KEYS = st.sampled_from([b"a", b"b", b"cc", b"d"])
 BEFORES = st.one_of(st.none(), st.builds(Record, st.binary(max_size=30), *[st.just(1)] * 3))
@@ -92,7 +92,7 @@ def test_history_with_batched_appends_matches_a_plain_model(
             rev = changes[-1].rev
         oldest = plain.forget(up_to)
 
-        with patch("raftcache.store.history.DROPPED_BYTES_MAX", 20):
+        with patch("raftcache.store.state.history.DROPPED_BYTES_MAX", 20):
             assert history.forget(up_to) == oldest
         assert_same(history, plain, oldest, rev)
         taken.append((history.changes(), [*plain.changes]))

@@ -16,11 +16,11 @@ from raftcache.common.job_keys import (
     parse_state,
 )
 from raftcache.raft.types import Entry, EntryKind
-from raftcache.store import commands as c
-from raftcache.store import job_index
 from raftcache.store.machine import StateMachine
-from raftcache.store.results import ClaimResult
+from raftcache.store.model import commands as c
+from raftcache.store.model.results import ClaimResult
 from raftcache.store.snapshots.reader import Restorer
+from raftcache.store.state import job_index
 from tests.support.effort import scaled
 
 MAIL = b"queue/mail/"
@@ -126,7 +126,7 @@ def test_claim_reads_few_records_behind_many_delayed_and_claimed_jobs(monkeypatc
     unpack = job_index.unpack
     for module in ("job_index", "table"):
         monkeypatch.setattr(
-            f"raftcache.store.{module}.unpack", lambda one: read.append(one) or unpack(one)
+            f"raftcache.store.state.{module}.unpack", lambda one: read.append(one) or unpack(one)
         )
 
     assert store.claim().job == 1_000

@@ -2,7 +2,8 @@
 
 import pytest
 
-from raftcache.store.commands import (
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     Batch,
     Delete,
     Get,
@@ -13,8 +14,7 @@ from raftcache.store.commands import (
     Set,
     Txn,
 )
-from raftcache.store.machine import StateMachine
-from raftcache.store.results import Failure, ReplyNotKept, Watch
+from raftcache.store.model.results import Failure, ReplyNotKept, Watch
 
 from .snapshots import at
 

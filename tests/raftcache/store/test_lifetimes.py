@@ -1,8 +1,8 @@
 """Keys with a deadline are equal on all replicas, and an ended session frees its space."""
 
-from raftcache.store.commands import IncrExpiring, SetExpiring
 from raftcache.store.machine import StateMachine
-from raftcache.store.sessions import Sessions
+from raftcache.store.model.commands import IncrExpiring, SetExpiring
+from raftcache.store.state.sessions import Sessions
 
 from .snapshots import at, keys, restored, slices_of
 

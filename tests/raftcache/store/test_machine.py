@@ -2,7 +2,10 @@
 
 import pytest
 
-from raftcache.store.commands import (
+from raftcache.store.apply.context import StoreLimits
+from raftcache.store.apply.writes import parse_integer
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     Batch,
     Command,
     Delete,
@@ -14,9 +17,7 @@ from raftcache.store.commands import (
     UnknownCommands,
     encode_commands,
 )
-from raftcache.store.context import StoreLimits
-from raftcache.store.machine import StateMachine
-from raftcache.store.results import (
+from raftcache.store.model.results import (
     DeleteResult,
     Failure,
     GetResult,
@@ -25,7 +26,6 @@ from raftcache.store.results import (
     Result,
     SetResult,
 )
-from raftcache.store.writes import parse_integer
 
 
 def apply(machine: StateMachine, *commands: Command) -> list[Result]:

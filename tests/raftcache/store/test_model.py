@@ -8,7 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftcache.store import machine as machine_module
-from raftcache.store.commands import (
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     Command,
     Query,
     Range,
@@ -16,9 +17,16 @@ from raftcache.store.commands import (
     encode_commands,
     stamp_of,
 )
-from raftcache.store.machine import StateMachine
-from raftcache.store.records import DELETE, EVICT, EXPIRE, NEVER, SET, make_record, record_digest
-from raftcache.store.results import BatchResult, Failure, RangeResult, Result
+from raftcache.store.model.records import (
+    DELETE,
+    EVICT,
+    EXPIRE,
+    NEVER,
+    SET,
+    make_record,
+    record_digest,
+)
+from raftcache.store.model.results import BatchResult, Failure, RangeResult, Result
 
 from . import model as model_module
 from .model import Model, without_lifetimes

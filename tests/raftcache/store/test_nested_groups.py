@@ -4,10 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.store import commands as c
 from raftcache.store.collections.actions import ELEMENTS_MAX, Pop, Push
 from raftcache.store.machine import StateMachine
-from raftcache.store.results import Failure
+from raftcache.store.model import commands as c
+from raftcache.store.model.results import Failure
 
 KEYS = st.sampled_from([b"a", b"b", b"c"])
 OPERATIONS = st.lists(

@@ -8,8 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.store import exactly_once, session_replies
-from raftcache.store.commands import (
+from raftcache.store.apply import exactly_once
+from raftcache.store.apply.context import StoreLimits
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     Command,
     Delete,
     IdempotentBatch,
@@ -21,10 +23,8 @@ from raftcache.store.commands import (
     encode_commands,
     version_of,
 )
-from raftcache.store.context import StoreLimits
-from raftcache.store.machine import StateMachine
-from raftcache.store.records import NEVER, pack_digests
-from raftcache.store.results import (
+from raftcache.store.model.records import NEVER, pack_digests
+from raftcache.store.model.results import (
     BatchResult,
     Failure,
     IncrResult,
@@ -33,9 +33,10 @@ from raftcache.store.results import (
     SetResult,
     SingleResult,
 )
-from raftcache.store.sessions import SESSION_BYTES, WINDOW, SessionLimits, Sessions
 from raftcache.store.snapshots.format import CorruptSnapshot, SessionRows
 from raftcache.store.snapshots.sessions import SessionLoader, SessionSnapshot
+from raftcache.store.state import reply_cache as session_replies
+from raftcache.store.state.sessions import SESSION_BYTES, WINDOW, SessionLimits, Sessions
 
 from .snapshots import refuse, restored, slices_of
 

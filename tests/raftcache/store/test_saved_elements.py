@@ -2,9 +2,9 @@
 
 import pytest
 
-from raftcache.store import list_searches
+from raftcache.store.apply import list_searches
+from raftcache.store.apply.result_limits import BATCH_BYTES_MAX, RESULT_BYTES_MAX
 from raftcache.store.collections.actions import Count, Find, Ranks, RemoveEqual, Slice
-from raftcache.store.saved_elements import BATCH_BYTES_MAX, RESULT_BYTES_MAX
 
 from .elements import Store, pop, push, read, write
 from .snapshots import restored, slices_of

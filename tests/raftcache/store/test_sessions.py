@@ -7,16 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.store.records import NEVER
-from raftcache.store.results import Failure, IncrResult, ReplyNotKept, Result, SetResult
-from raftcache.store.session_replies import Session
-from raftcache.store.sessions import (
-    ANSWER_OVERHEAD_BYTES,
-    SESSION_BYTES,
-    WINDOW,
-    SessionLimits,
-    Sessions,
-)
+from raftcache.store.model.records import NEVER
+from raftcache.store.model.results import Failure, IncrResult, ReplyNotKept, Result, SetResult
 from raftcache.store.snapshots.format import (
     SLICE_OVERHEAD_BYTES,
     CorruptSnapshot,
@@ -24,6 +16,14 @@ from raftcache.store.snapshots.format import (
     encode_slice,
 )
 from raftcache.store.snapshots.sessions import SessionLoader, SessionSnapshot
+from raftcache.store.state.reply_cache import Session
+from raftcache.store.state.sessions import (
+    ANSWER_OVERHEAD_BYTES,
+    SESSION_BYTES,
+    WINDOW,
+    SessionLimits,
+    Sessions,
+)
 
 from .snapshots import refuse
 

@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.store.commands import (
+from raftcache.store.apply.context import StoreLimits
+from raftcache.store.model.commands import (
     CloseSession,
     Command,
     Delete,
@@ -20,11 +21,10 @@ from raftcache.store.commands import (
     SetExpiring,
     SetWithOptions,
 )
-from raftcache.store.context import StoreLimits
-from raftcache.store.keyspace import Keyspace
-from raftcache.store.records import Record, pack
+from raftcache.store.model.records import Record, pack
 from raftcache.store.snapshots import record_scan
 from raftcache.store.snapshots.format import SLICE_BYTES_MIN
+from raftcache.store.state.keyspace import Keyspace
 
 from .snapshots import (
     SMALL,

@@ -5,9 +5,9 @@ import tracemalloc
 import msgspec
 import pytest
 
-from raftcache.store.commands import COMMAND_VERSION, Set
 from raftcache.store.machine import StateMachine
-from raftcache.store.records import Record, record_digest, state_digest
+from raftcache.store.model.commands import COMMAND_VERSION, Set
+from raftcache.store.model.records import Record, record_digest, state_digest
 from raftcache.store.snapshots.format import (
     Changes,
     Clock,

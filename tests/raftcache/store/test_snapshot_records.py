@@ -3,7 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from raftcache.store.commands import (
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     COMMAND_VERSION,
     Delete,
     RaiseVersion,
@@ -11,8 +12,7 @@ from raftcache.store.commands import (
     SetExpiring,
     SetWithOptions,
 )
-from raftcache.store.machine import StateMachine
-from raftcache.store.records import COPIED_BYTES_MAX
+from raftcache.store.model.records import COPIED_BYTES_MAX
 from raftcache.store.snapshots import reader
 from raftcache.store.snapshots.format import (
     RECORD_DIGESTS_VERSION,

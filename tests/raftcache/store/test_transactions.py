@@ -2,7 +2,10 @@
 
 import pytest
 
-from raftcache.store.commands import (
+from raftcache.store.apply.context import StoreLimits
+from raftcache.store.apply.transactions import DELETED_MAX
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     Batch,
     BranchOperation,
     Command,
@@ -24,10 +27,8 @@ from raftcache.store.commands import (
     Touch,
     Txn,
 )
-from raftcache.store.context import StoreLimits
-from raftcache.store.machine import StateMachine
-from raftcache.store.records import DELETE, EVICT, EXPIRE, SET
-from raftcache.store.results import (
+from raftcache.store.model.records import DELETE, EVICT, EXPIRE, SET
+from raftcache.store.model.results import (
     BatchResult,
     DeleteRangeResult,
     DeleteResult,
@@ -36,7 +37,6 @@ from raftcache.store.results import (
     SetResult,
     TxnResult,
 )
-from raftcache.store.transactions import DELETED_MAX
 
 from .snapshots import (
     Entry,

@@ -14,8 +14,13 @@ from raftcache.raft.configuration import Configuration
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.snapshot_export import write_snapshot
 from raftcache.storage.snapshot_format import SnapshotMeta, SnapshotTime
-from raftcache.store.commands import COMMAND_VERSION, RaiseVersion, SetExpiring, encode_commands
 from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
+    COMMAND_VERSION,
+    RaiseVersion,
+    SetExpiring,
+    encode_commands,
+)
 from tests.support.paths import ROOT
 from tests.support.shell import run_here
 from tests.support.waiting import wait_until

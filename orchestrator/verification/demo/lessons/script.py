@@ -16,7 +16,7 @@ from raftcache.monitoring.health.tracker import timeline
 from raftcache.raft.messages import Message
 from raftcache.raft.state import RaftState
 from raftcache.raft.types import Entry, EntryKind, Role
-from raftcache.store.commands import Set, decode_commands
+from raftcache.store.model.commands import Set, decode_commands
 
 from ...report.report import shown
 from ...report.run import Fault, LessonStep, LogEntry, NodeState

@@ -16,12 +16,13 @@ import msgspec
 
 from raftcache.operations import HELD_PREFIX
 from raftcache.raft.types import Entry, EntryKind
-from raftcache.store import commands as c
-from raftcache.store import flushes, machine
+from raftcache.store import machine
+from raftcache.store.apply import flushes
 from raftcache.store.collections import actions
 from raftcache.store.machine import StateMachine
-from raftcache.store.records import Span
-from raftcache.store.sessions import Sessions
+from raftcache.store.model import commands as c
+from raftcache.store.model.records import Span
+from raftcache.store.state.sessions import Sessions
 
 from .model_collections import Fields, ModelCollection, execute
 from .stored_collections import as_model

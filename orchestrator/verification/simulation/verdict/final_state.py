@@ -11,8 +11,8 @@ from random import Random
 from raftcache.node.requests.watches import GRACE_MS
 from raftcache.store.collections.actions import Pop, Push
 from raftcache.store.machine import StateDiverged
-from raftcache.store.session_replies import Session
-from raftcache.store.sessions import ANSWER_OVERHEAD_BYTES, SESSION_BYTES
+from raftcache.store.state.reply_cache import Session
+from raftcache.store.state.sessions import ANSWER_OVERHEAD_BYTES, SESSION_BYTES
 
 from ...generator import Request
 from ..cluster import SimulatedCluster

@@ -18,11 +18,14 @@ from unittest.mock import patch
 from raftcache.node.requests import log_entries, router, watches
 from raftcache.node.retransmissions import decoder
 from raftcache.settings import Limits
-from raftcache.store import flushes, machine, session_replies, sessions, watch_events
+from raftcache.store import machine
+from raftcache.store.apply import flushes, watch_events
+from raftcache.store.apply.context import StoreLimits
 from raftcache.store.collections import pages, tree
-from raftcache.store.context import StoreLimits
-from raftcache.store.sessions import SessionLimits
 from raftcache.store.snapshots import reader
+from raftcache.store.state import reply_cache as session_replies
+from raftcache.store.state import sessions
+from raftcache.store.state.sessions import SessionLimits
 
 from ..profile import Profile
 

@@ -32,7 +32,7 @@ LOOP = "thread (0x1): MainThread;run (raftcache/node/loop.py:142);_turn (raftcac
             "raft",
         ),
         ("StateMachine.apply (raftcache/store/machine.py:150)", "apply"),
-        ("encode_commands (raftcache/store/commands.py:230)", "encode"),
+        ("encode_commands (raftcache/store/model/commands.py:230)", "encode"),
         ("Storage.append (raftcache/storage/wal.py:80)", "wal"),
         ("Server.apply_and_reply (raftcache/node/server.py:204)", "other"),
     ],

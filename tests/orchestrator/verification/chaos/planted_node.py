@@ -15,7 +15,7 @@ import msgspec
 from raftcache.common.parent_watch import ParentWatch
 from raftcache.node.main import main
 from raftcache.store import machine
-from raftcache.store.commands import Get, Set, SetExpiring, SetWithOptions
+from raftcache.store.model.commands import Get, Set, SetExpiring, SetWithOptions
 
 
 def replace_handler(kind: type, make: Any) -> None:

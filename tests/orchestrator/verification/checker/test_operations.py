@@ -15,8 +15,8 @@ from orchestrator.verification.generator import arguments_of
 from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
-from raftcache.store.commands import encode_commands
 from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import encode_commands
 from tests.support.effort import scaled
 
 from .builders import op

@@ -9,7 +9,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.verdict.final_state import check_final_state
 from orchestrator.verification.simulation.workload.history import RunHistory
-from raftcache.store.records import Change
+from raftcache.store.model.records import Change
 from tests.support.simulated_nodes import isolate
 
 KEY = b"k"

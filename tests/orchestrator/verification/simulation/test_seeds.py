@@ -13,8 +13,8 @@ from orchestrator.verification.simulation.profiles import PROFILES, draw_profile
 from orchestrator.verification.simulation.run import RunOptions
 from orchestrator.verification.simulation.workload.clients import Workload
 from raftcache.node.requests import watches
-from raftcache.store import sessions
-from raftcache.store.sessions import SessionLimits
+from raftcache.store.state import sessions
+from raftcache.store.state.sessions import SessionLimits
 from tests.support.disks import ScriptedDisk
 from tests.support.effort import scaled, thinned
 

@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from orchestrator.verification.simulation.run import RunOptions, run_seed
-from raftcache.store.expiry import DeadlineIndex
-from raftcache.store.results import Failure, Result
-from raftcache.store.sessions import Sessions
+from raftcache.store.model.results import Failure, Result
+from raftcache.store.state.expiry import DeadlineIndex
+from raftcache.store.state.sessions import Sessions
 from tests.mutation.bug import Edit, Planted, bug
 
 from .helpers import run_and_check
@@ -53,7 +53,7 @@ def test_session_table_that_forgets_runs_is_detected(monkeypatch: pytest.MonkeyP
 def test_a_fence_without_effect_is_found() -> None:
     """A client that has lost its lock writes between the writes of the next holder."""
     edit = Edit(
-        "raftcache.store.transactions:execute_fenced",
+        "raftcache.store.apply.transactions:execute_fenced",
         "if record is None or record.create_rev != command.create_rev:",
         "if False:",
     )

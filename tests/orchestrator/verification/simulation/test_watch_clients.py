@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from orchestrator.verification.simulation.run import RunOptions, run_seed
-from raftcache.store.results import Failure, Watch, WatchResult
-from raftcache.store.watch_events import EventFeed
+from raftcache.store.apply.watch_events import EventFeed
+from raftcache.store.model.results import Failure, Watch, WatchResult
 from tests.support.effort import COVERS_THE_USUAL, scaled
 
 from .helpers import run_and_check

@@ -9,7 +9,7 @@ from raftcache.client import Timeout, forks
 from raftcache.client.near import reads
 from raftcache.client.near.memory import ENTRY_BYTES, IDLE_S, ROUND_S, Memory
 from raftcache.client.requests import wire_format
-from raftcache.store.records import EVICT
+from raftcache.store.model.records import EVICT
 from tests.support.effort import scaled
 from tests.support.memory_store import MemoryStore
 

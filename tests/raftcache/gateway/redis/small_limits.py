@@ -17,17 +17,17 @@ NAME_BYTES = KEY_BYTES_MAX - len("redis/0/")
 
 COUNTS = {
     ("store/collections/actions.py", "ELEMENTS_MAX"): 20,
-    ("store/transactions.py", "DELETED_MAX"): 20,
+    ("store/apply/transactions.py", "DELETED_MAX"): 20,
     ("gateway/redis/scripts/sandbox/scratch.py", "KEYS_MAX"): 40,
     ("gateway/redis/scripts/sandbox/values.py", "ITEMS_MAX"): 40,
     ("limits.py", "GROUP_OPS_MAX"): 120,
     ("limits.py", "RANGE_LIMIT_MAX"): 120,
 }
 SIZES = {
-    ("store/context.py", "reply_bytes"): 24 * KIB,
-    ("store/saved_elements.py", "BATCH_BYTES_MAX"): 24 * KIB,
+    ("store/apply/context.py", "reply_bytes"): 24 * KIB,
+    ("store/apply/result_limits.py", "BATCH_BYTES_MAX"): 24 * KIB,
     ("gateway/redis/scripts/sandbox/values.py", "BYTES_MAX"): REQUEST_BYTES,
-    ("store/saved_elements.py", "RESULT_BYTES_MAX"): 64 * KIB,
+    ("store/apply/result_limits.py", "RESULT_BYTES_MAX"): 64 * KIB,
     ("gateway/redis/chunking/key_reads.py", "REPLY_BYTES_MAX"): 64 * KIB,
     ("gateway/redis/execution/session.py", "QUEUE_BYTES_MAX"): 64 * KIB,
     ("gateway/redis/scripts/sandbox/scratch.py", "BYTES_MAX"): 96 * KIB,

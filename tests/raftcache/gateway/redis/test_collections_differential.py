@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.store.commands import CollectionWrite
+from raftcache.store.model.commands import CollectionWrite
 from tests.support.effort import scaled
 from tests.support.memory_node import MemoryNode
 from tests.support.redis_gateway import RedisGateway, Wire

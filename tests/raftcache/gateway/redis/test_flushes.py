@@ -11,7 +11,7 @@ from raftcache import Client, errors
 from raftcache.client.requests import clearing
 from raftcache.gateway.redis.commands import listing
 from raftcache.store import machine
-from raftcache.store.commands import COMMAND_VERSION
+from raftcache.store.model.commands import COMMAND_VERSION
 from tests.support.memory_node import MemoryNode
 from tests.support.redis_gateway import RedisGateway, command, intercept_requests
 from tests.support.waiting import BOUND_S, async_wait_until, wait_until

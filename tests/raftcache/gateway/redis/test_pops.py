@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pytest
 from msgspec.structs import replace
 
-from raftcache.store import elements
+from raftcache.store.apply import elements
 from tests.support.memory_node import MemoryNode
 from tests.support.redis_gateway import RedisGateway, command
 

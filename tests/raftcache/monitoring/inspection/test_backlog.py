@@ -12,9 +12,10 @@ from raftcache.monitoring.inspection import topics
 from raftcache.node import inspection as pages
 from raftcache.node.memory import evictable_keys
 from raftcache.status import CollectionLength, JobCollections, JobCounts, Status
-from raftcache.store import commands, flushes
+from raftcache.store.apply import flushes
 from raftcache.store.collections.actions import Put
-from tests.raftcache.store.elements import Store, add_scores, pop, push, write
+from raftcache.store.model import commands
+from tests.raftcache.store.apply.elements import Store, add_scores, pop, push, write
 from tests.raftcache.store.snapshots import at
 from tests.support.simulated_nodes import SNAPPY, fill, ready
 

@@ -11,7 +11,7 @@ from raftcache.errors import Unreachable, Unsupported
 from raftcache.monitoring.inspection import topics
 from raftcache.monitoring.inspection.steps import as_json
 from raftcache.node import inspection as pages
-from raftcache.store.history import RevisionTimes
+from raftcache.store.state.history import RevisionTimes
 from tests.support.simulated_nodes import SNAPPY, fill, isolate, ready
 
 from .simulated import collect, store

@@ -19,7 +19,7 @@ from raftcache.protocol.replies import ReplyHeader
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
 from raftcache.store.collections.outcome import Outcome
-from raftcache.store.results import BatchResult, CollectionResult, GetResult
+from raftcache.store.model.results import BatchResult, CollectionResult, GetResult
 from tests.raftcache.store import elements
 from tests.support.simulated_nodes import ready
 

@@ -7,7 +7,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.maintenance.history_size import history_size_of
 from raftcache.settings import Limits
-from raftcache.store.commands import COMMAND_VERSION
+from raftcache.store.model.commands import COMMAND_VERSION
 from tests.support.simulated_nodes import configure, fill, left_behind, ready, sizes, versions
 
 MIB = 2**20

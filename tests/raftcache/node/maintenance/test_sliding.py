@@ -8,7 +8,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.maintenance import ttl_refresh as module
 from raftcache.node.maintenance.ttl_refresh import TOUCHES_MAX
 from raftcache.raft.types import EntryKind
-from raftcache.store.commands import Touch, decode_commands
+from raftcache.store.model.commands import Touch, decode_commands
 from tests.support.simulated_nodes import lose, ready
 
 TTL_MS = 2_000

@@ -11,14 +11,14 @@ from raftcache.node import main
 from raftcache.node.maintenance.state_check import GRID
 from raftcache.node.settings_file import Settings
 from raftcache.raft.types import EntryKind
-from raftcache.store.commands import (
+from raftcache.store.machine import StateDiverged
+from raftcache.store.model.commands import (
     COMMAND_VERSION,
     RaiseVersion,
     UnknownCommands,
     encode_commands,
     stamp_of,
 )
-from raftcache.store.machine import StateDiverged
 from raftcache.store.snapshots.format import UnknownContents
 from tests.support.simulated_nodes import elected, fill, keep_copies, lose, versions
 

@@ -16,7 +16,8 @@ from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
 from raftcache.store.collections.actions import Increment, Pop, Push, Put, PutScores, Remove
-from raftcache.store.commands import (
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     COMMAND_VERSION,
     Batch,
     CollectionMove,
@@ -24,8 +25,7 @@ from raftcache.store.commands import (
     RaiseVersion,
     encode_commands,
 )
-from raftcache.store.machine import StateMachine
-from raftcache.store.records import memory_costs
+from raftcache.store.model.records import memory_costs
 from tests.support.effort import thinned
 
 pytestmark = pytest.mark.sampled

@@ -11,8 +11,8 @@ from raftcache.node.memory.evictor import Evictor
 from raftcache.node.memory.key_usage import KeyUsage
 from raftcache.node.scheduler import Scheduler
 from raftcache.settings import LimitSettings
-from raftcache.store import commands as c
 from raftcache.store.machine import StateMachine
+from raftcache.store.model import commands as c
 
 HOUR_MS = 3_600_000
 PROTECTED = {

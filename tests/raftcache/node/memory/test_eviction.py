@@ -8,7 +8,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
-from raftcache.store.commands import EvictByPolicy, decode_commands
+from raftcache.store.model.commands import EvictByPolicy, decode_commands
 from tests.support.simulated_nodes import alarms, ready, versions
 
 from .full_cache import CACHE_BYTES, POLICIES, VALUE, keys, limit, put, weight

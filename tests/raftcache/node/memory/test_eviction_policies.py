@@ -11,7 +11,7 @@ from raftcache.node.memory import eviction_lfu, eviction_lru
 from raftcache.node.memory.eviction_lfu import LfuEstimate
 from raftcache.node.memory.eviction_lru import LruEstimate
 from raftcache.settings import MIB
-from raftcache.store.commands import Set
+from raftcache.store.model.commands import Set
 from tests.support.effort import thinned
 
 VALUE = bytes(100)

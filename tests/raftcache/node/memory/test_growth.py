@@ -12,10 +12,10 @@ from raftcache.node.memory.quota import Quota
 from raftcache.node.memory.rewrites import Rewrites
 from raftcache.operations import HELD_PREFIX
 from raftcache.settings import LimitSettings
-from raftcache.store import commands as c
 from raftcache.store.collections.actions import Pop, Push
 from raftcache.store.machine import StateMachine
-from raftcache.store.session_replies import BINDER_BYTES, BOUND_BYTES
+from raftcache.store.model import commands as c
+from raftcache.store.model.records import BINDER_BYTES, BOUND_BYTES
 from tests.support.effort import scaled
 from tests.support.simulated_nodes import ready
 

@@ -5,9 +5,9 @@ from random import Random
 import msgspec
 import pytest
 
-from raftcache.store import commands as c
-from raftcache.store import flushes
+from raftcache.store.apply import flushes
 from raftcache.store.machine import StateMachine
+from raftcache.store.model import commands as c
 from tests.support.simulated_nodes import ready
 
 from .full_cache import POLICIES, keys, limit, put, weight

@@ -12,7 +12,7 @@ from raftcache.node.requests import log_entries
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
 from raftcache.status import Status
-from raftcache.store.commands import EvictByPolicy, decode_commands, may_rewrite
+from raftcache.store.model.commands import EvictByPolicy, decode_commands, may_rewrite
 from tests.support.simulated_nodes import ready
 
 from .full_cache import keys, limit, put, weight

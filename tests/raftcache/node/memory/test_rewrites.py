@@ -3,7 +3,9 @@
 import pytest
 
 from raftcache.node.memory.rewrites import SUM_WEIGHT, Lengths, Rewrites
-from raftcache.store.commands import (
+from raftcache.store.long_double import TEXT_BYTES_MAX
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     Append,
     Batch,
     Copy,
@@ -13,8 +15,6 @@ from raftcache.store.commands import (
     Set,
     encode_commands,
 )
-from raftcache.store.long_double import TEXT_BYTES_MAX
-from raftcache.store.machine import StateMachine
 
 NEW_KEY_BYTES = 192 + 16 + 1
 """A key of one byte with a deadline, without its value."""

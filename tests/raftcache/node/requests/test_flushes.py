@@ -2,7 +2,8 @@
 
 import pytest
 
-from raftcache.store import flushes, machine
+from raftcache.store import machine
+from raftcache.store.apply import flushes
 from tests.support.simulated_nodes import (
     SNAPPY,
     alarms,

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 from raftcache.limits import READ_MS_MAX
 from raftcache.node.requests.slow_reads import COPIES_US, SlowReads
 from raftcache.store.collections.actions import Count
-from raftcache.store.commands import CollectionRead, Group
 from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import CollectionRead, Group
 
 
 class Node:

@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import routing_id
-from raftcache.store.commands import COMMAND_VERSION
+from raftcache.store.model.commands import COMMAND_VERSION
 from tests.support.simulated_nodes import ready
 
 FENCE = {"key": "lock", "create_rev": 1}

@@ -9,7 +9,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET
 from raftcache.node.requests import watches
 from raftcache.node.requests.watches import GRACE_MS
-from raftcache.store.commands import COMMAND_VERSION
+from raftcache.store.model.commands import COMMAND_VERSION
 from tests.support.simulated_nodes import ready, versions
 
 from .watching import events_of, follow, is_empty, start_watch, watches_of

@@ -3,7 +3,7 @@
 import pytest
 
 from raftcache.node.requests import watch_histories
-from raftcache.store import history
+from raftcache.store.state import history
 from tests.support.simulated_nodes import configure, ready, sizes
 
 from .watching import events_of, watches_of

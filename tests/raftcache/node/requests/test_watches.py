@@ -9,7 +9,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import SimulatedCall
 from raftcache.node.interfaces import CLIENT_SOCKET
 from raftcache.node.scheduler import Task
-from raftcache.store.commands import COMMAND_VERSION
+from raftcache.store.model.commands import COMMAND_VERSION
 from tests.support.effort import thinned
 from tests.support.simulated_nodes import (
     SNAPPY,

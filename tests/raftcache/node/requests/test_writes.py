@@ -7,7 +7,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import Profile
 from raftcache.node.requests import log_entries
-from raftcache.store.commands import decode_commands
+from raftcache.store.model.commands import decode_commands
 from tests.support.simulated_nodes import counter, elected, isolate
 
 

@@ -7,7 +7,7 @@ from orchestrator.verification.simulation.profile import CALM
 from raftcache.protocol import idempotency
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
-from raftcache.store.commands import (
+from raftcache.store.model.commands import (
     COMMAND_VERSION,
     Append,
     Batch,

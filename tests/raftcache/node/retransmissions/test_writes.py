@@ -9,7 +9,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import SimulatedCall
 from raftcache.node.retransmissions import decoder as repeated
 from raftcache.settings import Limits
-from raftcache.store.sessions import WINDOW
+from raftcache.store.state.sessions import WINDOW
 from tests.support.simulated_nodes import counter, isolate, lose, open_session, ready
 
 BATCH: dict[str, Any] = {

@@ -10,7 +10,7 @@ from typing import Final
 
 from .....client.raw import Fields
 from .....store.collections.actions import ELEMENTS_MAX, CollectionType, Members, Slice
-from .....store.records import prefix_end
+from .....store.model.records import prefix_end
 from ...resp.replies import LimitError, Reply, ReplyError
 from ..command import ONE_KEY, READ, Command, Execution, Needs
 from ..databases import Database

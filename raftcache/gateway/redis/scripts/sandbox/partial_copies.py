@@ -13,16 +13,16 @@ from typing import Any, Final
 import msgspec
 
 from .....client.raw import Fields
-from .....store import elements, writes
+from .....store.apply import elements, writes
+from .....store.apply.context import ExecutionContext, Handler, StagedChanges
 from .....store.collections.actions import ELEMENTS_MAX, ReadPages, Wanted
 from .....store.collections.execute import execute
 from .....store.collections.outcome import Outcome
 from .....store.collections.partial import copy_of, filled
 from .....store.collections.tree import GapError
 from .....store.collections.values import Collection
-from .....store.commands import CollectionMove, CollectionPop, Copy
-from .....store.context import ExecutionContext, Handler, StagedChanges
-from .....store.results import CopyResult
+from .....store.model.commands import CollectionMove, CollectionPop, Copy
+from .....store.model.results import CopyResult
 from .fetched import OutdatedError
 from .listings import Reader
 

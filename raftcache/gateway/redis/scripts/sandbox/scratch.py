@@ -25,12 +25,18 @@ from .....protocol.refusals import Refused
 from .....protocol.replies import result_fields
 from .....protocol.requests import decode_request
 from .....settings import Limits
-from .....store import reads, transactions, writes
-from .....store.commands import COMMAND_VERSION, RejectedOperation
-from .....store.context import ExecutionContext, Handler, StagedChanges, StoreLimits, empty_keyspace
-from .....store.records import UNIX_TIME, Span, prefix_end
-from .....store.results import Failure, SingleResult
-from .....store.saved_elements import RESULT_BYTES_MAX
+from .....store.apply import reads, transactions, writes
+from .....store.apply.context import (
+    ExecutionContext,
+    Handler,
+    StagedChanges,
+    StoreLimits,
+    empty_keyspace,
+)
+from .....store.apply.result_limits import RESULT_BYTES_MAX
+from .....store.model.commands import COMMAND_VERSION, RejectedOperation
+from .....store.model.records import UNIX_TIME, Span, prefix_end
+from .....store.model.results import Failure, SingleResult
 from ...commands.databases import unix_ms
 from ...commands.effects import first_uses, flattened
 from ...commands.plans import Results, condition

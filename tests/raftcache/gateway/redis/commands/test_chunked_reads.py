@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from raftcache.store import elements
+from raftcache.store.apply import elements
 from tests.support.redis_gateway import command
 
 MIB = 1024 * 1024

@@ -11,6 +11,7 @@ from raftcache import Client, errors
 from raftcache.client.requests.wire_format import check_result_kept
 from raftcache.gateway.redis.chunking import key_reads
 from raftcache.gateway.redis.cluster import backend
+from raftcache.gateway.redis.commands.effects import count_operations
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.limits import GROUP_OPS_MAX, TTL_MS_MAX
 from tests.support.paths import ROOT
@@ -110,7 +111,9 @@ def test_commands_for_more_keys_than_fit_into_a_request_run_in_parts(r):
 def test_a_read_in_parts_does_not_examine_all_keys_for_each_part(r, monkeypatch):
     examined, has_writes = [], backend.has_writes
     monkeypatch.setattr(
-        backend, "has_writes", lambda some: examined.append(len(some)) or has_writes(some)
+        backend,
+        "has_writes",
+        lambda some: examined.append(count_operations(some)) or has_writes(some),
     )
     keys = [*numbered(GROUP_OPS_MAX + 1)]
 

@@ -8,7 +8,7 @@ import redis
 from raftcache.errors import Compacted, NoLeader
 from raftcache.gateway.redis.chunking import element_reads
 from raftcache.limits import KEY_BYTES_MAX
-from raftcache.store import list_searches
+from raftcache.store.apply import list_searches
 from raftcache.store.collections.actions import ELEMENTS_MAX
 from tests.support.memory_node import MemoryNode
 from tests.support.redis_gateway import RedisGateway, intercept_requests

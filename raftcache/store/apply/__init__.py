@@ -1,0 +1,1 @@
+"""Executes commands and queries on the state."""

@@ -1,0 +1,266 @@
+"""Executes the commands and queries on the elements of collections.
+
+The functions of ``collections`` compute a new value and leave the old one as it is. So a command
+computes everything first, and stores it only if nothing has refused it.
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+import msgspec
+
+from ...limits import READ_MS_MAX
+from ..collections.actions import Action, CollectionType, Pop, Push, Put, Remove, WriteAction
+from ..collections.execute import execute, result_bytes
+from ..collections.outcome import Outcome, RefusedActionError
+from ..collections.values import Collection
+from ..model.commands import (
+    CollectionMove,
+    CollectionPop,
+    CollectionRead,
+    CollectionReturn,
+    CollectionWrite,
+)
+from ..model.records import Record
+from ..model.results import CollectionResult, Failure, SingleResult, wrong_type
+from .context import ExecutionContext, Handler
+from .list_searches import SEARCHES
+from .result_limits import BATCH_BYTES_MAX, RESULT_BYTES_MAX, SEARCH_DIVISOR, refuse_rest
+from .unacknowledged_pops import Origin, held_list, return_held
+from .writes import replace_value
+
+_RETRY_AFTER_MS: Final = 100
+_UNSUPPORTED: Final = Failure(
+    "unsupported",
+    "lists, hashes, sets, sorted sets and streams need support on every node, and that is not "
+    "confirmed yet: start or upgrade all nodes",
+)
+_READ_TOO_SLOW: Final = Failure(
+    "too_large",
+    f"the reads of one request may take {READ_MS_MAX} ms, and this read was not executed: send "
+    "fewer reads at once",
+)
+_RESULT_TOO_LARGE: Final = Failure(
+    "too_large",
+    f"one request returns at most {RESULT_BYTES_MAX} bytes of elements, or a single element: "
+    "nothing was removed; take fewer at once",
+)
+_NOT_KEPT: Final = Failure(
+    "compacted", "the collection has changed, and this revision of it is not kept: begin again"
+)
+_TOO_MANY_READERS: Final = Failure(
+    "overloaded",
+    f"too many collections are being read in parts: try again in {_RETRY_AFTER_MS} ms",
+    retry_after_ms=_RETRY_AFTER_MS,
+)
+
+
+class _RefusedError(Exception):
+    """Ends a command that has changed nothing, with its result."""
+
+    def __init__(self, failure: Failure) -> None:
+        self.failure = failure
+
+
+def _handler(function: Handler) -> Handler:
+    """Return a handler for which a refusal is a result, and which ends a batch that is full."""
+
+    def handle(context: ExecutionContext, command: object) -> SingleResult:
+        if context.element_bytes >= BATCH_BYTES_MAX:
+            if context.is_query:
+                return _read_too_large(context)
+            if context.is_in_batch:
+                return refuse_rest(context)
+        try:
+            result: SingleResult = function(context, command)
+        except _RefusedError as refused:
+            return refused.failure
+        except RefusedActionError as refused:
+            return Failure(refused.code, str(refused))
+        return result
+
+    return handle
+
+
+def _read(context: ExecutionContext, query: CollectionRead) -> SingleResult:
+    # A new cluster has version 1 for a moment, in which a missing key is the true answer.
+    if 1 < context.keyspace.command_version < CollectionRead.since:
+        return _UNSUPPORTED
+    if context.is_query and context.has_time is not None and not context.has_time():
+        return _READ_TOO_SLOW
+    reader = query.reader if context.is_query else None
+    collection, mod_rev = _collection_to_read(context, query, reader)
+    if reader is not None:
+        room = context.limits.page_bytes
+    elif context.is_query:
+        room = BATCH_BYTES_MAX - context.element_bytes
+    else:
+        room = _room(context)
+    if room <= 0:
+        return _read_too_large(context)
+    _, outcome = execute(query.collection_type, collection, query.action, room)
+    context.element_bytes += result_bytes(outcome)
+    _count_search(context, query.action, collection)
+    if reader is None:
+        return _read_too_large(context) if outcome.more else CollectionResult(outcome, mod_rev)
+    if collection is None or (query.last and not outcome.more):
+        context.kept.release(reader, query.key)
+    elif not context.kept.keep(reader, query.key, mod_rev, collection, context.now_ms):
+        return _TOO_MANY_READERS
+    return CollectionResult(outcome, mod_rev)
+
+
+def _read_too_large(context: ExecutionContext) -> Failure:
+    limit = BATCH_BYTES_MAX if context.is_query else RESULT_BYTES_MAX
+    return context.too_large(
+        "these elements do not fit in the reply: ask for fewer, or read them in parts with "
+        "`reader`",
+        f"the limit is {limit >> 20} MiB",
+    )
+
+
+def _collection_to_read(
+    context: ExecutionContext, query: CollectionRead, reader: int | None
+) -> tuple[Collection | None, int]:
+    """Return the collection of a read and its revision, and count the use of its key."""
+    record = context.view.get(query.key)
+    mod_rev = 0 if record is None else record.mod_rev
+    if query.mod_rev is not None and query.mod_rev != mod_rev:
+        kept = None if reader is None else context.kept.find(reader, query.key, query.mod_rev)
+        if kept is None:
+            raise _RefusedError(_NOT_KEPT)
+        return kept, query.mod_rev
+    stats = context.stats
+    counts = (context.is_query or stats.counts_logged_reads) and query.mod_rev is None
+    if record is None:
+        stats.misses += counts
+        return None, 0
+    stats.hits += counts
+    if (record.deadline_ms or stats.reports_all_reads) and stats.on_read is not None:
+        stats.on_read(query.key, record)
+    return _collection_of(record, query.collection_type), mod_rev
+
+
+def _write(context: ExecutionContext, command: CollectionWrite) -> SingleResult:
+    before = context.view.get(command.key)
+    collection = _collection_of(before, command.collection_type)
+    after, outcome = execute(command.collection_type, collection, command.action)
+    outcome = _returned(context, command, outcome)
+    _count_search(context, command.action, collection)
+    return CollectionResult(outcome, _store(context, command.key, after, before))
+
+
+def _move(context: ExecutionContext, command: CollectionMove) -> SingleResult:
+    key, target, kind, action = command.key, command.target, command.collection_type, command.action
+    before = context.view.get(key)
+    source = _collection_of(before, kind)
+    rest, outcome = execute(kind, source, action)
+    if before is None:
+        return CollectionResult(outcome)
+    target_before = context.view.get(target)
+    present = _collection_of(target_before, kind)
+    addition: WriteAction
+    if isinstance(action, Remove):
+        if rest is source or key == target:
+            return CollectionResult(outcome, before.mod_rev)
+        addition = Put(action.members)
+    else:
+        addition = Push(outcome.members or [], left=command.left)
+    grown, _ = execute(kind, rest if key == target else present, addition)
+    outcome = _returned(context, command, outcome)
+    mod_rev = _store(context, target, grown, target_before)
+    if key != target:
+        mod_rev = _store(context, key, rest, before)
+    return CollectionResult(outcome, mod_rev)
+
+
+def _pop(context: ExecutionContext, command: CollectionPop) -> SingleResult:
+    view = context.view
+    keys = (command.key, *command.others)
+    position = next((position for position, key in enumerate(keys) if view.get(key)), 0)
+    key = keys[position]
+    before = view.get(key)
+    after, outcome = execute(
+        command.collection_type, _collection_of(before, command.collection_type), command.action
+    )
+    if command.hold is None or before is None or not outcome.members:
+        returned = _returned(context, command, outcome)
+        return CollectionResult(returned, _store(context, key, after, before), position)
+    if view.get(command.hold) is not None:
+        return Failure("bad_request", "the key in `hold` exists: use a new one for each pop")
+    if refusal := context.keyspace.sessions.refusal_to_bind(command.session, command.hold):
+        return refusal
+    assert isinstance(command.action, Pop), "only such a pop was accepted with `hold`"
+    scores = [score for score in outcome.scores or () if score is not None]
+    lifetime = before.deadline_ms, before.ttl_ms
+    origin = Origin(
+        key, command.collection_type, command.action.last, scores, *lifetime, command.drop
+    )
+    held = held_list(origin, outcome.members)
+    returned = _returned(context, command, outcome)
+    view.put(command.hold, held, None, session=command.session)
+    return CollectionResult(returned, _store(context, key, after, before), position)
+
+
+def _give_back(context: ExecutionContext, command: CollectionReturn) -> SingleResult:
+    held = context.view.get(command.key)
+    if held is None:
+        return CollectionResult(Outcome())
+    context.view.remove(command.key, held)
+    return CollectionResult(Outcome(count=return_held(context.view, held)))
+
+
+def _collection_of(record: Record | None, wanted: CollectionType | None) -> Collection | None:
+    """Return the collection in a record, if that has the wanted type; None: any type."""
+    if record is None:
+        return None
+    value = record.value
+    if isinstance(value, Collection) and (value.type == wanted or wanted is None):
+        return value
+    found = "string" if isinstance(value, bytes) else value.type
+    raise _RefusedError(wrong_type(found, wanted or "collection"))
+
+
+def _count_search(context: ExecutionContext, action: Action, collection: Collection | None) -> None:
+    if type(action) in SEARCHES and context.is_in_batch and collection is not None:
+        context.element_bytes += len(collection) // SEARCH_DIVISOR
+
+
+def _room(context: ExecutionContext) -> int:
+    return RESULT_BYTES_MAX if context.is_in_batch else RESULT_BYTES_MAX - context.element_bytes
+
+
+def _returned(context: ExecutionContext, command: CollectionWrite, outcome: Outcome) -> Outcome:
+    """Return the outcome of a write for its result, which must have room for it."""
+    if outcome.members is None and outcome.values is None:
+        return outcome
+    if command.quiet:
+        return msgspec.structs.replace(outcome, members=None, values=None, scores=None)
+    size = result_bytes(outcome)
+    room = _room(context)
+    if size > room and (room < RESULT_BYTES_MAX or len(outcome.members or ()) > 1):
+        raise _RefusedError(_RESULT_TOO_LARGE)
+    context.element_bytes += size
+    return outcome
+
+
+def _store(
+    context: ExecutionContext, key: bytes, after: Collection | None, before: Record | None
+) -> int:
+    """Give a key its new collection, or remove it if there is none; return its revision."""
+    if after is None:
+        if before is not None:
+            context.view.remove(key, before)
+        return 0
+    if before is not None and after is before.value:
+        return before.mod_rev
+    return replace_value(context, key, after, before).mod_rev
+
+
+HANDLERS: Final[Mapping[type, Handler]] = {
+    CollectionRead: _handler(_read),
+    CollectionWrite: _handler(_write),
+    CollectionMove: _handler(_move),
+    CollectionPop: _handler(_pop),
+    CollectionReturn: _handler(_give_back),
+}

@@ -1,0 +1,61 @@
+"""Decides whether an operation of a nested group has exceeded a limit; part of version 8.
+
+A failed operation does not stop a group, as in a transaction of Redis. But Redis does not have our
+limits. A transaction that reads a list and then deletes it would lose the elements if only the read
+failed. So a nested group in which an operation exceeds a limit fails as a whole.
+"""
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from ...limits import RANGE_LIMIT_MAX
+from ..collections.actions import ELEMENTS_MAX, RemoveRange
+from ..model.commands import (
+    READS,
+    CollectionPop,
+    Flush,
+    Group,
+    Mark,
+    RejectedOperation,
+    SetWithOptions,
+)
+from ..model.results import CollectionResult, Failure, RangeResult, SingleResult
+
+ALL_OR_NOTHING_VERSION: Final = 8
+
+_UNSTAGED: Final = frozenset({Mark, Flush, SetWithOptions})
+_TO_INSPECT: Final = _UNSTAGED | {Group, CollectionPop}
+
+
+def can_be_staged(ops: Sequence[Any]) -> bool:
+    """Return whether operations change only records, and no marks, flushes or sessions."""
+    return _TO_INSPECT.isdisjoint(map(type, ops)) or all(map(_can_be_staged, ops))
+
+
+def _can_be_staged(op: Any) -> bool:
+    if type(op) is Group:
+        return can_be_staged(op.ops)
+    return op.hold is None if type(op) is CollectionPop else type(op) not in _UNSTAGED
+
+
+def exceeded_limit(op: Any, result: SingleResult) -> str | None:
+    """Return a message if a limit has refused an operation or truncated its result."""
+    if type(result) is CollectionResult:
+        if result.outcome.more and type(op.action) is RemoveRange and op.action.limit is None:
+            return (
+                f"one operation removes at most {ELEMENTS_MAX} members of a sorted set: nothing "
+                "was changed; remove a smaller range"
+            )
+    elif type(result) is Failure:
+        if result.error == "too_large":
+            is_read = type(op) in READS or type(op) is RejectedOperation
+            return f"{result.message}; nothing was changed" if is_read else result.message
+    elif isinstance(result, RangeResult):
+        if result.more and op.limit == RANGE_LIMIT_MAX:  # The largest page asks for all keys.
+            return (
+                f"one operation lists at most {RANGE_LIMIT_MAX} keys, and 1 MiB of them: nothing "
+                "was changed; scan the keys in smaller pages"
+            )
+    elif getattr(result, "prev_omitted", False):
+        return "the previous values exceed the 4 MiB of a reply: nothing was changed; read fewer"
+    return None

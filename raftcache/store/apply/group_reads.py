@@ -1,0 +1,50 @@
+"""Refuses a group that writes if its result has no room for what it reads; part of version 7.
+
+A failed operation does not stop a group. One that reads a list and then deletes it would otherwise
+lose the elements. The reads are tried on the state before the group.
+"""
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from ...common.progress import with_progress
+from ..collections.execute import execute, result_bytes
+from ..collections.outcome import RefusedActionError
+from ..collections.reads import ITEM_BYTES
+from ..collections.values import Collection
+from ..model.commands import CollectionRead
+from ..model.results import Failure
+from .context import ExecutionContext
+from .result_limits import RESULT_BYTES_MAX
+
+READS_TOO_LARGE: Final = Failure(
+    "too_large",
+    f"a transaction that writes returns at most {RESULT_BYTES_MAX} bytes of elements: nothing was "
+    "changed; read fewer at once",
+)
+
+
+def read_too_much(context: ExecutionContext, ops: Sequence[Any]) -> bool:
+    """Return whether the reads of elements among these operations exceed the limit."""
+    if context.is_query or CollectionRead not in map(type, ops):
+        return False
+    reads = []
+    for op in with_progress(ops):
+        record = context.view.get(op.key) if type(op) is CollectionRead else None
+        value = None if record is None else record.value
+        if isinstance(value, Collection) and op.collection_type in {None, value.type}:
+            reads.append((op, value))
+    room = RESULT_BYTES_MAX - context.element_bytes
+    if sum(value.size + 2 * ITEM_BYTES * value.length for _, value in reads) < room:
+        return False  # There is room for all that they could read.
+    for op, value in reads:
+        if room <= 0:
+            return True
+        try:
+            _, outcome = execute(op.collection_type, value, op.action, room)
+        except RefusedActionError:
+            continue  # It returns nothing.
+        room -= result_bytes(outcome)
+        if outcome.more:
+            return True
+    return False

@@ -1,0 +1,248 @@
+"""Executes batches, groups, marks, fenced commands, transactions and range deletions.
+
+A transaction works on :class:`StagedChanges`, which are committed only if every operation of the
+chosen branch has succeeded. All its changes share one revision.
+"""
+
+from collections.abc import Callable, Mapping
+from itertools import islice
+from operator import eq, gt, lt, ne
+from typing import Any, Final
+
+import msgspec
+
+from ...common.progress import report_progress, with_progress
+from ..model.commands import (
+    Batch,
+    Compare,
+    CompareRange,
+    DeleteRange,
+    DeleteUnbound,
+    Fenced,
+    Group,
+    Mark,
+    Range,
+    Txn,
+)
+from ..model.records import Span
+from ..model.results import (
+    BatchResult,
+    DeleteRangeResult,
+    Failure,
+    MarkResult,
+    Result,
+    SingleResult,
+    TxnResult,
+)
+from ..state.keyspace import Keyspace, are_plain
+from .context import ExecutionContext, Handler, StagedChanges
+from .group_limits import ALL_OR_NOTHING_VERSION, can_be_staged, exceeded_limit
+from .group_reads import READS_TOO_LARGE, read_too_much
+from .list_searches import TOO_MANY_SEARCHES, search_too_much
+from .staged_revisions import StagedRevisions
+from .unacknowledged_pops import drop_held
+
+DELETED_MAX: Final = 10_000
+"""How many keys one command may delete by ranges; part of command version 3."""
+
+REPLY_BYTES_MAX: Final = 4 * 1024 * 1024
+"""The maximum size of the results of one transaction; part of command version 3."""
+
+_KEYS_PER_STEP: Final = 1_000
+_OPERATORS: Final[dict[str, Callable[[Any, Any], bool]]] = {"=": eq, "!=": ne, "<": lt, ">": gt}
+
+
+def execute_batch(context: ExecutionContext, command: Batch) -> BatchResult:
+    """Execute operations in order, each on its own."""
+    ops = command.ops
+    if are_plain(ops):
+        return BatchResult(context.keyspace.put_all(ops))
+    handlers = context.handlers
+    context.is_in_batch = True
+    # An operation replaces the handlers if the rest of the batch is refused (``saved_elements``).
+    results = [context.handlers[type(op)](context, op) for op in with_progress(ops)]
+    context.handlers = handlers
+    context.is_in_batch = False
+    return BatchResult(results)
+
+
+def execute_group(context: ExecutionContext, command: Group) -> SingleResult:
+    """Execute operations in order, each on its own, if the conditions hold."""
+    if (refusal := _refusal_of_group(context, command)) is not None:
+        return refusal
+    if read_too_much(context, command.ops):
+        return READS_TOO_LARGE
+    return TxnResult(True, [_execute_step(context, op) for op in with_progress(command.ops)])
+
+
+def _refusal_of_group(context: ExecutionContext, group: Group) -> SingleResult | None:
+    """Return the result of a group whose operations must not be executed."""
+    report_progress()  # Nested groups may be many, although each is short.
+    if not all(_holds(context.view, compare) for compare in with_progress(group.compares)):
+        return TxnResult(False, [])
+    return TOO_MANY_SEARCHES if search_too_much(context, group.ops) else None
+
+
+def mark(context: ExecutionContext, command: Mark) -> SingleResult:
+    """Return the mark of a key."""
+    return MarkResult(context.keyspace.marks.mark(command.key))
+
+
+def execute_fenced(context: ExecutionContext, command: Fenced) -> Result:
+    """Execute an operation if the fence's key still exists and was not created again."""
+    record = context.view.get(command.key)
+    if record is None or record.create_rev != command.create_rev:
+        now = "is gone" if record is None else f"was created again, at {record.create_rev}"
+        return Failure(
+            "fenced",
+            f"the fence's key, created at revision {command.create_rev}, {now}: a lock "
+            "that it represents is lost, and nothing was changed",
+        )
+    result: Result = context.handlers[type(command.op)](context, command.op)
+    return result
+
+
+def execute_txn(context: ExecutionContext, command: Txn) -> SingleResult:
+    """Execute one branch of a transaction as a whole, or nothing of it."""
+    keyspace = context.keyspace
+    succeeded = all(_holds(keyspace, compare) for compare in command.compares)
+    ops = command.then if succeeded else command.otherwise
+    if search_too_much(context, ops):
+        return TOO_MANY_SEARCHES
+    staged = StagedChanges(keyspace)
+    context.view = staged
+    # A result that does not fit fails the transaction, so all servers must use the same budget.
+    context.reply_budget = REPLY_BYTES_MAX
+    try:
+        results: list[SingleResult] = []
+        for position, op in enumerate(with_progress(ops)):
+            result = _execute_step(context, op)
+            if type(result) is Failure:
+                where = f"`{'then' if succeeded else 'else'}[{position}]`"
+                message = f"{where}: {result.message}; nothing of the txn was done"
+                return msgspec.structs.replace(result, message=message)
+            results.append(result)
+    finally:
+        context.view = keyspace
+    staged.commit()
+    return TxnResult(succeeded, results)
+
+
+def _execute_step(context: ExecutionContext, op: object) -> SingleResult:
+    # How much history can be read is a limit of each server, and may not decide a transaction.
+    if isinstance(op, Range) and op.at_rev is not None:
+        return Failure("bad_request", "a txn reads the present state: leave out `at_rev`")
+    if type(op) is Group and _is_all_or_nothing(context, op):
+        return _execute_all_or_nothing(context, op)
+    result: SingleResult = context.handlers[type(op)](context, op)
+    return result
+
+
+def _is_all_or_nothing(context: ExecutionContext, group: Group) -> bool:
+    return (
+        not context.is_query
+        and context.keyspace.command_version >= ALL_OR_NOTHING_VERSION
+        and can_be_staged(group.ops)
+    )
+
+
+def _execute_all_or_nothing(context: ExecutionContext, group: Group) -> SingleResult:
+    """Execute a nested group, and discard its changes if it exceeds a limit."""
+    if isinstance(view := context.view, StagedChanges):  # This is a dry run.
+        before = view.records.copy()
+        result = execute_within_limits(context, group)
+        if type(result) is Failure:
+            view.records = before
+        return result
+    staged = context.view = StagedRevisions(context.keyspace)
+    try:
+        result = execute_within_limits(context, group)
+    finally:
+        context.view = context.keyspace
+    if type(result) is not Failure:
+        staged.commit()
+    return result
+
+
+def execute_within_limits(context: ExecutionContext, op: Any) -> SingleResult:
+    """Execute an operation or a group on staged changes, up to the first limit that it exceeds.
+
+    The result is then the failure ``too_large``, and the caller must discard the changes.
+    """
+    if type(op) is not Group:
+        result = _execute_step(context, op)
+        message = exceeded_limit(op, result)
+        return result if message is None else Failure("too_large", message)
+    if (refusal := _refusal_of_group(context, op)) is not None:
+        return refusal
+    results = []
+    for part in with_progress(op.ops):
+        result = execute_within_limits(context, part)
+        if type(result) is Failure and result.error == "too_large":
+            return result
+        results.append(result)
+    return TxnResult(True, results)
+
+
+def _holds(view: Keyspace | StagedChanges, compare: Compare | CompareRange) -> bool:
+    """Return whether a condition of a transaction holds."""
+    if isinstance(compare, CompareRange):
+        return _range_holds(view, compare)
+    record = view.get(compare.key)
+    operator = _OPERATORS[compare.sign]
+    if compare.field == "mark":
+        return operator(view.mark_of(compare.key), compare.to)
+    if compare.field == "exists":
+        return operator(record is not None, compare.to)
+    if record is not None:
+        found = len(record.value) if compare.field == "size" else getattr(record, compare.field)
+        return isinstance(found, bytes | int) and operator(found, compare.to)
+    return compare.field != "value" and operator(0, compare.to)
+
+
+def _range_holds(view: Keyspace | StagedChanges, compare: CompareRange) -> bool:
+    span, newest = Span(compare.start, compare.end), compare.max_create_rev
+    if not _OPERATORS[compare.sign](view.count(span, {}), compare.to):
+        return False
+    if newest is None:
+        return True
+    records = view.scan(span, {})
+    while part := [record.create_rev for _, record in islice(records, _KEYS_PER_STEP)]:
+        report_progress()
+        if max(part) > newest:
+            return False
+    return True
+
+
+def delete_range(context: ExecutionContext, command: DeleteRange) -> SingleResult:
+    """Remove all keys of a range at one revision."""
+    view = context.view
+    span = Span(command.start, command.end)
+    differs = view.undo(span, view.store_rev)
+    count = view.count(span, differs)
+    if count > context.delete_budget:
+        return Failure(
+            "too_large",
+            f"the range has {count} keys, and one request deletes at most {DELETED_MAX} by "
+            "ranges: nothing was deleted; delete parts of the range, by narrower bounds",
+        )
+    context.delete_budget -= count
+    items = list(view.scan(span, differs))
+    report_progress()
+    if type(command) is DeleteUnbound:
+        items = [(key, record) for key, record in items if not record.session]
+    if items:
+        view.remove_all(items)
+    drop_held(view, span)
+    return DeleteRangeResult(len(items))
+
+
+HANDLERS: Final[Mapping[type, Handler]] = {
+    Batch: execute_batch,
+    Fenced: execute_fenced,
+    Txn: execute_txn,
+    Group: execute_group,
+    Mark: mark,
+    DeleteRange: delete_range,
+    DeleteUnbound: delete_range,
+}

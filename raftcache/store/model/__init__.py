@@ -1,0 +1,1 @@
+"""The commands, results and records, whose formats are released."""

@@ -1,0 +1,1 @@
+"""The data structures of the store: keys, deadlines, history, sessions and indexes."""

@@ -1,0 +1,128 @@
+"""The keys that large flushes have removed, until their memory is freed.
+
+- A *flushed* key is gone for every command, but its record is still in the table. It counts for the
+  memory and the digest, and is in snapshots. The log decides when it is freed.
+- Whether a key is flushed follows from its name, its revision and its session, which only a write
+  can change. So a snapshot needs no list of these keys.
+"""
+
+from bisect import bisect_left
+from dataclasses import dataclass, field
+from typing import Final
+from zlib import crc32
+
+from ...common.lock_keys import DELAY_FOLDER
+from ...operations import PINNED_SUFFIX
+from ..model.records import RecordColumns, Span
+from .containers import OrderedKeys
+from .reply_cache import mixed
+
+FLUSHES_KEPT: Final = 64
+"""How many large flushes are remembered. The history before an older one is compacted."""
+
+
+def may_be_of_recipe(key: bytes) -> bool:
+    """Return whether a key has the name of a pinned key, or of the delay of a lock."""
+    return key.endswith(PINNED_SUFFIX) or DELAY_FOLDER in key
+
+
+@dataclass(slots=True)
+class LargeFlush:
+    """A flush whose deletions are not in the history."""
+
+    span: Span
+    rev: int
+    keeps_recipes: bool
+    keys: OrderedKeys = field(default_factory=OrderedKeys)
+    """Its keys that are not freed yet."""
+
+    def covers(self, key: bytes, mod_rev: int, session: int) -> bool:
+        """Return whether this flush has removed a key that is in the table."""
+        return (
+            mod_rev < self.rev
+            and key in self.span
+            and not session
+            and not (self.keeps_recipes and may_be_of_recipe(key))
+        )
+
+
+class FlushedKeys:
+    """The last large flushes, in order, and their keys."""
+
+    def __init__(self) -> None:
+        self.flushes: list[LargeFlush] = []
+        self.unfinished: list[LargeFlush] = []
+        """Those that still have keys."""
+        self.count = 0
+        """The number of these keys."""
+        self.digest = 0
+
+    def add(self, flush: LargeFlush, *, is_finished: bool = False) -> None:
+        """Add a flush that is later than all others."""
+        self.flushes.append(flush)
+        if not is_finished:
+            self.unfinished.append(flush)
+        self.count += len(flush.keys)
+        self.digest += _digest(flush)
+
+    def forget_oldest(self) -> int:
+        """Forget finished flushes if they are too many; return the revision of the last, or 0."""
+        rev = 0
+        while len(self.flushes) > FLUSHES_KEPT and not self.flushes[0].keys:
+            rev = self.flushes[0].rev
+            self.digest -= _digest(self.flushes.pop(0))
+        return rev
+
+    def flush_of(self, key: bytes, mod_rev: int, session: int) -> LargeFlush | None:
+        """Return the flush that has removed a key of the table; None: the key exists."""
+        for flush in self.unfinished:
+            if flush.covers(key, mod_rev, session):
+                return flush
+        return None
+
+    def last_rev_in(self, span: Span, after_rev: int) -> int:
+        """Return the revision of the last flush in ``span``; 0: none is after ``after_rev``."""
+        for flush in reversed(self.flushes):
+            if flush.rev <= after_rev:
+                break
+            if flush.span.overlaps(span):
+                return flush.rev
+        return 0
+
+    def remove(self, flush: LargeFlush, keys: list[bytes]) -> None:
+        """Remove keys of a flush, because they are freed."""
+        flush.keys.remove_all(keys)
+        self.count -= len(keys)
+        if not flush.keys:
+            self.unfinished = [other for other in self.unfinished if other is not flush]
+
+    def load(self, keys: list[bytes], columns: RecordColumns) -> list[bytes]:
+        """Take the flushed ones of the next sorted keys of a snapshot; return the others."""
+        sessions = columns.lifetimes()[-1]
+        taken: set[bytes] = set()
+        for flush in self.unfinished:
+            span = flush.span
+            stop = len(keys) if span.end is None else bisect_left(keys, span.end)
+            found = [
+                keys[at]
+                for at in range(bisect_left(keys, span.start), stop)
+                if keys[at] not in taken
+                and flush.covers(keys[at], columns.mod_revs[at], sessions[at])
+            ]
+            flush.keys.append_sorted(found)
+            taken.update(found)
+        self.count += len(taken)
+        return [key for key in keys if key not in taken] if taken else keys
+
+    def free(self, count: int) -> bool:
+        """Free about this many keys of a state that is no longer used; True: all are freed."""
+        if self.unfinished:
+            self.unfinished[-1].keys.drop_greatest(count)
+            if not self.unfinished[-1].keys:
+                self.unfinished.pop()
+        return not self.unfinished
+
+
+def _digest(flush: LargeFlush) -> int:
+    span = flush.span
+    return mixed(flush.rev, crc32(span.start), crc32(span.end or b""), flush.keeps_recipes)

@@ -1,0 +1,507 @@
+"""The ordered keys with their revisions and deadlines, a digest, and a limited history.
+
+- Every change uses :meth:`Keyspace.put` or :meth:`Keyspace.remove`, takes the next revision, and
+  adds the previous record to the history. An older state can therefore be read by undoing later
+  changes. Only snapshots are loaded in another way, by :meth:`RecordTable.load` and
+  :meth:`Keyspace.load_change`.
+- A new deadline (:meth:`Keyspace.touch`) takes no revision, and the history has no deadlines.
+- :meth:`Keyspace.put_all` and :meth:`Keyspace.remove_each` change many keys at a time. The result
+  is the same, bit for bit, as that of one call for each key; tests compare them.
+- Changes between :meth:`Keyspace.open_revision` and :meth:`Keyspace.close_revision` share one
+  revision. The history is shortened by whole revisions, so no page and no watch sees a part of one.
+- A large flush (:meth:`Keyspace.flush`) leaves only one of its deletions in the history, so the
+  earlier states of its range can't be read. Freeing its keys is no change, and takes no revision.
+"""
+
+from array import array
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from heapq import merge
+from itertools import accumulate, islice
+from typing import Any, Final, Protocol, TypeGuard
+
+from ...common.progress import report_progress, with_progress
+from ..model.commands import Set, SetExpiring
+from ..model.records import (
+    BOUND_BYTES,
+    DELETE,
+    EXPIRE,
+    SET,
+    Change,
+    LargeRecord,
+    Record,
+    Span,
+    Value,
+    make_record,
+    memory_costs,
+    state_digest,
+    summarized,
+    summarized_packed,
+    unpack,
+    version_digest,
+    with_lifetime,
+)
+from ..model.results import SetResult, SingleResult
+from .discarded_trees import STEP_BYTES, DiscardedTrees
+from .flushed_keys import LargeFlush
+from .history import ChangeBatch, ChangedKeys, History, RevisionTimes, packed_change_size
+from .sessions import Sessions
+from .table import RecordTable, Replaced
+from .watch_tokens import Marks
+
+CHANGE_KINDS_VERSION: Final = 3
+"""The first version of commands whose history has the kind of each change."""
+
+SEVERAL: Final = 4
+"""From this number of plain sets on it is faster than setting keys one by one."""
+_SETS: Final = {Set, SetExpiring}
+_MOVED_KEYS: Final = 1_000
+
+
+class ChangeObserver(Protocol):
+    """Is told about replaced records: a snapshot in progress."""
+
+    def on_change(self, key: bytes, before: Record) -> None:
+        """``before`` is replaced or removed at the next revision."""
+
+    def on_touch(self, key: bytes, before: Record) -> None:
+        """``before`` gets another deadline, and keeps its revision."""
+
+
+class Keyspace:
+    """An ordered map from keys to records, with revisions.
+
+    ``store_rev`` rises by 1 with each change, except those that share a revision. ``oldest_rev`` is
+    the oldest revision that can still be read. ``time_ms`` is the cluster time of the last entry
+    with a time stamp; ``command_version`` is the version of the cluster. Other classes only read
+    ``table`` and ``history``, unless they load a snapshot.
+    """
+
+    def __init__(self, *, history_changes: int, history_bytes: int) -> None:
+        self.store_rev = 0
+        self.oldest_rev = 0
+        self.time_ms = 0
+        self.command_version = 1
+        self.sessions = Sessions()
+        self.marks = Marks()
+        self.times = RevisionTimes()
+        self.table = RecordTable(self.sessions)
+        self._ordered = self.table.ordered
+        self.deadlines = self.table.deadlines
+        self.jobs = self.table.jobs
+        self.flushed = self.table.flushed
+        self.history = History(history_changes, history_bytes)
+        self.changed_keys = ChangedKeys()
+        self.discarded = DiscardedTrees()
+        self.compacted_rev = 0
+        """The revision up to which the history was removed on purpose, and not for its size."""
+        self.history_size: tuple[int, int] | None = None
+        """The changes and bytes that :meth:`resize_history` has set; None: it was not called."""
+        self._open_rev = 0
+        """The revision that the present changes share; 0: each takes its own."""
+        self.observer: ChangeObserver | None = None
+        """Is called for every record that is replaced or removed; None: no snapshot is taken."""
+        self.new_changes: list[Change] | None = None
+        """Collects every change for watches; None: there are none."""
+        self.on_keys_changed: Callable[[Sequence[bytes]], None] | None = None
+        """Called with keys after they were written or removed, or got another deadline."""
+        self.keys_in = self._ordered.keys_in
+        self.get: Callable[[bytes], Record | None]
+        self.has: Callable[[bytes], bool]
+        self._choose_lookups()
+
+    def _choose_lookups(self) -> None:
+        """Let :attr:`get` and :attr:`has` look for flushed keys only while there are some."""
+        table = self.table
+        if self.flushed.unfinished:
+            self.get = table.get_unflushed
+            self.has = lambda key: table.get_unflushed(key) is not None
+        else:
+            self.get = table.get
+            self.has = table.packed.__contains__
+
+    def __len__(self) -> int:
+        """Return the number of keys."""
+        return len(self._ordered)
+
+    @property
+    def data_bytes(self) -> int:
+        """The memory of all records, by the formula of the cluster's version."""
+        overhead = self.table.costs.of(len(self._ordered) + self.flushed.count, len(self.deadlines))
+        return self.table.payload_bytes + overhead + self.sessions.keys_bytes
+
+    def record_bytes(self, key: bytes, value_bytes: int, *, timed: bool) -> int:
+        """Return the memory of a record with a value of this length; ``timed``: with a deadline."""
+        costs = self.table.costs
+        deadline_bytes = costs.deadline_bytes if timed else 0
+        return costs.record_bytes + len(key) + value_bytes + deadline_bytes
+
+    def size_of(self, key: bytes, record: Record | None) -> int:
+        """Return the memory of a record, with its place in a session; 0: there is no record."""
+        if record is None:
+            return 0
+        size = self.record_bytes(key, len(record.value), timed=bool(record.deadline_ms))
+        return size + BOUND_BYTES if record.session else size
+
+    def mark_of(self, key: bytes) -> int:
+        """Return the mark of ``key``; 0: it has none."""
+        return self.marks.numbers.get(key, 0)
+
+    def key_lists(self, *, timed: bool) -> list[list[bytes]]:
+        """Return all keys, or, if ``timed``, those with a deadline, in lists of up to 2,000.
+
+        The lists are not copies. They may be empty, and their order differs between servers.
+        """
+        return (self.deadlines if timed else self._ordered).parts()
+
+    def count_keys(self, *, timed: bool) -> int:
+        """Return the number of keys, or, if ``timed``, of those with a deadline."""
+        return len(self.deadlines) if timed else len(self._ordered)
+
+    def digest(self) -> int:
+        """Return 64 bits that are equal for equal states and, except by chance, only for these."""
+        digest_sum = self.table.digest_sum + self.sessions.digest() + self.marks.digest()
+        digest_sum += version_digest(self.command_version) + self.flushed.digest
+        return state_digest(digest_sum, self.store_rev, self.time_ms)
+
+    def raise_version(self, version: int) -> None:
+        """Record that all members can read entries and snapshots up to ``version``.
+
+        The history before version 3 lacks the kind of each change. A server that received it in a
+        snapshot would know less than the others, so all servers forget it with that version.
+        """
+        assert version >= self.command_version, "a cluster's version never falls"
+        if self.command_version < CHANGE_KINDS_VERSION <= version:
+            self.forget(self.store_rev)
+        self.command_version = version
+        self.table.costs = memory_costs(version)
+
+    def open_revision(self) -> None:
+        """Let all changes until :meth:`close_revision` share the next revision.
+
+        None of them may change a key twice.
+        """
+        assert not self._open_rev, "one revision is open at a time"
+        self._open_rev = self.store_rev + 1
+
+    def close_revision(self) -> None:
+        """Let each change take its own revision again."""
+        self._open_rev = 0
+        self.forget()
+
+    def put(
+        self,
+        key: bytes,
+        value: Value,
+        before: Record | None,
+        deadline_ms: int = 0,
+        *,
+        ttl_ms: int = 0,
+        session: int = 0,
+    ) -> Record:
+        """Store ``value`` under ``key``, whose record is ``before``, at the next revision.
+
+        The last three parameters are those of :class:`Record`.
+        """
+        rev = self._open_rev or self.store_rev + 1
+        if before is None:
+            create_rev, key_version = rev, 1
+        else:
+            create_rev, key_version = before.create_rev, before.key_version + 1
+        if deadline_ms or ttl_ms or session:
+            revisions = rev, create_rev, key_version
+            record = make_record(value, revisions, deadline_ms, ttl_ms, session)
+        else:
+            record = Record(value, rev, create_rev, key_version)
+        self.place(key, record, before)
+        return record
+
+    def put_all(self, commands: Sequence[Set | SetExpiring]) -> list[SingleResult]:
+        """Store the values of sets without conditions, each at a revision of its own.
+
+        The commands must be plain (:func:`are_plain`), and no revision may be open.
+        """
+        first_rev = self.store_rev + 1
+        if self.flushed.unfinished:
+            self._free_flushed_among([command.key for command in commands])
+        replaced = self.table.put_all(commands, first_rev, self.time_ms)
+        self._record_changes([command.key for command in commands], replaced, SET)
+        created = [before is None for before in replaced.records]
+        return [*map(SetResult, range(first_rev, self.store_rev + 1), created)]
+
+    def place(self, key: bytes, record: Record, before: Record | None) -> None:
+        """Store a record of the next revision under ``key``, whose record is ``before``."""
+        if before is None and self.flushed.unfinished:
+            self._free_flushed_among([key])
+        self.table.put(key, record)
+        self._record_change(record.mod_rev, key, before, SET)
+
+    def place_all(self, records: dict[bytes, Record | None], changes: list[Change]) -> None:
+        """Store the last record of each key (None: removed) after consecutive ``changes``."""
+        if self.flushed.unfinished:
+            self._free_flushed_among(records)
+        for key, record in with_progress([*records.items()]):
+            if record is not None:
+                self.table.put(key, record)
+            elif self.has(key):
+                self.table.remove(key)
+        self.open_revision()
+        for change in with_progress(changes):
+            self._record_change(change.rev, change.key, change.before, change.kind)
+        self.close_revision()
+
+    def remove(self, key: bytes, before: Record, kind: int = DELETE) -> None:
+        """Remove ``key``, whose record is ``before``, at the next revision."""
+        self.table.remove(key)
+        self._record_change(self._open_rev or self.store_rev + 1, key, before, kind)
+
+    def remove_each(self, keys: Sequence[bytes], kind: int) -> None:
+        """Remove distinct ``keys``, which exist, each at a revision of its own."""
+        self._record_changes(keys, self.table.remove_all(keys), kind)
+
+    def expire(self, count_max: int) -> int:
+        """Remove keys with a deadline up to ``time_ms``, the earliest first; return how many."""
+        keys = self.deadlines.take_due(self.time_ms, count_max)
+        if self.flushed.unfinished:
+            keys = self._free_flushed_among(keys, has_entries=False)
+        self._record_changes(keys, self.table.remove_all(keys, has_entries=False), EXPIRE)
+        return len(keys)
+
+    def remove_all(self, items: list[tuple[bytes, Record]]) -> None:
+        """Remove ``items``, which are keys with their records, at the next revision."""
+        self.open_revision()
+        for key, before in with_progress(items):
+            self.remove(key, before)
+        self.close_revision()
+
+    def flush(
+        self,
+        span: Span,
+        special: list[bytes],
+        deleted: list[tuple[bytes, Record]],
+        *,
+        keeps_recipes: bool,
+    ) -> None:
+        """Remove the keys of ``span`` at the next revision, and leave their records in the table.
+
+        The ``special`` ones, which are not all, stay. Those of them in ``deleted`` go at once.
+        """
+        flush = LargeFlush(span, self.store_rev + 1, keeps_recipes, self._ordered.cut(span))
+        for start in range(0, len(special), _MOVED_KEYS):
+            flush.keys.remove_all(special[start : start + _MOVED_KEYS])
+            self._ordered.add_new(special[start : start + _MOVED_KEYS])
+            report_progress()
+        self.open_revision()
+        for key, before in with_progress(deleted):
+            self.remove(key, before)
+        self.add_flush(flush)
+        self.record_undone_change(flush.keys[0], DELETE)  # No revision is without a change.
+        self.close_revision()
+        marked = [key for key in self.marks.numbers if key in flush.span]
+        self.marks.remove([key for key in marked if self.table.flush_of(key) is flush])
+        self.forget(self.flushed.forget_oldest())
+
+    def add_flush(self, flush: LargeFlush, *, is_finished: bool = False) -> None:
+        """Add a flush whose keys are not in the order of keys, or are not loaded yet."""
+        self.flushed.add(flush, is_finished=is_finished)
+        self._choose_lookups()
+
+    def free_flushed(self, count_max: int) -> None:
+        """Free the first keys of the oldest flush that still has some."""
+        flush = self.flushed.unfinished[0]
+        self._free(flush, [*islice(flush.keys, count_max)], has_entries=True)
+
+    def _free_flushed_among(
+        self, keys: Iterable[bytes], *, has_entries: bool = True
+    ) -> list[bytes]:
+        """Free those of ``keys`` that are flushed, and return the others."""
+        others = []
+        for key in keys:
+            if flush := self.table.flush_of(key):
+                self._free(flush, [key], has_entries=has_entries)
+            else:
+                others.append(key)
+        return others
+
+    def _free(self, flush: LargeFlush, keys: list[bytes], *, has_entries: bool) -> None:
+        self._report(keys, self.table.remove_records(keys, has_entries=has_entries))
+        self.flushed.remove(flush, keys)
+        if not flush.keys:
+            self._choose_lookups()
+
+    def record_undone_change(self, key: bytes, kind: int) -> None:
+        """Record a change of the next revision that was undone within it.
+
+        ``key`` does not exist.
+        """
+        self._record_change(self._open_rev or self.store_rev + 1, key, None, kind)
+
+    def touch(self, key: bytes, before: Record, deadline_ms: int, ttl_ms: int = 0) -> None:
+        """Change the deadline of ``key``, whose record is ``before`` (0: none), and end its mark.
+
+        ``ttl_ms`` is how far reads extend it from now on; 0: they don't.
+        """
+        self.marks.remove([key])
+        self.extend(key, before, deadline_ms, ttl_ms)
+
+    def extend(self, key: bytes, before: Record, deadline_ms: int, ttl_ms: int) -> None:
+        """Like :meth:`touch`, after a read: the key keeps its mark."""
+        if self.observer is not None:
+            self.observer.on_touch(key, before)
+        self.table.put_lifetime(key, with_lifetime(before, deadline_ms, ttl_ms, before.session))
+        if self.on_keys_changed is not None:
+            self.on_keys_changed([key])
+
+    def _report(self, keys: Sequence[bytes], replaced: Replaced) -> bool:
+        """Tell the observers about replaced records; return whether some may be collections."""
+        has_large = LargeRecord in map(type, replaced.records)
+        for before in replaced.records if has_large else ():
+            if type(before) is LargeRecord:
+                self.discarded.add(before.value)
+        if self.observer is not None:
+            for key, before in zip(keys, replaced.records, strict=True):
+                if before is not None:
+                    self.observer.on_change(key, unpack(before))
+        if self.on_keys_changed is not None:
+            self.on_keys_changed(keys)
+        return has_large
+
+    def _record_changes(self, keys: Sequence[bytes], replaced: Replaced, kind: int) -> None:
+        assert not self._open_rev, "each of these changes takes a revision"
+        if not keys:
+            return
+        has_large = self._report(keys, replaced)
+        if self.marks.numbers:
+            self.marks.remove(keys)
+        first_rev = self.store_rev + 1
+        befores, sizes = replaced
+        if has_large:
+            befores = [*map(summarized_packed, befores)]
+            sizes = [*map(packed_change_size, keys, befores)]
+        ends = array("Q", accumulate(sizes))
+        batch = ChangeBatch(first_rev, tuple(keys), tuple(befores), ends, kind)
+        self.store_rev += len(keys)
+        self.history.append_batch(batch)
+        self.changed_keys.append_all(first_rev, keys, kind)
+        if self.new_changes is not None:
+            self.new_changes.extend(batch.changes())
+        self.forget()
+
+    def _record_change(self, rev: int, key: bytes, before: Record | None, kind: int) -> None:
+        if before is not None:
+            if self.observer is not None:
+                self.observer.on_change(key, before)
+            if type(before.value) is not bytes:
+                before = self._release(key, before)
+        if self.on_keys_changed is not None:
+            self.on_keys_changed([key])
+        if key in self.marks.numbers:
+            self.marks.remove([key])
+        self.store_rev = rev
+        change = Change(rev, key, before, kind)
+        self.history.append(change)
+        self.changed_keys.append(rev, key, kind)
+        if self.new_changes is not None:
+            self.new_changes.append(change)
+        if not self._open_rev:
+            self.oldest_rev = self.history.forget(self.oldest_rev)
+
+    def _release(self, key: bytes, before: Record) -> Record:
+        """Return a collection's record for the history, and discard its trees if much is gone."""
+        if (size := len(before.value)) > STEP_BYTES:
+            after = self.table.get(key)
+            if after is None or len(after.value) < size - STEP_BYTES:
+                self.discarded.add(before.value)
+        return summarized(before)
+
+    def resize_history(self, changes: int, size_bytes: int) -> None:
+        """Keep up to this many changes, and this many bytes of them."""
+        self.history_size = (changes, size_bytes)
+        self.history.changes_max, self.history.bytes_max = changes, size_bytes
+        self.forget()
+
+    def forget(self, up_to: int = 0) -> None:
+        """Remove the history up to this revision, and whole revisions more if it is too long."""
+        if up_to > self.compacted_rev:
+            self.compacted_rev = up_to
+            self.changed_keys.forget(up_to)
+        self.oldest_rev = self.history.forget(max(self.oldest_rev, up_to))
+
+    def undo(self, span: Span, at_rev: int) -> dict[bytes, Record | None]:
+        """Return the records in ``span`` that differ between revision ``at_rev`` and now.
+
+        A key that did not exist then has None.
+        """
+        assert self.oldest_rev <= at_rev <= self.store_rev, "the moment is within the history"
+        return self.history.undo(span, at_rev)
+
+    def count(self, span: Span, differs: dict[bytes, Record | None]) -> int:
+        """Return the number of keys in ``span``, with the differences of :meth:`undo` applied."""
+        now = self._ordered.count_in(span)
+        for key, record in differs.items():
+            now += (record is not None) - self.has(key)
+        return now
+
+    def scan(
+        self, span: Span, differs: dict[bytes, Record | None], *, reverse: bool = False
+    ) -> Iterator[tuple[bytes, Record]]:
+        """Iterate over ``span`` in order, with the differences of :meth:`undo` applied.
+
+        Nothing may change meanwhile.
+        """
+        records = self.table.packed
+        keys = self.keys_in(span, reverse=reverse)
+        if not differs:
+            for key in keys:
+                yield key, unpack(records[key])
+            return
+        gone_since = sorted((key for key in differs if not self.has(key)), reverse=reverse)
+        for key in merge(keys, gone_since, reverse=reverse):
+            record = differs[key] if key in differs else unpack(records[key])
+            if record is not None:
+                yield key, record
+
+    def read_after(self, cursor: bytes | None, count: int) -> tuple[list[bytes], list[Record]]:
+        """Return the next ``count`` keys after ``cursor`` and their records; fewer at the end.
+
+        ``cursor`` None: from the first key. Flushed keys are included until they are freed.
+        """
+        keys = self.keys_after(cursor, count)
+        for flush in self.flushed.unfinished:
+            flushed = islice(flush.keys.irange(cursor, None, (False, True)), count)
+            keys = sorted([*keys, *flushed])[:count]
+        return keys, [unpack(self.table.packed[key]) for key in keys]
+
+    def keys_after(self, cursor: bytes | None, count: int) -> list[bytes]:
+        """Like :meth:`read_after`, without the records and without flushed keys."""
+        return [*islice(self._ordered.irange(cursor, None, (False, True)), count)]
+
+    def load_change(self, key: bytes, before: Record | None, rev: int, kind: int) -> None:
+        """Add a change to the history whose effect is present already.
+
+        Call :meth:`close_revision` after the last change of a revision.
+        """
+        self._open_rev = rev
+        if rev != self.store_rev:
+            self.forget()
+        self._record_change(rev, key, before, kind)
+
+    def free(self, keys_max: int) -> bool:
+        """Free about ``keys_max`` keys of a state that is not used any more.
+
+        Return whether it is empty.
+
+        Freeing a million records at once takes a tenth of a second.
+        """
+        records_gone = self.table.free(keys_max)
+        # A session may hold hundreds of replies.
+        sessions_gone = self.sessions.free(1 + keys_max // 100)
+        history_gone = self.history.free(keys_max)
+        return records_gone and sessions_gone and history_gone
+
+
+def are_plain(ops: Sequence[Any]) -> TypeGuard[Sequence[Set | SetExpiring]]:
+    """Return whether these are several sets without conditions or requested values."""
+    if len(ops) < SEVERAL or not _SETS.issuperset(map(type, ops)):
+        return False
+    special = [op for op in ops if op.prev or op.if_mod_rev is not None or op.if_value is not None]
+    return not special

@@ -1,0 +1,44 @@
+"""The number and the size of the keys under the prefixes of ``cache.never_evict``.
+
+They are no part of the replicated state: each node has its own setting, which can change at any
+time. So the keys that exist are counted in steps, and changes count as far as these have come.
+"""
+
+from collections.abc import Sequence
+
+from ..model.records import Span, prefix_end
+from .backlog import BacklogIndex
+
+
+class ProtectedKeys:
+    """Totals of the protected keys that are neither bound nor pinned."""
+
+    def __init__(self, prefixes: tuple[bytes, ...] = ()) -> None:
+        self.prefixes = prefixes
+        self.counts, self.payloads = [0, 0], [0, 0]
+        """Of the keys without a deadline, and of those with one."""
+        self.backlog = BacklogIndex(prefixes)
+        self.job_prefixes = tuple(self.backlog.databases)
+        self.job_counts, self.job_payload = [0, 0], 0
+        """The part of these totals that is in the job databases."""
+        self.uncounted = [
+            Span(prefix, prefix_end(prefix))
+            for prefix in sorted({*prefixes})
+            if not any(prefix != other and prefix.startswith(other) for other in prefixes)
+        ]
+        """The ranges whose keys are not in the totals yet, in order."""
+
+    def count(self, key: bytes, size: int, sign: int, *, timed: bool) -> None:
+        """Count a key before the uncounted ones that is added (1) or removed (-1)."""
+        self.counts[timed] += sign
+        self.payloads[timed] += sign * size
+        if key.startswith(self.job_prefixes):
+            self.job_counts[timed] += sign
+            self.job_payload += sign * size
+
+    def advance(self, keys: Sequence[bytes], *, is_last: bool) -> None:
+        """Let the first keys of the first uncounted range count from now on."""
+        if is_last:
+            del self.uncounted[0]
+        else:
+            self.uncounted[0] = Span(keys[-1] + b"\0", self.uncounted[0].end)
