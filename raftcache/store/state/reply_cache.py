@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from ..model.records import DIGEST_BYTES, MASK, unpack_digests
+from ..model.records import BINDER_BYTES, BOUND_BYTES, DIGEST_BYTES, MASK, unpack_digests
 from ..model.results import (
     BatchResult,
     CollectionResult,

@@ -17,6 +17,7 @@ from ..cluster.backend import Backend
 from ..cluster.deadline import Deadline
 from ..commands.collections.plans import seed
 from ..commands.plans import Plan
+from ..limits import ELEMENT_REPLY_BYTES_MAX
 from ..links import Link
 from ..resp.replies import NO_REPLY, Reply
 from .unacknowledged import HeldElements
@@ -72,7 +73,7 @@ class ChunkedPop:
                 continue
             self._stay_at_key(result.pop("position", None))
             popped.add(result)
-            is_full = popped.size >= element_reads.REPLY_BYTES_MAX
+            is_full = popped.size >= ELEMENT_REPLY_BYTES_MAX
             if is_full or not result["length"]:
                 return
             if element_reads.elements_bytes(result) < SMALL_CHUNK_BYTES:

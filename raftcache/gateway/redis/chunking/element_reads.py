@@ -30,12 +30,9 @@ from ..commands.collections.plans import seed
 from ..commands.effects import is_truncated
 from ..commands.error_replies import check_reply_size
 from ..commands.plans import Plan
+from ..limits import ELEMENT_OVERHEAD_BYTES, ELEMENT_REPLY_BYTES_MAX
 from ..resp.replies import Reply, unavailable
 
-REPLY_BYTES_MAX: Final = 256 * 1024 * 1024
-"""The maximum of the elements that one command collects, with ``ITEM_BYTES`` for each."""
-ITEM_BYTES: Final = 48
-"""About what a member, a value or a score takes in memory besides its bytes."""
 ATTEMPTS: Final = 3
 """How often a read begins, if the leader loses its tree."""
 
@@ -49,7 +46,7 @@ def elements_bytes(result: Fields) -> int:
         return sum(map(elements_bytes, result["results"]))
     count = sum([len(result.get(name) or ()) for name in _COLUMNS])
     texts = chain(result.get("members") or (), filter(None, result.get("values") or ()))
-    return ITEM_BYTES * count + sum(map(len, texts))
+    return ELEMENT_OVERHEAD_BYTES * count + sum(map(len, texts))
 
 
 class Collected:
@@ -105,7 +102,7 @@ class _Reader:
     async def _slice(self, action: Slice | Find) -> None:
         while True:
             result = await self._ask(action, last=True)
-            _check_size(ITEM_BYTES * result["count"])
+            _check_size(ELEMENT_OVERHEAD_BYTES * result["count"])
             count = self._add(result)
             if not result["more"]:
                 return
@@ -120,7 +117,7 @@ class _Reader:
     async def _sample(self, action: Sample) -> None:
         length = (await self._ask(Count(), last=False))["length"]
         wanted = action.count if action.repeats and length else min(action.count, length)
-        _check_size(ITEM_BYTES * wanted)
+        _check_size(ELEMENT_OVERHEAD_BYTES * wanted)
         if not action.repeats and 2 * wanted >= length:
             await self._slice(Slice(Ranks(), values=action.values))
             chosen = random.sample(range(length), wanted)
@@ -171,7 +168,7 @@ def _selected(result: Fields, positions: list[int]) -> Fields:
 
 def _check_size(size: int) -> None:
     advice = "read fewer elements at once, by ranges or with a cursor"
-    check_reply_size(size, REPLY_BYTES_MAX, advice)
+    check_reply_size(size, ELEMENT_REPLY_BYTES_MAX, advice)
 
 
 async def result_of(

@@ -13,8 +13,8 @@ from ..commands.error_replies import check_reply_size
 from ..commands.listing import names_in
 from ..commands.patterns import Pattern
 from ..commands.plans import Plan
+from ..limits import KEY_REPLY_BYTES_MAX
 from ..resp.replies import Reply
-from . import key_reads
 
 _ITEM_BYTES: Final = 48
 
@@ -62,7 +62,7 @@ async def _all_keys(
         names = [*filter(pattern.matches, names_in(database, result))]
         found += names
         size += sum(map(len, names)) + _ITEM_BYTES * len(names)
-        check_reply_size(size, key_reads.REPLY_BYTES_MAX, "use SCAN")
+        check_reply_size(size, KEY_REPLY_BYTES_MAX, "use SCAN")
         if not result["more"]:
             return found
         operation["after"] = result["items"][-1]["key"]

@@ -17,12 +17,10 @@ from ..cluster.reservations import Reservation
 from ..commands.effects import is_truncated
 from ..commands.error_replies import check_reply_size
 from ..commands.plans import Plan
+from ..limits import KEY_REPLY_BYTES_MAX
 from ..resp.replies import Reply
 from .element_reads import elements_bytes, result_of
 from .key_chunks import KeyChunks, chunk_size_for
-
-REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
-"""The maximum of the keys or values that one command collects."""
 
 _READS: Final = ("get", "stat", "collection_read")
 
@@ -57,7 +55,7 @@ async def read_values(backend: Backend, plan: Plan, deadline: Deadline) -> Reply
 
 async def read_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
     """Execute a command with one read for each key."""
-    reads = KeyReads(REPLY_BYTES_MAX, "ask for fewer keys")
+    reads = KeyReads(KEY_REPLY_BYTES_MAX, "ask for fewer keys")
     await reads.add(plan)
     [reply] = await reads.run(backend, deadline, chunk_size_for(plan.operations))
     return reply

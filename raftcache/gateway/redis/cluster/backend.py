@@ -38,6 +38,7 @@ from ..commands.effects import (
     prefixes_of,
     uses_request_budget,
 )
+from ..limits import LARGE_READS_MAX
 from .batches import Outcome
 from .command_queue import CommandQueue, Entry, Gathering
 from .deadline import Deadline
@@ -47,8 +48,6 @@ from .reservations import Reservation, Reservations
 
 OPERATIONS_MAX: Final = 500
 """The size of the parts of a large command. Larger ones would delay other clients more."""
-LARGE_READS_MAX: Final = 2
-"""How many commands can collect keys or values from several replies at the same time."""
 RESULTS_PAUSE_SECONDS: Final = 0.002
 """Before a write is repeated for whose results the nodes had no room."""
 FULL_SECONDS: Final = 60.0

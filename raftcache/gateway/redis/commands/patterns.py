@@ -3,9 +3,8 @@
 import re
 from typing import Final
 
+from ..limits import PATTERN_BYTES_MAX
 from ..resp.replies import LimitError
-
-PATTERN_BYTES_MAX: Final = 4096
 
 _MEMBER: Final = re.compile(rb"\\(.)|([^\]])-(.)|([^\]])", re.DOTALL)
 _TOKEN: Final = re.compile(

@@ -15,9 +15,10 @@ from ..commands.effects import SMALL_OPERATIONS
 from ..commands.error_replies import reply_of
 from ..commands.patterns import Pattern
 from ..commands.plans import Arguments, Plan
+from ..limits import LARGE_COMMAND_BYTES
 from ..resp.replies import Reply
 from . import flush
-from .running_memory import LARGE_COMMAND_BYTES, command_bytes
+from .running_memory import command_bytes
 from .state import ClientState, Waiting
 
 _ON_ELEMENTS: Final = frozenset({Execution.ELEMENT_WRITE, Execution.POP})

@@ -19,9 +19,8 @@ from ..cluster.command_queue import BYTES_MAX
 from ..cluster.deadline import Deadline
 from ..commands.effects import flattened, is_pop, returns_string
 from ..commands.plans import Plan
+from ..limits import SHARED_COMMIT_READ_BYTES_MAX
 
-RESULT_BYTES_MAX: Final = 32 * 1024
-"""The values that one commit returns. For a failover, the nodes keep twice as much of results."""
 ELEMENT_BYTES_MAX: Final = 8 * 1024 * 1024
 """The elements that one commit may return: half of what the nodes allow."""
 
@@ -92,7 +91,9 @@ async def _commit(
     operations = [operation for plan in plans for operation in plan.operations]
     group = {"op": "group", "compare": conditions, "do": operations}
     # It counts as full with the most results, so that merged requests keep that limit too.
-    size = max(len(msgspec.msgpack.encode(group)), result_bytes * BYTES_MAX // RESULT_BYTES_MAX)
+    size = max(
+        len(msgspec.msgpack.encode(group)), result_bytes * BYTES_MAX // SHARED_COMMIT_READ_BYTES_MAX
+    )
     lane = Lane.ALONE if any(map(_copies_of_elements, flattened(operations))) else Lane.WRITES
     try:
         [result] = await backend.results_of([group], lane, size, deadline)
@@ -132,7 +133,7 @@ def _fitting(plans: list[Plan], sizes: dict[bytes, int]) -> tuple[list[Plan], in
                 )
             if (key := operation.get("target") or operation.get("key")) in sizes:
                 sizes[key] = _size_after(operation, sizes[key])
-        if total > RESULT_BYTES_MAX or elements > ELEMENT_BYTES_MAX:
+        if total > SHARED_COMMIT_READ_BYTES_MAX or elements > ELEMENT_BYTES_MAX:
             return _up_to_last_write(plans[:position]), before
     return plans, total
 

@@ -17,9 +17,9 @@ from ..commands.effects import SMALL_OPERATIONS, count_operations, is_truncated
 from ..commands.error_replies import reply_of
 from ..commands.plans import Plan, condition, constant, numbered, transaction
 from ..commands.waits import Wait
+from ..limits import SPLIT_BYTES_MAX, TRANSACTION_BYTES_MAX
 from ..resp.replies import NULL_ARRAY, OK, LimitError, Reply, ReplyError
 from ..scripts.commands import ScriptCommand
-from . import session as sessions
 from .server.handlers import ServerPlan, script_command
 from .session import WHEN_SPLIT, QueuedSteps, discarded, transaction_exceeds
 from .state import ClientState, Waiting
@@ -58,7 +58,7 @@ class _Exec:
     def begin(self) -> Plan | Waiting:
         """Choose the way of execution."""
         client = self._client
-        if self._size > sessions.QUEUE_BYTES_MAX + self._backend.value_bytes:
+        if self._size > TRANSACTION_BYTES_MAX + self._backend.value_bytes:
             return self._finish(self._split)
         steps, self._last_database = _steps_of(self._queue, self._first_database, client)
         conditions = [condition(key, "mark", mark) for key, mark in self._marks.items()]
@@ -129,7 +129,7 @@ class _Exec:
 
     async def _split(self) -> Reply:
         """Execute a transaction that is certainly too large for one request."""
-        reason = transaction_exceeds(sessions.QUEUE_BYTES_MAX)
+        reason = transaction_exceeds(TRANSACTION_BYTES_MAX)
         if not (keys := _written_keys(self._queue, self._first_database)):
             return await self._read_in_chunks(reason)
         with self._backend.reservations.reserve(keys, self._client.deadline) as reservation:
@@ -143,7 +143,7 @@ class _Exec:
 
     async def _read_in_chunks(self, reason: str = "") -> Reply:
         deadline = self._client.deadline
-        reads = KeyReads(sessions.SPLIT_BYTES_MAX, "read fewer keys in each transaction")
+        reads = KeyReads(SPLIT_BYTES_MAX, "read fewer keys in each transaction")
         with self._client.gateway.running_memory.reserve(self._size):
             await self._collect(reads, reason)
             try:

@@ -23,9 +23,9 @@ from ..cluster.deadline import Callers, Deadline
 from ..commands.effects import is_truncated
 from ..commands.error_replies import reply_of
 from ..commands.plans import Plan
+from ..limits import SCRIPTS_PER_COMMIT_MAX
 from ..resp.replies import Reply, ReplyError
 from ..scripts.commands import ScriptCommand, can_follow
-from ..scripts.transactions import GROUP_MAX
 from . import mixed
 from .dispatch import Work
 from .state import ClientState, Waiting
@@ -84,7 +84,7 @@ class Pipeline:
         self._client = client
         self._backend = client.gateway.backend
         self._scripts = client.gateway.scripts
-        self._shared_max = GROUP_MAX
+        self._shared_max = SCRIPTS_PER_COMMIT_MAX
         """How many commands may try to share the commit of a script."""
         self._owner = owner
         self._sent: list[Plan] = []
@@ -245,7 +245,7 @@ class Pipeline:
             others.pop()
         *replies, last = await self._scripts.run_some(first, others, self._client.deadline)
         shared = self._shared_max if len(replies) == len(others) else len(replies) + 1
-        self._shared_max = min(GROUP_MAX, 2 * shared)
+        self._shared_max = min(SCRIPTS_PER_COMMIT_MAX, 2 * shared)
         self._finish(replies)
         return last
 

@@ -2,20 +2,14 @@
 
 import contextlib
 from collections.abc import Iterator, Sequence
-from typing import Final
 
+from ..limits import ARGUMENT_OVERHEAD_BYTES, RUNNING_BYTES_MAX
 from ..resp.replies import ReplyError
-
-RUNNING_BYTES_MAX: Final = 256 * 1024 * 1024
-"""The memory for all transactions that run in parts at one time, and for large commands."""
-LARGE_COMMAND_BYTES: Final = 16 * 1024 * 1024
-"""A command counts for that limit if it has more, besides one value of the maximum size."""
-ARGUMENT_BYTES: Final = 64
 
 
 def command_bytes(arguments: Sequence[bytes], keys: int) -> int:
     """Return about the memory of a command, of which this many keys become operations."""
-    return sum(map(len, arguments)) + ARGUMENT_BYTES * (1 + len(arguments) + 2 * keys)
+    return sum(map(len, arguments)) + ARGUMENT_OVERHEAD_BYTES * (1 + len(arguments) + 2 * keys)
 
 
 class RunningMemory:

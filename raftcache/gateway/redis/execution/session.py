@@ -2,18 +2,13 @@
 
 from typing import Final, TypeAlias
 
-from ....limits import GROUP_OPS_MAX
 from ..commands.command import Command
 from ..commands.databases import Database
 from ..commands.plans import Arguments, Plan
+from ..limits import SPLIT_BYTES_MAX, TRANSACTION_BYTES_MAX
 from ..resp.replies import ReplyError
 from .running_memory import command_bytes
 
-QUEUE_BYTES_MAX: Final = 8 * 1024 * 1024
-"""The memory for the commands of a transaction, besides one value of the maximum size."""
-SPLIT_BYTES_MAX: Final = 192 * 1024 * 1024
-"""The same if it may run in parts."""
-WATCHED_MAX: Final = GROUP_OPS_MAX // 2
 WHEN_SPLIT: Final = (
     "With the setting `gateway.large_transactions: split`, a transaction runs in parts if it has no"
     " WATCH, and only reads of keys, or only sets, deletes and expiries without conditions, of"
@@ -85,9 +80,9 @@ class Session:
             if self.queue_bytes > SPLIT_BYTES_MAX:
                 self.abort()
                 raise ReplyError(f"ERR {transaction_exceeds(SPLIT_BYTES_MAX)}")
-        elif self.queue_bytes > QUEUE_BYTES_MAX + self.database.shared.value_bytes:
+        elif self.queue_bytes > TRANSACTION_BYTES_MAX + self.database.shared.value_bytes:
             self.abort()
-            raise ReplyError(f"ERR {transaction_exceeds(QUEUE_BYTES_MAX)}. {WHEN_SPLIT}")
+            raise ReplyError(f"ERR {transaction_exceeds(TRANSACTION_BYTES_MAX)}. {WHEN_SPLIT}")
 
 
 def discarded(error: ReplyError) -> ReplyError:

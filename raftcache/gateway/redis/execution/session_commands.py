@@ -7,11 +7,11 @@ from ....errors import RequestError
 from ..commands.databases import Database
 from ..commands.error_replies import reply_of
 from ..commands.plans import Arguments, Plan, constant, numbered
+from ..limits import ARGUMENT_OVERHEAD_BYTES, WATCHED_KEYS_MAX
 from ..resp.replies import OK, Reply, ReplyError
 from .multi_exec import begin_exec
-from .running_memory import ARGUMENT_BYTES
 from .server.handlers import ServerPlan
-from .session import WATCHED_MAX, Session
+from .session import Session
 from .state import ClientState, Waiting
 
 _OK: Final = constant(OK)
@@ -53,12 +53,12 @@ async def _watch(client: ClientState, names: list[bytes], *, had_failed: bool) -
     """Get the WATCH tokens of keys. If that fails, a pipelined ``EXEC`` must fail too."""
     session = client.session
     keys = [key for key in {*map(session.database.lookup, names)} if key not in session.marks]
-    if len(session.marks) + len(keys) > WATCHED_MAX:
-        raise ReplyError(f"ERR a connection can watch at most {WATCHED_MAX} keys")
+    if len(session.marks) + len(keys) > WATCHED_KEYS_MAX:
+        raise ReplyError(f"ERR a connection can watch at most {WATCHED_KEYS_MAX} keys")
 
     def keep(results: list[Fields]) -> Reply:
         session.marks.update(zip(keys, [result["mark"] for result in results], strict=True))
-        session.marks_bytes += sum(map(len, keys)) + 2 * ARGUMENT_BYTES * len(keys)
+        session.marks_bytes += sum(map(len, keys)) + 2 * ARGUMENT_OVERHEAD_BYTES * len(keys)
         session.has_failed_watch = had_failed
         return OK
 

@@ -8,13 +8,8 @@ import re
 from collections import deque
 from typing import Final, NamedTuple
 
+from ..limits import ARGUMENT_OVERHEAD_BYTES, COMMAND_ARGUMENTS_MAX, LINE_BYTES_MAX
 from .replies import ReplyError, shown
-
-LINE_BYTES_MAX: Final = 64 * 1024
-ARGUMENT_OVERHEAD_BYTES: Final = 64
-"""About the memory that an argument takes besides its bytes."""
-COMMAND_ARGUMENTS_MAX: Final = 500_000
-"""Planning a command with more would keep other connections waiting for too long."""
 
 _ARGUMENTS_MAX: Final = 2**31 - 1
 _BULK_BYTES_MAX: Final = 512 * 1024 * 1024

@@ -38,6 +38,7 @@ from ..cluster.deadline import Deadline
 from ..cluster.shared_cursors import SharedCursors
 from ..commands.databases import Shared
 from ..commands.error_replies import is_unavailable
+from ..limits import SCRIPTS_PER_COMMIT_MAX
 from ..resp.replies import Reply, ReplyError, unavailable
 from .barrier import Hold
 from .commit import CONFLICT, commit_group
@@ -50,7 +51,7 @@ from .messages import (
 )
 from .prediction import Forecast
 from .steps import Answers, Step
-from .transactions import GROUP_MAX, TOO_LATE, Batch, Rights, ScriptOutcome, Transaction, is_settled
+from .transactions import TOO_LATE, Batch, Rights, ScriptOutcome, Transaction, is_settled
 
 BATCH_SECONDS: Final = 0.05
 """The next batch waits this long at most for the end of the last one, and grows meanwhile."""
@@ -177,7 +178,7 @@ class Scheduler:
         taken = set[bytes]().union(*(other.keys for other in self._running - {batch}))
         left = []
         size = sum(first.size for first in batch.waiting)
-        while self._waiting and size < GROUP_MAX:
+        while self._waiting and size < SCRIPTS_PER_COMMIT_MAX:
             first = self._waiting.popleft()
             if is_settled(first):
                 continue
@@ -194,7 +195,7 @@ class Scheduler:
 
     def _gather(self, count: int, seconds: float) -> None:
         """Let the next batch wait briefly for the connections that were just answered."""
-        count = min(count, GROUP_MAX - len(self._waiting))
+        count = min(count, SCRIPTS_PER_COMMIT_MAX - len(self._waiting))
         if count > 0 and not self._is_start_due:
             self._is_start_due = True
             self._gathering.begin(count, seconds, self._start_batch)
@@ -219,7 +220,7 @@ class Scheduler:
             while group := batch.next_group():
                 attempt = await self._attempt(batch, group)
                 if attempt is _Attempt.COMMITTED:
-                    batch.group_max = GROUP_MAX
+                    batch.group_max = SCRIPTS_PER_COMMIT_MAX
                 elif attempt is _Attempt.ABANDONED:
                     batch.group_max = len(group)
                 elif group[0].conflicts > 1:  # A smaller group is more likely to succeed.

@@ -12,12 +12,10 @@ from ....client.raw import Fields
 from ....errors import OutcomeUnknown, RequestError
 from ..cluster.deadline import Deadline
 from ..commands.error_replies import reply_of
+from ..limits import SCRIPTS_PER_COMMIT_MAX
 from ..resp.replies import Reply, ReplyError, unavailable
 from .steps import Step
 from .workers import Workers
-
-GROUP_MAX: Final = 64
-"""How many transactions can share a commit."""
 
 TOO_LATE: Final = (
     "the script was not applied in time, because it, earlier scripts or the replies of"
@@ -64,7 +62,7 @@ class Transaction:
     @property
     def size(self) -> int:
         """How many places it takes in a batch. One with conditions has a batch of its own."""
-        return GROUP_MAX if self.conditions else 1 + len(self.followers)
+        return SCRIPTS_PER_COMMIT_MAX if self.conditions else 1 + len(self.followers)
 
     def is_like(self, other: "Transaction") -> bool:
         """Return whether two transactions may share a batch."""
@@ -122,7 +120,7 @@ class Batch:
 
     waiting: deque[Transaction] = field(default_factory=deque)
     keys: set[bytes] = field(default_factory=set)
-    group_max: int = GROUP_MAX
+    group_max: int = SCRIPTS_PER_COMMIT_MAX
     conflict: tuple[list[bytes], float] | None = None
     """The keys and the starts of the ranges in the last run, if it has lost, and its duration."""
     checked: list[bytes] = field(default_factory=list)

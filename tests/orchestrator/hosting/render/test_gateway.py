@@ -15,8 +15,7 @@ from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from orchestrator.hosting.supervision.gateway import STOP_SECONDS_MAX
 from raftcache import sizing
 from raftcache.common import redis_state
-from raftcache.gateway.redis.execution.running_memory import RUNNING_BYTES_MAX
-from raftcache.gateway.redis.server import MEMORY_BYTES_MAX
+from raftcache.gateway.redis.limits import CONNECTIONS_BYTES_MAX, RUNNING_BYTES_MAX
 from raftcache.gateway.settings import Address, Tls
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import Running, Store
@@ -82,7 +81,7 @@ def test_the_memory_limit_has_room_for_all_connections_and_their_commands(client
 
     limit = int(container["resources"]["limits"]["memory"].removesuffix("Mi")) << 20
 
-    data = MEMORY_BYTES_MAX + 3 * RUNNING_BYTES_MAX + 4 * redis_state.BYTES_MAX
+    data = CONNECTIONS_BYTES_MAX + 3 * RUNNING_BYTES_MAX + 4 * redis_state.BYTES_MAX
     assert limit > data + sizing.GATEWAY_LUA_BYTES + connections * sizing.GATEWAY_CLIENT_BYTES
 
 

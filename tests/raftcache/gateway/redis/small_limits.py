@@ -18,20 +18,20 @@ NAME_BYTES = KEY_BYTES_MAX - len("redis/0/")
 COUNTS = {
     ("store/collections/actions.py", "ELEMENTS_MAX"): 20,
     ("store/apply/transactions.py", "DELETED_MAX"): 20,
-    ("gateway/redis/scripts/sandbox/scratch.py", "KEYS_MAX"): 40,
-    ("gateway/redis/scripts/sandbox/values.py", "ITEMS_MAX"): 40,
+    ("gateway/redis/limits.py", "SCRIPT_KEYS_MAX"): 40,
+    ("gateway/redis/limits.py", "SCRIPT_REPLY_ITEMS_MAX"): 40,
     ("limits.py", "GROUP_OPS_MAX"): 120,
     ("limits.py", "RANGE_LIMIT_MAX"): 120,
 }
 SIZES = {
     ("store/apply/context.py", "reply_bytes"): 24 * KIB,
     ("store/apply/result_limits.py", "BATCH_BYTES_MAX"): 24 * KIB,
-    ("gateway/redis/scripts/sandbox/values.py", "BYTES_MAX"): REQUEST_BYTES,
+    ("gateway/redis/limits.py", "SCRIPT_REPLY_BYTES_MAX"): REQUEST_BYTES,
     ("store/apply/result_limits.py", "RESULT_BYTES_MAX"): 64 * KIB,
-    ("gateway/redis/chunking/key_reads.py", "REPLY_BYTES_MAX"): 64 * KIB,
-    ("gateway/redis/execution/session.py", "QUEUE_BYTES_MAX"): 64 * KIB,
-    ("gateway/redis/scripts/sandbox/scratch.py", "BYTES_MAX"): 96 * KIB,
-    ("gateway/redis/chunking/element_reads.py", "REPLY_BYTES_MAX"): 96 * KIB,
+    ("gateway/redis/limits.py", "KEY_REPLY_BYTES_MAX"): 64 * KIB,
+    ("gateway/redis/limits.py", "TRANSACTION_BYTES_MAX"): 64 * KIB,
+    ("gateway/redis/limits.py", "SCRIPT_DATA_BYTES_MAX"): 96 * KIB,
+    ("gateway/redis/limits.py", "ELEMENT_REPLY_BYTES_MAX"): 96 * KIB,
 }
 _THRESHOLDS = {
     ("limits.py", "RANGE_LIMIT_DEFAULT"): 100,

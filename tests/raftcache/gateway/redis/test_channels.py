@@ -9,7 +9,7 @@ import redis
 
 from raftcache import Client
 from raftcache.client import raw
-from raftcache.gateway.redis.commands.pubsub import CHANNEL_BYTES_MAX
+from raftcache.gateway.redis.limits import CHANNEL_BYTES_MAX
 from raftcache.gateway.redis.resp.replies import push
 from tests.support.nodes import Nodes, write_settings
 from tests.support.redis_gateway import RedisGateway, Wire, command

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from raftcache.gateway.redis.cluster.backend import LARGE_READS_MAX
+from raftcache.gateway.redis.limits import LARGE_READS_MAX
 from raftcache.store.collections.actions import ELEMENTS_MAX
 from tests.support.fake_node import refusal
 from tests.support.redis_cluster import is_write, mentions, run, send

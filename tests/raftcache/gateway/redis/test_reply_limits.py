@@ -7,6 +7,7 @@ import pytest
 
 from raftcache.errors import OutcomeUnknown, Overloaded
 from raftcache.gateway.redis import server
+from raftcache.gateway.redis.blocking import chunked_pops
 from raftcache.gateway.redis.chunking import element_reads
 from raftcache.store.collections.actions import ELEMENTS_MAX
 from tests.support.redis_gateway import command, intercept_requests
@@ -64,7 +65,7 @@ def test_an_interrupted_pop_returns_its_chunks_and_leaves_the_rest(wire, monkeyp
 @pytest.mark.parametrize("pop", POPS)
 def test_a_pop_that_reaches_the_limit_of_a_reply_returns_its_chunks(wire, monkeypatch, pop):
     fill(wire, POPS[pop])
-    monkeypatch.setattr(element_reads, "REPLY_BYTES_MAX", 1)
+    monkeypatch.setattr(chunked_pops, "ELEMENT_REPLY_BYTES_MAX", 1)
 
     assert wire.ask(*pop.split()).count(b"item") == ELEMENTS_MAX
     assert wire.ask(POPS[pop], "k") == b":5\r\n"
@@ -83,7 +84,7 @@ def test_a_lack_of_memory_refuses_pops_and_keeps_unread_elements(
     gateway, wire, monkeypatch, commands
 ):
     wire.ask("RPUSH", "k", *[b"x" * MIB] * 7)
-    monkeypatch.setattr(server, "MEMORY_BYTES_MAX", MIB // 2)
+    monkeypatch.setattr(server, "CONNECTIONS_BYTES_MAX", MIB // 2)
     monkeypatch.setattr(server, "REMOVED_BYTES_MAX", MIB // 2)
     with gateway.wire() as busy:
         busy.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 128 * 1024)
@@ -97,7 +98,7 @@ def test_a_lack_of_memory_refuses_pops_and_keeps_unread_elements(
 
 @pytest.mark.parametrize("options", [[], ["BLOCK", 0]])
 def test_the_limit_of_xread_is_for_all_its_streams(wire, monkeypatch, options):
-    monkeypatch.setattr(element_reads, "REPLY_BYTES_MAX", 6 * MIB)
+    monkeypatch.setattr(element_reads, "ELEMENT_REPLY_BYTES_MAX", 6 * MIB)
     wire.ask("XADD", "s", "*", "f", b"x" * 1_000_000)
 
     def read(count):

@@ -7,10 +7,6 @@ A process can be ended where a thread cannot, such as inside a search for a patt
 import hashlib
 from typing import Final
 
-CPU_SECONDS: Final = 1.0
-"""The processor time after which a script is stopped. A busy host does not shorten it."""
-MEMORY_BYTES: Final = 64 << 20
-"""The memory that a script may hold. Its garbage does not count."""
 EXIT_NO_MEMORY: Final = 3
 EXIT_FAILED_CALL: Final = 4
 """A call from Lua to Python has failed, so the state of the process is not trusted."""

@@ -40,6 +40,7 @@ from .....store.model.results import Failure, SingleResult
 from ...commands.databases import unix_ms
 from ...commands.effects import first_uses, flattened
 from ...commands.plans import Results, condition
+from ...limits import SCRIPT_DATA_BYTES_MAX, SCRIPT_KEYS_MAX
 from ...resp.replies import LimitError
 from ..messages import Changes, Details
 from .combined import CombinedWrites
@@ -47,11 +48,6 @@ from .fetched import Fetched, OutdatedError
 from .listings import Bounds, Listings, Reader
 from .partial_copies import PartialCopies
 from .writes import merged, without_decisions
-
-KEYS_MAX: Final = 3_000
-BYTES_MAX: Final = 32 << 20
-"""The limits of the copy. With a write for each key, the commit still fits in a request. Keys that
-are only listed and deleted need no condition, and do not count."""
 
 _STORE_LIMITS: Final = StoreLimits()
 _NO_KEYS: Final = empty_keyspace(_STORE_LIMITS)
@@ -96,7 +92,7 @@ class Scratch:
         """If not None, the pages after this many may lose keys (:meth:`ignore_existence`)."""
         self._combined = CombinedWrites()
         self._may_split = may_split
-        self._limits = Limits(value_bytes=value_bytes, request_bytes=BYTES_MAX)
+        self._limits = Limits(value_bytes=value_bytes, request_bytes=SCRIPT_DATA_BYTES_MAX)
         self._used: dict[bytes, int] = {}
         """The keys that operations have named, with their sizes. Only they are in the copy."""
         self._used_bytes = 0
@@ -258,7 +254,9 @@ class Scratch:
         context, command = self._context, request.command or request.query
         context.reply_budget = _STORE_LIMITS.reply_bytes
         context.largest_bytes = context.rewritten_bytes = 0
-        context.element_bytes = RESULT_BYTES_MAX - 2 * BYTES_MAX  # room for the whole copy
+        context.element_bytes = (
+            RESULT_BYTES_MAX - 2 * SCRIPT_DATA_BYTES_MAX
+        )  # room for the whole copy
         context.long_integers.clear()
         return _within_limits(transactions.execute_within_limits(context, command))
 
@@ -294,12 +292,12 @@ class Scratch:
             size = len(key) + (0 if record is None else len(record.value))
             self._used_bytes += size - used.get(key, 0)
             used[key] = size
-        if len(used) - len(self._only_listed) > KEYS_MAX:
-            raise FullError(f"it uses more than {KEYS_MAX} keys")
+        if len(used) - len(self._only_listed) > SCRIPT_KEYS_MAX:
+            raise FullError(f"it uses more than {SCRIPT_KEYS_MAX} keys")
         if len(self._combined) > GROUP_OPS_MAX and not self._may_split:
             raise FullError(f"it has more than {GROUP_OPS_MAX} writes")
-        if self._used_bytes + self.written_bytes > BYTES_MAX:
-            raise FullError(f"its keys and writes have more than {BYTES_MAX >> 20} MiB")
+        if self._used_bytes + self.written_bytes > SCRIPT_DATA_BYTES_MAX:
+            raise FullError(f"its keys and writes have more than {SCRIPT_DATA_BYTES_MAX >> 20} MiB")
 
     def _range(self, operation: Fields) -> Fields:
         """List or count the keys of the cluster, as the writes so far have changed them."""

@@ -127,7 +127,7 @@ def test_mset_and_mget_exceed_the_size_of_a_request_and_a_reply(r, monkeypatch):
     assert r.mset(values)
     assert r.mget(values) == [*values.values()]
     assert r.touch(*values) == len(values)
-    monkeypatch.setattr(key_reads, "REPLY_BYTES_MAX", 2 * MIB)
+    monkeypatch.setattr(key_reads, "KEY_REPLY_BYTES_MAX", 2 * MIB)
     with pytest.raises(redis.ResponseError, match="exceed 2 MiB: ask for fewer keys"):
         r.mget(values)
 

@@ -145,7 +145,7 @@ def test_a_reply_has_a_maximum_size(r, monkeypatch):
     with pytest.raises(redis.ResponseError, match="would exceed 256 MiB"):
         r.hrandfield("hash", -(2**62))
 
-    monkeypatch.setattr(element_reads, "REPLY_BYTES_MAX", 18 * MIB)
+    monkeypatch.setattr(element_reads, "ELEMENT_REPLY_BYTES_MAX", 18 * MIB)
     with pytest.raises(redis.ResponseError, match="would exceed 18 MiB"):
         r.hgetall("hash")
 

@@ -8,9 +8,10 @@ from raftcache.gateway.redis.commands import databases
 from raftcache.gateway.redis.commands.command import Execution
 from raftcache.gateway.redis.commands.cursors import Cursors
 from raftcache.gateway.redis.commands.error_replies import reply_of
-from raftcache.gateway.redis.commands.patterns import PATTERN_BYTES_MAX, Pattern
+from raftcache.gateway.redis.commands.patterns import Pattern
 from raftcache.gateway.redis.commands.table import COMMANDS, command_of
 from raftcache.gateway.redis.execution.server.handlers import PREREQUISITES, REPLIES
+from raftcache.gateway.redis.limits import PATTERN_BYTES_MAX
 from raftcache.gateway.redis.resp.replies import ReplyError
 
 

@@ -100,7 +100,7 @@ def test_a_longer_pipeline_gets_an_error_for_each_command_that_was_not_executed(
     connect, monkeypatch
 ):
     monkeypatch.setattr(connection, "WAITING_BYTES_MAX", 2 * MIB)
-    monkeypatch.setattr(server, "MEMORY_BYTES_MAX", 40 * MIB)
+    monkeypatch.setattr(server, "CONNECTIONS_BYTES_MAX", 40 * MIB)
     with connect() as wire, connect() as other:
         wire.ask("DEL", "echoes")
         replies = wire.ask_all([("ECHO", bytes(MIB)), ("INCR", "echoes")] * 100)
@@ -141,13 +141,13 @@ def test_a_client_without_a_token_cannot_make_many_commands_wait(endpoints, tmp_
 def test_pipelines_that_exceed_the_memory_of_all_connections_fail_and_do_not_hang(
     gateway, monkeypatch
 ):
-    monkeypatch.setattr(server, "MEMORY_BYTES_MAX", 24 * MIB)
+    monkeypatch.setattr(server, "CONNECTIONS_BYTES_MAX", 24 * MIB)
     with gateway.wire() as wire, pytest.raises(ConnectionError):
         wire.send(command("ECHO", bytes(MIB)) * 64)
 
 
 def test_the_largest_connection_is_closed_when_all_hold_too_much(endpoints, monkeypatch):
-    monkeypatch.setattr(server, "MEMORY_BYTES_MAX", 3 * MIB)
+    monkeypatch.setattr(server, "CONNECTIONS_BYTES_MAX", 3 * MIB)
     monkeypatch.setattr(server, "TRAFFIC_BYTES", 1)
     with RedisGateway(endpoints) as gateway, gateway.wire() as small, gateway.wire() as large:
         small.ask_all([("MULTI",), ("SET", "a", bytes(MIB))])

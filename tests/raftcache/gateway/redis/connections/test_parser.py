@@ -6,10 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.gateway.redis.resp.parser import (
+from raftcache.gateway.redis.limits import (
     ARGUMENT_OVERHEAD_BYTES,
     COMMAND_ARGUMENTS_MAX,
     LINE_BYTES_MAX,
+)
+from raftcache.gateway.redis.resp.parser import (
     Limits,
     OtherProtocolError,
     Parser,

@@ -129,7 +129,7 @@ def test_commands_share_commits_again_after_an_outage(wire, monkeypatch):
 
 
 def test_commands_share_commits_again_after_a_large_value(wire, commits):
-    wire.ask("SET", "large", bytes(mixed.RESULT_BYTES_MAX))
+    wire.ask("SET", "large", bytes(mixed.SHARED_COMMIT_READ_BYTES_MAX))
     wire.ask_all([["INCR", "n"], ["GET", "n"], ["INCR", "n"], ["GET", "large"], ["INCR", "n"]])
     commits.clear()
 

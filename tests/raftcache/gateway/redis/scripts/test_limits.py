@@ -143,7 +143,7 @@ def test_scripts_with_other_rights_run_in_other_processes(endpoints, tmp_path, m
         return pid
 
     monkeypatch.setattr(workers.Worker, "converse", record)
-    monkeypatch.setattr(workers, "WORKERS_MAX", 1)
+    monkeypatch.setattr(workers, "LUA_PROCESSES_MAX", 1)
     write_tokens(tmp_path, TOKENS)
     with RedisGateway(endpoints, tokens_file=str(tmp_path / "tokens")) as own, own.wire() as wire:
         read_only = process_of("write", "EVAL_RO")

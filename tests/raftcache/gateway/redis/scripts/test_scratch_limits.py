@@ -116,7 +116,7 @@ def test_an_error_in_the_gateway_fails_only_one_transaction_of_a_group(cluster, 
 
 
 def test_a_transaction_whose_replies_are_too_large_stores_nothing(cluster, monkeypatch):
-    monkeypatch.setattr(runs, "BYTES_MAX", 65)
+    monkeypatch.setattr(runs, "SCRIPT_DATA_BYTES_MAX", 65)
 
     assert execute(cluster, "SET a 1; GET a") == array(b"*0", b"+OK", b"$1\r\n1")
     assert b"the replies have more than" in execute(cluster, "SET b 1; GET b; GET b")

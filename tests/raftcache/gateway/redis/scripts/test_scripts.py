@@ -258,7 +258,7 @@ def test_a_refused_command_fails_the_script_and_only_a_limit_undoes_it(wire, cal
 
 
 def test_a_script_can_write_as_many_keys_as_the_limit(wire):
-    keys = range(scratch.KEYS_MAX)
+    keys = range(scratch.SCRIPT_KEYS_MAX)
     script = "for n = 0, 2 do redis.call(ARGV[1], unpack(KEYS, n * 1000 + 1, n * 1000 + 1000)) end"
     wire.ask("MSET", *(part for key in keys for part in (key, 1)))
 

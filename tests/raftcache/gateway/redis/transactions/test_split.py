@@ -11,7 +11,7 @@ from raftcache.gateway.redis.chunking import key_writes
 from raftcache.gateway.redis.cluster import backend
 from raftcache.gateway.redis.cluster.reservations import Reservation
 from raftcache.gateway.redis.connections import connection
-from raftcache.gateway.redis.execution import executor, running_memory, session
+from raftcache.gateway.redis.execution import executor, multi_exec, running_memory, session
 from raftcache.limits import GROUP_OPS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
 from tests.support.waiting import BOUND_S, async_wait_until, wait_until
@@ -346,7 +346,7 @@ def test_what_a_transaction_can_write_it_can_read(batch, count, size):
 
 
 def test_the_values_that_a_transaction_reads_in_parts_are_limited(batch, monkeypatch):
-    monkeypatch.setattr(session, "SPLIT_BYTES_MAX", 6 * MIB)
+    monkeypatch.setattr(multi_exec, "SPLIT_BYTES_MAX", 6 * MIB)
     batch.ask("SET", "a", bytes(MIB))
 
     assert transact(batch, [["GET", "a"]] * 6).startswith(b"*6\r\n")

@@ -1,0 +1,95 @@
+"""The limits of the Redis gateway. A test checks docs/reference/redis.md against this file.
+
+The limits of the nodes are in ``raftcache.limits`` and in the store. Sizes that only tune batching
+are not limits, and stand beside their code.
+"""
+
+from typing import Final
+
+from ...common.redis_databases import CHANNELS_PREFIX
+from ...limits import GROUP_OPS_MAX, KEY_BYTES_MAX
+
+KIB: Final = 1024
+MIB: Final = 1024 * KIB
+
+# Commands
+
+PATTERN_BYTES_MAX: Final = 4_096
+"""The length of a pattern."""
+CHANNEL_BYTES_MAX: Final = KEY_BYTES_MAX - len(CHANNELS_PREFIX)
+"""The length of the name of a channel."""
+KEY_REPLY_BYTES_MAX: Final = 64 * MIB
+"""The values that ``MGET`` returns, or the keys that ``KEYS`` returns."""
+ELEMENT_REPLY_BYTES_MAX: Final = 256 * MIB
+"""The elements of collections that one command reads or pops."""
+ELEMENT_OVERHEAD_BYTES: Final = 48
+"""What each member, value or score counts for that limit besides its length."""
+LARGE_READS_MAX: Final = 2
+"""How many commands can collect a reply from several chunks at the same time."""
+SHARED_COMMIT_READ_BYTES_MAX: Final = 32 * KIB
+"""The strings that a pipeline reads between writes that share a commit. The reply cache of the
+nodes keeps twice as much for a failover."""
+
+# Transactions
+
+TRANSACTION_BYTES_MAX: Final = 8 * MIB
+"""The queued commands of an atomic transaction, besides one value of the maximum size."""
+SPLIT_BYTES_MAX: Final = 192 * MIB
+"""The queued commands of a split transaction, and the values that it reads."""
+WATCHED_KEYS_MAX: Final = GROUP_OPS_MAX // 2
+"""The keys that one connection watches."""
+RUNNING_BYTES_MAX: Final = 256 * MIB
+"""All split transactions and large commands that a gateway executes at one time."""
+LARGE_COMMAND_BYTES: Final = 16 * MIB
+"""A command counts for that limit above this size, besides one value of the maximum size."""
+
+# Scripts
+
+SCRIPT_CPU_SECONDS: Final = 1.0
+"""The processor time after which a script is stopped. A busy host does not shorten it."""
+SCRIPT_MEMORY_BYTES: Final = 64 * MIB
+"""The memory that a script may use. Its garbage does not count."""
+SCRIPT_KEYS_MAX: Final = 3_000
+"""The keys that a script uses. With a write for each key, its commit still fits into a request.
+Keys that it only lists and deletes need no condition, and do not count."""
+SCRIPT_DATA_BYTES_MAX: Final = 32 * MIB
+"""The values and pages that a script reads or writes."""
+SCRIPT_REPLY_ITEMS_MAX: Final = 100_000
+"""The elements in the reply of a script."""
+SCRIPT_REPLY_BYTES_MAX: Final = 8 * MIB
+"""The size of the reply of a script, and of the arguments of a command that it calls."""
+SCRIPT_REPLY_DEPTH_MAX: Final = 100
+"""The nesting of the reply of a script."""
+SCRIPT_LOG_LINES_MAX: Final = 10
+"""The lines that one run of a script can log."""
+SCRIPTS_PER_COMMIT_MAX: Final = 64
+"""How many scripts share a commit."""
+LUA_PROCESSES_MAX: Final = 8
+"""The Lua processes of one role. Read-only scripts have as many again."""
+
+# Connections
+
+COMMAND_BYTES_MAX: Final = 128 * MIB
+"""The size of one command."""
+ARGUMENT_OVERHEAD_BYTES: Final = 64
+"""What each argument counts for the size of a command or transaction besides its length."""
+COMMAND_ARGUMENTS_MAX: Final = 500_000
+"""Planning a command with more arguments would keep other connections waiting for too long."""
+LINE_BYTES_MAX: Final = 64 * KIB
+"""The length of an inline command."""
+UNREAD_BYTES_MAX: Final = 16 * MIB
+"""With this many bytes of unread replies, a connection executes no further command."""
+WAITING_BYTES_MAX: Final = 128 * MIB
+"""The commands that it still receives then. Most clients send a whole pipeline before they read."""
+READ_AHEAD_BYTES: Final = MIB
+"""The commands that are received while a command runs, or that wait without a token."""
+DEADLOCK_SECONDS: Final = 1.0
+"""A client that has sent more, and reads nothing for this long, is deadlocked."""
+UNREAD_MESSAGES_BYTES_MAX: Final = 32 * MIB
+"""With this much unread output, the next message closes a subscriber's connection."""
+CONNECTIONS_BYTES_MAX: Final = 256 * MIB
+"""The commands and replies of all connections. Above it, the largest connections are closed."""
+REMOVED_BYTES_MAX: Final = 512 * MIB
+"""With this many unread bytes of removed data in all connections, no more data is removed."""
+ANONYMOUS_ARGUMENT_BYTES_MAX: Final = 4 * KIB
+"""The length of an argument on a connection without a token."""
