@@ -4,26 +4,25 @@ A dry run of a large write can take so long that the client retries meanwhile. I
 its own dry run, the retries would arrive faster than the leader can refuse them.
 """
 
-from collections.abc import Hashable
 from typing import Any
 
+from ...store.commands import IdempotentBatch, IdempotentCommand
 from ...store.dry_run import Effect
 from ...store.machine import StateMachine
-from ..retransmissions.writes import idempotency_key_of
 
 
 class DryRuns:
     """Runs a numbered write only once while no key changes."""
 
     def __init__(self) -> None:
-        self._inputs: Hashable = None
+        self._inputs: object = None
         self._effect = Effect(0, {})
 
     def effect_of(self, command: Any, store: StateMachine) -> Effect:
         """Return what a write would do to the memory if it were applied next."""
-        if (idempotency_key := idempotency_key_of(command)) is None:
+        if type(command) not in {IdempotentCommand, IdempotentBatch}:
             return store.dry_run(command)
-        inputs = (idempotency_key, store.keyspace.store_rev, store.data_bytes)
+        inputs = (command, store.keyspace.store_rev, store.data_bytes)
         if inputs != self._inputs:
             self._inputs, self._effect = inputs, store.dry_run(command)
         return self._effect
