@@ -9,7 +9,6 @@ from typing import Any, Final, NamedTuple
 
 from ...common.progress import with_progress
 from ..model.commands import (
-    READS,
     Batch,
     Group,
     IdempotentBatch,
@@ -21,8 +20,9 @@ from ..model.commands import (
 from ..model.records import BINDER_BYTES
 from ..model.results import Failure, TxnResult
 from ..state.keyspace import Keyspace
-from . import elements, flushes, transactions, writes
+from . import elements, flushes, reads, transactions, writes
 from .context import ExecutionContext, Handler, StagedChanges, StoreLimits
+from .undoable_changes import UndoableChanges
 
 
 class Effect(NamedTuple):
@@ -35,7 +35,7 @@ class Effect(NamedTuple):
 
 def dry_run(keyspace: Keyspace, limits: StoreLimits, command: Any) -> Effect:
     """Return the effect of a command of a client."""
-    staged = StagedChanges(keyspace)
+    staged = UndoableChanges(keyspace)
     context = ExecutionContext(keyspace, staged, limits, _HANDLERS)
     context.delete_budget = transactions.DELETED_MAX
     context.reply_budget = limits.reply_bytes
@@ -82,7 +82,9 @@ _HANDLERS: Final[Mapping[type, Handler]] = {
     **elements.HANDLERS,
     **transactions.HANDLERS,
     **flushes.HANDLERS,
-    **dict.fromkeys([*READS, RejectedOperation, Mark], lambda _context, _op: None),
+    **reads.HANDLERS,  # A read that exceeds a limit discards the writes of its group.
+    RejectedOperation: lambda _context, refused: Failure(refused.error, refused.message),
+    Mark: lambda _context, _op: None,
     Batch: _batch,
     IdempotentBatch: _batch,
     Txn: _txn,

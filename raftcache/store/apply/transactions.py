@@ -36,11 +36,12 @@ from ..model.results import (
 )
 from ..state.keyspace import Keyspace, are_plain
 from .context import ExecutionContext, Handler, StagedChanges
-from .group_limits import ALL_OR_NOTHING_VERSION, can_be_staged, exceeded_limit
+from .group_limits import exceeded_limit, is_all_or_nothing
 from .group_reads import READS_TOO_LARGE, read_too_much
 from .list_searches import TOO_MANY_SEARCHES, search_too_much
 from .staged_revisions import StagedRevisions
 from .unacknowledged_pops import drop_held
+from .undoable_changes import UndoableChanges
 
 DELETED_MAX: Final = 10_000
 """How many keys one command may delete by ranges; part of command version 3."""
@@ -132,18 +133,10 @@ def _execute_step(context: ExecutionContext, op: object) -> SingleResult:
     # How much history can be read is a limit of each server, and may not decide a transaction.
     if isinstance(op, Range) and op.at_rev is not None:
         return Failure("bad_request", "a txn reads the present state: leave out `at_rev`")
-    if type(op) is Group and _is_all_or_nothing(context, op):
+    if type(op) is Group and not context.is_query and is_all_or_nothing(context.keyspace, op):
         return _execute_all_or_nothing(context, op)
     result: SingleResult = context.handlers[type(op)](context, op)
     return result
-
-
-def _is_all_or_nothing(context: ExecutionContext, group: Group) -> bool:
-    return (
-        not context.is_query
-        and context.keyspace.command_version >= ALL_OR_NOTHING_VERSION
-        and can_be_staged(group.ops)
-    )
 
 
 def _execute_all_or_nothing(context: ExecutionContext, group: Group) -> SingleResult:
@@ -153,6 +146,12 @@ def _execute_all_or_nothing(context: ExecutionContext, group: Group) -> SingleRe
         result = execute_within_limits(context, group)
         if type(result) is Failure:
             view.records = before
+        return result
+    if isinstance(view := context.view, UndoableChanges):  # A dry run.
+        view.set_savepoint()
+        result = execute_within_limits(context, group)
+        if type(result) is Failure:
+            view.roll_back()
         return result
     staged = context.view = StagedRevisions(context.keyspace)
     try:

@@ -11,7 +11,7 @@ from raftcache import Client, errors
 from raftcache.client.requests.wire_format import check_result_kept
 from raftcache.gateway.redis.chunking import key_reads
 from raftcache.gateway.redis.cluster import backend
-from raftcache.gateway.redis.commands.effects import count_operations
+from raftcache.gateway.redis.commands.effects import flattened
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.limits import GROUP_OPS_MAX, TTL_MS_MAX
 from tests.support.paths import ROOT
@@ -113,7 +113,7 @@ def test_a_read_in_parts_does_not_examine_all_keys_for_each_part(r, monkeypatch)
     monkeypatch.setattr(
         backend,
         "has_writes",
-        lambda some: examined.append(count_operations(some)) or has_writes(some),
+        lambda some: examined.append(len([*flattened(some)])) or has_writes(some),
     )
     keys = [*numbered(GROUP_OPS_MAX + 1)]
 

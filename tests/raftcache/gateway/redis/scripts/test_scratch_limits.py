@@ -84,7 +84,8 @@ def execute_together(cluster, texts):
 
 
 @pytest.mark.parametrize(
-    ("limit", "value"), [("KEYS_MAX", 4), ("GROUP_OPS_MAX", 3), ("BYTES_MAX", 1_200)]
+    ("limit", "value"),
+    [("SCRIPT_KEYS_MAX", 4), ("GROUP_OPS_MAX", 3), ("SCRIPT_DATA_BYTES_MAX", 1_200)],
 )
 def test_scripts_that_share_a_commit_do_not_share_the_limits(cluster, monkeypatch, limit, value):
     monkeypatch.setattr(scratch, limit, value)

@@ -1,0 +1,54 @@
+"""The staged changes of a dry run, which can discard a nested group that exceeds a limit."""
+
+from ..model.records import DELETE, Record, Value
+from ..state.keyspace import Keyspace
+from .context import StagedChanges
+
+
+class UndoableChanges(StagedChanges):
+    """Staged changes with one savepoint."""
+
+    def __init__(self, keyspace: Keyspace) -> None:
+        super().__init__(keyspace)
+        self._replaced: dict[bytes, Record | None] = {}
+        """The records at the savepoint of the keys that have changed since."""
+        self._counts = (0, 0)
+        """The lengths of ``records`` and ``_kinds`` at the savepoint."""
+
+    def set_savepoint(self) -> None:
+        """Let :meth:`roll_back` return to the present state."""
+        self._replaced = {}
+        self._counts = len(self.records), len(self._kinds)
+
+    def roll_back(self) -> None:
+        """Discard the changes since the savepoint."""
+        self.records.update(self._replaced)
+        for staged, count in zip((self.records, self._kinds), self._counts, strict=True):
+            while len(staged) > count:
+                staged.popitem()
+        self._sorted = None
+        self._unsorted = [*self._kinds]
+
+    def put(
+        self,
+        key: bytes,
+        value: Value,
+        before: Record | None,
+        deadline_ms: int = 0,
+        *,
+        ttl_ms: int = 0,
+        session: int = 0,
+    ) -> Record:
+        """Stage the effect of :meth:`Keyspace.put`."""
+        self._replaced.setdefault(key, before)
+        return super().put(key, value, before, deadline_ms, ttl_ms=ttl_ms, session=session)
+
+    def remove(self, key: bytes, before: Record, kind: int = DELETE) -> None:
+        """Stage the effect of :meth:`Keyspace.remove`."""
+        self._replaced.setdefault(key, before)
+        super().remove(key, before, kind)
+
+    def touch(self, key: bytes, before: Record, deadline_ms: int, ttl_ms: int = 0) -> None:
+        """Stage the effect of :meth:`Keyspace.touch`."""
+        self._replaced.setdefault(key, before)
+        super().touch(key, before, deadline_ms, ttl_ms)
