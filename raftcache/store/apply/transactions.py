@@ -141,12 +141,6 @@ def _execute_step(context: ExecutionContext, op: object) -> SingleResult:
 
 def _execute_all_or_nothing(context: ExecutionContext, group: Group) -> SingleResult:
     """Execute a nested group, and discard its changes if it exceeds a limit."""
-    if isinstance(view := context.view, StagedChanges):  # This is a dry run.
-        before = view.records.copy()
-        result = execute_within_limits(context, group)
-        if type(result) is Failure:
-            view.records = before
-        return result
     if isinstance(view := context.view, UndoableChanges):  # A dry run.
         view.set_savepoint()
         result = execute_within_limits(context, group)

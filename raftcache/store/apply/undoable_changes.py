@@ -23,9 +23,11 @@ class UndoableChanges(StagedChanges):
     def roll_back(self) -> None:
         """Discard the changes since the savepoint."""
         self.records.update(self._replaced)
-        for staged, count in zip((self.records, self._kinds), self._counts, strict=True):
-            while len(staged) > count:
-                staged.popitem()
+        record_count, kind_count = self._counts
+        while len(self.records) > record_count:
+            self.records.popitem()
+        while len(self._kinds) > kind_count:
+            self._kinds.popitem()
         self._sorted = None
         self._unsorted = [*self._kinds]
 

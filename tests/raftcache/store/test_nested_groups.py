@@ -86,3 +86,14 @@ def test_entries_of_version_7_replay_as_before(version, is_kept):
     apply_nested(machine, pop, c.Delete(b"a"))
 
     assert machine.keyspace.has(b"a") == is_kept
+
+
+@given(OPERATIONS, OPERATIONS, OPERATIONS)
+def test_a_dry_run_discards_the_same_changes(setup, discarded, kept):
+    machine = machine_after(setup)
+    command = c.Group((), (*kept, c.Group((), (*discarded, TOO_LARGE)), *kept))
+    expected = machine.data_bytes + machine.dry_run(command).growth
+
+    apply(machine, command)
+
+    assert machine.data_bytes == expected
