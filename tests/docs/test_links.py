@@ -10,7 +10,7 @@ from tests.support.paths import ROOT
 
 FENCED = re.compile(r"^ *```.*?^ *```$", re.MULTILINE | re.DOTALL)
 LINK = re.compile(r"\]\(([^)#:\s]*)(?:#([^)\s]+))?\)")
-PATH = re.compile(r"\b(docs/[\w/-]+\.\w+)(?:#([\w-]+))?")
+PATH = re.compile(r"\b((?:tests/)?docs/[\w/-]+\.\w+)(?:#([\w-]+))?")
 TEXT_FILES = {".py", ".sh", ".yaml", ".yml", ".toml", ".json", ".js", ".html", ".lua", ".md", ""}
 
 

@@ -1,0 +1,153 @@
+"""The figures in the Redis reference are the limits that the code defines."""
+
+import re
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from raftcache import limits as protocol
+from raftcache.common import redis_state
+from raftcache.common.lost_hosts import SILENCE_SECONDS
+from raftcache.gateway.main import OWN_FILE_DESCRIPTORS
+from raftcache.gateway.redis import limits
+from raftcache.gateway.redis.commands.databases import PREFIXES
+from raftcache.gateway.settings import HTTP_CONNECTIONS_MAX, Settings
+from raftcache.settings import DEFAULTS
+from raftcache.store.apply.context import REWRITTEN_BYTES_MAX, StoreLimits
+from raftcache.store.apply.list_searches import SEARCHED_BYTES_MAX
+from raftcache.store.apply.result_limits import RESULT_BYTES_MAX
+from raftcache.store.collections.actions import ELEMENTS_MAX
+from raftcache.store.state.watch_tokens import MARKS_MAX
+from tests.support.paths import ROOT
+
+PAGE = (ROOT / "docs/reference/redis.md").read_text(encoding="utf-8")
+TABLE_OF_LIMITS = re.compile(r"^\| what \| limit \|.*\n.*\n((?:\|.*\n)+)", re.MULTILINE)
+FIGURE = re.compile(r"(\d+(?:,\d{3})*(?:\.\d+)?)(?: ([KMG]iB))?")
+UNITS = {"": 1, "KiB": 2**10, "MiB": 2**20, "GiB": 2**30}
+
+STORE = StoreLimits()
+GATEWAY_DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(Settings)}
+TOKEN_SECONDS = GATEWAY_DEFAULTS["body_timeout_ms"] / 1_000
+KEY_BYTES = [protocol.KEY_BYTES_MAX - len(prefix) for prefix in PREFIXES]
+
+ROWS = {
+    "key": [KEY_BYTES[0], KEY_BYTES[-1], KEY_BYTES.index(KEY_BYTES[-1]), len(PREFIXES) - 1],
+    "value": [DEFAULTS.value_bytes],
+    "`DEL`, `UNLINK`, `MSET`, `EXISTS`": [protocol.GROUP_OPS_MAX, DEFAULTS.request_bytes],
+    "`MGET`, `TOUCH`": [STORE.reply_bytes, limits.KEY_REPLY_BYTES_MAX],
+    "`MSETNX`": [protocol.GROUP_OPS_MAX // 2],
+    "`EXEC`": [protocol.GROUP_OPS_MAX, limits.TRANSACTION_BYTES_MAX],
+    "values that one `EXEC` or script rewrites": [REWRITTEN_BYTES_MAX],
+    "values that one `EXEC` reads": [STORE.reply_bytes],
+    "time for which one `EXEC` without writes reads collections": [protocol.READ_MS_MAX / 1_000],
+    "`KEYS`": [limits.KEY_REPLY_BYTES_MAX],
+    "`KEYS` inside `MULTI`": [protocol.RANGE_LIMIT_MAX, STORE.page_bytes],
+    "pattern": [limits.PATTERN_BYTES_MAX],
+    "`WATCH`": [limits.WATCHED_KEYS_MAX],
+    "watched keys in the cluster": [MARKS_MAX],
+    # Collections
+    "elements that a command adds, names or pops, or removes from a sorted set": [
+        ELEMENTS_MAX,
+        RESULT_BYTES_MAX,
+    ],
+    "elements that a command reads": [
+        STORE.reply_bytes,
+        ELEMENTS_MAX,
+        limits.ELEMENT_REPLY_BYTES_MAX,
+        limits.ELEMENT_OVERHEAD_BYTES,
+        RESULT_BYTES_MAX,
+    ],
+    "lists that several `LINSERT`, `LPOS` or `LREM` search in one request": [SEARCHED_BYTES_MAX],
+    # Scripts
+    "one run": [limits.SCRIPT_CPU_SECONDS, limits.SCRIPT_MEMORY_BYTES],
+    "keys that it uses": [limits.SCRIPT_KEYS_MAX, limits.SCRIPT_DATA_BYTES_MAX],
+    "`KEYS` and `SCAN`": [protocol.COMPARED_KEYS_MAX],
+    "commit": [protocol.GROUP_OPS_MAX],
+    "one command": [limits.SCRIPT_REPLY_BYTES_MAX, STORE.reply_bytes, ELEMENTS_MAX],
+    "reply": [
+        limits.SCRIPT_REPLY_ITEMS_MAX,
+        limits.SCRIPT_REPLY_BYTES_MAX,
+        limits.SCRIPT_REPLY_DEPTH_MAX,
+    ],
+    "scripts of `SCRIPT LOAD`": [redis_state.SCRIPTS_MAX, redis_state.BYTES_MAX],
+    # Connections
+    "connections": [OWN_FILE_DESCRIPTORS + HTTP_CONNECTIONS_MAX],
+    "argument": [limits.MIB, limits.ANONYMOUS_ARGUMENT_BYTES_MAX],
+    "command": [
+        limits.COMMAND_BYTES_MAX,
+        2 * limits.ANONYMOUS_ARGUMENT_BYTES_MAX,
+        limits.ARGUMENT_OVERHEAD_BYTES,
+        limits.COMMAND_ARGUMENTS_MAX,
+    ],
+    "inline command": [limits.LINE_BYTES_MAX],
+    "replies that a client has not read": [limits.UNREAD_BYTES_MAX],
+    "commands that wait for that reason": [
+        limits.WAITING_BYTES_MAX,
+        limits.READ_AHEAD_BYTES,
+        limits.DEADLOCK_SECONDS,
+    ],
+    "commands and replies of all connections": [limits.CONNECTIONS_BYTES_MAX],
+    "unread replies to pops, scripts and transactions that write, of all connections": [
+        limits.REMOVED_BYTES_MAX,
+        limits.CONNECTIONS_BYTES_MAX,
+    ],
+    "time to send a token": [TOKEN_SECONDS, TOKEN_SECONDS],
+    "time in which the client's host answers no TCP packet": [SILENCE_SECONDS],
+}
+"""All figures of each row in order, in bytes or seconds, by the first cell of the row."""
+
+PHRASES = {
+    "is interrupted or reaches {}": [limits.ELEMENT_REPLY_BYTES_MAX],
+    "read {} of pages in up to {} keys": [limits.SCRIPT_DATA_BYTES_MAX, limits.SCRIPT_KEYS_MAX],
+    "the keys that it names, up to {}": [limits.SPLIT_BYTES_MAX],
+    "A transaction may have {}, counting {} bytes": [
+        limits.SPLIT_BYTES_MAX,
+        limits.ARGUMENT_OVERHEAD_BYTES,
+    ],
+    "{} for each further key": [2 * limits.ARGUMENT_OVERHEAD_BYTES],
+    "large commands of a gateway may have {}": [limits.RUNNING_BYTES_MAX],
+    "A command is large above {}": [limits.LARGE_COMMAND_BYTES],
+    "leaves {} unread": [limits.UNREAD_MESSAGES_BYTES_MAX],
+    "and a channel {}": [limits.CHANNEL_BYTES_MAX],
+    "until the commit, for at most {} s": [protocol.HOLD_MS_MAX / 1_000],
+    "Up to {} scripts share": [limits.SCRIPTS_PER_COMMIT_MAX],
+    "{} lines per run": [limits.SCRIPT_LOG_LINES_MAX],
+    "{} Lua processes of its own, and {} more": [limits.LUA_PROCESSES_MAX] * 2,
+    "Only {} commands that read": [limits.LARGE_READS_MAX],
+    "reads between its writes exceed {}": [limits.SHARED_COMMIT_READ_BYTES_MAX],
+    "The {} newest unused cursors are kept, or {}": [
+        redis_state.CURSORS_MAX,
+        redis_state.BYTES_MAX,
+    ],
+}
+"""The limits outside the tables. Each pair of braces stands for a figure."""
+
+
+def figures_in(text: str) -> list[float]:
+    return [float(number.replace(",", "")) * UNITS[unit] for number, unit in FIGURE.findall(text)]
+
+
+def test_every_figure_in_the_tables_of_limits_comes_from_the_code() -> None:
+    without_links = re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", PAGE)
+    rows = "".join(TABLE_OF_LIMITS.findall(without_links)).splitlines()
+
+    assert {row.split("|")[1].strip(): figures_in(row) for row in rows} == ROWS
+    assert len(rows) == len(ROWS), "two rows have the same first cell"
+
+
+@pytest.mark.parametrize("phrase", PHRASES)
+def test_a_limit_in_the_text_comes_from_the_code(phrase: str) -> None:
+    pattern = FIGURE.pattern.join(map(re.escape, phrase.split("{}")))
+    matches = re.finditer(pattern, " ".join(PAGE.split()))
+
+    assert [figures_in(match[0]) for match in matches] == [PHRASES[phrase]]
+
+
+def test_every_limit_of_the_gateway_is_compared_with_the_page() -> None:
+    source = Path(limits.__file__).read_text(encoding="utf-8")
+    defined = {*re.findall(r"^([A-Z_]+)(?::| =)", source, re.MULTILINE)} - {"KIB", "MIB"}
+    compared = re.findall(r"\blimits\.([A-Z_]+)", Path(__file__).read_text(encoding="utf-8"))
+
+    assert defined
+    assert defined.difference(compared) == set()
