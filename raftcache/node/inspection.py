@@ -39,7 +39,7 @@ from ..common.job_keys import (
 from ..common.progress import with_progress
 from ..operations import PINNED_SUFFIX
 from ..settings import Limits
-from ..store.model.records import BINDER_BYTES, Record, Span, prefix_end
+from ..store.model.records import EPHEMERAL_INDEX_BYTES, Record, Span, prefix_end
 from ..store.state.keyspace import Keyspace
 from .context import NodeContext
 from .lock_holders import lock_holders
@@ -156,7 +156,7 @@ def _count(keyspace: Keyspace, key: bytes, usage: Usage, limits: Limits) -> int:
     eviction = "none" if key.startswith(keyspace.table.protected.prefixes) else limits.eviction
     if session := record.session and keyspace.sessions.get(record.session):
         if key == next(iter(session.keys)):  # The table of a session's keys counts once.
-            size += BINDER_BYTES
+            size += EPHEMERAL_INDEX_BYTES
         usage.bound_bytes += size
     elif not record.deadline_ms and key.endswith(PINNED_SUFFIX):
         usage.pinned_bytes += size

@@ -53,9 +53,9 @@ from .messages.pending import TRANSFER_OP, ClientOrigin, Origin, PeerOrigin, Pen
 from .monitoring.events import EventBridge, EventSink
 from .monitoring.histograms import NodeMetrics
 from .raft_driver import RaftDriver
-from .requests.holds import HOLD_OP
 from .requests.log_entries import EntryBuilder
 from .requests.router import RequestRouter
+from .requests.write_barriers import BARRIER_OP
 from .restore_check import RestoreCheck
 from .retransmissions.decoder import RequestDecoder
 from .retransmissions.forwarded import PROCESS_BITS, DuplicateFilter
@@ -69,7 +69,7 @@ from .turn_budget import Budget
 
 FORWARDED_BYTES_PER_TURN = 256 * 1024
 """How many bytes of forwarded requests one turn takes. The rest waits for the next one."""
-LEADER_OPS = MEMBER_OPS | {TRANSFER_OP, HOLD_OP}
+LEADER_OPS = MEMBER_OPS | {TRANSFER_OP, BARRIER_OP}
 """Requests about the cluster, not about one node: followers forward them to the leader."""
 SLOW_TURN_MS = 20.0
 """A turn of this length is published as an event. It is two ticks by default, and much shorter than
@@ -462,8 +462,8 @@ class Server(NodeContext):
         """Carry out a request about the cluster, as its leader."""
         if pending.request.op == TRANSFER_OP:
             self.transfers.start(pending)
-        elif pending.request.op == HOLD_OP:
-            self.router.holds.add(pending)
+        elif pending.request.op == BARRIER_OP:
+            self.router.barriers.add(pending)
         else:
             self.membership.start(pending)
 

@@ -16,14 +16,14 @@ import msgspec
 
 from ..errors import StorageError
 from ..limits import SESSION_NUMBER_MAX
-from ..store.apply.unacknowledged_pops import return_all_held
+from ..store.apply.unacknowledged_pops import requeue_all
 from ..store.machine import StateMachine
 from ..store.model.records import DELETE
 from ..store.snapshots.format import CorruptSnapshot
 from ..store.snapshots.reader import Restorer
 from ..store.snapshots.writer import SESSIONS_VERSION, SnapshotRun
 from ..store.state.keyspace import Keyspace
-from ..store.state.watch_tokens import MARKS_VERSION, Marks
+from ..store.state.watch_tokens import WATCH_TOKENS_VERSION, WatchTokens
 from .snapshot_file import SnapshotReader
 from .snapshot_format import SnapshotTime
 
@@ -148,7 +148,7 @@ def end_sessions(keyspace: Keyspace, ids_skipped: int) -> None:
     sessions = keyspace.sessions
     for session_id in sessions.ids():
         keys = sessions.end(session_id) or []
-        return_all_held(keyspace, keys)
+        requeue_all(keyspace, keys)
         keyspace.remove_each(keys, DELETE)
     if keyspace.command_version >= SESSIONS_VERSION:
         sessions.last_id += ids_skipped
@@ -166,10 +166,10 @@ def skip_revisions(keyspace: Keyspace, store_rev: int) -> None:
     assert store_rev >= keyspace.store_rev, "revisions never fall"
     keyspace.forget(keyspace.store_rev)
     keyspace.store_rev = keyspace.oldest_rev = store_rev
-    if keyspace.command_version >= MARKS_VERSION:
-        last = keyspace.marks.last
-        keyspace.marks = Marks()
-        keyspace.marks.last = max(last, store_rev)
+    if keyspace.command_version >= WATCH_TOKENS_VERSION:
+        last = keyspace.watch_tokens.last
+        keyspace.watch_tokens = WatchTokens()
+        keyspace.watch_tokens.last = max(last, store_rev)
 
 
 def _warnings(

@@ -39,7 +39,7 @@ _HEXADECIMAL: Final = re.compile(
 def parse(text: bytes) -> Number | None:
     """Return the number that ``strtold`` reads.
 
-    None: the text is no number, or one that is too large or too small for the type.
+    Returns None if the text is not a number, or if the number is out of the type's range.
     """
     return None if len(text) > TEXT_BYTES_MAX else _parse(text)
 
@@ -80,7 +80,7 @@ def add(number: Number, other: Number) -> bytes | None:
 
 
 def sum_bytes_max(text: bytes) -> int:
-    """Return the most length of the sum of the number in ``text`` and one that is not larger."""
+    """Return the maximum length of the sum of the number in ``text`` and a number up to it."""
     if len(text) > TEXT_BYTES_MAX:
         digits = 0
     elif text.translate(None, b"+-.0123456789"):

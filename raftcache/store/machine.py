@@ -177,14 +177,14 @@ class StateMachine:
     def prepare_expiry(self, now_ms: int) -> None:
         """Do work that would delay the entries that expire keys. The state does not change."""
         self.keyspace.deadlines.prepare(now_ms)
-        self._context.kept.expire(now_ms)
+        self._context.pinned_snapshots.expire(now_ms)
 
-    def unbound_bytes(self, *, timed: bool) -> int:
-        """Return the memory of the keys without a session; if ``timed``, of those that expire."""
+    def non_ephemeral_bytes(self, *, timed: bool) -> int:
+        """Return the memory of non-ephemeral keys. With ``timed``, count only keys that expire."""
         keyspace = self.keyspace
         if timed:
             return keyspace.table.volatile_bytes
-        return keyspace.data_bytes - keyspace.table.bound_bytes - keyspace.sessions.keys_bytes
+        return keyspace.data_bytes - keyspace.table.ephemeral_bytes - keyspace.sessions.keys_bytes
 
     def record_bytes(self, key: bytes, value_bytes: int, *, timed: bool) -> int:
         """See :meth:`Keyspace.record_bytes`."""

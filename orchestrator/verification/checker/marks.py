@@ -13,7 +13,7 @@ from .history import DERIVING, Operation, Text
 from .model import singles_of
 from .revisions import Breach, breach, returned
 
-MARKS_MAX = 10_000
+WATCH_TOKENS_MAX = 10_000
 """If more keys are marked, some lose their marks."""
 
 
@@ -56,7 +56,8 @@ def check_marks(
             yield breach(f"two keys were given the mark {operation.result.mark}", other, operation)
     changes = {key: _Changes(keys.get(key, ())) for key in marks}
     all_kept = (
-        len({operation.key for operation in operations if operation.op == "mark"}) <= MARKS_MAX
+        len({operation.key for operation in operations if operation.op == "mark"})
+        <= WATCH_TOKENS_MAX
     )
     for operation, key, mark, has_it in _observations(operations):
         if key not in marks:

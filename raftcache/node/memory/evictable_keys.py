@@ -42,7 +42,7 @@ class EvictableKeys:
             keys = [key for key in keys if not key.startswith(prefixes)]
         if store.keyspace.table.pinned_bytes and not timed:
             keys = filterfalse(store.is_pinned, keys)
-        return store.keyspace.table.summarize_unbound(keys, timed=timed)
+        return store.keyspace.table.summarize_non_ephemeral(keys, timed=timed)
 
     def lists(self) -> tuple[list[list[bytes]], int]:
         """Return lists with all evictable keys and maybe others, and the length of them all."""

@@ -27,7 +27,7 @@ from ..model.records import (
 from ..model.results import Failure
 from ..state.containers import OrderedKeys
 from ..state.keyspace import Keyspace
-from ..state.pinned_snapshots import KeptCollections
+from ..state.pinned_snapshots import PinnedSnapshots
 
 ITEM_OVERHEAD_BYTES: Final = 64
 """The size of an item in a result, besides its key and value."""
@@ -100,9 +100,9 @@ class StagedChanges:
         """Return the record of ``key``, or None."""
         return self.records[key] if key in self.records else self._keyspace.get(key)
 
-    def mark_of(self, key: bytes) -> int:
-        """Return the mark of ``key``, which a change ends; 0: it has none."""
-        return 0 if key in self.records else self._keyspace.mark_of(key)
+    def watch_token_of(self, key: bytes) -> int:
+        """Return the WATCH token of ``key``, or 0 if it has none or has a staged change."""
+        return 0 if key in self.records else self._keyspace.watch_token_of(key)
 
     def put(
         self,
@@ -248,7 +248,7 @@ class ExecutionContext:
     """Whether the current operation is one of a batch."""
     has_time: Callable[[], bool] | None = None
     """Tells whether the current query may execute another operation; None: it has no limit."""
-    kept: KeptCollections = field(default_factory=KeptCollections)
+    pinned_snapshots: PinnedSnapshots = field(default_factory=PinnedSnapshots)
     """The collections that clients of this server read in parts."""
 
     def too_large(self, message: str, limit: str) -> Failure:

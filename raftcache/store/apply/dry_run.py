@@ -17,7 +17,7 @@ from ..model.commands import (
     RejectedOperation,
     Txn,
 )
-from ..model.records import BINDER_BYTES
+from ..model.records import EPHEMERAL_INDEX_BYTES
 from ..model.results import Failure, TxnResult
 from ..state.keyspace import Keyspace
 from . import elements, flushes, reads, transactions, writes
@@ -26,7 +26,7 @@ from .undoable_changes import UndoableChanges
 
 
 class Effect(NamedTuple):
-    """What a write does to the memory."""
+    """The effect of a write on memory use."""
 
     growth: int
     changes: dict[bytes, int]
@@ -50,7 +50,7 @@ def dry_run(keyspace: Keyspace, limits: StoreLimits, command: Any) -> Effect:
     growth = sum(changes.values())
     for session_id, count in bound.items():
         if session := keyspace.sessions.get(session_id):
-            growth += BINDER_BYTES * (bool(len(session.keys) + count) - bool(session.keys))
+            growth += EPHEMERAL_INDEX_BYTES * (bool(len(session.keys) + count) - bool(session.keys))
     return Effect(growth, changes)
 
 

@@ -26,7 +26,7 @@ from ..model.results import CollectionResult, Failure, SingleResult, wrong_type
 from .context import ExecutionContext, Handler
 from .list_searches import SEARCHES
 from .result_limits import BATCH_BYTES_MAX, RESULT_BYTES_MAX, SEARCH_DIVISOR, refuse_rest
-from .unacknowledged_pops import Origin, held_list, return_held
+from .unacknowledged_pops import Origin, requeue, unacknowledged_list
 from .writes import replace_value
 
 _RETRY_AFTER_MS: Final = 100
@@ -45,7 +45,7 @@ _RESULT_TOO_LARGE: Final = Failure(
     f"one request returns at most {RESULT_BYTES_MAX} bytes of elements, or a single element: "
     "nothing was removed; take fewer at once",
 )
-_NOT_KEPT: Final = Failure(
+_NOT_PINNED: Final = Failure(
     "compacted", "the collection has changed, and this revision of it is not kept: begin again"
 )
 _TOO_MANY_READERS: Final = Failure(
@@ -91,21 +91,21 @@ def _read(context: ExecutionContext, query: CollectionRead) -> SingleResult:
     reader = query.reader if context.is_query else None
     collection, mod_rev = _collection_to_read(context, query, reader)
     if reader is not None:
-        room = context.limits.page_bytes
+        remaining = context.limits.page_bytes
     elif context.is_query:
-        room = BATCH_BYTES_MAX - context.element_bytes
+        remaining = BATCH_BYTES_MAX - context.element_bytes
     else:
-        room = _room(context)
-    if room <= 0:
+        remaining = _remaining_bytes(context)
+    if remaining <= 0:
         return _read_too_large(context)
-    _, outcome = execute(query.collection_type, collection, query.action, room)
+    _, outcome = execute(query.collection_type, collection, query.action, remaining)
     context.element_bytes += result_bytes(outcome)
     _count_search(context, query.action, collection)
     if reader is None:
         return _read_too_large(context) if outcome.more else CollectionResult(outcome, mod_rev)
     if collection is None or (query.last and not outcome.more):
-        context.kept.release(reader, query.key)
-    elif not context.kept.keep(reader, query.key, mod_rev, collection, context.now_ms):
+        context.pinned_snapshots.release(reader, query.key)
+    elif not context.pinned_snapshots.pin(reader, query.key, mod_rev, collection, context.now_ms):
         return _TOO_MANY_READERS
     return CollectionResult(outcome, mod_rev)
 
@@ -126,10 +126,14 @@ def _collection_to_read(
     record = context.view.get(query.key)
     mod_rev = 0 if record is None else record.mod_rev
     if query.mod_rev is not None and query.mod_rev != mod_rev:
-        kept = None if reader is None else context.kept.find(reader, query.key, query.mod_rev)
-        if kept is None:
-            raise _RefusedError(_NOT_KEPT)
-        return kept, query.mod_rev
+        pinned = (
+            None
+            if reader is None
+            else context.pinned_snapshots.find(reader, query.key, query.mod_rev)
+        )
+        if pinned is None:
+            raise _RefusedError(_NOT_PINNED)
+        return pinned, query.mod_rev
     stats = context.stats
     counts = (context.is_query or stats.counts_logged_reads) and query.mod_rev is None
     if record is None:
@@ -196,18 +200,18 @@ def _pop(context: ExecutionContext, command: CollectionPop) -> SingleResult:
     origin = Origin(
         key, command.collection_type, command.action.last, scores, *lifetime, command.drop
     )
-    held = held_list(origin, outcome.members)
+    popped = unacknowledged_list(origin, outcome.members)
     returned = _returned(context, command, outcome)
-    view.put(command.hold, held, None, session=command.session)
+    view.put(command.hold, popped, None, session=command.session)
     return CollectionResult(returned, _store(context, key, after, before), position)
 
 
-def _give_back(context: ExecutionContext, command: CollectionReturn) -> SingleResult:
-    held = context.view.get(command.key)
-    if held is None:
+def _requeue_pop(context: ExecutionContext, command: CollectionReturn) -> SingleResult:
+    popped = context.view.get(command.key)
+    if popped is None:
         return CollectionResult(Outcome())
-    context.view.remove(command.key, held)
-    return CollectionResult(Outcome(count=return_held(context.view, held)))
+    context.view.remove(command.key, popped)
+    return CollectionResult(Outcome(count=requeue(context.view, popped)))
 
 
 def _collection_of(record: Record | None, wanted: CollectionType | None) -> Collection | None:
@@ -226,19 +230,19 @@ def _count_search(context: ExecutionContext, action: Action, collection: Collect
         context.element_bytes += len(collection) // SEARCH_DIVISOR
 
 
-def _room(context: ExecutionContext) -> int:
+def _remaining_bytes(context: ExecutionContext) -> int:
     return RESULT_BYTES_MAX if context.is_in_batch else RESULT_BYTES_MAX - context.element_bytes
 
 
 def _returned(context: ExecutionContext, command: CollectionWrite, outcome: Outcome) -> Outcome:
-    """Return the outcome of a write for its result, which must have room for it."""
+    """Return the outcome of a write, which must fit in the size limit of the result."""
     if outcome.members is None and outcome.values is None:
         return outcome
     if command.quiet:
         return msgspec.structs.replace(outcome, members=None, values=None, scores=None)
     size = result_bytes(outcome)
-    room = _room(context)
-    if size > room and (room < RESULT_BYTES_MAX or len(outcome.members or ()) > 1):
+    remaining = _remaining_bytes(context)
+    if size > remaining and (remaining < RESULT_BYTES_MAX or len(outcome.members or ()) > 1):
         raise _RefusedError(_RESULT_TOO_LARGE)
     context.element_bytes += size
     return outcome
@@ -262,5 +266,5 @@ HANDLERS: Final[Mapping[type, Handler]] = {
     CollectionWrite: _handler(_write),
     CollectionMove: _handler(_move),
     CollectionPop: _handler(_pop),
-    CollectionReturn: _handler(_give_back),
+    CollectionReturn: _handler(_requeue_pop),
 }

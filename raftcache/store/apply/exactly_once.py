@@ -1,7 +1,7 @@
 """Applies a write exactly once, and executes the commands for the sessions that ensure this.
 
-- ``sessions`` has the table of sequence numbers and saved replies.
-- Whether a mutation is a repetition is decided when it is applied. A leader that decided this
+- ``sessions`` has the table of sequence numbers and cached replies.
+- Whether a mutation is a retry is decided when it is applied. A leader that decided this
   before it proposed would not know the entries that are not applied yet.
 - A session and all its keys end in the same log entry: no key outlives its session.
 """
@@ -30,9 +30,9 @@ from ..model.results import BatchResult, Failure, ReplyNotKept, Result, SessionR
 from ..state.keyspace import Keyspace
 from ..state.reply_cache import decode_run, has_elements, other_operation
 from .context import ExecutionContext, Handler
-from .result_limits import REPEATED_BYTES_MAX, RESULTS_FULL, refuse_rest
+from .result_limits import RESULTS_FULL, RETRY_REPLY_BYTES_MAX, refuse_rest
 from .transactions import execute_batch
-from .unacknowledged_pops import return_all_held
+from .unacknowledged_pops import requeue_all
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 
@@ -66,21 +66,21 @@ def close_session(context: ExecutionContext, command: CloseSession) -> SingleRes
     keys = sessions.end(command.session)
     if keys is None:
         return sessions.expired(command.session)
-    _remove_bound(context.keyspace, keys, DELETE)
+    _remove_ephemeral(context.keyspace, keys, DELETE)
     return SessionResult(command.session, 0)
 
 
 def execute_once(context: ExecutionContext, command: IdempotentCommand) -> Any:
-    """Execute a mutation, or return the saved result if it was executed before."""
+    """Execute a mutation, or return the cached reply if it was executed before."""
     session, seq = command.session, command.seq
     sessions = context.keyspace.sessions
-    saved = sessions.look_up(session, seq, command.ack, command.digest)
-    if saved is not None:
-        charged = _charged(context, saved)
-        if type(saved) is Failure and saved == other_operation(seq):
+    cached = sessions.look_up(session, seq, command.ack, command.digest)
+    if cached is not None:
+        charged = _charged(context, cached)
+        if type(cached) is Failure and cached == other_operation(seq):
             # The digests that 0.2.0 has stored include the fields that its leader added.
             return sessions.look_up(session, seq, command.ack, command_digest(command.op))
-        return refuse_rest(context) if saved == RESULTS_FULL else charged
+        return refuse_rest(context) if cached == RESULTS_FULL else charged
     if sessions.is_full_of_elements(session) and contains([command.op], ON_COLLECTIONS):
         result: Result = refuse_rest(context)
     else:
@@ -97,9 +97,9 @@ def execute_batch_once(context: ExecutionContext, command: IdempotentBatch) -> B
     assert len(command.digests) == DIGEST_BYTES * len(ops), "each operation has its digest"
     if not sessions.admits_run(session, first_seq, len(ops), command.ack):
         run = sessions.find_run(session, first_seq, command.digests, command.ack)
-        if run is None or len(run.answer) > context.reply_budget:
+        if run is None or len(run.reply) > context.reply_budget:
             return execute_batch(context, command.unrolled())
-        return BatchResult(decode_run(run.answer))
+        return BatchResult(decode_run(run.reply))
     if sessions.is_full_of_elements(session):
         return execute_batch(context, command.unrolled())
     done = execute_batch(context, Batch(ops))
@@ -107,16 +107,16 @@ def execute_batch_once(context: ExecutionContext, command: IdempotentBatch) -> B
     return done
 
 
-def _charged(context: ExecutionContext, saved: Result) -> Result:
-    """Take a saved result from the reply budget; if it does not fit, return only that it exists."""
-    cost = len(_encode(saved))
-    if has_elements([saved]) and context.element_bytes < REPEATED_BYTES_MAX:
+def _charged(context: ExecutionContext, cached: Result) -> Result:
+    """Charge a cached reply to the reply budget, or return ``ReplyNotKept`` if it does not fit."""
+    cost = len(_encode(cached))
+    if has_elements([cached]) and context.element_bytes < RETRY_REPLY_BYTES_MAX:
         context.element_bytes += cost
-        return saved
+        return cached
     if cost > context.reply_budget:
         return ReplyNotKept()
     context.reply_budget -= cost
-    return saved
+    return cached
 
 
 def expire_sessions(keyspace: Keyspace, removals_max: int) -> int:
@@ -134,13 +134,13 @@ def expire_sessions(keyspace: Keyspace, removals_max: int) -> int:
             return removals_max
         keys = sessions.end(session_id)
         assert keys is not None, "a session that is due exists"
-        _remove_bound(keyspace, keys, EXPIRE)
+        _remove_ephemeral(keyspace, keys, EXPIRE)
         removals_max -= 1 + len(keys)
     return 0
 
 
-def _remove_bound(keyspace: Keyspace, keys: list[bytes], kind: int) -> None:
-    return_all_held(keyspace, keys)
+def _remove_ephemeral(keyspace: Keyspace, keys: list[bytes], kind: int) -> None:
+    requeue_all(keyspace, keys)
     for key in with_progress(keys):
         before = keyspace.get(key)
         assert before is not None, "a key that is bound to a session exists"

@@ -1,8 +1,8 @@
 """Executes flushes, which remove any number of keys at one revision.
 
-A flush of few keys is an ordinary deletion. A large one cuts its range out of the order of keys,
-and the records are freed later (``flushed_keys``). *Special* keys are spared or deleted at once:
-those that the flush may have to keep, and those that sessions and the index of jobs refer to.
+A flush of few keys is an ordinary deletion. A large flush removes its range from the key index and
+frees the records later (``state.flushed_keys``). *Special* keys are spared or deleted at once. A
+key is special if the flush may have to keep it, or if a session or the job index refers to it.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -20,7 +20,7 @@ from ..state.flushed_keys import may_be_of_recipe
 from ..state.keyspace import Keyspace
 from .context import ExecutionContext, Handler
 from .transactions import DELETED_MAX
-from .unacknowledged_pops import drop_held
+from .unacknowledged_pops import drop_unacknowledged
 
 LISTED_MAX: Final = DELETED_MAX
 """A flush of more keys does not list them in the history; part of command version 7."""
@@ -45,7 +45,7 @@ def flush(context: ExecutionContext, command: Flush) -> SingleResult:
     else:
         result = _flush_many(context, command, span)
     if result is not _TOO_MANY:
-        drop_held(view, span)
+        drop_unacknowledged(view, span)
     return result
 
 
@@ -71,7 +71,7 @@ def _flush_many(context: ExecutionContext, command: Flush, span: Span) -> Single
 
 
 def _special_keys(keyspace: Keyspace, span: Span, *, keeps_recipes: bool) -> dict[bytes, None]:
-    """Return the bound keys of a range, and those of recipes or else those of work queues."""
+    """Return the ephemeral keys of a range, and the keys of either recipes or work queues."""
     named: Iterable[bytes] = ()
     if keeps_recipes:
         named = _with_recipe_names(keyspace, span)

@@ -34,7 +34,7 @@ def is_all_or_nothing(keyspace: Keyspace, group: Group) -> bool:
 
 
 def _can_all_be_staged(ops: Sequence[Any]) -> bool:
-    """Return whether operations change only records, and no marks, flushes or sessions."""
+    """Return whether operations change only records: no WATCH tokens, flushes or sessions."""
     return _TO_INSPECT.isdisjoint(map(type, ops)) or all(map(_can_be_staged, ops))
 
 

@@ -1,4 +1,4 @@
-"""Refuses a group that writes if its result has no room for what it reads; part of version 7.
+"""Refuses a group that writes if its reads exceed the result's size limit; part of version 7.
 
 A failed operation does not stop a group. One that reads a list and then deletes it would otherwise
 lose the elements. The reads are tried on the state before the group.
@@ -34,17 +34,17 @@ def read_too_much(context: ExecutionContext, ops: Sequence[Any]) -> bool:
         value = None if record is None else record.value
         if isinstance(value, Collection) and op.collection_type in {None, value.type}:
             reads.append((op, value))
-    room = RESULT_BYTES_MAX - context.element_bytes
-    if sum(value.size + 2 * ITEM_BYTES * value.length for _, value in reads) < room:
+    remaining = RESULT_BYTES_MAX - context.element_bytes
+    if sum(value.size + 2 * ITEM_BYTES * value.length for _, value in reads) < remaining:
         return False  # There is room for all that they could read.
     for op, value in reads:
-        if room <= 0:
+        if remaining <= 0:
             return True
         try:
-            _, outcome = execute(op.collection_type, value, op.action, room)
+            _, outcome = execute(op.collection_type, value, op.action, remaining)
         except RefusedActionError:
             continue  # It returns nothing.
-        room -= result_bytes(outcome)
+        remaining -= result_bytes(outcome)
         if outcome.more:
             return True
     return False

@@ -19,8 +19,8 @@ BATCH_BYTES_MAX: Final = 4 * 1024 * 1024
 """After results with elements of this size, a batch executes no other operation on a collection."""
 SEARCH_DIVISOR: Final = 16
 """In a batch, searching a list counts like returning this part of it, which limits the time."""
-REPEATED_BYTES_MAX: Final = 2 * RESULT_BYTES_MAX
-"""How much of the saved results one command may return: more than a session can have."""
+RETRY_REPLY_BYTES_MAX: Final = 2 * RESULT_BYTES_MAX
+"""How much of the cached replies one command may return: more than a session can have."""
 
 RESULTS_FULL: Final = Failure(
     "results_full",

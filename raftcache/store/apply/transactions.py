@@ -1,4 +1,4 @@
-"""Executes batches, groups, marks, fenced commands, transactions and range deletions.
+"""Executes batches, groups, ``Mark``, fenced commands, transactions and range deletions.
 
 A transaction works on :class:`StagedChanges`, which are committed only if every operation of the
 chosen branch has succeeded. All its changes share one revision.
@@ -40,7 +40,7 @@ from .group_limits import exceeded_limit, is_all_or_nothing
 from .group_reads import READS_TOO_LARGE, read_too_much
 from .list_searches import TOO_MANY_SEARCHES, search_too_much
 from .staged_revisions import StagedRevisions
-from .unacknowledged_pops import drop_held
+from .unacknowledged_pops import drop_unacknowledged
 from .undoable_changes import UndoableChanges
 
 DELETED_MAX: Final = 10_000
@@ -60,7 +60,7 @@ def execute_batch(context: ExecutionContext, command: Batch) -> BatchResult:
         return BatchResult(context.keyspace.put_all(ops))
     handlers = context.handlers
     context.is_in_batch = True
-    # An operation replaces the handlers if the rest of the batch is refused (``saved_elements``).
+    # An operation replaces the handlers if the rest of the batch is refused (``result_limits``).
     results = [context.handlers[type(op)](context, op) for op in with_progress(ops)]
     context.handlers = handlers
     context.is_in_batch = False
@@ -79,14 +79,14 @@ def execute_group(context: ExecutionContext, command: Group) -> SingleResult:
 def _refusal_of_group(context: ExecutionContext, group: Group) -> SingleResult | None:
     """Return the result of a group whose operations must not be executed."""
     report_progress()  # Nested groups may be many, although each is short.
-    if not all(_holds(context.view, compare) for compare in with_progress(group.compares)):
+    if not all(_is_met(context.view, compare) for compare in with_progress(group.compares)):
         return TxnResult(False, [])
     return TOO_MANY_SEARCHES if search_too_much(context, group.ops) else None
 
 
 def mark(context: ExecutionContext, command: Mark) -> SingleResult:
-    """Return the mark of a key."""
-    return MarkResult(context.keyspace.marks.mark(command.key))
+    """Return the WATCH token of a key."""
+    return MarkResult(context.keyspace.watch_tokens.issue(command.key))
 
 
 def execute_fenced(context: ExecutionContext, command: Fenced) -> Result:
@@ -106,7 +106,7 @@ def execute_fenced(context: ExecutionContext, command: Fenced) -> Result:
 def execute_txn(context: ExecutionContext, command: Txn) -> SingleResult:
     """Execute one branch of a transaction as a whole, or nothing of it."""
     keyspace = context.keyspace
-    succeeded = all(_holds(keyspace, compare) for compare in command.compares)
+    succeeded = all(_is_met(keyspace, compare) for compare in command.compares)
     ops = command.then if succeeded else command.otherwise
     if search_too_much(context, ops):
         return TOO_MANY_SEARCHES
@@ -177,14 +177,14 @@ def execute_within_limits(context: ExecutionContext, op: Any) -> SingleResult:
     return TxnResult(True, results)
 
 
-def _holds(view: Keyspace | StagedChanges, compare: Compare | CompareRange) -> bool:
+def _is_met(view: Keyspace | StagedChanges, compare: Compare | CompareRange) -> bool:
     """Return whether a condition of a transaction holds."""
     if isinstance(compare, CompareRange):
-        return _range_holds(view, compare)
+        return _is_met_by_range(view, compare)
     record = view.get(compare.key)
     operator = _OPERATORS[compare.sign]
     if compare.field == "mark":
-        return operator(view.mark_of(compare.key), compare.to)
+        return operator(view.watch_token_of(compare.key), compare.to)
     if compare.field == "exists":
         return operator(record is not None, compare.to)
     if record is not None:
@@ -193,7 +193,7 @@ def _holds(view: Keyspace | StagedChanges, compare: Compare | CompareRange) -> b
     return compare.field != "value" and operator(0, compare.to)
 
 
-def _range_holds(view: Keyspace | StagedChanges, compare: CompareRange) -> bool:
+def _is_met_by_range(view: Keyspace | StagedChanges, compare: CompareRange) -> bool:
     span, newest = Span(compare.start, compare.end), compare.max_create_rev
     if not _OPERATORS[compare.sign](view.count(span, {}), compare.to):
         return False
@@ -226,7 +226,7 @@ def delete_range(context: ExecutionContext, command: DeleteRange) -> SingleResul
         items = [(key, record) for key, record in items if not record.session]
     if items:
         view.remove_all(items)
-    drop_held(view, span)
+    drop_unacknowledged(view, span)
     return DeleteRangeResult(len(items))
 
 

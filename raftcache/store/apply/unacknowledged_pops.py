@@ -1,10 +1,11 @@
-"""Holds popped elements until their client has them, and returns them otherwise.
+"""Stores popped elements until the pop is acknowledged, and requeues them if it is not.
 
-The elements wait in a key below ``HELD_PREFIX`` that is bound to the session of the pop. Deleting
-the key delivers them. They return to their place on request, or when the session ends.
+The elements are stored in an ephemeral key under ``HELD_PREFIX``, which belongs to the session of
+the pop. Deleting that key acknowledges the pop. The elements are requeued on request, or when the
+session ends.
 
-The key holds a list, so that the history does not keep the elements. Its first element describes
-the pop, and the others are those that were popped. No request can write the elements of such a key.
+The value of the key is a list, so that the history does not keep the elements. The first element
+describes the pop, and the popped elements follow. No request can write the elements of such a key.
 All of this is part of version 7.
 """
 
@@ -21,13 +22,13 @@ from ..model.records import Record, Span, prefix_end
 from ..state.keyspace import Keyspace
 from .context import StagedChanges
 
-_HELD: Final = Span(HELD_PREFIX, prefix_end(HELD_PREFIX))
+_UNACKNOWLEDGED: Final = Span(HELD_PREFIX, prefix_end(HELD_PREFIX))
 
 
 class Origin(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Where elements were popped, and when their key was to end.
+    """Where elements were popped, and when their key was due to expire.
 
-    ``drop``: they do not return when the session ends.
+    With ``drop``, the elements are not requeued when the session ends.
     """
 
     key: bytes
@@ -43,21 +44,21 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Origin).decode
 
 
-def held_list(origin: Origin, elements: list[bytes]) -> Collection:
-    """Return the value of a key that holds these elements."""
+def unacknowledged_list(origin: Origin, elements: list[bytes]) -> Collection:
+    """Return the list that stores the origin and the elements of an unacknowledged pop."""
     described, _ = execute("list", None, Push([_encode(origin)]))
-    held, _ = execute("list", described, Push(elements))
-    assert held is not None, "elements were added"
-    return held
+    popped, _ = execute("list", described, Push(elements))
+    assert popped is not None, "elements were added"
+    return popped
 
 
-def return_held(view: Keyspace | StagedChanges, held: Record) -> int:
-    """Put the elements in a record back, and return how many. The caller removes its key.
+def requeue(view: Keyspace | StagedChanges, popped: Record) -> int:
+    """Requeue the elements of a pop and return their number. The caller removes the pop's key.
 
     They are dropped if their key has another type now, or would have expired.
     """
-    origin = _origin_of(held)
-    if origin is None or not isinstance(held.value, Collection):
+    origin = _origin_of(popped)
+    if origin is None or not isinstance(popped.value, Collection):
         return 0
     before = view.get(origin.key)
     present = None if before is None else before.value
@@ -67,7 +68,7 @@ def return_held(view: Keyspace | StagedChanges, held: Record) -> int:
         return 0
     if before is None and 0 < origin.deadline_ms <= view.time_ms:
         return 0
-    elements = execute("list", held.value, Slice(Ranks(1)))[1].members or []
+    elements = execute("list", popped.value, Slice(Ranks(1)))[1].members or []
     action: WriteAction = Push(elements[::-1], left=not origin.last)
     if origin.type == "zset":
         action = PutScores(elements, origin.scores, only="new")
@@ -79,30 +80,30 @@ def return_held(view: Keyspace | StagedChanges, held: Record) -> int:
     return len(elements)
 
 
-def return_all_held(keyspace: Keyspace, keys: list[bytes]) -> None:
-    """Put back what the keys of a session that has ended hold, the last pop first."""
+def requeue_all(keyspace: Keyspace, keys: list[bytes]) -> None:
+    """Requeue the unacknowledged pops among the keys of an ended session, newest first."""
     records = [keyspace.get(key) for key in with_progress(keys) if key.startswith(HELD_PREFIX)]
-    for held in sorted(filter(None, records), key=lambda record: record.mod_rev, reverse=True):
-        origin = _origin_of(held)
+    for popped in sorted(filter(None, records), key=lambda record: record.mod_rev, reverse=True):
+        origin = _origin_of(popped)
         if origin is not None and not origin.drop:
-            return_held(keyspace, held)
+            requeue(keyspace, popped)
 
 
-def drop_held(view: Keyspace | StagedChanges, span: Span) -> None:
-    """Remove the keys that hold elements of the keys in ``span``."""
+def drop_unacknowledged(view: Keyspace | StagedChanges, span: Span) -> None:
+    """Discard the unacknowledged pops whose elements came from keys in ``span``."""
     dropped = [
-        (key, held)
-        for key, held in with_progress([*view.scan(_HELD, {})])
-        if (origin := _origin_of(held)) is not None and origin.key in span
+        (key, popped)
+        for key, popped in with_progress([*view.scan(_UNACKNOWLEDGED, {})])
+        if (origin := _origin_of(popped)) is not None and origin.key in span
     ]
     if dropped:
         view.remove_all(dropped)
 
 
-def _origin_of(held: Record) -> Origin | None:
+def _origin_of(popped: Record) -> Origin | None:
     """Return the first element of a record; None: a client has put something else there."""
-    value = held.value
-    if not held.session or not isinstance(value, Collection):
+    value = popped.value
+    if not popped.session or not isinstance(value, Collection):
         return None
     first = execute("list", value, Slice(Ranks(0, 0)))[1].members
     return _decode(first[0]) if first else None

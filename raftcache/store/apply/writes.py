@@ -93,7 +93,7 @@ def set_expiring(context: ExecutionContext, command: SetExpiring) -> SingleResul
 
 
 def set_with_options(context: ExecutionContext, command: SetWithOptions) -> SingleResult:
-    """Store a value with a sliding time to live, or bound to a session."""
+    """Store a value with a sliding time to live, or as an ephemeral key."""
     session = command.session
     if session is not None:
         refusal = context.keyspace.sessions.refusal_to_bind(session, command.key)
@@ -140,7 +140,7 @@ def _previous(context: ExecutionContext, before: Record | None) -> tuple[bytes |
 def _conflict(
     context: ExecutionContext, before: Record | None, if_mod_rev: int | None, if_value: bytes | None
 ) -> Failure | None:
-    """Return which condition does not hold; None: both hold."""
+    """Return the condition that is not met, or None if both are met."""
     mod_rev = 0 if before is None else before.mod_rev
     value = None if before is None else before.value
     if if_mod_rev is not None and if_mod_rev != mod_rev:
@@ -330,10 +330,12 @@ def evict(context: ExecutionContext, command: AnyEvict) -> SingleResult:
 def evict_all(context: ExecutionContext, commands: Sequence[AnyEvict]) -> list[SingleResult]:
     """Execute evictions in order, each at a revision of its own."""
     keyspace = context.keyspace
-    expiring = keyspace.table.summarize_unbound([command.key for command in commands], timed=True)
+    expiring = keyspace.table.summarize_non_ephemeral(
+        [command.key for command in commands], timed=True
+    )
     mod_revs = {key: mod_rev for mod_rev, _, key in expiring}
     lasting = {command.key for command in commands} - mod_revs.keys()
-    unbound = keyspace.table.summarize_unbound(lasting, timed=False)
+    unbound = keyspace.table.summarize_non_ephemeral(lasting, timed=False)
     mod_revs |= {key: mod_rev for mod_rev, _, key in unbound}
     keys: list[bytes] = []
     results: list[SingleResult] = []

@@ -1,4 +1,4 @@
-"""What can be read from a collection and how it can be changed.
+"""The actions that read or change a collection.
 
 An action is an array that begins with its number, in requests and in the log alike. The numbers,
 fields and meanings are part of version 7 of the commands.
@@ -74,7 +74,7 @@ class Slice(_Array, frozen=True, tag=2):
 
 
 class LookUp(_Array, frozen=True, tag=3):
-    """Return one item for each member, or None for one that is missing. Not for lists.
+    """Return one item for each member, or None for a missing member. Not for lists.
 
     ``values`` returns ``values``, or ``scores`` from a sorted set. ``sizes`` returns the lengths
     of the values and ``ranks`` the positions, both as ``numbers``.
@@ -108,7 +108,7 @@ class Sample(_Array, frozen=True, tag=5):
 
 
 class Wanted(_Array, frozen=True):
-    """Pages of the tree with the index ``tree``: those with the ranks ``start`` to ``stop - 1``.
+    """The pages of tree number ``tree`` that contain the ranks ``start`` to ``stop - 1``.
 
     With a ``key``, it is only the page among them where that key belongs.
     """
@@ -120,7 +120,7 @@ class Wanted(_Array, frozen=True):
 
 
 class ReadPages(_Array, frozen=True, tag=6):
-    """Return ``trees`` for a partial copy: the wanted pages, and gaps in place of the others.
+    """Return ``trees`` for a partial copy, with gaps in place of the pages that are not wanted.
 
     The ``ahead`` pages on either side of a wanted page are added. With nothing wanted, it returns
     the pages at both ends.
@@ -191,7 +191,7 @@ class Increment(_Array, frozen=True, tag=21):
 
 
 class Remove(_Array, frozen=True, tag=22):
-    """Remove members, and return the ``count`` of those that existed. Not for lists."""
+    """Remove members, and return in ``count`` how many of them existed. Not for lists."""
 
     members: list[bytes]
 

@@ -1,4 +1,4 @@
-"""Partial copies: trees with the pages that a script needs, and gaps in place of the others.
+"""Partial copies: trees with the pages that a script needs, and gaps for all other pages.
 
 A node answers :class:`ReadPages` with all leaves of such a tree. An action that reaches a gap
 raises ``GapError``; the gateway reads the wanted pages from the same revision of the collection,
@@ -18,7 +18,7 @@ from .values import Collection, from_pages, width_of
 
 
 def read_pages(collection: Collection, action: ReadPages, room_bytes: int) -> Outcome:
-    """Return the wanted pages that have room, and at least the first of them."""
+    """Return as many of the wanted pages as fit in the size limit, but at least one."""
     trees = collection.trees
     ends = (0, collection.length - 1)
     wanted = action.wanted or [

@@ -30,7 +30,7 @@ def score_prefix(score: float, *, after: bool = False) -> bytes:
 
 
 def element_by_score(member: bytes, value: bytes) -> tuple[bytes, bytes]:
-    """Return the key and the value in the order of scores, for those in the tree of members."""
+    """Convert an element of the member tree to its key and value in the score tree."""
     return score_prefix(unpack_score(value)) + member, b"-" if value == _NEGATIVE_ZERO else b""
 
 

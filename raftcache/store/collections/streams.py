@@ -17,7 +17,7 @@ unpack_id: Final = _ID.unpack
 
 
 def add_entry(collection: Collection, action: AddEntry) -> tuple[Collection, Outcome]:
-    """Add an entry after all others."""
+    """Append an entry to a stream."""
     if action.if_exists and not collection.exists:
         return collection, collection.outcome()
     entry_id = _next_id(collection.last_id or pack_id(0, 0), action)

@@ -89,7 +89,7 @@ def page_at_rank(root: Node, rank: int) -> tuple[Path, Page, int]:
 
 
 def key_after(path: Path) -> bytes | None:
-    """Return the first key of the leaf after the one that a path leads to; None: it is the last."""
+    """Return the first key of the leaf that follows a path's leaf, or None after the last leaf."""
     for branch, index in reversed(path):
         if index + 1 < len(branch.firsts):
             return branch.firsts[index + 1]

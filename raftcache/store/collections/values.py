@@ -1,7 +1,7 @@
 """A collection: its type and its trees.
 
-A list is one tree of elements. A hash, a set and a stream are one sorted tree, whose values are
-empty for a set. A sorted set has its scores as values, and a second tree in the order of those.
+A list is one tree of elements. A hash, a set and a stream are each one sorted tree, whose values
+are empty for a set. A sorted set has its scores as values, and a second tree ordered by score.
 """
 
 from collections.abc import Iterator, Sequence

@@ -36,7 +36,6 @@ from ...common.job_keys import CLAIMS, job_key
 from ...common.progress import with_progress
 from ...errors import RaftCacheError
 from ...limits import SHORT_KEY_BYTES_MAX
-from ...operations import OPERATIONS, REWRITING_OPS
 from ..collections import execute
 from ..collections.actions import (
     CollectionType,
@@ -50,20 +49,23 @@ from ..collections.actions import (
 from ..collections.pages import PAGE_BYTES_MAX
 from ..collections.values import Collection
 from ..long_double import sum_bytes_max
-from .records import BINDER_BYTES, BOUND_BYTES, Record, unpack_digests
+from .records import EPHEMERAL_INDEX_BYTES, EPHEMERAL_KEY_BYTES, Record, unpack_digests
 
 COMMAND_VERSION: Final = 8
 """The newest version that this program reads and writes. It also reads all older ones.
 
-1: the first. 2: cluster time and keys that expire. 3: sessions, transactions, fences, sliding and
-bound keys, eviction, and a history with the kind of each change. 4: sessions whose ids differ from
-those of other clusters. 5: the size of the history, large values in the results of writes, writes
-that keep the time to live or derive from the present record, groups, and marks. 6: claims of jobs,
-the removal of a job's error and claim with its data, keys of more than 1,024 bytes, the names of
-clients, and the times of revisions.
-7: flushes, conditions on ranges, and collections.
-8 (not released yet): evictions that check the policy when they are applied, and nested groups that
-change nothing if they exceed a limit.
+1. The first version.
+2. Cluster time and keys that expire.
+3. Sessions, transactions, fences, sliding and ephemeral keys, eviction, and a history with the kind
+   of each change.
+4. Session ids that differ between clusters.
+5. The size of the history, large values in the results of writes, writes that keep the time to live
+   or derive from the present record, groups, and WATCH tokens.
+6. Claims of jobs, the removal of a job's error and claim with its data, keys of more than 1,024
+   bytes, the names of clients, and the times of revisions.
+7. Flushes, conditions on ranges, and collections.
+8. (Not released yet.) Evictions that check the policy when they are applied, and nested groups that
+   change nothing if they exceed a limit.
 """
 
 LONG_KEYS_VERSION: Final = 6
@@ -208,7 +210,7 @@ class Set(_Storing, frozen=True, tag=1):
 
 
 class Delete(_NotStoring, frozen=True, tag=2):
-    """Remove ``key``, if the conditions hold, which are those of :class:`Set`."""
+    """Remove ``key`` if the conditions are met. :class:`Set` describes the conditions."""
 
     since = 1
     key: bytes
@@ -373,12 +375,12 @@ class SetWithOptions(_Storing, frozen=True, tag=18):
         if self.session is not None:
             record = store.find(self.key)
             if record is None or record.session != self.session:
-                growth += BOUND_BYTES + BINDER_BYTES
+                growth += EPHEMERAL_KEY_BYTES + EPHEMERAL_INDEX_BYTES
         return growth
 
 
 class SetKeepingTtl(_Storing, frozen=True, tag=27):
-    """Like :class:`Set`, but an existing key keeps its deadline, and stays sliding or bound."""
+    """Like :class:`Set`, but an existing key keeps its deadline, and stays sliding or ephemeral."""
 
     since = 5
     key: bytes
@@ -488,7 +490,7 @@ class Stat(_NotStoring, frozen=True, tag=33):
 
 
 class Mark(_NotStoring, frozen=True, tag=34):
-    """Return the mark of ``key``, which gets one if it has none (``marks``)."""
+    """Return the WATCH token of ``key``, creating it if necessary (``state.watch_tokens``)."""
 
     since = 5
     key: bytes
@@ -509,8 +511,9 @@ class _OnCollection(_NotStoring, frozen=True):
 class CollectionRead(_OnCollection, frozen=True, tag=43):
     """Read a collection of this type; None: of any. The log contains it only like ``Get``.
 
-    The other fields are for a read in parts (``kept_collections``). ``reader`` identifies it,
-    ``mod_rev`` is the revision of its first part, and none follows the ``last`` unless it is cut.
+    The other fields are for a chunked read (``state.pinned_snapshots``). ``reader`` identifies the
+    read, and ``mod_rev`` is the revision of its first chunk. ``last`` says that no chunk follows,
+    unless this chunk is truncated.
     """
 
     since = 7
@@ -578,8 +581,9 @@ class CollectionMove(CollectionWrite, frozen=True, tag=45):
 class CollectionPop(CollectionWrite, frozen=True, tag=46):
     """Pop from ``key``, or from the first of the ``others`` that exists.
 
-    With ``hold``, that key gets the elements and is bound to ``session`` (``held_pops``).
-    ``drop``: they do not return when the session ends.
+    ``hold`` names an ephemeral key of ``session`` that stores the elements until the pop is
+    acknowledged (``apply.unacknowledged_pops``). With ``drop``, the elements are not requeued when
+    the session ends.
     """
 
     since = 7
@@ -594,7 +598,7 @@ class CollectionPop(CollectionWrite, frozen=True, tag=46):
 
 
 class CollectionReturn(_OnManyKeys, frozen=True, tag=47):
-    """Return the elements that ``key`` holds to their collection, and remove it."""
+    """Requeue the unacknowledged pop that is stored in ``key``, and remove that key."""
 
     since = 7
     key: bytes
@@ -616,7 +620,11 @@ class ClaimJob(_Storing, frozen=True, tag=37):
     def growth(self, store: Memory) -> int:
         """Return the size of a claim. No other key grows."""
         key = job_key(self.prefix, CLAIMS, 0)
-        return store.record_bytes(key, len(self.token), timed=False) + BOUND_BYTES + BINDER_BYTES
+        return (
+            store.record_bytes(key, len(self.token), timed=False)
+            + EPHEMERAL_KEY_BYTES
+            + EPHEMERAL_INDEX_BYTES
+        )
 
     def work(self) -> int:
         """Return the most keys that it changes."""
@@ -658,7 +666,7 @@ class DeleteRange(_OnManyKeys, frozen=True, tag=20):
 
 
 class DeleteUnbound(DeleteRange, frozen=True, tag=36):
-    """Like :class:`DeleteRange`, but keys that are bound to a session stay, as those of locks."""
+    """Like :class:`DeleteRange`, but ephemeral keys stay, such as the keys of locks."""
 
     since = 5
 
@@ -669,7 +677,8 @@ FlushKeeps: TypeAlias = Literal["nothing", "bound", "recipes"]
 class Flush(DeleteRange, frozen=True, tag=41):
     """Like :class:`DeleteRange`, for any number of keys. Their memory may be freed later.
 
-    ``keep``: which keys stay. ``recipes`` are bound keys, pinned keys and the delays of locks.
+    ``keep`` says which keys stay. ``recipes`` means ephemeral keys, pinned keys and the delays of
+    locks.
     """
 
     since = 7
@@ -677,7 +686,7 @@ class Flush(DeleteRange, frozen=True, tag=41):
 
 
 class Evict(_NotStoring, frozen=True, tag=22):
-    """Remove ``key`` to free memory, unless it has changed since ``mod_rev`` or is bound."""
+    """Remove ``key`` to free memory, unless it has changed since ``mod_rev`` or is ephemeral."""
 
     since = 3
     key: bytes
@@ -685,7 +694,7 @@ class Evict(_NotStoring, frozen=True, tag=22):
 
 
 class EvictByPolicy(_NotStoring, frozen=True, tag=50):
-    """Remove ``key`` to free memory, unless it is bound or pinned when the command is applied.
+    """Remove ``key`` to free memory, unless it is ephemeral or pinned when this is applied.
 
     ``volatile``: a key without a deadline stays too. The revision of the key does not matter,
     because the writes after this command count on its memory.
@@ -741,7 +750,7 @@ class KeepAlive(_NotStoring, frozen=True, tag=14):
 
 
 class CloseSession(_OnManyKeys, frozen=True, tag=15):
-    """Close a session, and remove the keys that are bound to it."""
+    """Close a session, and remove its ephemeral keys."""
 
     since = 3
     session: int
@@ -801,7 +810,7 @@ class ResizeHistory(_NotStoring, frozen=True, tag=26):
 
 
 class IdempotentCommand(_Wrapper, frozen=True, tag=16):
-    """Execute ``op`` if ``session`` has not executed ``seq`` before; else return the saved result.
+    """Execute ``op`` if ``session`` has not executed ``seq`` before; else return the cached reply.
 
     ``ack``: the client has the results of all numbers up to this one. ``digest`` identifies ``op``.
     """
@@ -995,12 +1004,8 @@ _MAY_HAVE_NEWER_PARTS: Final = frozenset(
     kind for kind in _COMPOUND if any(part.since > kind.since for part in _PARTS)
 )
 _MORE_WORK: Final = frozenset(kind for kind in _KINDS if kind.work is not _Command.work)
-_REWRITING: Final = frozenset(
-    kind
-    for kind in get_args(Single)
-    for name in REWRITING_OPS
-    if kind.__name__.startswith(OPERATIONS[name].request.__name__.removesuffix("Wire"))
-)
+_REWRITING: Final = frozenset({Append, Copy, IncrFloat})
+"""The commands of the operations in ``REWRITING_OPS``: they may store more than they contain."""
 
 
 def command_digest(command: Unnumbered) -> int:
@@ -1101,7 +1106,7 @@ def _work_of_all(ops: Sequence[_Command]) -> int:
 class UnknownCommands(RaftCacheError):  # noqa: N818 - as its siblings in errors.py are named
     """An entry has unknown contents: it is newer than this program, or damaged.
 
-    The server must stop. If it skipped or guessed, its state would differ from that of the others.
+    The server must stop. If it skipped or guessed, its state would diverge from the other servers.
     """
 
 

@@ -47,10 +47,10 @@ pack_revisions = Packer("<QQQ").pack
 _pack_lifetime = Packer("<QQ").pack
 
 
-BINDER_BYTES: Final = 150
-"""The size of a session with bound keys, counted as data,"""
-BOUND_BYTES: Final = 84
-"""and of each bound key. Measured; part of command version 3."""
+EPHEMERAL_INDEX_BYTES: Final = 150
+"""The fixed size of a session's index of ephemeral keys. It counts as data."""
+EPHEMERAL_KEY_BYTES: Final = 84
+"""The size of each key in that index. Both sizes are measured; part of command version 3."""
 LARGE_VALUE_BYTES: Final = 1024 * 1024
 """Results have room for one value above this size besides their limit; part of version 5."""
 
@@ -85,7 +85,7 @@ def memory_costs(command_version: int) -> MemoryCosts:
 
 
 class CollectionSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What the history keeps of a collection. Its elements would keep a whole tree in memory."""
+    """The history's summary of a collection. The elements would keep a whole tree in memory."""
 
     type: CollectionType
     length: int
@@ -295,7 +295,7 @@ def _mix_lifetime(digest: int, record: Record) -> int:
 def fields_digest(
     key: bytes, value: bytes, mod_rev: int, create_rev: int, key_version: int, deadline_ms: int
 ) -> int:
-    """Return the digest of a record that is neither sliding nor bound.
+    """Return the digest of a record that is neither sliding nor ephemeral.
 
     Digests of records are added. Without the multiplication and the shift, differences could cancel
     out, for example if two records had swapped their revisions.

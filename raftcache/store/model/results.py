@@ -106,7 +106,7 @@ class RangeResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=5)
 
 
 class MixedRangeResult(RangeResult, frozen=True, tag=25):
-    """A page with collections in the result of a command. Its items keep their type if saved."""
+    """A page with collections in a command's result. Items keep their type in the reply cache."""
 
     items: list[CollectionItem]  # type: ignore[assignment]
 
@@ -183,7 +183,7 @@ class CollectionResult(msgspec.Struct, frozen=True, array_like=True, gc=False, t
 
 
 class MarkResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=19):
-    """The mark of a key."""
+    """The WATCH token of a key."""
 
     mark: int
 
@@ -244,7 +244,7 @@ class SessionResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
 
 
 class ReplyNotKept(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=12):
-    """A repeated command was executed before. Its reply was too large to keep."""
+    """A retried command was already executed, but its reply was too large for the reply cache."""
 
 
 class CompactResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=13):
@@ -256,8 +256,8 @@ class CompactResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
 class TxnResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10):
     """The result of a transaction or a group.
 
-    ``succeeded``: the conditions held. ``results`` has one result for each operation that was
-    executed. Only those of a group may be failures.
+    ``succeeded`` says whether the conditions were met. ``results`` has one result for each
+    operation that was executed. Only the results of a group may be failures.
     """
 
     succeeded: bool

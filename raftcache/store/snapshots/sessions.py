@@ -19,10 +19,10 @@ from ...limits import SESSION_TTL_MS_MAX
 from ..model.records import DIGEST_BYTES
 from ..model.results import Result
 from ..state.reply_cache import (
-    SavedReply,
-    SavedReplyRange,
+    CachedReply,
+    CachedReplyRange,
     Session,
-    decode_answer,
+    decode_reply,
     decode_run,
     has_elements,
 )
@@ -31,7 +31,7 @@ from .format import SessionRow, SessionRows
 
 ROW_BYTES = 56
 """The maximum size of a row without its replies."""
-ANSWER_BYTES = 23
+CACHED_REPLY_BYTES = 23
 """The maximum size of a reply without its own bytes and, for a range, its digests."""
 
 
@@ -51,8 +51,8 @@ class SessionSnapshot:
         """How many of the ids are done."""
         self._kept: dict[int, Session] = {}
         self._present: Session | None = None
-        """The session of the replies in ``_answers``, which are in reverse order."""
-        self._answers: list[tuple[int, SavedReply | SavedReplyRange]] = []
+        """The session of the replies in ``_replies``, which are in reverse order."""
+        self._replies: list[tuple[int, CachedReply | CachedReplyRange]] = []
         self._cut = 0
         """How many bytes of the next reply were returned as parts."""
         self._has_begun = False
@@ -68,20 +68,20 @@ class SessionSnapshot:
         self._sessions.on_change = None
         self._ids = []
         self._kept = {}
-        self._answers = []
+        self._replies = []
         self._present = None
         self._position = 0
 
     def next_part(self, room: int) -> bytes | None:
         """Return the beginning of the next reply if it is too large for a slice; else None."""
         self._look_ahead()
-        if not self._answers:
+        if not self._replies:
             return None
-        answer = self._answers[-1][1].answer
-        left = len(answer) - self._cut
+        reply = self._replies[-1][1].reply
+        left = len(reply) - self._cut
         if left == 0 or ROW_BYTES + self._next_bytes() <= room:
             return None
-        part = answer[self._cut : self._cut + room]
+        part = reply[self._cut : self._cut + room]
         self._cut += len(part)
         return part
 
@@ -92,20 +92,20 @@ class SessionSnapshot:
         self._look_ahead()
         while self._present is not None and (not rows or room >= self._next_row_bytes()):
             session = self._present
-            answers = self._answers
+            replies = self._replies
             row = SessionRow(session.session_id, session.ttl_ms, session.renewed_ms, session.ack)
             room -= ROW_BYTES
-            while answers and (room >= self._next_bytes() or not (rows or row.seqs)):
+            while replies and (room >= self._next_bytes() or not (rows or row.seqs)):
                 room -= self._next_bytes()
-                seq, recorded = answers.pop()
+                seq, recorded = replies.pop()
                 row.seqs.append(seq)
                 row.digests.append(
-                    recorded.digests if isinstance(recorded, SavedReplyRange) else recorded.digest
+                    recorded.digests if isinstance(recorded, CachedReplyRange) else recorded.digest
                 )
-                row.answers.append(recorded.answer[self._cut :])
+                row.answers.append(recorded.reply[self._cut :])
                 self._cut = 0
             rows.append(row)
-            if answers:
+            if replies:
                 break
             self._present = None
             self._look_ahead()
@@ -113,13 +113,13 @@ class SessionSnapshot:
 
     def _next_row_bytes(self) -> int:
         """Return the minimum size of the next row."""
-        return ROW_BYTES + (self._next_bytes() if self._answers else 0)
+        return ROW_BYTES + (self._next_bytes() if self._replies else 0)
 
     def _next_bytes(self) -> int:
         """Return the size of the rest of the next reply."""
-        recorded = self._answers[-1][1]
-        digest_bytes = len(recorded.digests) if isinstance(recorded, SavedReplyRange) else 0
-        return ANSWER_BYTES + digest_bytes + len(recorded.answer) - self._cut
+        recorded = self._replies[-1][1]
+        digest_bytes = len(recorded.digests) if isinstance(recorded, CachedReplyRange) else 0
+        return CACHED_REPLY_BYTES + digest_bytes + len(recorded.reply) - self._cut
 
     def _look_ahead(self) -> None:
         """Copy the next session. It may change after that."""
@@ -130,7 +130,7 @@ class SessionSnapshot:
         session = self._kept.pop(session_id, None) or self._sessions.get(session_id)
         assert session is not None, "a session that ends is kept first"
         runs = [(run.first_seq, run) for run in session.runs]
-        self._answers = sorted([*session.answers.items(), *runs], key=itemgetter(0), reverse=True)
+        self._replies = sorted([*session.replies.items(), *runs], key=itemgetter(0), reverse=True)
         self._present = Session(session.session_id, session.ttl_ms, session.renewed_ms, session.ack)
 
     def _keep(self, session: Session) -> None:
@@ -192,34 +192,34 @@ class SessionLoader:
             present.ack,
         ):
             self._refuse("a session changes between its slices")
-        self._answers_of(row, present)
+        self._replies_of(row, present)
 
-    def _answers_of(self, row: SessionRow, session: Session) -> None:
-        for seq, digest, answer in zip(row.seqs, row.digests, row.answers, strict=True):
+    def _replies_of(self, row: SessionRow, session: Session) -> None:
+        for seq, digest, reply in zip(row.seqs, row.digests, row.answers, strict=True):
             count = len(digest) // DIGEST_BYTES if isinstance(digest, bytes) else 1
             last_seq = seq + count - 1
             # The beginning of a range may be acknowledged.
             if seq <= self._last_seq or not session.ack < last_seq <= session.ack + WINDOW:
                 self._refuse("its answers are not in order, or outside of the window")
-            results = _results_in(answer, digest)
+            results = _results_in(reply, digest)
             if results is None:
                 self._refuse("it holds an answer that is unreadable")
             self._last_seq = last_seq
             if isinstance(digest, bytes):
-                size = len(digest) + len(answer) if has_elements(results) else 0
-                self._sessions.add_run(session, seq, digest, answer, size)
+                size = len(digest) + len(reply) if has_elements(results) else 0
+                self._sessions.add_run(session, seq, digest, reply, size)
             else:
-                size = len(answer) if has_elements(results) else 0
-                self._sessions.add_answer(session, seq, digest, answer, size)
+                size = len(reply) if has_elements(results) else 0
+                self._sessions.add_reply(session, seq, digest, reply, size)
 
 
-def _results_in(answer: bytes, digest: int | bytes) -> Sequence[Result] | None:
-    """Return the results in the saved reply of a mutation or a range; None: it can't be one."""
+def _results_in(reply: bytes, digest: int | bytes) -> Sequence[Result] | None:
+    """Return the results in the cached reply of a mutation or a range, or None if it is invalid."""
     try:
         if isinstance(digest, bytes):
             count, rest = divmod(len(digest), DIGEST_BYTES)
-            results = decode_run(answer)
+            results = decode_run(reply)
             return results if not rest and count == len(results) else None
-        return [decode_answer(answer)] if answer else []
+        return [decode_reply(reply)] if reply else []
     except (msgspec.DecodeError, RecursionError, UnicodeDecodeError):
         return None

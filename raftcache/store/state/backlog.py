@@ -1,4 +1,4 @@
-"""The lists and sorted sets in the databases for jobs, in the order of their lengths.
+"""The lists and sorted sets in the job databases, in the order of their lengths.
 
 Job systems keep a hash for each job, so a search for the few long lists would be too slow.
 """

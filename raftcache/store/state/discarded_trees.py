@@ -25,7 +25,7 @@ class DiscardedTrees:
             self.nodes += value.trees
 
     def free(self) -> None:
-        """Let go of all trees. Parts that others use stay."""
+        """Release all trees. Nodes that are shared with other trees stay in memory."""
         nodes = self.nodes
         while nodes:
             node = nodes.pop()

@@ -58,7 +58,7 @@ class FlushedKeys:
         self.digest = 0
 
     def add(self, flush: LargeFlush, *, is_finished: bool = False) -> None:
-        """Add a flush that is later than all others."""
+        """Add the newest flush."""
         self.flushes.append(flush)
         if not is_finished:
             self.unfinished.append(flush)
@@ -97,7 +97,7 @@ class FlushedKeys:
             self.unfinished = [other for other in self.unfinished if other is not flush]
 
     def load(self, keys: list[bytes], columns: RecordColumns) -> list[bytes]:
-        """Take the flushed ones of the next sorted keys of a snapshot; return the others."""
+        """Record which of a snapshot's next sorted keys are flushed, and return the live keys."""
         sessions = columns.lifetimes()[-1]
         taken: set[bytes] = set()
         for flush in self.unfinished:

@@ -1,7 +1,7 @@
 """The jobs without a claim, by queue, so that finding the next one does not depend on their number.
 
-The index is derived from the records alone, and is in no snapshot. It has a job if the state of it
-is valid and pinned, and no claim of it is bound to a session.
+The index is derived from the records alone, and is not stored in snapshots. It contains a job if
+the job's state is valid and pinned, and no session has a claim on the job.
 """
 
 from collections.abc import Iterable
@@ -38,7 +38,7 @@ class JobIndex:
         self.prefixes = OrderedKeys()
         """The prefixes that have a counter of jobs: the queues, also those without a job."""
         self.changed: dict[bytes, Packed | None] = {}
-        """The pinned and bound keys that have changed, each with its former record if pinned."""
+        """The changed pinned and ephemeral keys, each with its former record if pinned."""
         self.removed: set[tuple[bytes, int]] = set()
         """The queues and IDs of the jobs whose data :meth:`update` has found missing."""
         self._last_due_ms: int | None = 0

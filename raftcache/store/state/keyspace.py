@@ -22,8 +22,8 @@ from typing import Any, Final, Protocol, TypeGuard
 from ...common.progress import report_progress, with_progress
 from ..model.commands import Set, SetExpiring
 from ..model.records import (
-    BOUND_BYTES,
     DELETE,
+    EPHEMERAL_KEY_BYTES,
     EXPIRE,
     SET,
     Change,
@@ -46,7 +46,7 @@ from .flushed_keys import LargeFlush
 from .history import ChangeBatch, ChangedKeys, History, RevisionTimes, packed_change_size
 from .sessions import Sessions
 from .table import RecordTable, Replaced
-from .watch_tokens import Marks
+from .watch_tokens import WatchTokens
 
 CHANGE_KINDS_VERSION: Final = 3
 """The first version of commands whose history has the kind of each change."""
@@ -82,7 +82,7 @@ class Keyspace:
         self.time_ms = 0
         self.command_version = 1
         self.sessions = Sessions()
-        self.marks = Marks()
+        self.watch_tokens = WatchTokens()
         self.times = RevisionTimes()
         self.table = RecordTable(self.sessions)
         self._ordered = self.table.ordered
@@ -140,11 +140,11 @@ class Keyspace:
         if record is None:
             return 0
         size = self.record_bytes(key, len(record.value), timed=bool(record.deadline_ms))
-        return size + BOUND_BYTES if record.session else size
+        return size + EPHEMERAL_KEY_BYTES if record.session else size
 
-    def mark_of(self, key: bytes) -> int:
-        """Return the mark of ``key``; 0: it has none."""
-        return self.marks.numbers.get(key, 0)
+    def watch_token_of(self, key: bytes) -> int:
+        """Return the WATCH token of ``key``, or 0 if it has none."""
+        return self.watch_tokens.numbers.get(key, 0)
 
     def key_lists(self, *, timed: bool) -> list[list[bytes]]:
         """Return all keys, or, if ``timed``, those with a deadline, in lists of up to 2,000.
@@ -154,12 +154,12 @@ class Keyspace:
         return (self.deadlines if timed else self._ordered).parts()
 
     def count_keys(self, *, timed: bool) -> int:
-        """Return the number of keys, or, if ``timed``, of those with a deadline."""
+        """Return the number of keys. With ``timed``, count only keys that have a deadline."""
         return len(self.deadlines) if timed else len(self._ordered)
 
     def digest(self) -> int:
         """Return 64 bits that are equal for equal states and, except by chance, only for these."""
-        digest_sum = self.table.digest_sum + self.sessions.digest() + self.marks.digest()
+        digest_sum = self.table.digest_sum + self.sessions.digest() + self.watch_tokens.digest()
         digest_sum += version_digest(self.command_version) + self.flushed.digest
         return state_digest(digest_sum, self.store_rev, self.time_ms)
 
@@ -296,8 +296,8 @@ class Keyspace:
         self.add_flush(flush)
         self.record_undone_change(flush.keys[0], DELETE)  # No revision is without a change.
         self.close_revision()
-        marked = [key for key in self.marks.numbers if key in flush.span]
-        self.marks.remove([key for key in marked if self.table.flush_of(key) is flush])
+        watched = [key for key in self.watch_tokens.numbers if key in flush.span]
+        self.watch_tokens.remove([key for key in watched if self.table.flush_of(key) is flush])
         self.forget(self.flushed.forget_oldest())
 
     def add_flush(self, flush: LargeFlush, *, is_finished: bool = False) -> None:
@@ -313,7 +313,7 @@ class Keyspace:
     def _free_flushed_among(
         self, keys: Iterable[bytes], *, has_entries: bool = True
     ) -> list[bytes]:
-        """Free those of ``keys`` that are flushed, and return the others."""
+        """Free the flushed keys among ``keys``, and return the remaining keys."""
         others = []
         for key in keys:
             if flush := self.table.flush_of(key):
@@ -336,15 +336,15 @@ class Keyspace:
         self._record_change(self._open_rev or self.store_rev + 1, key, None, kind)
 
     def touch(self, key: bytes, before: Record, deadline_ms: int, ttl_ms: int = 0) -> None:
-        """Change the deadline of ``key``, whose record is ``before`` (0: none), and end its mark.
+        """Set the deadline (0: none) of ``key``, with record ``before``; drop its WATCH token.
 
         ``ttl_ms`` is how far reads extend it from now on; 0: they don't.
         """
-        self.marks.remove([key])
+        self.watch_tokens.remove([key])
         self.extend(key, before, deadline_ms, ttl_ms)
 
     def extend(self, key: bytes, before: Record, deadline_ms: int, ttl_ms: int) -> None:
-        """Like :meth:`touch`, after a read: the key keeps its mark."""
+        """Like :meth:`touch`, after a read: the key keeps its WATCH token."""
         if self.observer is not None:
             self.observer.on_touch(key, before)
         self.table.put_lifetime(key, with_lifetime(before, deadline_ms, ttl_ms, before.session))
@@ -370,8 +370,8 @@ class Keyspace:
         if not keys:
             return
         has_large = self._report(keys, replaced)
-        if self.marks.numbers:
-            self.marks.remove(keys)
+        if self.watch_tokens.numbers:
+            self.watch_tokens.remove(keys)
         first_rev = self.store_rev + 1
         befores, sizes = replaced
         if has_large:
@@ -394,8 +394,8 @@ class Keyspace:
                 before = self._release(key, before)
         if self.on_keys_changed is not None:
             self.on_keys_changed([key])
-        if key in self.marks.numbers:
-            self.marks.remove([key])
+        if key in self.watch_tokens.numbers:
+            self.watch_tokens.remove([key])
         self.store_rev = rev
         change = Change(rev, key, before, kind)
         self.history.append(change)

@@ -1,7 +1,7 @@
-"""Keeps the collections that clients read in parts, so that all parts show one revision.
+"""Pins a snapshot of each collection that is read in chunks, so all chunks show one revision.
 
-A collection never changes, so keeping it takes memory only as far as writers replace its pages.
-This is no replicated state: a reader that finds its collection gone begins again.
+Collections are immutable, so a pinned snapshot takes memory only for the pages that writers
+replace. Pinned snapshots are not replicated: a reader whose snapshot is gone starts again.
 """
 
 from typing import Final
@@ -11,49 +11,53 @@ import msgspec
 from ..collections.values import Collection
 
 IDLE_MS: Final = 10_000
-"""How long a collection is kept after a part was read."""
+"""How long a snapshot stays pinned after a chunk was read."""
 READERS_MAX: Final = 1_000
-KEPT_BYTES_MAX: Final = 256 * 1024 * 1024
-"""From this size of all kept collections on, no other is added. Shared pages count for each."""
+PINNED_BYTES_MAX: Final = 256 * 1024 * 1024
+"""No snapshot is added once the total reaches this size. Shared pages count for each snapshot."""
 
 
-class _Kept(msgspec.Struct, gc=False):
+class _Snapshot(msgspec.Struct, gc=False):
     collection: Collection
     mod_rev: int
     until_ms: int
 
 
-class KeptCollections:
-    """The collections of readers, each of which has a number that it has drawn."""
+class PinnedSnapshots:
+    """The pinned snapshots of all readers. Each reader chooses a number that identifies it."""
 
     def __init__(self) -> None:
-        self._kept: dict[tuple[int, bytes], _Kept] = {}
+        self._snapshots: dict[tuple[int, bytes], _Snapshot] = {}
 
     def find(self, reader: int, key: bytes, mod_rev: int) -> Collection | None:
-        """Return the collection of a reader; None: it is not kept."""
-        kept = self._kept.get((reader, key))
-        return kept.collection if kept is not None and kept.mod_rev == mod_rev else None
+        """Return a reader's snapshot at this revision, or None if it is not pinned."""
+        snapshot = self._snapshots.get((reader, key))
+        return snapshot.collection if snapshot is not None and snapshot.mod_rev == mod_rev else None
 
-    def keep(
+    def pin(
         self, reader: int, key: bytes, mod_rev: int, collection: Collection, now_ms: int
     ) -> bool:
-        """Keep a collection for a reader, or keep it longer; False: there is no room."""
-        if (reader, key) not in self._kept:
+        """Pin a snapshot for a reader or extend its deadline. Return False at a limit."""
+        if (reader, key) not in self._snapshots:
             sizes = {
-                (other, kept.mod_rev): len(kept.collection)
-                for (_, other), kept in self._kept.items()
+                (other, snapshot.mod_rev): len(snapshot.collection)
+                for (_, other), snapshot in self._snapshots.items()
             }
-            is_full = (key, mod_rev) not in sizes and sum(sizes.values()) >= KEPT_BYTES_MAX
-            if is_full or len(self._kept) >= READERS_MAX:
+            is_full = (key, mod_rev) not in sizes and sum(sizes.values()) >= PINNED_BYTES_MAX
+            if is_full or len(self._snapshots) >= READERS_MAX:
                 return False
-        self._kept[reader, key] = _Kept(collection, mod_rev, now_ms + IDLE_MS)
+        self._snapshots[reader, key] = _Snapshot(collection, mod_rev, now_ms + IDLE_MS)
         return True
 
     def release(self, reader: int, key: bytes) -> None:
-        """Stop keeping the collection of a reader, if there is one."""
-        self._kept.pop((reader, key), None)
+        """Release a reader's snapshot, if it has one."""
+        self._snapshots.pop((reader, key), None)
 
     def expire(self, now_ms: int) -> None:
-        """Release the collections whose readers have not come back."""
-        if self._kept:
-            self._kept = {name: kept for name, kept in self._kept.items() if kept.until_ms > now_ms}
+        """Release the snapshots that have not been read for ``IDLE_MS``."""
+        if self._snapshots:
+            self._snapshots = {
+                name: snapshot
+                for name, snapshot in self._snapshots.items()
+                if snapshot.until_ms > now_ms
+            }

@@ -11,7 +11,7 @@ from .backlog import BacklogIndex
 
 
 class ProtectedKeys:
-    """Totals of the protected keys that are neither bound nor pinned."""
+    """Totals of the protected keys that are neither ephemeral nor pinned."""
 
     def __init__(self, prefixes: tuple[bytes, ...] = ()) -> None:
         self.prefixes = prefixes

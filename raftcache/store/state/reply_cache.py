@@ -1,6 +1,6 @@
-"""A session with its saved replies.
+"""A session and its reply cache.
 
-The replies to a batch with consecutive numbers are saved as one range, and dropped together after
+The replies to a batch with consecutive numbers are cached as one range, and dropped together after
 the last one is acknowledged. This saves memory and time.
 """
 
@@ -11,7 +11,13 @@ from typing import Final
 
 import msgspec
 
-from ..model.records import BINDER_BYTES, BOUND_BYTES, DIGEST_BYTES, MASK, unpack_digests
+from ..model.records import (
+    DIGEST_BYTES,
+    EPHEMERAL_INDEX_BYTES,
+    EPHEMERAL_KEY_BYTES,
+    MASK,
+    unpack_digests,
+)
 from ..model.results import (
     BatchResult,
     CollectionResult,
@@ -25,17 +31,17 @@ from ..model.results import (
 MAY_HAVE_ELEMENTS: Final = frozenset({CollectionResult, BatchResult, TxnResult})
 
 _MIX: Final = 0x94D049BB133111EB  # odd, bits well spread, from splitmix64
-decode_answer: Final[Callable[[bytes], Result]] = msgspec.msgpack.Decoder(Result).decode
-"""Returns the result that an answer holds, or raises ``msgspec.DecodeError`` if it holds none."""
+decode_reply: Final[Callable[[bytes], Result]] = msgspec.msgpack.Decoder(Result).decode
+"""Decodes a cached reply, or raises ``msgspec.DecodeError`` if it is invalid."""
 _decode_run: Final = msgspec.msgpack.Decoder(list[SingleResult]).decode
 
 
-class SavedReply(msgspec.Struct, frozen=True, gc=False):
+class CachedReply(msgspec.Struct, frozen=True, gc=False):
     """The reply to an executed mutation."""
 
     digest: int
     """A 64-bit digest of the mutation, which detects a ``seq`` that is used for another one."""
-    answer: bytes
+    reply: bytes
     """The encoded result; empty: it was too large to keep."""
     share: int
     """What this adds to the table's digest."""
@@ -43,28 +49,28 @@ class SavedReply(msgspec.Struct, frozen=True, gc=False):
     """Its size if it has the result of an operation on a collection, otherwise 0."""
 
 
-class SavedReplyRange(msgspec.Struct, frozen=True, gc=False):
+class CachedReplyRange(msgspec.Struct, frozen=True, gc=False):
     """The replies to executed mutations with consecutive numbers."""
 
     first_seq: int
     digests: bytes
     """8 bytes for each."""
-    answer: bytes
+    reply: bytes
     """The encoded list of their results."""
     share: int
     """What this adds to the table's digest."""
     element_bytes: int
-    """As in :class:`SavedReply`."""
+    """As in :class:`CachedReply`."""
 
     @property
     def last_seq(self) -> int:
-        """The number of the last of them."""
+        """The sequence number of the last mutation in the range."""
         return self.first_seq + len(self.digests) // DIGEST_BYTES - 1
 
     @property
     def size_bytes(self) -> int:
         """The size, which counts towards the session's limit."""
-        return len(self.digests) + len(self.answer)
+        return len(self.digests) + len(self.reply)
 
 
 @dataclass(slots=True)
@@ -77,17 +83,17 @@ class Session:
     """The cluster time of the last keepalive."""
     ack: int = 0
     """Every ``seq`` up to this one is acknowledged. It never falls."""
-    answers: dict[int, SavedReply] = field(default_factory=dict)
-    """The saved replies above ``ack``, by ``seq``."""
-    runs: deque[SavedReplyRange] = field(default_factory=deque)
-    """The ranges of saved replies that end above ``ack``, in order. No reply is in both."""
+    replies: dict[int, CachedReply] = field(default_factory=dict)
+    """The cached replies above ``ack``, by ``seq``."""
+    runs: deque[CachedReplyRange] = field(default_factory=deque)
+    """The ranges of cached replies that end above ``ack``, in order. No reply is in both."""
     top: int = 0
     """No ``seq`` above both this and ``ack`` was executed."""
-    answer_bytes: int = 0
+    reply_cache_bytes: int = 0
     element_bytes: int = 0
-    """The part of ``answer_bytes`` for operations on collections, which has a limit of its own."""
+    """The part of ``reply_cache_bytes`` for operations on collections, which has its own limit."""
     keys: dict[bytes, None] = field(default_factory=dict)
-    """The bound keys. Snapshots leave them out, because the records have the session."""
+    """The ephemeral keys. Snapshots leave them out, because the records have the session."""
     share: int = 0
     client: str | None = None
     """The name that its client has given. It is for operators, and in no digest."""
@@ -96,17 +102,17 @@ class Session:
 
     @property
     def keys_bytes(self) -> int:
-        """The size of the bound keys' table."""
+        """The size of the ephemeral keys' table."""
         keys = len(self.keys)
-        return BINDER_BYTES + BOUND_BYTES * keys if keys else 0
+        return EPHEMERAL_INDEX_BYTES + EPHEMERAL_KEY_BYTES * keys if keys else 0
 
     def copy(self) -> "Session":
         """Return the session as it is now, without its keys."""
-        return replace(self, answers=dict(self.answers), runs=self.runs.copy(), keys={})
+        return replace(self, replies=dict(self.replies), runs=self.runs.copy(), keys={})
 
 
 def has_elements(results: Sequence[Result]) -> bool:
-    """Return whether any of these results, or of those in them, is that of a collection."""
+    """Return whether any result, including nested results, is the result of a collection."""
     if MAY_HAVE_ELEMENTS.isdisjoint(map(type, results)):
         return False
     return any(
@@ -117,7 +123,7 @@ def has_elements(results: Sequence[Result]) -> bool:
     )
 
 
-def run_with(runs: deque[SavedReplyRange], seq: int) -> SavedReplyRange | None:
+def run_with(runs: deque[CachedReplyRange], seq: int) -> CachedReplyRange | None:
     """Return the range that contains a number; None: there is none."""
     for run in reversed(runs):
         if run.first_seq <= seq:
@@ -125,30 +131,30 @@ def run_with(runs: deque[SavedReplyRange], seq: int) -> SavedReplyRange | None:
     return None
 
 
-def answer_of(recorded: SavedReply, seq: int, digest: int) -> Result:
-    """Return the saved reply to a repeated mutation."""
+def reply_to(recorded: CachedReply, seq: int, digest: int) -> Result:
+    """Return the cached reply to a retried mutation."""
     if recorded.digest != digest:
         return other_operation(seq)
-    return decode_answer(recorded.answer) if recorded.answer else ReplyNotKept()
+    return decode_reply(recorded.reply) if recorded.reply else ReplyNotKept()
 
 
 class RunReader:
     """Reads single replies of a range.
 
-    A repeated batch reads all replies of a range, one by one. So the last range stays decoded:
+    A retried batch reads all replies of a range, one by one. So the last range stays decoded:
     decoding it for each reply would take quadratic time.
     """
 
     def __init__(self) -> None:
-        self._run: SavedReplyRange | None = None
+        self._run: CachedReplyRange | None = None
         self._digests: tuple[int, ...] = ()
         self._results: list[SingleResult] = []
 
-    def answer_of(self, run: SavedReplyRange, seq: int, digest: int) -> Result:
-        """Return the saved reply to a repeated mutation of the range ``run``."""
+    def reply_to(self, run: CachedReplyRange, seq: int, digest: int) -> Result:
+        """Return the cached reply to a retried mutation of the range ``run``."""
         if run is not self._run:
             self._digests = unpack_digests(run.digests)
-            self._results = decode_run(run.answer)
+            self._results = decode_run(run.reply)
             self._run = run
         position = seq - run.first_seq
         if self._digests[position] != digest:
@@ -157,7 +163,7 @@ class RunReader:
 
 
 def other_operation(seq: int) -> Failure:
-    """Return the failure of a mutation whose digest is not the saved one."""
+    """Return the failure of a mutation whose digest differs from the cached digest."""
     return Failure(
         "bad_request",
         f"`seq` {seq} was used for another operation, so nothing was changed: use a new "
@@ -165,18 +171,18 @@ def other_operation(seq: int) -> Failure:
     )
 
 
-def decode_run(answer: bytes) -> list[SingleResult]:
-    """Return the results that the answer of a run holds.
+def decode_run(reply: bytes) -> list[SingleResult]:
+    """Decode the results of a range of cached replies.
 
     Raises:
-        msgspec.DecodeError: it holds none.
+        msgspec.DecodeError: the encoding is invalid.
     """
-    results: list[SingleResult] = _decode_run(answer)
+    results: list[SingleResult] = _decode_run(reply)
     return results
 
 
 def without_value(failure: Failure) -> Failure:
-    """Return a failure without its value, for which there is no space."""
+    """Return a failure without its value, which does not fit in the reply cache."""
     if failure.error == "wrong_type":
         return failure
     return msgspec.structs.replace(

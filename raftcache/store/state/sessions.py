@@ -1,4 +1,4 @@
-"""The table of sessions: saved replies, expiry, and the keys that are bound to each session.
+"""The table of sessions, with their reply caches, deadlines and ephemeral keys.
 
 A mutation with a session and a sequence number (``seq``) is executed once, however often it is sent
 (thesis §6.3). The table keeps its reply until the client acknowledges it by ``ack``.
@@ -7,9 +7,9 @@ A mutation with a session and a sequence number (``seq``) is executed once, howe
   is never dropped early to free memory.
 - ``seq`` identifies a mutation, and implies no order. Those in (ack, ack + WINDOW] are executed
   once, in any order. Lower ones are never executed.
-- Failures are saved like successes: a repetition must return the same result.
-- Results of operations on collections are always saved, because a popped element exists nowhere
-  else. ``saved_elements`` limits them.
+- Failures are cached like successes: a retry must return the same result.
+- Results of operations on collections are always cached, because a popped element exists nowhere
+  else. ``result_limits`` limits them.
 - A session expires ``ttl_ms`` after its last keepalive, or after the beginning of the present term
   if that was later, because a client could not reach the former leader.
 - All limits are part of the command version, because all servers must agree.
@@ -27,13 +27,13 @@ from ..model.records import MASK, NEVER, unpack_digests
 from ..model.results import Failure, Result, SingleResult
 from .reply_cache import (
     MAY_HAVE_ELEMENTS,
+    CachedReply,
+    CachedReplyRange,
     RunReader,
-    SavedReply,
-    SavedReplyRange,
     Session,
-    answer_of,
     has_elements,
     mixed,
+    reply_to,
     run_with,
     without_value,
 )
@@ -42,9 +42,9 @@ WINDOW: Final = 1024
 """How far ``seq`` may lie above ``ack``."""
 
 SESSION_BYTES: Final = 512
-"""The size of a session besides its saved replies."""
-ANSWER_OVERHEAD_BYTES: Final = 256
-"""The size of a saved reply besides its own bytes."""
+"""The size of a session besides its cached replies."""
+CACHED_REPLY_OVERHEAD_BYTES: Final = 256
+"""The size of a cached reply besides its own bytes."""
 
 RETRY_AFTER_MS: Final = 1_000
 """When to try again if the table is full: sessions end after seconds, not milliseconds."""
@@ -59,10 +59,10 @@ class SessionLimits(msgspec.Struct, frozen=True):
     """The most sessions at a time."""
     table_bytes: int = 128 * 1024 * 1024
     """The size, by the formula above, from which the table accepts nothing new."""
-    answer_bytes: int = 64 * 1024
-    """The maximum size of the saved replies of a session; larger ones are not kept."""
+    reply_cache_bytes: int = 64 * 1024
+    """The maximum size of the cached replies of a session; larger ones are not kept."""
     element_bytes: int = 4 * 1024 * 1024
-    """The size of a session's saved replies with elements from which it gets no more of them."""
+    """The size of a session's cached replies with elements from which it gets no more of them."""
     bound_keys: int = 10_000
     """The most keys that are bound to one session: all are removed in one log entry."""
 
@@ -70,10 +70,10 @@ class SessionLimits(msgspec.Struct, frozen=True):
 class Sessions:
     """The table of sessions.
 
-    ``last_id`` is the newest id that was ever given, 0: none was. ``floor_ms`` is the cluster time
-    at which the present term began. ``due_ms`` is not after the end of any session, and is
-    :data:`NEVER` where there are none. ``size_bytes`` is the size of the table, and
-    ``keys_bytes``, which counts among the keys, to know which of them are bound.
+    ``last_id`` is the newest session id, or 0 before the first session. ``floor_ms`` is the cluster
+    time at which the current term began. No session expires before ``due_ms``, which is
+    :data:`NEVER` if there are no sessions. ``size_bytes`` is the size of the table. ``keys_bytes``
+    is the size of the index of ephemeral keys, which counts as memory of the keys.
     """
 
     def __init__(self, limits: SessionLimits | None = None) -> None:
@@ -127,7 +127,7 @@ class Sessions:
         return self.last_id
 
     def add(self, session: Session) -> None:
-        """Add a new session, or one of a snapshot, without saved replies. Assumes that ids rise."""
+        """Add a new or restored session with an empty reply cache. Assumes that ids rise."""
         self._table[session.session_id] = session
         self.size_bytes += SESSION_BYTES
         self._update_digest(session)
@@ -170,7 +170,7 @@ class Sessions:
             return None
         self._will_change(session)
         del self._table[session_id]
-        self._digest_sum -= session.share + sum([a.share for a in session.answers.values()])
+        self._digest_sum -= session.share + sum([a.share for a in session.replies.values()])
         self._digest_sum -= sum([run.share for run in session.runs])
         self._digest_sum &= MASK
         self.size_bytes -= SESSION_BYTES + _replies_bytes(session)
@@ -203,7 +203,7 @@ class Sessions:
         return self.due_ms
 
     def look_up(self, session_id: int, seq: int, ack: int, digest: int) -> Result | None:
-        """Return the saved reply or the failure of a mutation; None: it must be executed.
+        """Return the cached reply or the failure of a mutation; None: it must be executed.
 
         Applies ``ack`` in any case. The caller must record the result before the next look-up.
         """
@@ -218,12 +218,12 @@ class Sessions:
                 f"`seq` {seq} is not above {session.ack}, up to which all are acknowledged: the "
                 "result is no longer kept, and this request changed nothing",
             )
-        recorded = session.answers.get(seq)
+        recorded = session.replies.get(seq)
         if recorded is not None:
-            return answer_of(recorded, seq, digest)
+            return reply_to(recorded, seq, digest)
         run = run_with(session.runs, seq)
         if run is not None:
-            return self._runs.answer_of(run, seq, digest)
+            return self._runs.reply_to(run, seq, digest)
         if seq > session.ack + WINDOW:
             return Failure(
                 "window_full",
@@ -239,14 +239,14 @@ class Sessions:
         session = self._table.get(session_id)
         if session is None or seq <= session.ack:
             return True
-        return seq in session.answers or run_with(session.runs, seq) is not None
+        return seq in session.replies or run_with(session.runs, seq) is not None
 
     def is_new(self, session_id: int, seq: int, ack: int) -> bool:
         """Tell whether a mutation with this number would be executed, without changing anything."""
         session = self._table.get(session_id)
         if session is None or not 0 < seq - max(session.ack, ack) <= WINDOW:
             return False
-        return seq not in session.answers and run_with(session.runs, seq) is None
+        return seq not in session.replies and run_with(session.runs, seq) is None
 
     def is_full_of_elements(self, session_id: int) -> bool:
         """Tell whether a session, which exists, may save no more results with elements."""
@@ -259,17 +259,17 @@ class Sessions:
         """
         session = self._table[session_id]
         assert session.ack < seq <= session.ack + WINDOW, "only what is in the window is executed"
-        assert seq not in session.answers, "nothing is executed twice"
+        assert seq not in session.replies, "nothing is executed twice"
         self._will_change(session)
-        answer = _encode(result)
+        reply = _encode(result)
         if type(result) in MAY_HAVE_ELEMENTS and has_elements([result]):
-            self.add_answer(session, seq, digest, answer, len(answer))
+            self.add_reply(session, seq, digest, reply, len(reply))
             return
-        room = self.limits.answer_bytes - session.answer_bytes + session.element_bytes
-        if len(answer) > room:
+        room = self.limits.reply_cache_bytes - session.reply_cache_bytes + session.element_bytes
+        if len(reply) > room:
             # A failure must always be kept; without the value it is short.
-            answer = _encode(without_value(result)) if type(result) is Failure else b""
-        self.add_answer(session, seq, digest, answer)
+            reply = _encode(without_value(result)) if type(result) is Failure else b""
+        self.add_reply(session, seq, digest, reply)
 
     def admits_run(self, session_id: int, first_seq: int, count: int, ack: int) -> bool:
         """Tell whether all mutations with these consecutive numbers are new.
@@ -290,8 +290,8 @@ class Sessions:
 
     def find_run(
         self, session_id: int, first_seq: int, digests: bytes, ack: int
-    ) -> SavedReplyRange | None:
-        """Return the saved replies of exactly these mutations; None: look up each of them.
+    ) -> CachedReplyRange | None:
+        """Return the cached replies of exactly these mutations; None: look up each of them.
 
         Applies ``ack`` if they are found.
         """
@@ -313,16 +313,16 @@ class Sessions:
         Assumes that :meth:`admits_run` has just let it through.
         """
         session = self._table[session_id]
-        answer = _encode(results)
-        size = len(answer) + len(digests)
+        reply = _encode(results)
+        size = len(reply) + len(digests)
         element_bytes = size if has_elements(results) else 0
-        room = self.limits.answer_bytes - session.answer_bytes + session.element_bytes
+        room = self.limits.reply_cache_bytes - session.reply_cache_bytes + session.element_bytes
         if size > room and not element_bytes:
             for seq, digest in enumerate(unpack_digests(digests), first_seq):
                 self.record(session_id, seq, digest, results[seq - first_seq])
             return
         self._will_change(session)
-        self.add_run(session, first_seq, digests, answer, element_bytes)
+        self.add_run(session, first_seq, digests, reply, element_bytes)
 
     def bind(self, session_id: int, key: bytes) -> None:
         """Bind ``key`` to a session. Assumes that :meth:`refusal_to_bind` returned None."""
@@ -385,16 +385,16 @@ class Sessions:
         self._digest_sum = (self._digest_sum + share - session.share) & MASK
         session.share = share
 
-    def add_answer(
-        self, session: Session, seq: int, digest: int, answer: bytes, element_bytes: int = 0
+    def add_reply(
+        self, session: Session, seq: int, digest: int, reply: bytes, element_bytes: int = 0
     ) -> None:
-        """Add a saved reply to a session."""
-        share = mixed(session.session_id, seq, digest, crc32(answer))
-        session.answers[seq] = SavedReply(digest, answer, share, element_bytes)
+        """Add a cached reply to a session."""
+        share = mixed(session.session_id, seq, digest, crc32(reply))
+        session.replies[seq] = CachedReply(digest, reply, share, element_bytes)
         session.element_bytes += element_bytes
         session.top = max(session.top, seq)
-        session.answer_bytes += len(answer)
-        self.size_bytes += ANSWER_OVERHEAD_BYTES + len(answer)
+        session.reply_cache_bytes += len(reply)
+        self.size_bytes += CACHED_REPLY_OVERHEAD_BYTES + len(reply)
         self._digest_sum = (self._digest_sum + share) & MASK
 
     def add_run(
@@ -402,45 +402,45 @@ class Sessions:
         session: Session,
         first_seq: int,
         digests: bytes,
-        answer: bytes,
+        reply: bytes,
         element_bytes: int = 0,
     ) -> None:
-        """Add a range of saved replies to a session."""
-        share = mixed(session.session_id, first_seq, crc32(digests), crc32(answer))
-        run = SavedReplyRange(first_seq, digests, answer, share, element_bytes)
+        """Add a range of cached replies to a session."""
+        share = mixed(session.session_id, first_seq, crc32(digests), crc32(reply))
+        run = CachedReplyRange(first_seq, digests, reply, share, element_bytes)
         session.element_bytes += element_bytes
         session.runs.append(run)
         session.top = max(session.top, run.last_seq)
-        session.answer_bytes += run.size_bytes
-        self.size_bytes += ANSWER_OVERHEAD_BYTES + run.size_bytes
+        session.reply_cache_bytes += run.size_bytes
+        self.size_bytes += CACHED_REPLY_OVERHEAD_BYTES + run.size_bytes
         self._digest_sum = (self._digest_sum + share) & MASK
 
     def _acknowledge(self, session: Session, ack: int) -> None:
-        """Drop the saved replies up to ``ack``."""
+        """Drop the cached replies up to ``ack``."""
         self._will_change(session)
-        answers = session.answers
-        if ack - session.ack <= len(answers):
-            settled = [seq for seq in range(session.ack + 1, ack + 1) if seq in answers]
+        replies = session.replies
+        if ack - session.ack <= len(replies):
+            acknowledged = [seq for seq in range(session.ack + 1, ack + 1) if seq in replies]
         else:
-            settled = [seq for seq in answers if seq <= ack]
-        for seq in settled:
-            gone = answers.pop(seq)
-            size = len(gone.answer)
-            session.answer_bytes -= size
+            acknowledged = [seq for seq in replies if seq <= ack]
+        for seq in acknowledged:
+            gone = replies.pop(seq)
+            size = len(gone.reply)
+            session.reply_cache_bytes -= size
             session.element_bytes -= gone.element_bytes
-            self.size_bytes -= ANSWER_OVERHEAD_BYTES + size
+            self.size_bytes -= CACHED_REPLY_OVERHEAD_BYTES + size
             self._digest_sum -= gone.share
         runs = session.runs
         while runs and runs[0].last_seq <= ack:
             run = runs.popleft()
-            session.answer_bytes -= run.size_bytes
+            session.reply_cache_bytes -= run.size_bytes
             session.element_bytes -= run.element_bytes
-            self.size_bytes -= ANSWER_OVERHEAD_BYTES + run.size_bytes
+            self.size_bytes -= CACHED_REPLY_OVERHEAD_BYTES + run.size_bytes
             self._digest_sum -= run.share
         session.ack = ack
         self._update_digest(session)
 
 
 def _replies_bytes(session: Session) -> int:
-    count = len(session.answers) + len(session.runs)
-    return ANSWER_OVERHEAD_BYTES * count + session.answer_bytes
+    count = len(session.replies) + len(session.runs)
+    return CACHED_REPLY_OVERHEAD_BYTES * count + session.reply_cache_bytes

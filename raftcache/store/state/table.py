@@ -49,7 +49,7 @@ _REDIS_SPANS: Final = [(prefix, prefix_end(prefix) or b"") for prefix in REDIS_P
 
 
 class Replaced(NamedTuple):
-    """What many keys had before a change."""
+    """The state of several keys before a change."""
 
     records: list[Packed | None]
     sizes: list[int]
@@ -78,10 +78,10 @@ class RecordTable:
         self.redis_deadlines = {prefix: [0, 0] for prefix in REDIS_PREFIXES}
         """For each database of the Redis gateway, the number and the sum of its deadlines."""
         self._sessions = sessions
-        self._bound_counts, self._bound_payloads = [0, 0], [0, 0]
-        """Of the bound keys without a deadline, and of those with one."""
+        self._ephemeral_counts, self._ephemeral_payloads = [0, 0], [0, 0]
+        """Separate totals for ephemeral keys without and with a deadline."""
         self._pinned_count = self._pinned_payload = 0
-        """Of the pinned keys that are not bound."""
+        """The total for pinned keys that are not ephemeral."""
         self.protected = ProtectedKeys()
 
     def get(self, key: bytes) -> Record | None:
@@ -105,25 +105,27 @@ class RecordTable:
 
     @property
     def record_count(self) -> int:
-        """The number of records, with those of flushed keys."""
+        """The number of records, including the records of flushed keys."""
         return len(self.ordered) + self.flushed.count
 
     @property
-    def bound_bytes(self) -> int:
-        """The memory of the records that are bound to a session."""
-        counts = self._bound_counts
-        return sum(self._bound_payloads) + self.costs.of(sum(counts), counts[True])
+    def ephemeral_bytes(self) -> int:
+        """The memory of the records of ephemeral keys."""
+        counts = self._ephemeral_counts
+        return sum(self._ephemeral_payloads) + self.costs.of(sum(counts), counts[True])
 
     @property
     def pinned_bytes(self) -> int:
-        """The memory of the records that are pinned and not bound."""
+        """The memory of the records that are pinned and not ephemeral."""
         return self._pinned_payload + self.costs.of(self._pinned_count, 0)
 
     @property
     def volatile_bytes(self) -> int:
-        """The memory of the records that expire and are not bound."""
-        count = len(self.deadlines) - self._bound_counts[True]
-        return self._timed_payload_bytes - self._bound_payloads[True] + self.costs.of(count, count)
+        """The memory of the records that expire and are not ephemeral."""
+        count = len(self.deadlines) - self._ephemeral_counts[True]
+        return (
+            self._timed_payload_bytes - self._ephemeral_payloads[True] + self.costs.of(count, count)
+        )
 
     def protected_bytes(self, *, timed: bool) -> int:
         """Return the memory of the protected records; if ``timed``, of those that expire."""
@@ -162,14 +164,14 @@ class RecordTable:
         return protected.backlog
 
     def count_evictable(self, *, timed: bool) -> int:
-        """Return how many keys are not bound, pinned or protected; if ``timed``, and expire."""
+        """Count keys that are not ephemeral, pinned or protected; if ``timed``, only with a TTL."""
         protected = self.protected.counts
         if timed:
-            return len(self.deadlines) - self._bound_counts[True] - protected[True]
-        return self.record_count - sum(self._bound_counts) - self._pinned_count - sum(protected)
+            return len(self.deadlines) - self._ephemeral_counts[True] - protected[True]
+        return self.record_count - sum(self._ephemeral_counts) - self._pinned_count - sum(protected)
 
-    def summarize_unbound(self, keys: Iterable[bytes], *, timed: bool) -> list[KeySummary]:
-        """Summarize those keys that exist and are not bound; if ``timed``, that also expire."""
+    def summarize_non_ephemeral(self, keys: Iterable[bytes], *, timed: bool) -> list[KeySummary]:
+        """Summarize the existing non-ephemeral keys; if ``timed``, only keys that expire."""
         dicts = self.packed.dicts
         lasting = self.costs.of(1, 0)
         expiring = self.costs.of(1, 1)
@@ -182,8 +184,8 @@ class RecordTable:
                 continue
             header = packed if isinstance(packed, bytes) else packed.header
             mod_rev, deadline_ms, length = unpack_summary(header)
-            is_bound = length > HEADER_BYTES and unpack(packed).session
-            if not is_bound and (deadline_ms or not timed):
+            is_ephemeral = length > HEADER_BYTES and unpack(packed).session
+            if not is_ephemeral and (deadline_ms or not timed):
                 size = len(key) + len(packed) - length + (expiring if deadline_ms else lasting)
                 found.append((mod_rev, size, key))
         return found
@@ -254,7 +256,7 @@ class RecordTable:
                 payload += added - size
                 digest_sum -= digest
                 if length > HEADER_BYTES:
-                    self._count_bound(key, unpack(before), -1)
+                    self._count_ephemeral(key, unpack(before), -1)
                 elif not entry_ms and key.endswith(PINNED_SUFFIX):
                     self._count_pinned(key, size, before)
                 if entry_ms:
@@ -383,9 +385,9 @@ class RecordTable:
         return digest
 
     def _count_unevictable(self, key: bytes, record: Record) -> None:
-        """Count a record that is added, and is bound or has the suffix of pinned keys."""
+        """Count a record that is added, and is ephemeral or has the suffix of pinned keys."""
         if record.session:
-            self._count_bound(key, record, 1)
+            self._count_ephemeral(key, record, 1)
         elif not record.deadline_ms:
             self._count_pinned(key, len(key) + len(record.value))
 
@@ -399,7 +401,7 @@ class RecordTable:
             self._timed_payload_bytes -= size
             self._count_deadline(key, deadline_ms, -1)
         if length > HEADER_BYTES:
-            self._count_bound(key, unpack(packed), -1)
+            self._count_ephemeral(key, unpack(packed), -1)
         elif not entry_ms and key.endswith(PINNED_SUFFIX):
             self._count_pinned(key, size, packed)
         if key.startswith(self.protected.prefixes):
@@ -418,15 +420,15 @@ class RecordTable:
                 self._count_protected(key, packed, sign)
 
     def _count_protected(self, key: bytes, packed: Packed, sign: int) -> None:
-        """Count a record under a protected prefix, unless it counts as bound or pinned."""
+        """Count a record under a protected prefix, unless it counts as ephemeral or pinned."""
         protected = self.protected
         if protected.uncounted and key >= protected.uncounted[0].start:
             return
         if type(packed) is LargeRecord and type(packed.value) is Collection:
             protected.backlog.count(key, packed.value, sign)
         _, _, _, _, deadline_ms, _, _, length = header_of(packed)
-        is_bound = length > HEADER_BYTES and unpack(packed).session
-        if not is_bound and (deadline_ms or not key.endswith(PINNED_SUFFIX)):
+        is_ephemeral = length > HEADER_BYTES and unpack(packed).session
+        if not is_ephemeral and (deadline_ms or not key.endswith(PINNED_SUFFIX)):
             size = len(key) + len(packed) - length
             protected.count(key, size, sign, timed=bool(deadline_ms))
 
@@ -443,11 +445,11 @@ class RecordTable:
         self._pinned_count += sign
         self._pinned_payload += sign * size
 
-    def _count_bound(self, key: bytes, record: Record, sign: int) -> None:
+    def _count_ephemeral(self, key: bytes, record: Record, sign: int) -> None:
         """Bind a key to the session of its record (1), or unbind it (-1), if there is one."""
         if record.session:
             (self._sessions.bind if sign > 0 else self._sessions.unbind)(record.session, key)
             self.jobs.changed.setdefault(key, None)
             timed = bool(record.deadline_ms)
-            self._bound_counts[timed] += sign
-            self._bound_payloads[timed] += sign * (len(key) + len(record.value))
+            self._ephemeral_counts[timed] += sign
+            self._ephemeral_payloads[timed] += sign * (len(key) + len(record.value))

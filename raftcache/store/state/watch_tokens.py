@@ -1,8 +1,9 @@
-"""Marks, with which a client finds out whether anything has happened to a key since it looked.
+"""WATCH tokens, which tell a client whether a key has changed since the client watched it.
 
-A revision can't show that: a new deadline takes none, and a key that was created and deleted again
-has none. A mark is a number that a key has, whether it exists or not, until its next change. No
-number is given twice. The marks are replicated state.
+A revision cannot show this: a new deadline takes no revision, and neither is there a revision for a
+key that was created and deleted again. A token is a number that belongs to a key, whether the key
+exists or not, until its next change. No number is used twice. The tokens are replicated state. The
+protocol, the log and snapshots call a token a ``mark``.
 """
 
 from collections import OrderedDict
@@ -11,14 +12,14 @@ from typing import Final
 
 from .reply_cache import mixed
 
-MARKS_VERSION: Final = 5
-"""The first version of commands with marks."""
-MARKS_MAX: Final = 10_000
-"""How many keys have a mark. Beyond that, the one that was marked longest ago loses it."""
+WATCH_TOKENS_VERSION: Final = 5
+"""The first version of commands with WATCH tokens."""
+WATCH_TOKENS_MAX: Final = 10_000
+"""The maximum number of tokens. Beyond it, the least recently requested token is dropped."""
 
 
-class Marks:
-    """``numbers`` has the mark of each key, in the order in which they were last requested.
+class WatchTokens:
+    """``numbers`` maps keys to their tokens, with the least recently requested key first.
 
     ``last`` is the highest number so far, and ``key_bytes`` the length of all keys.
     """
@@ -28,28 +29,28 @@ class Marks:
         self.last = 0
         self.key_bytes = 0
 
-    def mark(self, key: bytes) -> int:
-        """Return the mark of a key, which gets one if it has none."""
+    def issue(self, key: bytes) -> int:
+        """Return the token of a key, creating it if necessary."""
         if key in self.numbers:
             self.numbers.move_to_end(key)
         else:
             self.last += 1
             self.add(key, self.last)
-            if len(self.numbers) > MARKS_MAX:
+            if len(self.numbers) > WATCH_TOKENS_MAX:
                 self.remove([next(iter(self.numbers))])
         return self.numbers[key]
 
     def add(self, key: bytes, number: int) -> None:
-        """Give a mark to a key that has none."""
+        """Give a WATCH token to a key that has none."""
         self.numbers[key] = number
         self.key_bytes += len(key)
 
     def remove(self, keys: Iterable[bytes]) -> None:
-        """Remove the marks of these keys, if they have any."""
+        """Remove the WATCH tokens of these keys, if they have any."""
         for key in filter(self.numbers.__contains__, keys):
             del self.numbers[key]
             self.key_bytes -= len(key)
 
     def digest(self) -> int:
-        """Return a 64-bit digest of the totals; 0 if there never was a mark."""
+        """Return a 64-bit digest of the totals; 0 if there never was a WATCH token."""
         return mixed(self.last, len(self.numbers), self.key_bytes, 0) if self.last else 0

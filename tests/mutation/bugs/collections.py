@@ -77,7 +77,7 @@ COLLECTION_BUGS = (
         "returns held elements to the other end of their list",
         "held elements return to their place",
         Edit(
-            "raftcache.store.apply.unacknowledged_pops:return_held",
+            "raftcache.store.apply.unacknowledged_pops:requeue",
             "not origin.last",
             "origin.last",
         ),
@@ -85,6 +85,6 @@ COLLECTION_BUGS = (
     bug(
         "restores the old TTL of a key when held elements return",
         "a key that exists keeps its TTL",
-        Edit("raftcache.store.apply.unacknowledged_pops:return_held", "before or origin", "origin"),
+        Edit("raftcache.store.apply.unacknowledged_pops:requeue", "before or origin", "origin"),
     ),
 )

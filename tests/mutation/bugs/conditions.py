@@ -75,8 +75,8 @@ CONDITION_BUGS = (
         "`then` is done if every comparison holds",
         Edit(
             f"{_TRANSACTIONS}:execute_txn",
-            "all(_holds(keyspace, compare) for compare in command.compares)",
-            "any([_holds(keyspace, compare) for compare in command.compares] or [True])",
+            "all(_is_met(keyspace, compare) for compare in command.compares)",
+            "any([_is_met(keyspace, compare) for compare in command.compares] or [True])",
         ),
     ),
     bug(
@@ -129,7 +129,11 @@ CONDITION_BUGS = (
     bug(
         "lets keys go that are bound to a session",
         "a key that is bound goes with its session alone",
-        Edit("raftcache.store.state.table:RecordTable.summarize_unbound", "not is_bound", "True"),
+        Edit(
+            "raftcache.store.state.table:RecordTable.summarize_non_ephemeral",
+            "not is_ephemeral",
+            "True",
+        ),
         world="full_cache",
     ),
     bug(

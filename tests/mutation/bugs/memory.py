@@ -23,8 +23,8 @@ MEMORY_BUGS = (
         "leaves the recorded answers out of its snapshots",
         "thesis §6.3: what was answered is part of the state",
         Edit(
-            "raftcache.store.snapshots.sessions:SessionLoader._answers_of",
-            "self._sessions.add_answer(session, seq, digest, answer, size)",
+            "raftcache.store.snapshots.sessions:SessionLoader._replies_of",
+            "self._sessions.add_reply(session, seq, digest, reply, size)",
             "pass",
         ),
         *_UNCHECKED,
@@ -32,11 +32,11 @@ MEMORY_BUGS = (
     bug(
         "does a number of a session twice",
         "thesis §6.3: each command once",
-        Edit(f"{_SESSIONS}.look_up", "recorded = session.answers.get(seq)", "recorded = None"),
+        Edit(f"{_SESSIONS}.look_up", "recorded = session.replies.get(seq)", "recorded = None"),
         Edit(
             f"{_SESSIONS}.record",
-            "assert seq not in session.answers",
-            "assert True or seq not in session.answers",
+            "assert seq not in session.replies",
+            "assert True or seq not in session.replies",
         ),
     ),
     bug(
@@ -54,9 +54,9 @@ MEMORY_BUGS = (
         "every answer to one number is the same",
         Edit(
             f"{_SESSIONS}.look_up",
-            "return answer_of(recorded, seq, digest)",
-            "recorded = session.answers.get(seq - 1) or recorded\n"
-            "return answer_of(recorded, seq, recorded.digest)",
+            "return reply_to(recorded, seq, digest)",
+            "recorded = session.replies.get(seq - 1) or recorded\n"
+            "return reply_to(recorded, seq, recorded.digest)",
         ),
     ),
     bug(
@@ -94,8 +94,8 @@ MEMORY_BUGS = (
         "`then` is done if all compares hold",
         Edit(
             "raftcache.store.apply.transactions:execute_txn",
-            "all(_holds(keyspace, compare) for compare in command.compares)",
-            "all(_holds(keyspace, compare) for compare in command.compares[:1])",
+            "all(_is_met(keyspace, compare) for compare in command.compares)",
+            "all(_is_met(keyspace, compare) for compare in command.compares[:1])",
         ),
     ),
     bug(

@@ -19,7 +19,7 @@ _DECODES_AGAIN = (
         "None",
     ),
     Edit(
-        "raftcache.store.state.reply_cache:RunReader.answer_of",
+        "raftcache.store.state.reply_cache:RunReader.reply_to",
         "if run is not self._run:",
         "if True:",
     ),

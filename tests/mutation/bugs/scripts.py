@@ -2,27 +2,27 @@
 
 from ..bug import Edit, bug
 
-_HOLDS = "raftcache.node.requests.holds"
+_BARRIERS = "raftcache.node.requests.write_barriers"
 
 SCRIPT_BUGS = (
     bug(
         "grants a hold before earlier writes are committed",
         "the reads of a holder see all writes that were not delayed",
         Edit(
-            f"{_HOLDS}:Holds.confirm",
-            "node.raft.state.commit_index >= hold.last_index",
+            f"{_BARRIERS}:WriteBarriers.confirm",
+            "node.raft.state.commit_index >= barrier.last_index",
             "True",
         ),
     ),
     bug(
         "lets the flush of a wider range pass a hold",
         "a hold delays every write that concerns its databases",
-        Edit(f"{_HOLDS}:_concerns", "any(prefix in span for prefix in prefixes)", "False"),
+        Edit(f"{_BARRIERS}:_concerns", "any(prefix in span for prefix in prefixes)", "False"),
     ),
     bug(
         "takes as many keys in a range for the same keys",
         "no key of the range may be newer than `max_create_rev`",
-        Edit("raftcache.store.apply.transactions:_range_holds", "max(part) > newest", "False"),
+        Edit("raftcache.store.apply.transactions:_is_met_by_range", "max(part) > newest", "False"),
         world="edits",
     ),
     bug(

@@ -76,8 +76,8 @@ SESSION_BUGS = (
         "thesis §6.3: each number has its own answer",
         Edit(
             f"{_TABLE}:Sessions.look_up",
-            "recorded = session.answers.get(seq)",
-            "recorded = session.answers.get(seq) and list(session.answers.values())[-1]",
+            "recorded = session.replies.get(seq)",
+            "recorded = session.replies.get(seq) and list(session.replies.values())[-1]",
         ),
     ),
     bug(
@@ -100,8 +100,8 @@ SESSION_BUGS = (
         "a mutation is done once, also if its answer is not kept",
         Edit(
             f"{_TABLE}:Sessions.record",
-            "self.add_answer(session, seq, digest, answer)",
-            "if answer:\n        self.add_answer(session, seq, digest, answer)",
+            "self.add_reply(session, seq, digest, reply)",
+            "if reply:\n        self.add_reply(session, seq, digest, reply)",
         ),
         world="small_limits",
     ),
@@ -109,12 +109,12 @@ SESSION_BUGS = (
         "takes any operation for the one that had its number",
         "a number belongs to one operation",
         Edit(
-            "raftcache.store.state.reply_cache:answer_of",
+            "raftcache.store.state.reply_cache:reply_to",
             "if recorded.digest != digest:",
             "if False:",
         ),
         Edit(
-            "raftcache.store.state.reply_cache:RunReader.answer_of",
+            "raftcache.store.state.reply_cache:RunReader.reply_to",
             "if self._digests[position] != digest:",
             "if False:",
         ),
@@ -174,20 +174,24 @@ SESSION_BUGS = (
     bug(
         "lets keys outlive the session that expires",
         "no key outlives its session",
-        Edit(f"{_COMMANDS}:expire_sessions", "_remove_bound(keyspace, keys, EXPIRE)", "pass"),
+        Edit(f"{_COMMANDS}:expire_sessions", "_remove_ephemeral(keyspace, keys, EXPIRE)", "pass"),
     ),
     bug(
         "lets keys outlive the session that is closed",
         "no key outlives its session",
-        Edit(f"{_COMMANDS}:close_session", "_remove_bound(context.keyspace, keys, DELETE)", "pass"),
+        Edit(
+            f"{_COMMANDS}:close_session",
+            "_remove_ephemeral(context.keyspace, keys, DELETE)",
+            "pass",
+        ),
     ),
     bug(
         "removes of a session's keys only what one entry has room for",
         "a session and all its keys go in one entry",
         Edit(
             f"{_COMMANDS}:expire_sessions",
-            "_remove_bound(keyspace, keys, EXPIRE)",
-            "_remove_bound(keyspace, keys[:removals_max], EXPIRE)",
+            "_remove_ephemeral(keyspace, keys, EXPIRE)",
+            "_remove_ephemeral(keyspace, keys[:removals_max], EXPIRE)",
         ),
         world="small_limits",
     ),

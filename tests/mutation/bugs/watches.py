@@ -75,7 +75,7 @@ WATCH_BUGS = (
         "tells that a key was deleted that went with its session",
         "an event tells why a key went",
         Edit(
-            "raftcache.store.apply.exactly_once:_remove_bound",
+            "raftcache.store.apply.exactly_once:_remove_ephemeral",
             "keyspace.remove(key, before, kind)",
             "keyspace.remove(key, before)",
         ),

@@ -5,7 +5,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.store.collections.actions import Count, Pop, Put, Ranks, Remove, Slice, Trim
 from raftcache.store.model.commands import COMMAND_VERSION
-from raftcache.store.state import pinned_snapshots as kept_collections
+from raftcache.store.state import pinned_snapshots
 from tests.raftcache.store.apply.elements import add_members, add_scores, pop, push, read, write
 from tests.support.simulated_nodes import (
     SNAPPY,
@@ -137,7 +137,7 @@ def test_an_idle_node_releases_the_collection_of_a_reader_that_has_left():
     again = read(b"k", reader=1, mod_rev=mod_rev)
 
     assert cluster.ask(follower, **again)["members"] == [b"a", b"b"]
-    cluster.run_ms(kept_collections.IDLE_MS + 1_000)
+    cluster.run_ms(pinned_snapshots.IDLE_MS + 1_000)
     assert cluster.ask(follower, **again)["error"] == "compacted"
 
 

@@ -112,8 +112,8 @@ def assert_same(machine: StateMachine, other: StateMachine) -> None:
     assert machine.store_rev == other.store_rev
     assert machine.digest() == other.digest()
     assert machine.data_bytes == other.data_bytes
-    assert machine.unbound_bytes(timed=True) == other.unbound_bytes(timed=True)
-    assert machine.unbound_bytes(timed=False) == other.unbound_bytes(timed=False)
+    assert machine.non_ephemeral_bytes(timed=True) == other.non_ephemeral_bytes(timed=True)
+    assert machine.non_ephemeral_bytes(timed=False) == other.non_ephemeral_bytes(timed=False)
     assert machine.keyspace.table.pinned_bytes == other.keyspace.table.pinned_bytes
     assert list(ours.scan(Span(b"", None), {})) == list(theirs.scan(Span(b"", None), {}))
     assert ours.oldest_rev == theirs.oldest_rev

@@ -24,10 +24,10 @@ from .snapshots import assert_same, at, restored, slices_of
 
 PROGRAM = """
 import gc, os, sys
-from raftcache.store.commands import (
+from raftcache.store.model.commands import (
     OpenSession, RaiseVersion, Set, SetExpiring, SetWithOptions, encode_commands
 )
-from raftcache.store.context import StoreLimits
+from raftcache.store.apply.context import StoreLimits
 from raftcache.store.machine import StateMachine
 
 count, size, timed, sessions = map(int, sys.argv[1:])
@@ -102,7 +102,7 @@ def test_data_bytes_follows_the_formula_of_each_version() -> None:
 
     at(machine, 2, RaiseVersion(5), Expire(b"key", 9))
     assert machine.data_bytes == 192 + 4 + 16 + 192 + 5
-    assert machine.unbound_bytes(timed=True) == 192 + 4 + 16
+    assert machine.non_ephemeral_bytes(timed=True) == 192 + 4 + 16
     assert_same(restored(slices_of(machine)), machine)
     at(machine, 3, Delete(b"key"), Delete(b"timed"))
     assert machine.data_bytes == 0

@@ -14,13 +14,13 @@ STORE = Path(raftcache.store.__file__).parent
 
 PROGRAM = """
 import random
-from raftcache.store.commands import (
+from raftcache.store.model.commands import (
     Batch, CloseSession, Compare, Delete, DeleteRange, Evict, Expire, Fenced, Incr, IncrExpiring,
     IdempotentCommand, KeepAlive, OpenSession, Range, Set, SetExpiring, SetWithOptions, Touch, Txn,
     encode_commands
 )
 from raftcache.store.machine import StateMachine
-from raftcache.store.results import RangeResult
+from raftcache.store.model.results import RangeResult
 import msgspec, zlib
 
 draw = random.Random(7)
@@ -51,7 +51,7 @@ print(f"{machine.digest():016x} {seen:08x} {machine.store_rev}")
 
 SNAPSHOT_PROGRAM = """
 import random, zlib
-from raftcache.store.commands import Delete, Set, encode_commands
+from raftcache.store.model.commands import Delete, Set, encode_commands
 from raftcache.store.machine import StateMachine
 
 draw = random.Random(7)
@@ -116,7 +116,7 @@ ALLOWED_IMPORTS = {
     "zlib",
 }
 ALLOWED_NAMES = {("math", "isnan"), ("msgspec.structs", "replace"), ("sys", "maxsize")}
-WITH_SCORES = {"actions.py", "outcome.py", "scores.py", "sorted_sets.py", "held_pops.py"}
+WITH_SCORES = {"actions.py", "outcome.py", "scores.py", "sorted_sets.py", "unacknowledged_pops.py"}
 """Scores are floats. They are only compared and added, which IEEE 754 defines exactly."""
 
 

@@ -14,7 +14,7 @@ from raftcache.store.apply.context import REWRITTEN_BYTES_MAX
 from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands
 from raftcache.store.snapshots.reader import Restorer
-from raftcache.store.state import watch_tokens as marks
+from raftcache.store.state import watch_tokens
 
 VALUE_MAX = Limits().value_bytes
 YEAR_3021_MS = 33_166_368_000_000
@@ -426,12 +426,12 @@ def test_a_mark_outlasts_reads_failed_writes_other_marks_and_the_history(store):
 
 
 def test_the_key_that_was_marked_longest_ago_loses_its_mark_also_after_a_snapshot(store):
-    store.apply(*[commands.Mark(b"%d" % number) for number in range(marks.MARKS_MAX)])
+    store.apply(*[commands.Mark(b"%d" % number) for number in range(watch_tokens.WATCH_TOKENS_MAX)])
     store("mark", "0")
     store.restore()
     assert store.holds("1", "mark", 2)
 
-    assert store("mark", "new")["mark"] == marks.MARKS_MAX + 1
+    assert store("mark", "new")["mark"] == watch_tokens.WATCH_TOKENS_MAX + 1
 
     assert [store.holds(str(key), "mark", key + 1) for key in range(3)] == [True, False, True]
 
@@ -443,7 +443,7 @@ def test_a_snapshot_has_the_marks_of_its_start_and_the_last_number_without_marks
     while (piece := run.next_slice(256)) is not None:
         restorer.feed(piece)
 
-    assert restorer.finish()[1].marks.numbers == {b"k": mark}
+    assert restorer.finish()[1].watch_tokens.numbers == {b"k": mark}
     store.restore()
     assert store("mark", "k")["mark"] == mark + 1
 

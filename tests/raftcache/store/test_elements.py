@@ -23,7 +23,7 @@ from raftcache.store.collections.actions import (
 from raftcache.store.machine import StateMachine
 from raftcache.store.model.commands import CollectionWrite, Evict, RaiseVersion, version_of
 from raftcache.store.model.results import Watch
-from raftcache.store.state import pinned_snapshots as kept_collections
+from raftcache.store.state import pinned_snapshots
 from raftcache.store.state.discarded_trees import STEP_BYTES
 
 from .elements import Store, add_members, add_scores, pop, push, read, write
@@ -352,14 +352,14 @@ def test_all_parts_of_a_read_show_one_revision(store):
 
 
 def test_a_collection_is_kept_only_for_a_while_and_for_a_few_readers(store, monkeypatch):
-    monkeypatch.setattr(kept_collections, "KEPT_BYTES_MAX", 1)
+    monkeypatch.setattr(pinned_snapshots, "PINNED_BYTES_MAX", 1)
     assert store(read(b"list", reader=1))["ok"]
     assert store(read(b"list", reader=2))["ok"]
     store(pop(b"list"))
 
     assert store(read(b"list", reader=3))["error"] == "overloaded"
     assert store(read(b"list", reader=3, last=True))["ok"]
-    store.machine.prepare_expiry(store.now_ms + kept_collections.IDLE_MS)
+    store.machine.prepare_expiry(store.now_ms + pinned_snapshots.IDLE_MS)
     assert store(read(b"list", reader=1, mod_rev=1))["error"] == "compacted"
     assert store(read(b"list", reader=3))["ok"]
 

@@ -108,7 +108,7 @@ def test_large_flushes_equal_deletions_also_with_snapshots_in_between(seed, monk
 
 def assert_equal_to_readers(large, plain):
     assert (large.store_rev, large.key_count) == (plain.store_rev, plain.key_count)
-    assert large.keyspace.marks.numbers == plain.keyspace.marks.numbers
+    assert large.keyspace.watch_tokens.numbers == plain.keyspace.watch_tokens.numbers
     assert [*map(large.find, KEYS)] == [*map(plain.find, KEYS)]
     assert [*large.keyspace.jobs.prefixes] == [*plain.keyspace.jobs.prefixes]
     for at_rev in (None, max(0, plain.store_rev - 3)):

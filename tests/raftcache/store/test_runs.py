@@ -35,7 +35,7 @@ from raftcache.store.model.results import (
 )
 from raftcache.store.snapshots.format import CorruptSnapshot, SessionRows
 from raftcache.store.snapshots.sessions import SessionLoader, SessionSnapshot
-from raftcache.store.state import reply_cache as session_replies
+from raftcache.store.state import reply_cache
 from raftcache.store.state.sessions import SESSION_BYTES, WINDOW, SessionLimits, Sessions
 
 from .snapshots import refuse, restored, slices_of
@@ -125,7 +125,7 @@ def test_a_run_is_forgotten_once_its_last_number_is_settled() -> None:
 
 
 def test_replies_of_a_run_are_kept_within_the_session_budget() -> None:
-    table = Sessions(SessionLimits(answer_bytes=60))
+    table = Sessions(SessionLimits(reply_cache_bytes=60))
     table.begin(100, 0)
     conflict = Failure("conflict", "no", value=b"x" * 90)
     results: list[SingleResult] = [
@@ -216,13 +216,13 @@ def test_the_answers_of_a_repeated_run_are_decoded_once(monkeypatch: pytest.Monk
     ops = [Incr(b"n")] * 200
     first = log.one(run_of(1, *ops))
     decoded = []
-    decode_run = session_replies.decode_run
+    decode_run = reply_cache.decode_run
 
     def count(answer: bytes) -> list[SingleResult]:
         decoded.append(answer)
         return decode_run(answer)
 
-    monkeypatch.setattr(session_replies, "decode_run", count)
+    monkeypatch.setattr(reply_cache, "decode_run", count)
     monkeypatch.setattr(exactly_once, "decode_run", count)
 
     assert log.one(run_of(1, *ops)) == first

@@ -18,7 +18,7 @@ from raftcache.store.snapshots.format import (
 from raftcache.store.snapshots.sessions import SessionLoader, SessionSnapshot
 from raftcache.store.state.reply_cache import Session
 from raftcache.store.state.sessions import (
-    ANSWER_OVERHEAD_BYTES,
+    CACHED_REPLY_OVERHEAD_BYTES,
     SESSION_BYTES,
     WINDOW,
     SessionLimits,
@@ -29,7 +29,7 @@ from .snapshots import refuse
 
 _decode = msgspec.msgpack.Decoder(SessionRows).decode
 
-SMALL = SessionLimits(sessions=3, table_bytes=8_000, answer_bytes=60, bound_keys=2)
+SMALL = SessionLimits(sessions=3, table_bytes=8_000, reply_cache_bytes=60, bound_keys=2)
 
 
 class Model:
@@ -51,7 +51,7 @@ class Model:
 
     def weight(self) -> int:
         answers = [a for one in self.live.values() for _, a in one["answers"].values()]
-        each = [ANSWER_OVERHEAD_BYTES + len(a) for a in answers]
+        each = [CACHED_REPLY_OVERHEAD_BYTES + len(a) for a in answers]
         return SESSION_BYTES * len(self.live) + sum(each)
 
 
@@ -116,7 +116,7 @@ class Run:
             assert (session, seq) not in self.executed, "nothing is executed twice"
             self.executed.add((session, seq))
             self.table.record(session, seq, digest, result)
-        assert answer_of(answer) == self.expected(session, seq, ack, digest, result)
+        assert reply_to(answer) == self.expected(session, seq, ack, digest, result)
 
     def expected(self, session: int, seq: int, ack: int, digest: int, result: Result) -> Any:
         one = self.model.live.get(session)
@@ -136,13 +136,13 @@ class Run:
         if self.model.weight() >= self.limits.table_bytes:
             return "overloaded"
         answer = msgspec.msgpack.encode(result)
-        if len(answer) + sum(len(a) for _, a in answers.values()) > self.limits.answer_bytes:
+        if len(answer) + sum(len(a) for _, a in answers.values()) > self.limits.reply_cache_bytes:
             answer = b""
         answers[seq] = (digest, answer)
         return None
 
 
-def answer_of(answer: Result | None) -> Any:
+def reply_to(answer: Result | None) -> Any:
     """Return a reply in the form of the model: only the code of a failure."""
     return answer.error if isinstance(answer, Failure) else answer
 
@@ -280,7 +280,7 @@ def test_number_of_bound_keys_is_limited() -> None:
 
     assert refusal.error == "too_large"
     assert table.refusal_to_bind(1, b"a") is None
-    assert answer_of(table.refusal_to_bind(2, b"a")) == "session_expired"
+    assert reply_to(table.refusal_to_bind(2, b"a")) == "session_expired"
     table.unbind(1, b"b")
     assert table.end(1) == [b"a"]
 
@@ -343,7 +343,7 @@ def test_session_copy_is_independent_of_the_original() -> None:
     table.look_up(1, 1, 0, 5)
     table.record(1, 1, 5, ReplyNotKept())
 
-    assert copy.answers == {}
+    assert copy.replies == {}
 
 
 def test_a_full_table_refuses_new_writes_until_replies_are_acknowledged() -> None:
@@ -352,6 +352,6 @@ def test_a_full_table_refuses_new_writes_until_replies_are_acknowledged() -> Non
     assert table.look_up(1, 1, 0, 5) is None
     table.record(1, 1, 5, IncrResult(1, 1))
 
-    assert answer_of(table.look_up(1, 2, 0, 6)) == "overloaded"
+    assert reply_to(table.look_up(1, 2, 0, 6)) == "overloaded"
     assert table.look_up(1, 1, 0, 5) == IncrResult(1, 1)
     assert table.look_up(1, 2, 1, 6) is None

@@ -30,7 +30,7 @@ from .stored_collections import as_model
 WINDOW: Final = 1024
 """How far a sequence number may be above ``ack``, according to the protocol."""
 DELETED_MAX: Final = 10_000
-MARKS_MAX: Final = 10_000
+WATCH_TOKENS_MAX: Final = 10_000
 UNIX_TIME: Final = 2**63
 NUMBERS: Final = range(-(2**63), 2**63)
 _NUMBER: Final = re.compile(rb"0|-?[1-9][0-9]*")
@@ -186,7 +186,7 @@ class ModelStore:
             assert mine == its, f"{where}: under {key!r} {mine}, not {its}"
         unfreed = [key for flush in keyspace.flushed.unfinished for key in flush.keys]
         assert [*self.flushed] == unfreed, f"{where}: flushed {[*self.flushed]}, not {unfreed}"
-        marks = keyspace.marks.numbers
+        marks = keyspace.watch_tokens.numbers
         assert [*self.marks.items()] == [*marks.items()], f"{where}: {self.marks}, not {marks}"
         mine_too, its_too = dict(self._session_states()), dict(_sessions_of(keyspace.sessions))
         assert mine_too == its_too, f"{where}: the sessions {mine_too}, not {its_too}"
@@ -573,7 +573,7 @@ class ModelStore:
         if command.key not in self.marks:
             self._last_mark += 1
         self.marks[command.key] = self.marks.pop(command.key, self._last_mark)
-        if len(self.marks) > MARKS_MAX:
+        if len(self.marks) > WATCH_TOKENS_MAX:
             del self.marks[next(iter(self.marks))]
 
     def _expire(self, command: c.Expire) -> None:
@@ -759,7 +759,7 @@ def _sessions_of(sessions: Sessions) -> Iterator[tuple[int, tuple[Any, ...]]]:
     for number in sessions.ids():
         session = sessions.get(number)
         assert session is not None, "it is in the table"
-        done = {*session.answers}
+        done = {*session.replies}
         for run in session.runs:
             done.update(range(run.first_seq, run.last_seq + 1))
         end_ms = max(session.renewed_ms, sessions.floor_ms) + session.ttl_ms

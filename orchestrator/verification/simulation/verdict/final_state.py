@@ -12,7 +12,7 @@ from raftcache.node.requests.watches import GRACE_MS
 from raftcache.store.collections.actions import Pop, Push
 from raftcache.store.machine import StateDiverged
 from raftcache.store.state.reply_cache import Session
-from raftcache.store.state.sessions import ANSWER_OVERHEAD_BYTES, SESSION_BYTES
+from raftcache.store.state.sessions import CACHED_REPLY_OVERHEAD_BYTES, SESSION_BYTES
 
 from ...generator import Request
 from ..cluster import SimulatedCluster
@@ -239,9 +239,9 @@ def _check_weights(cluster: SimulatedCluster) -> None:
 def _weight_of(session: Session | None) -> int:
     """Return a session's size, computed from its content."""
     assert session is not None, "it is in the table"
-    kept = [stored.answer for stored in session.answers.values()]
-    kept += [run.digests + run.answer for run in session.runs]
-    return SESSION_BYTES + ANSWER_OVERHEAD_BYTES * len(kept) + sum(map(len, kept))
+    kept = [stored.reply for stored in session.replies.values()]
+    kept += [run.digests + run.reply for run in session.runs]
+    return SESSION_BYTES + CACHED_REPLY_OVERHEAD_BYTES * len(kept) + sum(map(len, kept))
 
 
 def _check_session(cluster: SimulatedCluster) -> None:

@@ -23,14 +23,17 @@ from raftcache.store.apply import flushes, watch_events
 from raftcache.store.apply.context import StoreLimits
 from raftcache.store.collections import pages, tree
 from raftcache.store.snapshots import reader
-from raftcache.store.state import reply_cache as session_replies
-from raftcache.store.state import sessions
+from raftcache.store.state import reply_cache, sessions
 from raftcache.store.state.sessions import SessionLimits
 
 from ..profile import Profile
 
 _SMALL_LIMITS: Final[tuple[tuple[Any, str, int | Callable[..., Any]], ...]] = (
-    (sessions, "SessionLimits", partial(SessionLimits, sessions=3, answer_bytes=200, bound_keys=2)),
+    (
+        sessions,
+        "SessionLimits",
+        partial(SessionLimits, sessions=3, reply_cache_bytes=200, bound_keys=2),
+    ),
     (machine, "EXPIRED_MAX", 1),
     (machine, "FREED_MAX", 1),
     (flushes, "LISTED_MAX", 1),
@@ -52,7 +55,7 @@ _WRITE_LIMITS: Final = (
 _DECODERS: Final = (
     (decoder, "decode_request", 1),
     (machine, "decode_entry", 1),
-    (session_replies, "_decode_run", 6),
+    (reply_cache, "_decode_run", 6),
 )
 """Functions that decode, and how many of their bytes take as long as one byte of a request."""
 _decoded: Final[list[int]] = []

@@ -171,7 +171,7 @@ def test_a_mark_is_not_lost_if_something_else_explains_the_answer(monkeypatch):
 
     assert not check(one_after_another(MARK, refused)).breaches
     for kept, verdict in ((2, Verdict.INVALID), (1, Verdict.VALID)):
-        monkeypatch.setattr(marks, "MARKS_MAX", kept)
+        monkeypatch.setattr(marks, "WATCH_TOKENS_MAX", kept)
         assert check(replaced).verdict is verdict
 
 

@@ -34,8 +34,8 @@ def test_session_table_that_forgets_replies_is_detected(monkeypatch: pytest.Monk
         before = self.get(session_id)
         assert before is not None
         self.end(session_id)
-        before.answers.clear()
-        before.answer_bytes = before.share = 0
+        before.replies.clear()
+        before.reply_cache_bytes = before.share = 0
         self.load(before)
         return None
 

@@ -15,7 +15,7 @@ from raftcache.settings import LimitSettings
 from raftcache.store.collections.actions import Pop, Push
 from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands as c
-from raftcache.store.model.records import BINDER_BYTES, BOUND_BYTES
+from raftcache.store.model.records import EPHEMERAL_INDEX_BYTES, EPHEMERAL_KEY_BYTES
 from tests.support.effort import scaled
 from tests.support.simulated_nodes import ready
 
@@ -23,7 +23,7 @@ from .full_cache import POLICIES
 
 KEYS = [b"a", b"b", b"cc", b"ddd", b"e~pinned"]
 VALUES = [b"", b"9", b"10", b"-1", b"x" * 40, b"x" * 300]
-LIFETIME_BYTES = 16 + BOUND_BYTES + BINDER_BYTES
+LIFETIME_BYTES = 16 + EPHEMERAL_KEY_BYTES + EPHEMERAL_INDEX_BYTES
 HOUR_MS = 3_600_000
 
 
@@ -69,7 +69,7 @@ class Commands:
     def compares(self, *, marks=False):
         draw = self.random.choice
         key, fields = draw(KEYS), [("exists", "=", True), ("value", "!=", draw(VALUES))]
-        if marks and (mark := self.store.keyspace.mark_of(key)):
+        if marks and (mark := self.store.keyspace.watch_token_of(key)):
             fields = [("mark", "=", mark)]
         return self.several(lambda: c.Compare(key, *draw(fields)), 1)
 

@@ -1,11 +1,13 @@
-"""Delays the writes to databases of the Redis gateway while a script runs again after a conflict.
+"""Write barriers, which delay writes to Redis databases while a script is retried after a conflict.
 
-Only the leader knows the holds. They are not needed for safety, because the commit of a script has
-conditions. One is in force at a time, in the order of their arrival, and the writes that one has
-delayed enter the log before the next begins. So neither scripts nor other writers starve.
+Only the leader knows the barriers. They are not needed for safety, because the commit of a script
+has conditions. One barrier is active at a time, in order of arrival. The writes that a barrier has
+delayed enter the log before the next barrier begins, so neither scripts nor other writers starve.
 
-Keys still expire or are evicted. If a hold has lasted from its reply until its commit, nothing else
-can have removed keys. The commit may then find fewer of them in the ranges that it counts.
+Keys still expire or are evicted. If a barrier has lasted from its reply until its commit, nothing
+else can have removed keys. The commit may then find fewer keys in the ranges that it counts.
+
+The protocol calls a write barrier a ``hold``.
 """
 
 import dataclasses
@@ -25,36 +27,36 @@ from ..context import NodeContext
 from ..messages.pending import Pending, take_expired
 from ..scheduler import Task
 
-HOLD_OP: Final = "redis_hold"
-HOLDS_MAX: Final = 1_000
-"""How many holds may wait for their turn."""
+BARRIER_OP: Final = "redis_hold"
+BARRIERS_MAX: Final = 1_000
+"""How many barriers may wait for their turn."""
 
 
 @dataclasses.dataclass(slots=True)
-class _Hold:
-    """The hold that is in force."""
+class _Barrier:
+    """The active write barrier."""
 
     number: int
     prefixes: tuple[bytes, ...]
     end_ms: int
     request: Pending | None
-    """None: it was answered."""
+    """The request for the barrier, or None after the reply was sent."""
     last_index: Index | None = None
-    """The end of the log with all earlier writes. None: some are not proposed yet."""
+    """The log index that covers all earlier writes, or None until they are all proposed."""
 
 
-class Holds:
-    """The holds of a leader, and the writes that they delay. ``resume`` takes such a write back."""
+class WriteBarriers:
+    """A leader's barriers and the writes that they delay. ``resume`` routes a delayed write."""
 
     def __init__(self, node: NodeContext, resume: Callable[[Pending], None]) -> None:
         self._node = node
         self._resume = resume
         self._waiting: deque[Pending] = deque()
-        self.current: _Hold | None = None
+        self.current: _Barrier | None = None
         self.delayed: list[Pending] = []
 
     def add(self, pending: Pending) -> None:
-        """Take a request for a hold. It takes the place of an earlier one with its number."""
+        """Queue a request for a barrier, replacing an earlier request with the same number."""
         arguments, replies = pending.request.arguments, self._node.replies
         number = arguments["hold"]
         numbers = [waiting.request.arguments["hold"] for waiting in self._waiting]
@@ -66,50 +68,52 @@ class Holds:
             self.end()
         if not arguments["hold_ms"]:
             replies.result(pending, {})
-        elif len(self._waiting) >= HOLDS_MAX:
+        elif len(self._waiting) >= BARRIERS_MAX:
             self._refuse(pending)
         else:
             self._waiting.insert(position, pending)
             self._begin_next()
 
     def is_commit(self, pending: Pending) -> bool:
-        """Return whether a write is that of the holder."""
-        hold = self.current
-        return hold is not None and pending.request.arguments.get("hold") == hold.number
+        """Return whether a write is the commit of the active barrier's owner."""
+        barrier = self.current
+        return barrier is not None and pending.request.arguments.get("hold") == barrier.number
 
-    def excuse_removals(self, commit: Pending) -> Pending:
-        """Return the holder's write for the next place in the log (see :func:`as_received`)."""
-        hold, request = self.current, commit.request
+    def allow_removals(self, commit: Pending) -> Pending:
+        """Return a commit that tolerates expired and evicted keys (see :func:`as_received`)."""
+        barrier, request = self.current, commit.request
         index = request.arguments.get("hold_index")
-        if hold is None or index is None or index != hold.last_index:
+        if barrier is None or index is None or index != barrier.last_index:
             return commit
-        command = _allowing_fewer_keys(request.command, hold.prefixes)
+        command = _allowing_fewer_keys(request.command, barrier.prefixes)
         arguments = {"received": commit, "job_write": request.arguments.get("job_write")}
         request = replace(request, command=command, arguments=arguments)
         return replace(commit, request=request)
 
     def delays(self, pending: Pending) -> bool:
         """Return whether a write must wait."""
-        hold = self.current
-        if hold is None or self.is_commit(pending):
+        barrier = self.current
+        if barrier is None or self.is_commit(pending):
             return False
-        return _concerns(pending.request.command, hold.prefixes)
+        return _concerns(pending.request.command, barrier.prefixes)
 
     def confirm(self, *, is_all_proposed: bool) -> None:
-        """Answer the holder as soon as its reads will see all writes that were not delayed."""
-        node, hold = self._node, self.current
-        if hold is None or hold.request is None:
+        """Reply to the owner as soon as its reads will see all writes that were not delayed."""
+        node, barrier = self._node, self.current
+        if barrier is None or barrier.request is None:
             return
-        if hold.last_index is None and is_all_proposed:
-            hold.last_index = node.raft.state.log.last_index
-        if hold.last_index is not None and node.raft.state.commit_index >= hold.last_index:
-            hold.end_ms = min(hold.end_ms, node.now_ms + hold.request.request.arguments["hold_ms"])
+        if barrier.last_index is None and is_all_proposed:
+            barrier.last_index = node.raft.state.log.last_index
+        if barrier.last_index is not None and node.raft.state.commit_index >= barrier.last_index:
+            barrier.end_ms = min(
+                barrier.end_ms, node.now_ms + barrier.request.request.arguments["hold_ms"]
+            )
             node.refresh_header()
-            node.replies.result(hold.request, {"hold_index": hold.last_index})
-            hold.request = None
+            node.replies.result(barrier.request, {"hold_index": barrier.last_index})
+            barrier.request = None
 
     def expire(self, now_ms: int) -> None:
-        """End a hold whose time is over, and refuse the requests whose deadline has passed."""
+        """End a barrier that has timed out, and refuse the requests whose deadline has passed."""
         waiting = [*self._waiting]
         for pending in (*take_expired(waiting, now_ms), *take_expired(self.delayed, now_ms)):
             self._refuse(pending)
@@ -118,17 +122,17 @@ class Holds:
             self.end()
 
     def end(self) -> None:
-        """End the hold that is in force, pass on its writes, and begin the next."""
-        hold, self.current = self.current, None
-        if hold is not None and hold.request is not None:
-            self._refuse(hold.request)
+        """End the active barrier, resume the delayed writes, and begin the next barrier."""
+        barrier, self.current = self.current, None
+        if barrier is not None and barrier.request is not None:
+            self._refuse(barrier.request)
         delayed, self.delayed = self.delayed, []
         for pending in delayed:
             self._resume(pending)
         self._begin_next()
 
     def end_all(self) -> None:
-        """End all holds, because this node no longer leads."""
+        """End all barriers, because this node no longer leads."""
         while self._waiting:
             self._refuse(self._waiting.popleft())
         self.end()
@@ -139,7 +143,7 @@ class Holds:
             arguments = pending.request.arguments
             prefixes = tuple(REDIS_PREFIXES[number] for number in arguments["databases"])
             end_ms = self._node.now_ms + HOLD_MS_MAX
-            self.current = _Hold(arguments["hold"], prefixes, end_ms, pending)
+            self.current = _Barrier(arguments["hold"], prefixes, end_ms, pending)
             self._node.scheduler.wake(Task.REPLICATE)
 
     def _refuse(self, pending: Pending) -> None:
@@ -147,7 +151,7 @@ class Holds:
 
 
 def as_received(pending: Pending) -> Pending:
-    """Return a write with its own conditions, because other writes may pass it."""
+    """Return a write with its original conditions, because other writes may overtake it."""
     received: Pending = pending.request.arguments.get("received", pending)
     return received
 

@@ -23,10 +23,10 @@ def commit(cluster, node, number):
 
 
 def delayed(cluster, leader, node, op, **fields):
-    holds = cluster.process(leader).server.router.holds
-    count = len(holds.delayed)
+    barriers = cluster.process(leader).server.router.barriers
+    count = len(barriers.delayed)
     call = cluster.request(node, op, **fields)
-    cluster.run_until(lambda: len(holds.delayed) > count)
+    cluster.run_until(lambda: len(barriers.delayed) > count)
     return call
 
 
@@ -60,10 +60,10 @@ def test_reads_keepalives_and_other_keys_are_not_delayed():
     assert cluster.ask(leader, "session_keepalive", session=session)["ok"]
     assert cluster.ask(leader, "get", key=KEY)["ok"]
     assert cluster.ask(leader, "incr", key=b"redis/1/a")["ok"]
-    assert cluster.process(leader).server.router.holds.current is not None
+    assert cluster.process(leader).server.router.barriers.current is not None
 
 
-def test_holds_and_writes_take_turns():
+def test_barriers_and_writes_take_turns():
     cluster, leader, followers = ready()
     answered(cluster, hold(cluster, leader, 1))
     second = hold(cluster, leader, 2)
@@ -77,14 +77,14 @@ def test_holds_and_writes_take_turns():
 
 
 @pytest.mark.parametrize("end", ["time", "release", "transfer"])
-def test_a_hold_without_a_commit_ends(end):
+def test_a_barrier_without_a_commit_ends(end):
     cluster, leader, _ = ready()
     answered(cluster, hold(cluster, leader, 1))
     write = delayed(cluster, leader, leader, "incr", key=KEY)
 
     if end == "release":
         assert answered(cluster, hold(cluster, leader, 1, 0))["ok"]
-        assert cluster.process(leader).server.router.holds.current is None
+        assert cluster.process(leader).server.router.barriers.current is None
     elif end == "transfer":
         cluster.request(leader, "leader_transfer", admin=True)
 
@@ -119,7 +119,7 @@ def test_a_group_compares_the_keys_of_a_range(sign, count, revision, holds):
 
 @pytest.mark.parametrize("prefix", [b"redis/0/", b"redis/1/"])
 @pytest.mark.parametrize("meanwhile", ["nothing", "no index", "end", "end and repetition"])
-def test_only_an_unbroken_hold_excuses_keys_that_have_expired(prefix, meanwhile):
+def test_only_an_unbroken_barrier_allows_keys_to_expire(prefix, meanwhile):
     cluster, leader, followers = ready()
     session = open_session(cluster, leader)
     cluster.ask(leader, "set", key=prefix + b"b", value=b"", ttl_ms=300)
