@@ -18,7 +18,7 @@ from raftcache.store.apply.context import REWRITTEN_BYTES_MAX, StoreLimits
 from raftcache.store.apply.list_searches import SEARCHED_BYTES_MAX
 from raftcache.store.apply.result_limits import RESULT_BYTES_MAX
 from raftcache.store.collections.actions import ELEMENTS_MAX
-from raftcache.store.state.watch_tokens import MARKS_MAX
+from raftcache.store.state.watch_tokens import WATCH_TOKENS_MAX
 from tests.support.paths import ROOT
 
 PAGE = (ROOT / "docs/reference/redis.md").read_text(encoding="utf-8")
@@ -45,7 +45,7 @@ ROWS = {
     "`KEYS` inside `MULTI`": [protocol.RANGE_LIMIT_MAX, STORE.page_bytes],
     "pattern": [limits.PATTERN_BYTES_MAX],
     "`WATCH`": [limits.WATCHED_KEYS_MAX],
-    "watched keys in the cluster": [MARKS_MAX],
+    "watched keys in the cluster": [WATCH_TOKENS_MAX],
     # Collections
     "elements that a command adds, names or pops, or removes from a sorted set": [
         ELEMENTS_MAX,

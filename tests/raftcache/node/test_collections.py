@@ -6,7 +6,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.store.collections.actions import Count, Pop, Put, Ranks, Remove, Slice, Trim
 from raftcache.store.model.commands import COMMAND_VERSION
 from raftcache.store.state import pinned_snapshots
-from tests.raftcache.store.apply.elements import add_members, add_scores, pop, push, read, write
+from tests.raftcache.store.elements import add_members, add_scores, pop, push, read, write
 from tests.support.simulated_nodes import (
     SNAPPY,
     ask_with_retries,

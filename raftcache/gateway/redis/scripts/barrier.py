@@ -1,4 +1,4 @@
-"""Asks the leader to delay other writes while scripts run again (``node/requests/holds.py``)."""
+"""Asks the leader to delay other writes during a retry (``node/requests/write_barriers.py``)."""
 
 import contextlib
 import secrets

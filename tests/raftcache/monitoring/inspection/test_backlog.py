@@ -15,7 +15,7 @@ from raftcache.status import CollectionLength, JobCollections, JobCounts, Status
 from raftcache.store.apply import flushes
 from raftcache.store.collections.actions import Put
 from raftcache.store.model import commands
-from tests.raftcache.store.apply.elements import Store, add_scores, pop, push, write
+from tests.raftcache.store.elements import Store, add_scores, pop, push, write
 from tests.raftcache.store.snapshots import at
 from tests.support.simulated_nodes import SNAPPY, fill, ready
 
