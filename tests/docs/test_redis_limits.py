@@ -15,7 +15,7 @@ from raftcache.gateway.redis.commands.databases import PREFIXES
 from raftcache.gateway.settings import HTTP_CONNECTIONS_MAX, Settings
 from raftcache.settings import DEFAULTS
 from raftcache.store.apply.context import REWRITTEN_BYTES_MAX, StoreLimits
-from raftcache.store.apply.list_searches import SEARCHED_BYTES_MAX
+from raftcache.store.apply.list_searches import COMPARED_ELEMENTS_MAX, SEARCHED_BYTES_MAX
 from raftcache.store.apply.result_limits import RESULT_BYTES_MAX
 from raftcache.store.collections.actions import ELEMENTS_MAX
 from raftcache.store.state.watch_tokens import WATCH_TOKENS_MAX
@@ -59,6 +59,7 @@ ROWS = {
         RESULT_BYTES_MAX,
     ],
     "lists that several `LINSERT`, `LPOS` or `LREM` search in one request": [SEARCHED_BYTES_MAX],
+    "elements that `LPOS` compares in a request that writes": [COMPARED_ELEMENTS_MAX],
     # Scripts
     "one run": [limits.SCRIPT_CPU_SECONDS, limits.SCRIPT_MEMORY_BYTES],
     "keys that it uses": [limits.SCRIPT_KEYS_MAX, limits.SCRIPT_DATA_BYTES_MAX],

@@ -8,8 +8,9 @@ from typing import Any, Final
 
 from ...common.progress import with_progress
 from ..collections.actions import Find, Insert, RemoveEqual
+from ..collections.pages import PAGE_ITEMS_MAX
 from ..model.commands import CollectionRead, CollectionWrite, Group
-from ..model.results import Failure
+from ..model.results import CollectionResult, Failure, SingleResult
 from .context import ExecutionContext
 
 SEARCHES: Final = frozenset({Find, Insert, RemoveEqual})
@@ -22,6 +23,17 @@ TOO_MANY_SEARCHES: Final = Failure(
     "with the size of its list: nothing was changed; send fewer searches at once",
 )
 
+COMPARED_ELEMENTS_MAX: Final = 10_000_000
+"""The elements that the ``Find`` actions of a nested group compare; part of version 8.
+
+A search skips the pages without a match. With many matches, it is slower than its size suggests.
+"""
+TOO_MANY_COMPARISONS: Final = Failure(
+    "too_large",
+    f"one transaction that writes compares at most {COMPARED_ELEMENTS_MAX} elements to find their "
+    "positions: nothing was changed; send fewer searches at once",
+)
+
 _MAY_SEARCH: Final = frozenset({CollectionRead, CollectionWrite, Group})
 
 
@@ -32,6 +44,14 @@ def search_too_much(context: ExecutionContext, ops: Sequence[Any]) -> bool:
     records = map(context.view.get, _searched_keys(ops))
     sizes = [len(record.value) for record in records if record is not None]
     return len(sizes) > 1 and sum(sizes) > SEARCHED_BYTES_MAX
+
+
+def compared_elements(op: CollectionRead, result: SingleResult) -> int:
+    """Return how many elements the pages with the matches of a ``Find`` have at most."""
+    if type(op.action) is not Find or type(result) is not CollectionResult:
+        return 0
+    matches = op.action.offset + result.outcome.count
+    return min(result.outcome.length, PAGE_ITEMS_MAX * matches)
 
 
 def _searched_keys(ops: Sequence[Any]) -> Iterator[bytes]:

@@ -14,6 +14,7 @@ import msgspec
 from ...common.progress import report_progress, with_progress
 from ..model.commands import (
     Batch,
+    CollectionRead,
     Compare,
     CompareRange,
     DeleteRange,
@@ -38,7 +39,13 @@ from ..state.keyspace import Keyspace, are_plain
 from .context import ExecutionContext, Handler, StagedChanges
 from .group_limits import exceeded_limit, is_all_or_nothing
 from .group_reads import READS_TOO_LARGE, read_too_much
-from .list_searches import TOO_MANY_SEARCHES, search_too_much
+from .list_searches import (
+    COMPARED_ELEMENTS_MAX,
+    TOO_MANY_COMPARISONS,
+    TOO_MANY_SEARCHES,
+    compared_elements,
+    search_too_much,
+)
 from .staged_revisions import StagedRevisions
 from .unacknowledged_pops import drop_unacknowledged
 from .undoable_changes import UndoableChanges
@@ -169,10 +176,15 @@ def execute_within_limits(context: ExecutionContext, op: Any) -> SingleResult:
     if (refusal := _refusal_of_group(context, op)) is not None:
         return refusal
     results = []
+    compared = 0
     for part in with_progress(op.ops):
         result = execute_within_limits(context, part)
         if type(result) is Failure and result.error == "too_large":
             return result
+        if type(part) is CollectionRead:
+            compared += compared_elements(part, result)
+            if compared > COMPARED_ELEMENTS_MAX:
+                return TOO_MANY_COMPARISONS
         results.append(result)
     return TxnResult(True, results)
 

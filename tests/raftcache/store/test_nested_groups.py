@@ -4,7 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.store.collections.actions import ELEMENTS_MAX, Pop, Push
+from raftcache.store.apply import transactions
+from raftcache.store.collections.actions import ELEMENTS_MAX, Find, Pop, Push
 from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands as c
 from raftcache.store.model.results import Failure
@@ -97,3 +98,16 @@ def test_a_dry_run_discards_the_same_changes(setup, discarded, kept):
     apply(machine, command)
 
     assert machine.data_bytes == expected
+
+
+@pytest.mark.parametrize(
+    ("element", "count", "is_applied"), [(b"1", 3, True), (b"1", 4, False), (b"2", 100, True)]
+)
+def test_searches_with_many_matches_have_a_limit(monkeypatch, element, count, is_applied):
+    monkeypatch.setattr(transactions, "COMPARED_ELEMENTS_MAX", 3_000)
+    machine = machine_after([c.CollectionWrite(b"a", "list", Push([b"1"] * 1_000), False)])
+    search = c.CollectionRead(b"a", "list", Find(element, limit=None))
+
+    apply_nested(machine, c.Incr(b"b"), *[search] * count)
+
+    assert machine.keyspace.has(b"b") == is_applied
