@@ -10,7 +10,7 @@ from raftcache import errors
 from raftcache.gateway.redis.chunking import key_writes
 from raftcache.gateway.redis.cluster import backend
 from raftcache.gateway.redis.cluster.reservations import Reservation
-from raftcache.gateway.redis.connections import connection
+from raftcache.gateway.redis.connections import connection, delayed_replies
 from raftcache.gateway.redis.execution import executor, multi_exec, running_memory, session
 from raftcache.limits import GROUP_OPS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
@@ -238,8 +238,8 @@ def test_the_client_receives_something_while_the_parts_run(
 
     intercept(hold)
     monkeypatch.setattr(connection.Connection, "flush", note)
-    monkeypatch.setattr(connection, "REPLY_PAUSE_SECONDS", 0.001)
-    monkeypatch.setattr(connection, "BYTE_PAUSE_SECONDS", 0.001)
+    monkeypatch.setattr(delayed_replies, "REPLY_PAUSE_SECONDS", 0.001)
+    monkeypatch.setattr(delayed_replies, "BYTE_PAUSE_SECONDS", 0.001)
     monkeypatch.setattr(backend, "GROUP_OPS_MAX", 100)
     monkeypatch.setattr(key_writes, "OPERATIONS_MAX", 20)
 
