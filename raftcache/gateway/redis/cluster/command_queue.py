@@ -191,7 +191,7 @@ class CommandQueue(RequestQueue[Entry]):
         if (batch := self._in_flight.pop(end, None)) is None:
             return
         if isinstance(reply, dict):
-            self._distribute(batch, batches.results_of(op, reply), sent)
+            self._deliver_reply(batch, op, reply, sent)
             if self._waiting and not (self._flush_is_due or self._is_gathering):
                 self._flush_soon()
         else:
@@ -208,13 +208,13 @@ class CommandQueue(RequestQueue[Entry]):
         except Exception as error:  # noqa: BLE001 - the connections must get an answer
             await self._recover(batch, op, self._sender.failure(error), now)
         else:
-            self._distribute(batch, batches.results_of(op, reply), now)
+            self._deliver_reply(batch, op, reply, now)
 
     async def _recover(self, batch: list[Entry], op: str, error: RequestError, sent: float) -> None:
         """Deliver an error, but not to entries that others may have caused it for."""
         outcome = batches.outcome_after(error, op, _operations_of(batch))
         if isinstance(outcome, list):
-            self._distribute(batch, outcome, sent)
+            self._distribute(batch, outcome, sent, has_truncated=False)
         elif isinstance(error, ResultsFull):
             await self._send(batch)
         elif isinstance(error, PARTIAL_REFUSALS) and len(batch) > 1:
@@ -224,7 +224,21 @@ class CommandQueue(RequestQueue[Entry]):
             for entry in batch:
                 entry.deliver(error)
 
-    def _distribute(self, batch: list[Entry], results: list[Fields], sent: float) -> None:
+    def _deliver_reply(self, batch: list[Entry], op: str, reply: Fields, sent: float) -> None:
+        """Deliver the results in a reply. If the reply is malformed, each entry gets an error."""
+        try:
+            results = batches.results_of(op, reply)
+            has_truncated = is_truncated(results)  # It also raises for a result without "ok".
+        except Exception as error:  # noqa: BLE001 - the connections must get an answer
+            failure = self._sender.failure(error)
+            for entry in batch:
+                entry.deliver(failure)
+        else:
+            self._distribute(batch, results, sent, has_truncated=has_truncated)
+
+    def _distribute(
+        self, batch: list[Entry], results: list[Fields], sent: float, *, has_truncated: bool
+    ) -> None:
         """Deliver the results. Reads and pops that did not fit behind others are sent again."""
         self._expects_more = len(batch) > 1
         if len(batch) + len(self._waiting) >= BUSY_CONNECTIONS:
@@ -234,7 +248,6 @@ class CommandQueue(RequestQueue[Entry]):
         if len(batch) == 1:
             batch[0].deliver(results)
             return
-        has_truncated = is_truncated(results)
         again = []
         end = 0
         for entry in batch:

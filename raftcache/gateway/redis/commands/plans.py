@@ -40,6 +40,8 @@ class Plan(msgspec.Struct, frozen=True):
     """Executes a read in several requests, if one reply has no room for its values."""
     any_type: bool = False
     """Whether ``reply`` also gets the failures of operations whose keys have another type."""
+    returns_old_value: bool = False
+    """Whether an option makes the command reply with the value that it overwrites."""
 
     @property
     def writes(self) -> bool:

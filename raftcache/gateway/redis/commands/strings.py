@@ -4,6 +4,8 @@ import secrets
 from collections.abc import Callable, Collection
 from typing import Final
 
+from msgspec.structs import replace
+
 from ....client.raw import Fields
 from ....limits import INT64_MIN, TTL_MS_MAX
 from ..resp.replies import OK, Reply, ReplyError
@@ -160,7 +162,7 @@ def set_(database: Database, arguments: Arguments) -> Plan:
     for option in options.keys() & UNITS.keys():
         operations = _expiring(write, option, options[option], arguments)
     if b"GET" in options:
-        return _set_and_get(operations, options)
+        return replace(_set_and_get(operations, options), returns_old_value=True)
     plan = Plan(operations, ok)
     if b"NX" in options or b"XX" in options:
         return guarded([condition(key, "exists", b"XX" in options)], plan, None)

@@ -70,6 +70,8 @@ def begin(  # noqa: C901 - one flat list of checks, on the path of every command
     if command.plan is None:
         return _begin_without_plan(client, command, arguments)
     plan = command.plan(session.database, arguments)
+    if plan.returns_old_value:
+        client.link.protect_reply()
     if command.execution is _SHARED_REQUEST:
         return plan
     return executor.work_of(client, command.execution, plan, arguments)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from raftcache.gateway.redis.cluster.command_queue import CommandQueue
 from tests.support.memory_node import MemoryNode
 from tests.support.redis_cluster import is_write, mentions, read, send
 from tests.support.redis_gateway import RedisGateway
@@ -40,6 +41,23 @@ def test_a_write_whose_result_was_dropped_says_that_it_was_applied(node, wire):
 
     assert wire.ask("SET", "b", 1) == b"+OK\r\n"
     assert wire.ask("INCR", "b").startswith(b"-UNCERTAIN the write was applied")
+
+
+@pytest.mark.parametrize("needs_task", [False, True])
+@pytest.mark.parametrize(
+    "fields", [{"strings": None}, {"errors": [{}]}, {"errors": [{"position": 0}]}]
+)
+def test_each_command_gets_an_error_for_a_malformed_reply(
+    node, wire, monkeypatch, fields, needs_task
+):
+    if needs_task:
+        monkeypatch.setattr(CommandQueue, "_send_now", lambda *_: False)
+    node.edit = lambda request, reply: reply | fields if request["op"] == "get_many" else reply
+
+    replies = wire.ask_all([["GET", "a"], ["GET", "b"]])
+
+    assert [reply[:1] for reply in replies] == [b"-"] * 2
+    assert wire.ask("GET", "a") == b"$4\r\ntext\r\n"
 
 
 def test_later_writes_wait_for_a_lone_one(cluster):

@@ -9,6 +9,8 @@ from raftcache.errors import OutcomeUnknown, Overloaded
 from raftcache.gateway.redis import server
 from raftcache.gateway.redis.blocking import chunked_pops
 from raftcache.gateway.redis.chunking import element_reads
+from raftcache.gateway.redis.connections.connection import Connection
+from raftcache.gateway.redis.resp.replies import ReplyError
 from raftcache.store.collections.actions import ELEMENTS_MAX
 from tests.support.redis_gateway import command, intercept_requests
 from tests.support.waiting import wait_until
@@ -94,6 +96,29 @@ def test_a_lack_of_memory_refuses_pops_and_keeps_unread_elements(
 
         assert sum(busy.read().count(b"x") for _ in commands) == 7 * MIB
         assert wire.ask("LPOP", "other") == b"$-1\r\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "is_protected"),
+    [
+        ("GETSET k new", True),
+        ("SET k new GET", True),
+        ("SET k new XX get EX 100", True),
+        ("SET k new EX 100", False),
+        ("SET k GET", False),
+    ],
+)
+def test_a_write_protects_its_reply_if_it_returns_the_old_value(
+    wire, monkeypatch, text, is_protected
+):
+    def refuse(_connection):
+        raise ReplyError("ERR too many unread replies")
+
+    wire.ask("SET", "k", "old")
+    monkeypatch.setattr(Connection, "protect_reply", refuse)
+
+    assert wire.ask(*text.split()).startswith(b"-ERR too many") == is_protected
+    assert (b"old" in wire.ask("GET", "k")) == is_protected
 
 
 @pytest.mark.parametrize("options", [[], ["BLOCK", 0]])
