@@ -62,7 +62,7 @@ class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
     """Whether the request can be sent in a batch with others."""
     reconnects: bool = True
     """False: the call fails as soon as its connection is refused or lost."""
-    prolong: Callable[[], Awaitable[float]] | None = None
+    extend_deadline: Callable[[], Awaitable[float]] | None = None
     """Asked when the outcome of a numbered write is unknown at its deadline. It returns for how
     many further seconds the write is repeated with the same number; 0: the call fails."""
 

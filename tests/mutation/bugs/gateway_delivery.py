@@ -6,13 +6,15 @@ GATEWAY_DELIVERY_BUGS = (
     bug(
         "requeues an element that was delivered",
         "an element is delivered once",
-        in_gateway("blocking.unacknowledged:HeldElements._send", "self._due[number]", "False"),
+        in_gateway(
+            "blocking.unacknowledged:UnacknowledgedPops._send", "self._due[number]", "False"
+        ),
     ),
     bug(
         "requeues elements in the order of their pops",
         "requeued elements return to their place",
         in_gateway(
-            "blocking.unacknowledged:HeldElements._settle_all",
+            "blocking.unacknowledged:UnacknowledgedPops._resolve_all",
             "sorted(self._due, reverse=True)",
             "sorted(self._due)",
         ),
@@ -20,7 +22,7 @@ GATEWAY_DELIVERY_BUGS = (
     bug(
         "acknowledges the element of a pop whose reply was lost",
         "an element that no client has got is requeued",
-        in_gateway("blocking.unacknowledged:HeldElements.undo", "False", "True"),
+        in_gateway("blocking.unacknowledged:UnacknowledgedPops.undo", "False", "True"),
     ),
     bug(
         "acknowledges an element whose reply is still buffered below TLS",

@@ -37,7 +37,7 @@ GATEWAY_RETRY_BUGS = (
     bug(
         "retries a write whose result had no room in the reply",
         "a write is applied at most once",
-        in_gateway("cluster.command_queue:CommandQueue._is_repeated", "not self._writes", "True"),
+        in_gateway("cluster.command_queue:CommandQueue._must_retry", "not self._writes", "True"),
     ),
     bug(
         "gives up a sent write of a job database at its deadline",

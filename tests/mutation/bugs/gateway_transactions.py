@@ -11,7 +11,7 @@ GATEWAY_TRANSACTION_BUGS = (
     bug(
         "forgets a change when its key is watched again",
         "EXEC fails after any change since the first WATCH",
-        in_gateway("execution.session_commands:_watch", "key not in session.marks", "True"),
+        in_gateway("execution.session_commands:_watch", "key not in session.watch_tokens", "True"),
     ),
     bug(
         "runs the rest of a transaction after a refused command",

@@ -1,1 +1,1 @@
-"""Blocking commands: their order, the watches that wake them, and the elements that they hold."""
+"""Blocking commands: their order, the watches that wake them, and their unacknowledged pops."""

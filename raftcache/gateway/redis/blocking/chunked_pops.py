@@ -20,7 +20,7 @@ from ..commands.plans import Plan
 from ..limits import ELEMENT_REPLY_BYTES_MAX
 from ..links import Link
 from ..resp.replies import NO_REPLY, Reply
-from .unacknowledged import HeldElements
+from .unacknowledged import UnacknowledgedPops
 
 SMALL_CHUNK_BYTES: Final = 4 * 1024 * 1024
 """After a smaller chunk, the next chunk has twice as many elements."""
@@ -30,16 +30,21 @@ class ChunkedPop:
     """One command, whose plan has a single pop."""
 
     def __init__(
-        self, backend: Backend, held: HeldElements, link: Link, plan: Plan, deadline: Deadline
+        self,
+        backend: Backend,
+        unacknowledged: UnacknowledgedPops,
+        link: Link,
+        plan: Plan,
+        deadline: Deadline,
     ) -> None:
         self._deadline = deadline
         self._backend = backend
-        self._held = held
+        self._unacknowledged = unacknowledged
         self._link = link
         self._plan = plan
         [self._operation] = plan.operations
         self._popped = element_reads.Collected()
-        self._holds: list[int] = []
+        self._pop_numbers: list[int] = []
 
     async def run(self) -> Reply:
         """Pop and write the reply; return what remains to be written.
@@ -55,9 +60,9 @@ class ChunkedPop:
             if not self._popped.count:
                 raise
         reply = self._plan.reply([self._popped.result])
-        if not self._holds:
+        if not self._pop_numbers:
             return reply
-        self._link.send(reply, self._settle)
+        self._link.send(reply, self._resolve)
         return NO_REPLY
 
     async def _pop_all(self) -> None:
@@ -92,9 +97,11 @@ class ChunkedPop:
             if self._popped.count:  # Members of a set can't be requeued, so the outcome is needed.
                 self._deadline = Deadline(self._deadline.seconds, (self._link.caller,))
             return await self._send(self._operation | {"action": replace(action, seed=seed())})
-        hold, result = await self._held.pop(self._operation | {"action": action}, self._send)
-        if hold is not None:
-            self._holds.append(hold)
+        pop_number, result = await self._unacknowledged.pop(
+            self._operation | {"action": action}, self._send
+        )
+        if pop_number is not None:
+            self._pop_numbers.append(pop_number)
         return result
 
     async def _send(self, operation: Fields) -> Fields:
@@ -103,6 +110,6 @@ class ChunkedPop:
             raise error_of(result)
         return result
 
-    def _settle(self, is_delivered: bool) -> None:  # noqa: FBT001 - a callback
-        for hold in self._holds:
-            self._held.settle(hold, is_delivered)
+    def _resolve(self, is_delivered: bool) -> None:  # noqa: FBT001 - a callback
+        for pop_number in self._pop_numbers:
+            self._unacknowledged.resolve(pop_number, is_delivered)

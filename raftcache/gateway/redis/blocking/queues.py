@@ -51,7 +51,7 @@ class Queues:
         self._arrived: dict[Waiter, None] = {}
         """The pops that are not blocked."""
         self._readers: dict[bytes, dict[Waiter, None]] = {}
-        """Those of ``_by_key`` that take nothing."""
+        """The waiters in ``_by_key`` that only read, and take no element."""
         self._sources: dict[bytes, Counter[bytes]] = {}
         """By the targets of moves, the keys that they wait for."""
         self._has_removed = asyncio.Event()
@@ -123,7 +123,7 @@ class Queues:
     async def serve(self, keys: Iterable[bytes], before: float) -> None:
         """Wait until no pop that has arrived ``before`` has elements to take for these keys.
 
-        Pops that keep failing hold it up only for a part of the time limit of a command.
+        If pops keep failing, the wait ends after a fraction of a command's time limit.
 
         Raises:
             RequestError: The keys could not be read.
@@ -143,7 +143,7 @@ class Queues:
                     await asyncio.wait_for(has_removed.wait(), RETRY_SECONDS)
 
     def _with_sources(self, keys: Iterable[bytes]) -> list[bytes]:
-        """Return the keys that are waited for among these, and those whose moves lead to them."""
+        """Return the given keys that have waiters, and the sources of moves that lead to them."""
         reached = [*keys]
         known = {*reached}
         for key in reached:
@@ -192,7 +192,7 @@ class Queues:
             self._is_examining = False
 
     async def _examine(self, changed: list[bytes]) -> None:
-        """Read the keys that have changed and those of new commands, and hand out turns."""
+        """Read the changed keys and the keys of new commands, and let waiters take their turns."""
         arrived = [waiter for waiter in self._arrived if waiter.turn is None]
         # The watches of a command's keys may report in another order than that of the writes.
         first_waiters = dict.fromkeys(next(iter(self._by_key[key])) for key in changed)
@@ -207,7 +207,7 @@ class Queues:
                 self._serve_arrived(waiter, found, free)
 
     async def _read(self, keys: list[bytes]) -> dict[bytes, Fields]:
-        """Return the ``stat`` of those keys that exist."""
+        """Return the ``stat`` of each key that exists."""
         stats: list[Fields] = []
         for start in range(0, len(keys), OPERATIONS_MAX):
             part = keys[start : start + OPERATIONS_MAX]

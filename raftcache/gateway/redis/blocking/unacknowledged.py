@@ -1,8 +1,9 @@
-"""Settles the elements that blocking pops have taken.
+"""Acknowledges or requeues the elements that blocking pops have taken.
 
-The store keeps them in a key that is bound to the gateway's session. That key is deleted when the
-reply is written, and otherwise its elements are given back. If the gateway can do neither, the
-end of its session decides.
+The store keeps popped elements in an ephemeral key of the gateway's session. Once the reply is
+written, the gateway acknowledges the pop by deleting that key. If the reply can't be written, it
+requeues the elements. If the gateway can do neither, the store requeues or drops them at the
+end of the session.
 """
 
 import asyncio
@@ -16,13 +17,16 @@ from ....operations import HELD_PREFIX
 from ..cluster.backend import Backend
 
 COLLECT_SECONDS: Final = 0.005
-"""How long settlements wait for others. The client's next command is usually sent before them."""
+"""The batching delay of acknowledgements. The client's next command is usually sent first."""
 RETRY_SECONDS: Final = 0.1
-SETTLEMENTS_MAX: Final = 100
+ACKNOWLEDGEMENTS_MAX: Final = 100
 
 
-class HeldElements:
-    """The holds of one gateway, by their numbers. With ``drops``, its death loses them."""
+class UnacknowledgedPops:
+    """The unacknowledged pops of one gateway, which are identified by numbers.
+
+    With ``drops``, their elements are dropped instead of requeued if the gateway dies.
+    """
 
     def __init__(self, backend: Backend, *, drops: bool) -> None:
         self._backend = backend
@@ -30,18 +34,18 @@ class HeldElements:
         self._prefix = HELD_PREFIX + secrets.token_hex(8).encode() + b"/"
         self._last_number = 0
         self._open: set[int] = set()
-        """Those that may have elements."""
+        """The pops that may have elements in their ephemeral keys."""
         self._due: dict[int, bool] = {}
-        """Those that can be settled, and whether they were delivered."""
-        self._settling: asyncio.Task[None] | None = None
+        """The pops to acknowledge (True) or to requeue (False)."""
+        self._resolving: asyncio.Task[None] | None = None
 
     async def pop(
         self, pop: Fields, send: Callable[[Fields], Awaitable[Fields]]
     ) -> tuple[int | None, Fields]:
-        """Pop into a new hold. Return its number, or None if nothing was taken, and the result.
+        """Send a pop. Return its number, or None if it has taken nothing, and its result.
 
         Raises:
-            RequestError: The pop has failed. What it may have taken is given back.
+            RequestError: The pop has failed. Any elements that it has taken are requeued.
         """
         number = self._last_number = self._last_number + 1
         self._open.add(number)
@@ -55,19 +59,19 @@ class HeldElements:
         self._open.discard(number)
         return None, result
 
-    def settle(self, number: int, is_delivered: bool) -> None:  # noqa: FBT001 - a callback
-        """Delete the elements of a hold or give them back, however long that takes."""
+    def resolve(self, number: int, is_delivered: bool) -> None:  # noqa: FBT001 - a callback
+        """Acknowledge a delivered pop, or requeue its elements. This is retried until it works."""
         self._due[number] = is_delivered
-        if self._settling is None:
-            self._settling = self._backend.start(self._settle_all())
+        if self._resolving is None:
+            self._resolving = self._backend.start(self._resolve_all())
 
     def undo(self, number: int) -> None:
-        """Give back what a pop with an unknown outcome has taken, or takes when it arrives late."""
-        self.settle(number, is_delivered=False)
+        """Requeue the elements of a pop with an unknown outcome, even if it is applied late."""
+        self.resolve(number, is_delivered=False)
         self._backend.start(self._undo_again(number))
 
-    async def await_settled(self) -> None:
-        """Wait until the holds so far are settled. Only then may their session be closed."""
+    async def await_resolved(self) -> None:
+        """Wait until all earlier pops are acknowledged or requeued, so the session can close."""
         last = self._last_number
         while self._open and min(self._open) <= last:  # noqa: ASYNC110 - it is rare
             await asyncio.sleep(COLLECT_SECONDS)
@@ -77,22 +81,22 @@ class HeldElements:
 
     async def _undo_again(self, number: int) -> None:
         """The cluster refuses an abandoned write only when all earlier ones have ended too."""
-        if self._settling is not None:
-            await asyncio.wait([self._settling])
+        if self._resolving is not None:
+            await asyncio.wait([self._resolving])
         await asyncio.sleep(2 * self._backend.seconds)
-        self.settle(number, is_delivered=False)
+        self.resolve(number, is_delivered=False)
 
-    async def _settle_all(self) -> None:
+    async def _resolve_all(self) -> None:
         try:
             await asyncio.sleep(COLLECT_SECONDS)
             while self._due:
                 # The last element that was taken must return first.
-                numbers = sorted(self._due, reverse=True)[:SETTLEMENTS_MAX]
+                numbers = sorted(self._due, reverse=True)[:ACKNOWLEDGEMENTS_MAX]
                 is_done = await self._send(numbers)
-                if len(self._due) < SETTLEMENTS_MAX or not is_done:
+                if len(self._due) < ACKNOWLEDGEMENTS_MAX or not is_done:
                     await asyncio.sleep(COLLECT_SECONDS if is_done else RETRY_SECONDS)
         finally:
-            self._settling = None
+            self._resolving = None
 
     async def _send(self, numbers: list[int]) -> bool:
         operations: list[Fields] = [

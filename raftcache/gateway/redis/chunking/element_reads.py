@@ -1,6 +1,6 @@
-"""Reads a collection in parts, if one reply has no room for the elements.
+"""Reads a collection in chunks, if its elements exceed the size limit of one reply.
 
-The leader keeps the tree of the first part for the others. So the read sees one revision, and
+The leader pins a snapshot of the collection at the first chunk. So the read sees one revision, and
 writers neither wait for it nor disturb it.
 """
 
@@ -41,7 +41,7 @@ _PAUSE_SECONDS: Final = 0.05
 
 
 def elements_bytes(result: Fields) -> int:
-    """Return about the memory of the elements in a result."""
+    """Return an estimate of the memory that the elements in a result use."""
     if "results" in result:
         return sum(map(elements_bytes, result["results"]))
     count = sum([len(result.get(name) or ()) for name in _COLUMNS])
@@ -111,8 +111,8 @@ class _Reader:
 
     async def _look_up(self, action: LookUp) -> None:
         while rest := action.members[self._collected.count :][: ELEMENTS_MAX + 1]:
-            part = replace(action, members=rest[: _fitting(rest, self._backend.value_bytes)])
-            self._add(await self._ask(part, last=len(part.members) == len(rest)))
+            chunk = replace(action, members=rest[: _fitting(rest, self._backend.value_bytes)])
+            self._add(await self._ask(chunk, last=len(chunk.members) == len(rest)))
 
     async def _sample(self, action: Sample) -> None:
         length = (await self._ask(Count(), last=False))["length"]
@@ -125,8 +125,8 @@ class _Reader:
             return
         seen: set[bytes] = set()
         while missing := wanted - self._collected.count:
-            part = replace(action, seed=seed(), count=min(missing, ELEMENTS_MAX))
-            result = await self._ask(part, last=False)
+            chunk = replace(action, seed=seed(), count=min(missing, ELEMENTS_MAX))
+            result = await self._ask(chunk, last=False)
             if not action.repeats:
                 names = result["members"]
                 result = _selected(result, [n for n, name in enumerate(names) if name not in seen])
@@ -174,7 +174,7 @@ def _check_size(size: int) -> None:
 async def result_of(
     backend: Backend, operation: Fields, used_bytes: int, deadline: Deadline
 ) -> Fields:
-    """Execute a read in parts. The caller must be within :meth:`Backend.large_read`."""
+    """Execute a read in chunks. The caller must be within :meth:`Backend.large_read`."""
     if operation["op"] == "group":  # Its condition keeps the result small.
         return (await backend.execute([operation], deadline))[0]
     for _ in range(ATTEMPTS):
@@ -187,7 +187,7 @@ async def result_of(
 
 
 async def run(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
-    """Execute the plan of a read that had no room in a request or its reply."""
+    """Execute the plan of a read that has exceeded the size limit of a request or a reply."""
     results = []
     used_bytes = 0
     async with backend.large_read(deadline):
@@ -198,7 +198,7 @@ async def run(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
 
 
 async def at_once_if_possible(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
-    """Execute the plan of a read, in a request with others if its reply has room."""
+    """Execute the plan of a read. It shares a request unless its reply is too large."""
     with contextlib.suppress(TooLarge):
         results = await backend.execute(plan.operations, deadline)
         if not is_truncated(results):

@@ -1,4 +1,4 @@
-"""Changes a collection in parts, if one request is not enough. Each part is atomic."""
+"""Changes a collection in chunks, if one request is not enough. Each chunk is atomic."""
 
 from typing import Any, Final, TypeAlias
 
@@ -26,8 +26,8 @@ from ..resp.replies import Reply, ReplyError
 
 SMALL_ELEMENTS: Final = 1_000
 """A write with more elements waits for the earlier commands of its connection."""
-PART_ELEMENTS: Final = 2_500
-"""If a write can't be atomic, parts of this size delay other clients less than the largest."""
+CHUNK_ELEMENTS: Final = 2_500
+"""The chunk size of a write that can't be atomic. Larger chunks would delay other clients more."""
 
 _Named: TypeAlias = Push | Put | PutScores | Remove
 
@@ -40,7 +40,7 @@ def is_small(plan: Plan, database: Database, arguments: Arguments) -> bool:
     if not plan.operations:
         return True
     action = plan.operations[0]["action"]
-    value_bytes = database.shared.value_bytes
+    value_bytes = database.context.value_bytes
     if type(action) is Pop or type(action) is PopRandom:
         return action.count <= min(SMALL_ELEMENTS, max(1, _POPPED_BYTES // value_bytes))
     if type(action) is RemoveRange or len(arguments) > SMALL_ELEMENTS:
@@ -49,7 +49,7 @@ def is_small(plan: Plan, database: Database, arguments: Arguments) -> bool:
 
 
 def check_atomic(plans: list[Plan]) -> None:
-    """Refuse a transaction with a write that needs parts, so that no ``DEL`` before it runs."""
+    """Refuse a transaction with a write that needs chunks, so that no ``DEL`` before it runs."""
     actions = [op.get("action") for plan in plans for op in plan.operations]
     for action in actions:
         if isinstance(action, _Named) and any(
@@ -78,7 +78,7 @@ async def run(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
 
 
 class _Writer:
-    """Sends the parts of one operation. A result that is a failure has changed nothing."""
+    """Sends the chunks of one operation. A result that is a failure has changed nothing."""
 
     def __init__(self, backend: Backend, operation: Fields, deadline: Deadline) -> None:
         self.done = 0
@@ -91,12 +91,12 @@ class _Writer:
         """Add or remove the elements that an action names."""
         lists = {name: items for name in _LISTS if (items := getattr(action, name, None))}
         total = max(map(len, lists.values()))
-        most = total if total <= ELEMENTS_MAX else PART_ELEMENTS
+        most = total if total <= ELEMENTS_MAX else CHUNK_ELEMENTS
         sums = {"count": 0, "updated": 0}
         while True:
-            part = {name: items[self.done : self.done + most] for name, items in lists.items()}
+            chunk = {name: items[self.done : self.done + most] for name, items in lists.items()}
             try:
-                result = await self._send(replace(action, **part))
+                result = await self._send(replace(action, **chunk))
             except TooLarge:
                 if most == 1:
                     raise
@@ -124,10 +124,10 @@ class _Writer:
         return result | {"count": self.done + result["count"]}
 
     async def _send(self, action: Any) -> Fields:
-        """Execute a part, and return its result; a failure only for the first one.
+        """Execute a chunk, and return its result; a failure only for the first one.
 
         Raises:
-            RequestError: The part has failed.
+            RequestError: The chunk has failed.
         """
         [result] = await self._backend.execute(
             [{**self._operation, "action": action}], self._deadline

@@ -22,7 +22,7 @@ _SMALL_VALUE_BYTES: Final = 16 * 1024
 
 
 def is_small(plan: Plan) -> bool:
-    """Return whether a request and its reply certainly have room for a plan."""
+    """Return whether a plan is certainly within the size limits of a request and its reply."""
     return len(plan.operations) <= SMALL_OPERATIONS and all(
         operation["op"] in ("set", "delete", "stat")
         and len(operation.get("value", b"")) <= _SMALL_VALUE_BYTES

@@ -21,8 +21,8 @@ from ..commands.plans import Plan, Results
 from ..resp.replies import OK, Reply
 from .key_chunks import KeyChunks, chunk_size_for
 
-PART_BYTES: Final = 1024 * 1024
-"""A part with several keys has at most that many bytes, and ``OPERATIONS_MAX`` operations."""
+CHUNK_BYTES: Final = 1024 * 1024
+"""A chunk with several keys has at most this many bytes, and ``OPERATIONS_MAX`` operations."""
 
 
 _NO_EFFECT: Final = {"ok": True, "deleted": False, "changed": False}
@@ -59,7 +59,7 @@ class SplitTransaction:
         self._without_operations: dict[int, Plan] = {}
 
     async def add(self, plan: Plan) -> bool:
-        """Add the next command; return False if it must not run in parts."""
+        """Add the next command; return False if it must not be chunked."""
         position = len(self._replies)
         if not all(map(_is_unconditional, plan.operations)):
             return False
@@ -85,7 +85,7 @@ class SplitTransaction:
         # If a key has too much for any request, that should show before anything is written.
         repeated = (key for key, operations in keys.items() if len(operations) > 1)
         reservation.replace(keys, heapq.nlargest(1, repeated, lambda key: bytes_of(keys[key])))
-        chunks = KeyChunks(backend, deadline, reservation, OPERATIONS_MAX, PART_BYTES)
+        chunks = KeyChunks(backend, deadline, reservation, OPERATIONS_MAX, CHUNK_BYTES)
         try:
             while done := await chunks.execute_next():
                 for key, results in done.items():

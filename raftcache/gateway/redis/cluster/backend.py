@@ -40,16 +40,16 @@ from ..commands.effects import (
 )
 from ..limits import LARGE_READS_MAX
 from .batches import Outcome
-from .command_queue import CommandQueue, Entry, Gathering
+from .command_queue import BatchingDelay, CommandQueue, Entry
 from .deadline import Deadline
 from .job_writes import JobWrites
 from .quorum import Quorum
 from .reservations import Reservation, Reservations
 
 OPERATIONS_MAX: Final = 500
-"""The size of the parts of a large command. Larger ones would delay other clients more."""
+"""The chunk size of a large command. Larger chunks would delay other clients more."""
 RESULTS_PAUSE_SECONDS: Final = 0.002
-"""Before a write is repeated for whose results the nodes had no room."""
+"""The pause before retrying a write that was rejected because the reply cache was full."""
 FULL_SECONDS: Final = 60.0
 """For this long after a refusal for lack of memory, the writes of jobs name their kind."""
 CHECKED_PREFIX: Final = b"\0ready"
@@ -66,7 +66,7 @@ class Lane(enum.Enum):
     READS = enum.auto()
     WRITES = enum.auto()
     POPS = enum.auto()
-    """A pop, which shares a request with writes, and is repeated if it had no room in the reply. Or
+    """A pop, which shares a request with writes, and is retried if the reply was full. Or
     a pop and the single writes behind it, whose own request may end early (``count_executed``)."""
     ALONE = enum.auto()
     """A request has limits for what it reads and deletes, which others must not use up."""
@@ -120,8 +120,8 @@ class Backend:
         self._loop = asyncio.get_running_loop()
         self.quorum = Quorum(self._probe, self.start)
         self._full_until = 0.0
-        self._gathering = Gathering()
-        queue = partial(CommandQueue, self, self._gathering)
+        self._batching_delay = BatchingDelay()
+        queue = partial(CommandQueue, self, self._batching_delay)
         self._reads = queue(writes=False)
         self._writes = queue(writes=True)
         self._job_reads = queue(writes=False)
@@ -209,7 +209,7 @@ class Backend:
             self.quorum.check_after_queueing(deadline, queued_at)
 
     def _enqueue(self, entry: Entry, lane: Lane) -> None:
-        gathering = self._gathering
+        batching_delay = self._batching_delay
         deadline = entry.deadline
         entry.deadline_ms = deadline.expires_at * 1_000
         if lane is _READS:
@@ -217,12 +217,12 @@ class Backend:
         elif lane is _WRITES or (lane is Lane.POPS and entry.count == 1):
             queue = self._job_writes if deadline.callers else self._writes
         else:  # In a queue of its own, it waits for no other.
-            alone = CommandQueue(self, Gathering(), writes=has_writes(entry.operations))
+            alone = CommandQueue(self, BatchingDelay(), writes=has_writes(entry.operations))
             self.start(alone.send_alone(entry, may_end_early=lane is Lane.POPS))
             return
         queue.add(entry)
-        if gathering.awaited:
-            gathering.count_arrival()
+        if batching_delay.awaited:
+            batching_delay.count_arrival()
         if entry.count > 1:
             queue.flush_if_enough()
 
@@ -295,7 +295,9 @@ class Backend:
             if job_operations and monotonic() < self._full_until:
                 fields = {**fields, "job_write": self.job_writes.kind_of(callers, job_operations)}
             try:
-                reply = await raw.request(self.client, op, fields, kind, seconds, prolong=extend)
+                reply = await raw.request(
+                    self.client, op, fields, kind, seconds, extend_deadline=extend
+                )
             except ResultsFull:  # The next request acknowledges the results that have arrived.
                 await asyncio.sleep(RESULTS_PAUSE_SECONDS)
             except OverQuota as error:
@@ -355,7 +357,7 @@ class Backend:
         """Cancel what is under way."""
         queues = (self._reads, self._writes, self._job_reads, self._job_writes)
         sending = [future for queue in queues for future in queue.close()]
-        self._gathering.end()
+        self._batching_delay.end()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, *sending, return_exceptions=True)

@@ -28,7 +28,7 @@ READS_IN_FLIGHT: Final = 4
 ENOUGH_OPERATIONS: Final = 400
 """This many are worth a request. The nodes answer such reads while the next ones are parsed."""
 BUSY_CONNECTIONS: Final = 8
-GATHER_SECONDS: Final = 0.002
+BATCHING_DELAY_SECONDS: Final = 0.002
 """While this many connections are busy, a request waits this long at most for further commands."""
 LEFT_MS: Final = 500
 """Operations that have waited this long are not sent if their callers have left. A client may also
@@ -69,7 +69,7 @@ class Sender(Protocol):
         """Report an outage or log a defect, and return the outcome of the commands."""
 
 
-class Gathering:
+class BatchingDelay:
     """Waits briefly for the next commands of the connections that were just answered.
 
     Otherwise busy connections form two groups that take turns, with twice as many requests. A
@@ -107,7 +107,7 @@ class CommandQueue(RequestQueue[Entry]):
     failover. The entries of a batch have about the same deadline, and fail at the first one.
     """
 
-    def __init__(self, sender: Sender, gathering: Gathering, *, writes: bool) -> None:
+    def __init__(self, sender: Sender, batching_delay: BatchingDelay, *, writes: bool) -> None:
         in_flight = 1 if writes else READS_IN_FLIGHT
         limits = QueueLimits(
             operations=BATCH_OPS_MAX,
@@ -119,10 +119,10 @@ class CommandQueue(RequestQueue[Entry]):
         )
         super().__init__(asyncio.get_running_loop(), limits)
         self._sender = sender
-        self._gathering = gathering
+        self._batching_delay = batching_delay
         self._writes = writes
         self._may_end_early = False
-        self._is_gathering = False
+        self._is_delaying = False
 
     def flush_if_enough(self) -> None:
         """Send at once if enough operations wait, and not when all connections had their turn."""
@@ -145,7 +145,7 @@ class CommandQueue(RequestQueue[Entry]):
         return sending
 
     def _may_send(self) -> bool:
-        if self._is_gathering and self._waiting_count < ENOUGH_OPERATIONS:
+        if self._is_delaying and self._waiting_count < ENOUGH_OPERATIONS:
             return False
         return super()._may_send()
 
@@ -192,7 +192,7 @@ class CommandQueue(RequestQueue[Entry]):
             return
         if isinstance(reply, dict):
             self._deliver_reply(batch, op, reply, sent)
-            if self._waiting and not (self._flush_is_due or self._is_gathering):
+            if self._waiting and not (self._flush_is_due or self._is_delaying):
                 self._flush_soon()
         else:
             self._start(batch, self._recover(batch, op, self._sender.failure(reply), sent))
@@ -242,9 +242,9 @@ class CommandQueue(RequestQueue[Entry]):
         """Deliver the results. Reads and pops that did not fit behind others are sent again."""
         self._expects_more = len(batch) > 1
         if len(batch) + len(self._waiting) >= BUSY_CONNECTIONS:
-            self._is_gathering = self._expects_more = True
-            seconds = min(GATHER_SECONDS, monotonic() - sent)
-            self._gathering.begin(len(batch), seconds, self._stop_gathering)
+            self._is_delaying = self._expects_more = True
+            seconds = min(BATCHING_DELAY_SECONDS, monotonic() - sent)
+            self._batching_delay.begin(len(batch), seconds, self._end_batching_delay)
         if len(batch) == 1:
             batch[0].deliver(results)
             return
@@ -253,18 +253,18 @@ class CommandQueue(RequestQueue[Entry]):
         for entry in batch:
             start = end
             end += entry.count
-            if has_truncated and start and self._is_repeated(entry, results[start:end]):
+            if has_truncated and start and self._must_retry(entry, results[start:end]):
                 again.append(entry)
             else:
                 entry.deliver(results[start:end])
         self._put_back(again)
 
-    def _is_repeated(self, entry: Entry, results: list[Fields]) -> bool:
+    def _must_retry(self, entry: Entry, results: list[Fields]) -> bool:
         is_unchanged = not self._writes or is_pop(entry.operations[0])  # A pop is alone.
         return is_unchanged and is_truncated(results)
 
-    def _stop_gathering(self) -> None:
-        self._is_gathering = False
+    def _end_batching_delay(self) -> None:
+        self._is_delaying = False
         if self._waiting and not self._flush_is_due:
             self._flush_soon()
 

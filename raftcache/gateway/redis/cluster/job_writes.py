@@ -83,7 +83,7 @@ class JobWrites:
             return "merged"
         writes = [*_collection_writes(operations)]
         is_worker = callers[0].is_worker or any(map(self._names_worker, writes))
-        if _holds_job(callers[0], writes) and _has_key(writes, _HUEY_TASKS):
+        if _has_taken_job(callers[0], writes) and _has_key(writes, _HUEY_TASKS):
             return _kind_of_huey_move(callers[0], writes)
         if pushes := [*filter(_pushes, writes)]:
             if is_worker and any(map(_takes_jobs, writes)):
@@ -96,11 +96,11 @@ class JobWrites:
     def on_refused(
         self, callers: Callers, operations: list[Fields], error: OverQuota
     ) -> RequestError:
-        """Return the outcome of a write that has no room. ``Overloaded`` makes the caller retry."""
+        """Return the outcome of a write that lacks memory. ``Overloaded`` causes a retry."""
         caller, writes = callers[0], [*_collection_writes(operations)]
         kind = self.kind_of(callers, operations)
         may_wait = kind == "worker" or (kind != "merged" and _has_key(writes, _HUEY_TASKS))
-        if not (may_wait and _holds_job(caller, writes)):
+        if not (may_wait and _has_taken_job(caller, writes)):
             return error
         caller.lacks_memory = True
         caller.memory_retries += 1
@@ -141,7 +141,7 @@ def _has_key(writes: list[Fields], pattern: re.Pattern[bytes]) -> bool:
     return any(pattern.search(write["key"]) for write in writes)
 
 
-def _holds_job(caller: Caller, writes: list[Fields]) -> bool:
+def _has_taken_job(caller: Caller, writes: list[Fields]) -> bool:
     return _has_key(writes, _WORKER_KEYS) or (
         caller.is_worker and _has_key(writes, _POPPED_JOB_KEYS)
     )

@@ -26,7 +26,7 @@ RETRY_SECONDS: Final = 0.1
 
 
 @dataclass(slots=True)
-class _Question:
+class _Broadcast:
     """A request for several nodes, and their replies so far."""
 
     op: str
@@ -47,7 +47,7 @@ class _Question:
 
 
 class Nodes:
-    """Sends a request to every node. Those that fail do no harm.
+    """Sends a request to every node, and tolerates nodes that fail.
 
     It has its own client, because a node that is cut off would mislead that of the commands about
     the leader. It also asks the seeds, which may be the only addresses that the gateway reaches.
@@ -99,34 +99,34 @@ class Nodes:
         """Like :meth:`ask`; None if no node answers in time, which ``is_urgent`` makes short."""
         now = time.monotonic()
         deadline = now + (GRACE_SECONDS if is_urgent else self.backend.seconds)
-        question = _Question(op, fields, deadline, math.inf if of_all else self.majority)
+        request = _Broadcast(op, fields, deadline, math.inf if of_all else self.majority)
         failed = [name for name in self.endpoints if self._failed_until.get(name, 0) > now]
-        await self._collect(question, [name for name in self.endpoints if name not in failed])
-        if len(question.replies) < self.majority:  # One of them may be back.
-            await self._collect(question, failed)
-        while not question.has_answer and time.monotonic() + RETRY_SECONDS < deadline:
+        await self._collect(request, [name for name in self.endpoints if name not in failed])
+        if len(request.replies) < self.majority:  # One of them may be back.
+            await self._collect(request, failed)
+        while not request.has_answer and time.monotonic() + RETRY_SECONDS < deadline:
             await asyncio.sleep(RETRY_SECONDS)
-            await self._collect(question, self.endpoints)
-        return [*question.replies.values()] if question.has_answer else None
+            await self._collect(request, self.endpoints)
+        return [*request.replies.values()] if request.has_answer else None
 
-    async def _collect(self, question: _Question, endpoints: list[str]) -> None:
-        """Ask these endpoints once, and wait until the question has enough replies."""
+    async def _collect(self, request: _Broadcast, endpoints: list[str]) -> None:
+        """Ask these endpoints once, and wait until the request has enough replies."""
         now = time.monotonic()
         waiting = {
-            self.backend.start(self.ask_one(endpoint, question.op, question.fields)): (
+            self.backend.start(self.ask_one(endpoint, request.op, request.fields)): (
                 self._silent_since.setdefault(endpoint, now) + GRACE_SECONDS
             )
             for endpoint in endpoints
         }
-        while waiting and len(question.replies) < question.replies_wanted:
-            end = max(waiting.values()) if question.has_answer else question.deadline
+        while waiting and len(request.replies) < request.replies_wanted:
+            end = max(waiting.values()) if request.has_answer else request.deadline
             left = end - time.monotonic()
             done, _ = await asyncio.wait(waiting, timeout=left, return_when=asyncio.FIRST_COMPLETED)
             if not done:
                 break
             for task in done:
                 del waiting[task]
-                question.add(task.result())
+                request.add(task.result())
 
     async def ask_one(self, endpoint: str, op: str, fields: Fields) -> Fields | RequestError:
         """Return the reply of one node, or the error. A failed connection is not tried again."""

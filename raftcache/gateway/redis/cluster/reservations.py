@@ -1,7 +1,7 @@
-"""Keeps work that runs in parts from overwriting later writes at the same gateway.
+"""Keeps chunked commands from overwriting later writes at the same gateway.
 
 Such work reserves its keys when it begins, and releases each when its part is applied. A later
-write of a reserved key waits for that, and the key is moved into the next part. So the write waits
+write of a reserved key waits for that, and the key is moved into the next chunk. So the write waits
 for about two commits, however large the work is.
 """
 
@@ -17,7 +17,7 @@ from .deadline import Deadline
 
 
 class Reservation:
-    """The keys that one piece of work has yet to write."""
+    """The keys that one chunked command has yet to write."""
 
     def __init__(self, pending: dict[bytes, Any]) -> None:
         self.pending = pending
@@ -28,7 +28,7 @@ class Reservation:
         self._has_changed = asyncio.Event()
 
     def next_keys(self) -> Iterator[bytes]:
-        """Return the pending keys, beginning with those that others wait for."""
+        """Return the pending keys, beginning with the keys that other commands wait for."""
         urgent = self._urgent = {key: None for key in self._urgent if key in self.pending}
         return chain(urgent, (key for key in self.pending if key not in urgent))
 
@@ -39,7 +39,7 @@ class Reservation:
         self.release([])
 
     def release(self, keys: Iterable[bytes]) -> None:
-        """Let later writes of these keys go on."""
+        """Let later writes of these keys proceed."""
         for key in keys:
             del self.pending[key]
         self._has_changed.set()

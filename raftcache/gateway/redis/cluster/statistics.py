@@ -24,7 +24,7 @@ class Statistics:
         self._newest = Status()
         """The most recent status."""
         self._counts: dict[str, Counts] = {}
-        """By node. Those of a node that stops answering stay, so that the sums do not fall."""
+        """By node. The numbers of an unreachable node are kept, so that the sums do not fall."""
         self._never_evicted: set[int] = set()
         """The databases that no node would evict from."""
 

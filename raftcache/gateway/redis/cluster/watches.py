@@ -8,8 +8,8 @@ from ....client.raw import Fields
 from ....errors import Compacted, RequestError
 from .backend import Backend
 
-HOLD_MS: Final = 1_000
-"""How long a node holds a poll without changes. A watch takes about as long to leave a node that
+POLL_TIMEOUT_MS: Final = 1_000
+"""How long a long poll waits for changes. A watch takes about as long to leave a node that
 hangs or is cut off."""
 RETRY_SECONDS: Final = 0.05
 
@@ -32,20 +32,20 @@ class Watch:
         """
         return int((await self._request({}, 0))["next_rev"])
 
-    async def poll(self, hold_ms: int = HOLD_MS) -> tuple[list[Fields], int]:
+    async def poll(self, timeout_ms: int = POLL_TIMEOUT_MS) -> tuple[list[Fields], int]:
         """Return the events from ``next_rev`` on, and the revision after them.
 
         Raises:
             Compacted: Some events are gone.
             RequestError: No node has answered.
         """
-        reply = await self._request({"from_rev": self.next_rev}, hold_ms)
+        reply = await self._request({"from_rev": self.next_rev}, timeout_ms)
         return reply["events"], reply["next_rev"]
 
-    async def _request(self, fields: Fields, hold_ms: int) -> Fields:
-        seconds = self._backend.seconds + hold_ms / 1_000
+    async def _request(self, fields: Fields, timeout_ms: int) -> Fields:
+        seconds = self._backend.seconds + timeout_ms / 1_000
         try:
-            reply = await raw.poll(self._backend.client, self._keys | fields, hold_ms, seconds)
+            reply = await raw.poll(self._backend.client, self._keys | fields, timeout_ms, seconds)
         except Compacted:
             raise
         except RequestError:

@@ -112,7 +112,7 @@ def bitfield(execute: Execute, database: Database, arguments: Arguments) -> Repl
     spans = [access.span for access in accesses if access.name != b"GET"]
     start = min((span.start for span in spans), default=0)
     stop = max((span.stop for span in spans), default=0)
-    if stop > max(len(before), database.shared.value_bytes):
+    if stop > max(len(before), database.context.value_bytes):
         raise LimitError(STRING_TOO_LARGE)
     value += bytes(max(stop - len(value), 0))
     replies = [access.apply(value) for access in accesses]

@@ -16,7 +16,7 @@ class Cursors:
     def __init__(self, state: RedisState | None = None) -> None:
         self._table = (RedisState() if state is None else state).cursors
         self._long = RedisState().cursors
-        """Those for members that are longer than any key, which the nodes refuse."""
+        """The cursors at members that are longer than any key. The nodes refuse to store them."""
 
     def add(self, name: bytes, used: int = 0) -> int:
         """Return a new cursor, which continues after ``name``, and follows the one ``used``."""

@@ -31,7 +31,7 @@ def unix_ms() -> int:
 
 
 @dataclass(slots=True)
-class Shared:
+class DatabaseContext:
     """What the databases of one gateway have in common."""
 
     value_bytes: int
@@ -55,17 +55,17 @@ class Shared:
 class Database:
     """One database. A name is a key without the prefix."""
 
-    def __init__(self, number: int, shared: Shared) -> None:
+    def __init__(self, number: int, context: DatabaseContext) -> None:
         if not 0 <= number < DATABASE_COUNT:
             raise ReplyError("ERR DB index is out of range")
         self.number = number
         self.prefix = PREFIXES[number]
-        self.shared = shared
+        self.context = context
 
     @property
-    def holds_jobs(self) -> bool:
+    def is_job_database(self) -> bool:
         """Whether the setting ``cache.never_evict`` of the nodes names this database."""
-        return self.number in self.shared.job_databases.numbers
+        return self.number in self.context.job_databases.numbers
 
     def key(self, name: bytes) -> bytes:
         """Return the key of the cluster for a name."""
@@ -86,9 +86,9 @@ class Database:
 
     def checked(self, value: bytes) -> bytes:
         """Return a value, unless it is too large to store."""
-        if len(value) > self.shared.value_bytes:
+        if len(value) > self.context.value_bytes:
             raise LimitError(
                 f"ERR the value has {len(value)} bytes, and the limit is"
-                f" {self.shared.value_bytes} (the setting limits.value)"
+                f" {self.context.value_bytes} (the setting limits.value)"
             )
         return value

@@ -1,6 +1,6 @@
 """Converts errors of the cluster to error replies.
 
-Clients repeat a command after ``LOADING``, ``TRYAGAIN``, ``MASTERDOWN``, ``CLUSTERDOWN`` or
+Clients retry a command after ``LOADING``, ``TRYAGAIN``, ``MASTERDOWN``, ``CLUSTERDOWN`` or
 ``READONLY``. The gateway has already tried for its whole timeout, so it uses none of these codes.
 """
 
@@ -59,7 +59,7 @@ def is_unavailable(error: errors.RequestError | ReplyError, *, writes: bool) -> 
 
 
 def partly_done(what: str, error: RequestError) -> ReplyError:
-    """Return the reply of a write that has failed after some of its parts."""
+    """Return the reply of a write that has failed after some of its chunks were applied."""
     return ReplyError(
         f"UNCERTAIN the command was interrupted, and may have been applied only to {what}: repeat"
         f" it ({error})"

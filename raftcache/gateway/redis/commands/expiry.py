@@ -83,7 +83,7 @@ def ttl(option: bytes, database: Database, arguments: Arguments) -> Plan:
         if time_ms is None:
             return -1
         if unit.is_unix_time:
-            time_ms = stat["unix_ms"] or database.shared.to_unix_ms(stat["deadline_ms"], time_ms)
+            time_ms = stat["unix_ms"] or database.context.to_unix_ms(stat["deadline_ms"], time_ms)
         return (time_ms + unit.ms // 2) // unit.ms
 
     return Plan([{"op": "stat", "key": database.lookup(arguments[1])}], reply)

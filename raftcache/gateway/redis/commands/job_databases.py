@@ -1,4 +1,4 @@
-"""Which databases hold jobs: those that the nodes never evict from (``cache.never_evict``).
+"""Identifies the job databases, from which the nodes never evict (``cache.never_evict``).
 
 Each node tells that by itself, so it is also known while there is no leader.
 """
@@ -18,7 +18,7 @@ class JobDatabases:
     def __init__(self, never_evict: Iterable[str] = ()) -> None:
         self.numbers: frozenset[int] = frozenset()
         self.prefixes: tuple[bytes, ...] = ()
-        """Those of the keys in these databases."""
+        """The key prefixes of the job databases."""
         self._told: dict[str, list[int]] = {}
         self._use([job_databases_of(never_evict)])
 

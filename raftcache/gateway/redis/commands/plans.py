@@ -37,7 +37,7 @@ class Plan(msgspec.Struct, frozen=True):
     expected: Mapping[str, str] | None = None
     """The error texts for error codes of the store."""
     fallback: Callable[[], Coroutine[Any, Any, Reply]] | None = None
-    """Executes a read in several requests, if one reply has no room for its values."""
+    """Executes a read in chunks, if its values exceed the size limit of one reply."""
     any_type: bool = False
     """Whether ``reply`` also gets the failures of operations whose keys have another type."""
     returns_old_value: bool = False
@@ -138,4 +138,4 @@ def numbered(database: Database, argument: bytes) -> Database:
         raise ReplyError(
             f"ERR value is out of range, value must between {-(2**31)} and {2**31 - 1}"
         )
-    return Database(number, database.shared)
+    return Database(number, database.context)

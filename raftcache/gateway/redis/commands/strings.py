@@ -40,14 +40,14 @@ _FLOAT_ERRORS: Final = {
     "wrong_type": "ERR value is not a valid float",
     "out_of_range": "ERR increment would produce NaN or Infinity",
 }
-_NO_ROOM: Final = (
+_OLD_VALUE_OMITTED: Final = (
     "UNCERTAIN the write was applied, but the previous value does not fit in the reply any more:"
     " read fewer values at once"
 )
 _NOBODYS_VALUE: Final = secrets.token_bytes(16)
 
 
-def _holds_string(key: bytes) -> Fields:
+def _is_string(key: bytes) -> Fields:
     """Return the condition that a key exists and is no collection: only strings have a value."""
     return {"key": key, "field": "value", "cmp": "!=", "to": _NOBODYS_VALUE}
 
@@ -55,7 +55,7 @@ def _holds_string(key: bytes) -> Fields:
 def _if_string(key: bytes, operations: list[Fields]) -> Plan:
     if not operations:
         return constant(OK)
-    return guarded([_holds_string(key)], Plan(operations, ok), None)
+    return guarded([_is_string(key)], Plan(operations, ok), None)
 
 
 def _after_get(key: bytes, plan: Plan) -> Plan:
@@ -184,7 +184,9 @@ def _set_and_get(operations: list[Fields], options: Collection[bytes]) -> Plan:
     def previous(results: Results) -> Reply:
         if isinstance(reply := ending.answer(results[1:]), ReplyError):
             return reply
-        return ReplyError(_NO_ROOM) if results[0].get("prev_omitted") else results[0]["prev"]
+        return (
+            ReplyError(_OLD_VALUE_OMITTED) if results[0].get("prev_omitted") else results[0]["prev"]
+        )
 
     # Outside a group, it would be treated as a `set` whose result is small and not needed.
     return guarded([], Plan([{**write, "prev": True}, *ending.operations], previous), None)

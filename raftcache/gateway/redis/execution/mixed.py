@@ -1,6 +1,6 @@
 """Lets writes share a commit although there are reads between them.
 
-A read that finds no room in its reply is repeated, which is wrong once a later write was applied.
+A read that does not fit in its reply is retried, which is wrong once a later write was applied.
 So the values are measured first. The commands whose values are small then run in one request, on
 condition that these values have hardly grown meanwhile.
 """
@@ -87,7 +87,7 @@ async def _commit(
     result_bytes: int,
     deadline: Deadline,
 ) -> Outcome | None:
-    """Execute plans if the conditions hold. None: they do not."""
+    """Execute plans if the conditions are true. Otherwise, return None."""
     operations = [operation for plan in plans for operation in plan.operations]
     group = {"op": "group", "compare": conditions, "do": operations}
     # It counts as full with the most results, so that merged requests keep that limit too.

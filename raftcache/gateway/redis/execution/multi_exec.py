@@ -51,8 +51,8 @@ class _Exec:
         self._backend = client.gateway.backend
         self._queue = session.queue
         self._size = session.queue_bytes
-        self._marks = session.marks
-        self._may_split = session.may_split and not session.marks
+        self._watch_tokens = session.watch_tokens
+        self._may_split = session.may_split and not session.watch_tokens
         self._first_database = self._last_database = session.database
 
     def begin(self) -> Plan | Waiting:
@@ -61,7 +61,7 @@ class _Exec:
         if self._size > TRANSACTION_BYTES_MAX + self._backend.value_bytes:
             return self._finish(self._split)
         steps, self._last_database = _steps_of(self._queue, self._first_database, client)
-        conditions = [condition(key, "mark", mark) for key, mark in self._marks.items()]
+        conditions = [condition(key, "mark", token) for key, token in self._watch_tokens.items()]
         plans = [step for step in steps if isinstance(step, Plan)]
         element_writes.check_atomic(plans)
         if len(plans) < len(steps):
@@ -71,7 +71,7 @@ class _Exec:
         plan = transaction(conditions, plans)
         if plan.writes:
             client.link.protect_reply()
-        wait = client.gateway.waiters.needs_earlier_pops(self._marks) if conditions else None
+        wait = client.gateway.waiters.needs_earlier_pops(self._watch_tokens) if conditions else None
         if self._may_split and all(map(reads_keys, plans)):
             if self._is_small(plan):
                 return Plan(plan.operations, plan.reply, fallback=self._read_in_chunks)

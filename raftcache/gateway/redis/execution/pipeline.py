@@ -25,7 +25,7 @@ from ..commands.error_replies import reply_of
 from ..commands.plans import Plan
 from ..limits import SCRIPTS_PER_COMMIT_MAX
 from ..resp.replies import Reply, ReplyError
-from ..scripts.commands import ScriptCommand, can_follow
+from ..scripts.commands import ScriptCommand, can_join_script
 from . import mixed
 from .dispatch import Work
 from .state import ClientState, Waiting
@@ -97,7 +97,7 @@ class Pipeline:
         """How many plans may try to share a commit with reads."""
 
     def run(self) -> None:
-        """Answer the first command, or send it with those that can follow it at once."""
+        """Answer the first command, or send it with the commands that can share its request."""
         step = self.steps[0]
         backend = self._backend
         deadline = self._client.deadline = Deadline(backend.seconds, self.callers)
@@ -140,8 +140,8 @@ class Pipeline:
             self._sent, operations = [first], first.operations
         else:
             self._sent, operations = self._of_lane(lane)
-        has_room = len(self._sent) < len(self.steps) and len(operations) < OPERATIONS_MAX
-        if has_room and not (self._singly or self._unmixed) and first.writes:
+        can_add_more = len(self._sent) < len(self.steps) and len(operations) < OPERATIONS_MAX
+        if can_add_more and not (self._singly or self._unmixed) and first.writes:
             plans = mixed.candidates(islice(self.steps, self._mixed_max))
             if len(plans) > len(self._sent):
                 self._backend.start(self._send_mixed(plans))
@@ -179,7 +179,7 @@ class Pipeline:
             )
         except Exception as error:  # noqa: BLE001 - the connection must get its replies
             self._finish([reply_to(error)] * len(plans))
-            self._go_on()
+            self._resume()
             return
         if count:
             shared = self._mixed_max if count == len(plans) else count
@@ -189,7 +189,7 @@ class Pipeline:
             self._on_outcome(outcome)
         else:
             self._unmixed = len(plans)
-            self._go_on()
+            self._resume()
 
     def _on_last(self, outcome: Outcome) -> None:
         """Like :meth:`_on_outcome`, but faster for the one operation of the only command."""
@@ -217,7 +217,7 @@ class Pipeline:
         first = plans[0]
         if isinstance(outcome, PARTIAL_REFUSALS) and len(plans) > 1:
             self._singly = len(plans)
-        elif first.fallback and _had_no_room(first, outcome):
+        elif first.fallback and _exceeded_size_limit(first, outcome):
             self._backend.start(self._await(first.fallback()))
             return
         elif isinstance(outcome, RequestError):
@@ -226,7 +226,7 @@ class Pipeline:
             self._answer(plans, outcome, is_ok=True)
         else:
             self._answer(_executed(plans, outcome, self._lane), outcome)
-        self._go_on()
+        self._resume()
 
     def _check_for_outage(self, *, has_failed: bool) -> None:
         """After an outage, fail the next commands unless their client waits through it."""
@@ -238,7 +238,9 @@ class Pipeline:
         """Answer a script and the commands that share its commit, but return the last reply."""
         others: list[Plan | ScriptCommand] = []
         for step in islice(self.steps, 1, self._shared_max):
-            if not (isinstance(step, ScriptCommand) or (type(step) is Plan and can_follow(step))):
+            if not (
+                isinstance(step, ScriptCommand) or (type(step) is Plan and can_join_script(step))
+            ):
                 break
             others.append(step)
         while others and isinstance(others[-1], Plan):  # Without a copy, they cannot conflict.
@@ -286,9 +288,9 @@ class Pipeline:
             reply = reply_to(error)
         self._check_for_outage(has_failed=isinstance(reply, ReplyError))
         self._finish([reply])
-        self._go_on()
+        self._resume()
 
-    def _go_on(self) -> None:
+    def _resume(self) -> None:
         self.is_waiting = False
         self._owner.advance()
 
@@ -301,7 +303,7 @@ def _can_join(operations: list[Fields], lane: Lane) -> bool:
     return is_single and lane_of(operations) in (Lane.POPS, Lane.WRITES)
 
 
-def _had_no_room(plan: Plan, outcome: Outcome) -> bool:
+def _exceeded_size_limit(plan: Plan, outcome: Outcome) -> bool:
     """Return whether the first plan of a request was too large for it, or for its reply."""
     if isinstance(outcome, list):
         results = outcome[: len(plan.operations)]
@@ -310,7 +312,7 @@ def _had_no_room(plan: Plan, outcome: Outcome) -> bool:
 
 
 def _executed(plans: list[Plan], results: list[Fields], lane: Lane) -> list[Plan]:
-    """Return the plans before the first that had no room behind others, which is repeated."""
+    """Return the plans that were executed before the reply was full. The rest are retried."""
     count = count_executed(results) if lane is Lane.POPS else len(results)
     end = 0
     for position, plan in enumerate(plans):

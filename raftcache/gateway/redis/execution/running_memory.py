@@ -20,10 +20,10 @@ class RunningMemory:
 
     @contextlib.contextmanager
     def reserve(self, size: int) -> Iterator[None]:
-        """Count the memory of work that runs in parts. It goes on without its connection.
+        """Count the memory of a chunked command, which continues even if its connection closes.
 
         Raises:
-            ReplyError: Other such work leaves no room.
+            ReplyError: Together with other chunked commands, it would exceed the memory limit.
         """
         if self._running_bytes + size > RUNNING_BYTES_MAX:
             raise ReplyError(

@@ -41,14 +41,14 @@ class Session:
 
     def unwatch(self) -> None:
         """Forget the watched keys."""
-        self.marks: dict[bytes, int] = {}
-        self.marks_bytes = 0
+        self.watch_tokens: dict[bytes, int] = {}
+        self.watch_tokens_bytes = 0
         self.has_failed_watch = False
 
     @property
-    def held_bytes(self) -> int:
+    def buffered_bytes(self) -> int:
         """The memory of the queued commands and the watched keys."""
-        return self.queue_bytes + self.marks_bytes
+        return self.queue_bytes + self.watch_tokens_bytes
 
     def refuse(self, arguments: Arguments, error: ReplyError) -> ReplyError:
         """Make the transaction fail because of a command, and return its reply."""
@@ -76,11 +76,11 @@ class Session:
         if isinstance(step, Command) and step.last_key < 0:
             further_keys = (len(arguments) - 2) // step.step
         self.queue_bytes += command_bytes(arguments, further_keys)
-        if self.may_split and not self.marks:
+        if self.may_split and not self.watch_tokens:
             if self.queue_bytes > SPLIT_BYTES_MAX:
                 self.abort()
                 raise ReplyError(f"ERR {transaction_exceeds(SPLIT_BYTES_MAX)}")
-        elif self.queue_bytes > TRANSACTION_BYTES_MAX + self.database.shared.value_bytes:
+        elif self.queue_bytes > TRANSACTION_BYTES_MAX + self.database.context.value_bytes:
             self.abort()
             raise ReplyError(f"ERR {transaction_exceeds(TRANSACTION_BYTES_MAX)}. {WHEN_SPLIT}")
 

@@ -46,19 +46,21 @@ def change_session(client: ClientState, name: str, arguments: Arguments) -> Plan
 def _select(session: Session, database: Database) -> Plan:
     """Commands that wait through an outage must not share a deadline with other commands."""
     former, session.database = session.database, database
-    return _OK if former.holds_jobs == database.holds_jobs else ServerPlan([], _OK.reply)
+    return _OK if former.is_job_database == database.is_job_database else ServerPlan([], _OK.reply)
 
 
 async def _watch(client: ClientState, names: list[bytes], *, had_failed: bool) -> Reply:
     """Get the WATCH tokens of keys. If that fails, a pipelined ``EXEC`` must fail too."""
     session = client.session
-    keys = [key for key in {*map(session.database.lookup, names)} if key not in session.marks]
-    if len(session.marks) + len(keys) > WATCHED_KEYS_MAX:
+    keys = [
+        key for key in {*map(session.database.lookup, names)} if key not in session.watch_tokens
+    ]
+    if len(session.watch_tokens) + len(keys) > WATCHED_KEYS_MAX:
         raise ReplyError(f"ERR a connection can watch at most {WATCHED_KEYS_MAX} keys")
 
     def keep(results: list[Fields]) -> Reply:
-        session.marks.update(zip(keys, [result["mark"] for result in results], strict=True))
-        session.marks_bytes += sum(map(len, keys)) + 2 * ARGUMENT_OVERHEAD_BYTES * len(keys)
+        session.watch_tokens.update(zip(keys, [result["mark"] for result in results], strict=True))
+        session.watch_tokens_bytes += sum(map(len, keys)) + 2 * ARGUMENT_OVERHEAD_BYTES * len(keys)
         session.has_failed_watch = had_failed
         return OK
 

@@ -33,7 +33,7 @@ class Counters:
     connections: int = 0
     refused_connections: int = 0
     dropped_connections: int = 0
-    """Those that were closed because of a limit, or of input that is not Redis' protocol."""
+    """The connections that were closed because of a limit or a protocol error."""
     commands: int = 0
     errors: int = 0
     split_transactions: int = 0
@@ -56,7 +56,7 @@ class GatewayState:
     scripts: Scripts
     cursors: SharedCursors
     first_database: Database
-    has_room_for_removals: Callable[[], bool]
+    can_protect_reply: Callable[[], bool]
     """Tells whether the unread replies with removed data are within their limit."""
     clients: dict[int, "ClientState"] = field(default_factory=dict)
     running_memory: RunningMemory = field(default_factory=RunningMemory)

@@ -16,7 +16,7 @@ from ....client.raw import Fields
 from ....common.redis_databases import CHANNELS_PREFIX
 from ....errors import Compacted, RequestError
 from ..cluster.backend import Backend
-from ..cluster.watches import HOLD_MS, RETRY_SECONDS, Watch
+from ..cluster.watches import POLL_TIMEOUT_MS, RETRY_SECONDS, Watch
 from ..links import Link
 from ..resp.replies import Encoded, push
 
@@ -40,7 +40,7 @@ class Subscriber:
     channels: dict[bytes, None] = field(default_factory=dict)
     patterns: dict[bytes, None] = field(default_factory=dict)
     count: int = 0
-    held_bytes: int = 0
+    buffered_bytes: int = 0
 
     def names(self, *, is_pattern: bool) -> dict[bytes, None]:
         """Return its patterns or its channels."""
@@ -56,7 +56,7 @@ class Channels:
         self._patterns: dict[bytes, Matcher] = {}
         self._backend = backend
         self._listeners: set[Subscriber] = set()
-        """Those that have subscriptions or are about to. The watch runs while there are any."""
+        """The subscribers that have or await subscriptions. The watch runs while there are any."""
         self._watch: Watch | None = None
         self._is_catching_up = False
         self._next_attempt: asyncio.Future[bool] | None = None
@@ -83,7 +83,7 @@ class Channels:
             return
         names[name] = None
         subscriber.count += 1
-        subscriber.held_bytes += SUBSCRIPTION_BYTES + len(name)
+        subscriber.buffered_bytes += SUBSCRIPTION_BYTES + len(name)
         self._listeners.add(subscriber)
         if pattern is None:
             self.by_channel.setdefault(name, {})[subscriber] = None
@@ -98,7 +98,7 @@ class Channels:
             return
         del names[name]
         subscriber.count -= 1
-        subscriber.held_bytes -= SUBSCRIPTION_BYTES + len(name)
+        subscriber.buffered_bytes -= SUBSCRIPTION_BYTES + len(name)
         if not subscriber.count:
             self._listeners.discard(subscriber)
         subscribers = self.by_pattern if is_pattern else self.by_channel
@@ -126,7 +126,7 @@ class Channels:
         return [name for name, matches in self._patterns.items() if matches(channel)]
 
     async def _catch_up_all(self) -> None:
-        """Serve those who wait. If the cluster fails, those who have arrived meanwhile fail too."""
+        """Serve the waiting commands. A cluster failure also fails the newly arrived commands."""
         while (attempt := self._take_next_attempt()) is not None:
             deadline = time.monotonic() + self._backend.seconds
             while not (is_done := await self._try_to_catch_up()) and time.monotonic() < deadline:
@@ -164,7 +164,7 @@ class Channels:
     async def _follow(self, watch: Watch) -> None:
         while self._listeners and watch is self._watch:
             with contextlib.suppress(RequestError), self._closing_after_gap(watch):
-                await self._poll(watch, HOLD_MS)
+                await self._poll(watch, POLL_TIMEOUT_MS)
         if watch is self._watch:
             self._watch = None
 
@@ -190,9 +190,9 @@ class Channels:
                 self.remove(subscriber)
                 subscriber.link.hang_up()
 
-    async def _poll(self, watch: Watch, hold_ms: int) -> None:
+    async def _poll(self, watch: Watch, timeout_ms: int) -> None:
         """Deliver the next messages. Two polls may overlap, so each skips what was delivered."""
-        events, next_rev = await watch.poll(hold_ms)
+        events, next_rev = await watch.poll(timeout_ms)
         work = 0
         for event in events:
             if watch is not self._watch:
@@ -224,7 +224,7 @@ class Channels:
 
     def _push(self, subscribers: dict[Subscriber, None], message: Encoded) -> int:
         self._unflushed |= subscribers
-        for subscriber in [*subscribers]:  # Those that are too slow leave meanwhile.
+        for subscriber in [*subscribers]:  # Slow subscribers are removed meanwhile.
             subscriber.link.push(message)
         return len(subscribers) * (1 + len(message.resp2) // 1_024)
 

@@ -113,14 +113,14 @@ class Parser:
         """What was received after ``_data``."""
         self._chunk_bytes = 0
         self._arguments: list[bytes] | None = []
-        """Those of the current command; None if it was refused."""
+        """The arguments of the current command; None if it was refused."""
         self._missing = 0
         """How many arguments the current command lacks."""
         self._size = 0
         self._length = -1
         """The length of the argument whose header was read; of a refused one, what is left."""
         self.refusal = ""
-        """If set, the error for every command, also for those that were already fed."""
+        """If set, the error for every command, including the commands that were already fed."""
         self._dropped = 0
         """How many commands were dropped, and not yet refused."""
         self.ready: deque[list[bytes]] = deque()
@@ -132,7 +132,7 @@ class Parser:
         """About the length of all commands that were parsed."""
 
     @property
-    def held_bytes(self) -> int:
+    def buffered_bytes(self) -> int:
         """The memory of the input that was not yet returned."""
         ready = self._ready_bytes if self.ready else 0
         return len(self._data) + self._chunk_bytes + self._size + ready
@@ -154,12 +154,12 @@ class Parser:
             self._chunks.append(bytearray(data))
 
     def drop_beyond(self, size: int) -> None:
-        """Drop commands until at most that many bytes are held. It needs a ``refusal``.
+        """Drop commands until at most ``size`` bytes are buffered. ``refusal`` must be set.
 
         Raises:
             ProtocolError: The input cannot be parsed any further.
         """
-        while self.held_bytes > size:
+        while self.buffered_bytes > size:
             with contextlib.suppress(ReplyError):
                 if self._next() is None:
                     return
@@ -189,10 +189,10 @@ class Parser:
                 return None
             if command:
                 if self._position == len(self._data):
-                    self._go_on_with(b"")
+                    self._replace_buffer(b"")
                 return command
 
-    def _go_on_with(self, data: bytes) -> None:
+    def _replace_buffer(self, data: bytes) -> None:
         self._split_end = max(0, self._split_end - self._position)
         self._data = data
         self._position = 0
@@ -226,7 +226,7 @@ class Parser:
                 parts.append(self._chunks.popleft())
                 wanted -= len(parts[-1])
                 self._chunk_bytes -= len(parts[-1])
-        self._go_on_with(b"".join(parts))
+        self._replace_buffer(b"".join(parts))
         return len(parts) > 1
 
     def _parse(self) -> list[bytes] | None:

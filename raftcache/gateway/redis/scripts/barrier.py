@@ -1,4 +1,7 @@
-"""Asks the leader to delay other writes during a retry (``node/requests/write_barriers.py``)."""
+"""Write barriers: the leader delays other writes while scripts run again after a conflict.
+
+The native protocol calls a write barrier ``hold``.
+"""
 
 import contextlib
 import secrets
@@ -13,22 +16,22 @@ from ..commands.databases import PREFIXES
 
 MARGIN_SECONDS: Final = 0.1
 SLOWDOWN: Final = 3
-"""A hold allows for a run that is this much slower than the last one. Its commit ends it."""
+"""A barrier lasts long enough for a run this many times slower than the last. A commit ends it."""
 
 
-class Hold:
-    """One hold. ``number`` is None unless the leader has granted it and it was not ended."""
+class WriteBarrier:
+    """One write barrier. ``number`` is set from the leader's grant until the barrier ends."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self.number: int | None = None
         self.index = 0
-        """With this, the leader can tell that the hold has had no break since its reply."""
+        """Lets the leader verify that the barrier was never interrupted since it was granted."""
 
     async def acquire(self, keys: Collection[bytes], seconds: float) -> None:
-        """Wait for a hold on the databases of keys, for a run that last took ``seconds``.
+        """Wait for a barrier on the databases of ``keys``, for a run that last took ``seconds``.
 
-        Without one, as with the role read, the run may conflict again.
+        If the barrier is refused, as with the role read, the run may conflict again.
         """
         databases = [
             number
@@ -41,7 +44,7 @@ class Hold:
             self.number, self.index = number, reply["hold_index"]
 
     def release(self) -> None:
-        """End the hold, unless a commit has done so."""
+        """End the barrier, unless a commit has done so."""
         if self.number is not None:
             self._backend.start(self._ask(hold=self.number, hold_ms=0))
             self.number = None

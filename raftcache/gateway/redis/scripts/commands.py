@@ -91,13 +91,13 @@ class Scripts:
         steps = [await self._step_of(first, deadline)]
         rights = self._rights_for(first.role, writes=steps[0].may_write)
         for command in others:
-            if (step := await self._follower(command, first.role, rights, deadline)) is None:
+            if (step := await self._pipelined_step(command, first.role, rights, deadline)) is None:
                 break
             steps.append(step)
         await rights.workers.prepare()
         return await self._scheduler.execute_some(steps, rights, deadline)
 
-    async def _follower(
+    async def _pipelined_step(
         self, command: Plan | ScriptCommand, role: Role, rights: Rights, deadline: Deadline
     ) -> Step | None:
         """Return the step of a command; None: it needs other rights, or takes long to prepare.
@@ -233,7 +233,7 @@ class Scripts:
                 raise ReplyError(f"ERR unknown subcommand '{given}'. Try SCRIPT HELP.")
 
 
-def can_follow(plan: Plan) -> bool:
+def can_join_script(plan: Plan) -> bool:
     """Return whether a plain command has the same result on a scratch copy as in the cluster."""
     operations = [*flattened(plan.operations)]
     for operation in operations:

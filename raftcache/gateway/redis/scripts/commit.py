@@ -12,7 +12,7 @@ from ..commands.databases import MISSING_KEY
 from ..commands.error_replies import partly_done
 from ..commands.plans import Plan, guarded, ok
 from ..resp.replies import OK, Reply, Status
-from .barrier import Hold
+from .barrier import WriteBarrier
 from .messages import Changes, Finished
 from .transactions import Transaction
 
@@ -20,11 +20,15 @@ CONFLICT: Final = Status(b"CONFLICT")
 _GUARDS: Final = 2
 """The groups around the writes of a commit, which count as operations."""
 _NO_CHANGE: Final = [{"op": "delete", "key": MISSING_KEY}]
-"""Makes a commit a write. Only then does its hold excuse listed keys that have expired."""
+"""Turns a commit into a write. Only a write under a barrier tolerates expired listed keys."""
 
 
 async def commit_group(
-    backend: Backend, group: list[Transaction], finished: Finished, read_count: int, hold: Hold
+    backend: Backend,
+    group: list[Transaction],
+    finished: Finished,
+    read_count: int,
+    barrier: WriteBarrier,
 ) -> Reply:
     """Send the writes. Return OK, ``CONFLICT``, an error, or None if a watch has failed."""
     first, changes = group[0], finished.changes
@@ -45,8 +49,8 @@ async def commit_group(
     if changes.writes:
         deadline = Deadline.shared([member.deadline for member in group])
     if may_split and _is_too_large(changes):
-        return await _send_in_parts(backend, changes, hold, deadline, first.stop_timer)
-    return await _send_changes(backend, first.conditions, changes, hold, deadline)
+        return await _send_in_chunks(backend, changes, barrier, deadline, first.stop_timer)
+    return await _send_changes(backend, first.conditions, changes, barrier, deadline)
 
 
 def _is_too_large(changes: Changes) -> bool:
@@ -56,34 +60,42 @@ def _is_too_large(changes: Changes) -> bool:
 
 
 async def _send_changes(
-    backend: Backend, watches: list[Fields], changes: Changes, hold: Hold, deadline: Deadline
+    backend: Backend,
+    watches: list[Fields],
+    changes: Changes,
+    barrier: WriteBarrier,
+    deadline: Deadline,
 ) -> Reply:
     """Commit. Return OK, ``CONFLICT``, an error, or None if one of the ``watches`` has failed."""
     writes = changes.writes
-    if changes.ranges and hold.number is not None:
+    if changes.ranges and barrier.number is not None:
         writes = writes or _NO_CHANGE
     conditions = changes.conditions + changes.ranges
-    return await _send(backend, watches, conditions, writes, hold, deadline)
+    return await _send(backend, watches, conditions, writes, barrier, deadline)
 
 
-async def _send_in_parts(
-    backend: Backend, changes: Changes, hold: Hold, deadline: Deadline, on_begun: Callable[[], None]
+async def _send_in_chunks(
+    backend: Backend,
+    changes: Changes,
+    barrier: WriteBarrier,
+    deadline: Deadline,
+    on_begun: Callable[[], None],
 ) -> Reply:
-    """Delete keys, except those that were written meanwhile. Each part has a full timeout."""
+    """Delete the keys that were not written meanwhile. Each chunk has a full timeout."""
     deletions = [
         {**write, "if_mod_rev": revision}
         for write, revision in zip(changes.writes, changes.revisions or (), strict=True)
     ]
-    # The first part is a group, so that a key that was written meanwhile does not fail it.
+    # The first chunk is a group, so that a key that was written meanwhile does not fail it.
     first = [{"op": "group", "do": deletions[:BATCH_OPS_MAX]}]
-    outcome = await _send(backend, [], changes.conditions, first, hold, deadline)
+    outcome = await _send(backend, [], changes.conditions, first, barrier, deadline)
     if outcome is not OK:
         return outcome
     on_begun()
     for start in range(BATCH_OPS_MAX, len(deletions), BATCH_OPS_MAX):
         try:
-            part = deletions[start : start + BATCH_OPS_MAX]
-            await backend.request({"op": "group", "do": part}, deadline)
+            chunk = deletions[start : start + BATCH_OPS_MAX]
+            await backend.request({"op": "group", "do": chunk}, deadline)
         except RequestError as error:
             if error.applied != "yes":  # The results are not needed.
                 return partly_done("some keys", error)
@@ -95,10 +107,10 @@ async def _send(
     watches: list[Fields],
     conditions: list[Fields],
     writes: list[Fields],
-    hold: Hold,
+    barrier: WriteBarrier,
     deadline: Deadline,
 ) -> Reply:
-    if not watches and hold.number is None and (write := _as_one_set(conditions, writes)):
+    if not watches and barrier.number is None and (write := _as_one_set(conditions, writes)):
         [result] = await backend.execute([write], deadline)
         if result["ok"] or result["error"] == Conflict.code:
             return OK if result["ok"] else CONFLICT
@@ -106,12 +118,12 @@ async def _send(
     plan = guarded(conditions, Plan(writes, ok), CONFLICT)
     if watches:
         plan = guarded(watches, plan, None)
-    if hold.number is not None and writes:  # The queue of writes may be waiting for the hold.
-        fields: Fields = {"op": "group", "do": plan.operations, "hold": hold.number}
+    if barrier.number is not None and writes:  # The barrier may be blocking the write queue.
+        fields: Fields = {"op": "group", "do": plan.operations, "hold": barrier.number}
         if any("end" in check for check in conditions):
-            fields["hold_index"] = hold.index
+            fields["hold_index"] = barrier.index
         results = (await backend.request(fields, deadline))["results"]
-        hold.number = None
+        barrier.number = None
     else:
         results = await backend.execute(plan.operations, deadline)
     guards = [*results, *results[0].get("results", ())] if watches else results

@@ -11,9 +11,9 @@ from ....errors import InternalError, RequestError, TooLarge
 from ..commands.plans import constant
 from ..resp.replies import ReplyError
 from .checks import check_changes, check_written_keys
-from .messages import Answer, Ending, Failed, Finished, Progress, Question, Run, Script, Stopped
-from .steps import Answers, computes_on_pages, step_of, writable_keys
-from .transactions import Transaction, is_settled
+from .messages import Answer, Ending, Failed, Finished, Progress, Request, Run, Script, Stopped
+from .steps import Responder, computes_on_pages, step_of, writable_keys
+from .transactions import Transaction, has_outcome
 from .workers import NoWorkerError, StoppedError
 
 GROUP_SECONDS: Final = 0.1
@@ -21,7 +21,7 @@ GROUP_SECONDS: Final = 0.1
 READING_PERIODS: Final = 4
 """A group that still reads from the cluster gets ``GROUP_SECONDS`` again, this often. With slow
 round trips, groups would otherwise shrink until each script has a commit of its own."""
-PROLONGED_CONFLICTS_MAX: Final = 2
+CONFLICTS_WITH_EXTENSION_MAX: Final = 2
 """Like a large read, set algebra has time while its pages arrive, up to this many conflicts."""
 
 _log = logging.getLogger("raftcache.gateway")
@@ -34,15 +34,15 @@ class GroupRun:
     """
 
     def __init__(
-        self, group: list[Transaction], answers: Answers, on_shortened: Callable[[], None]
+        self, group: list[Transaction], responder: Responder, on_shortened: Callable[[], None]
     ) -> None:
         self._group = group
         self._members = [*group]
-        self._answers = answers
+        self._responder = responder
         self._on_shortened = on_shortened
         self._position = 0
         """The position of the transaction that ran last."""
-        self._question_count = 0
+        self._request_count = 0
         self._limit = asyncio.timeout_at(group[0].expires_at)
         self._timer: asyncio.TimerHandle
 
@@ -51,15 +51,15 @@ class GroupRun:
         group = self._group
         try:
             async with self._limit:
-                ending = await self._converse(run)
-            if self._answers.failure is not None:
-                raise self._answers.failure
+                ending = await self._call_worker(run)
+            if self._responder.failure is not None:
+                raise self._responder.failure
         except TimeoutError:
             if not self._position:
                 group[0].time_out()
             del group[self._position or 1 :]
         except NoWorkerError as error:
-            group[0].settle(error.detached())
+            group[0].set_outcome(error.detached())
         except StoppedError as error:
             _stop(group, self._position, error)
         else:
@@ -79,10 +79,10 @@ class GroupRun:
             steps = (step for member in group for step in member.steps)
             check_written_keys(ending.changes, writable_keys(steps))
             del group[len(ending.replies) or len(group) :]
-            return None if any(map(is_settled, group)) else ending
+            return None if any(map(has_outcome, group)) else ending
         return None
 
-    async def _converse(self, run: Run) -> Ending:
+    async def _call_worker(self, run: Run) -> Ending:
         for member in self._members:
             run.transactions.append([step.task for step in member.steps])
             for step in member.steps:
@@ -94,35 +94,35 @@ class GroupRun:
             progress[Progress.LIMIT] = len(self._members)
             self._start_period(progress, READING_PERIODS)
             try:
-                return await worker.converse(run, partial(self._answer, progress))
+                return await worker.call(run, partial(self._respond, progress))
             finally:
                 self._timer.cancel()
                 self._position = progress[Progress.TRANSACTION]
 
-    async def _answer(self, progress: memoryview, question: Question) -> Answer:
-        self._question_count += 1
+    async def _respond(self, progress: memoryview, request: Request) -> Answer:
+        self._request_count += 1
         position = progress[Progress.TRANSACTION]
         step = self._members[position].steps[progress[Progress.TASK]]
-        answered = await self._answers.answer(question, step)
-        if not (position or answered.has_failed) and computes_on_pages(step, question):
+        response = await self._responder.respond(request, step)
+        if not (position or response.has_failed) and computes_on_pages(step, request):
             self._renew(self._members[0])
-        return answered
+        return response
 
     def _renew(self, first: Transaction) -> None:
         """Give each chunk of pages the full time. The size of the copy limits their number."""
-        has_ended = self._limit.expired() or is_settled(first)
-        if first.conflicts <= PROLONGED_CONFLICTS_MAX and not has_ended:
+        has_ended = self._limit.expired() or has_outcome(first)
+        if first.conflicts <= CONFLICTS_WITH_EXTENSION_MAX and not has_ended:
             first.start_timer()
             self._limit.reschedule(first.expires_at)
 
     def _start_period(self, progress: memoryview, periods_left: int) -> None:
         self._timer = asyncio.get_running_loop().call_later(
-            GROUP_SECONDS, self._end_period, progress, periods_left, self._question_count
+            GROUP_SECONDS, self._end_period, progress, periods_left, self._request_count
         )
 
     def _end_period(self, progress: memoryview, periods_left: int, earlier_count: int) -> None:
         """End a slow group with the transaction that runs, unless the group is still reading."""
-        if periods_left and self._question_count > earlier_count:
+        if periods_left and self._request_count > earlier_count:
             self._start_period(progress, periods_left - 1)
             return
         group = self._group
@@ -144,10 +144,10 @@ def _stop(group: list[Transaction], position: int, error: StoppedError) -> None:
         text = text.replace(b"script", b"transaction", 1)
     elif not isinstance(transaction.steps[0].task, Script):
         text = text.replace(b"script", b"command", 1)
-    if any(transaction in first.followers for first in group):  # Its reply must wait for its turn.
+    if any(transaction in first.pipelined for first in group):  # Its reply must wait for its turn.
         transaction.steps[0] = step_of(constant(ReplyError(text)), [])
     else:
-        transaction.settle(ReplyError(text))
+        transaction.set_outcome(ReplyError(text))
 
 
 def _error_of(failed: Failed) -> RequestError:

@@ -1,4 +1,7 @@
-"""What the last runs of scripts tell about the next ones. A wrong guess only costs time."""
+"""Predicts from recent runs what to prefetch and which scripts will conflict.
+
+A wrong prediction only costs time.
+"""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -7,28 +10,28 @@ from typing import Final
 from .messages import Details
 
 DETAILED_RUNS: Final = 16
-"""After a run has needed more of keys than their values, this many fetch that at once."""
-HELD_RUNS: Final = 32
-"""After a conflict, this many runs with one of the same declared keys begin with a hold."""
+"""After a run has needed metadata or pages of its keys, this many runs prefetch them."""
+BARRIER_RUNS: Final = 32
+"""After a conflict, this many runs that declare one of the same keys begin with a write barrier."""
 _CONTENDED_MAX: Final = 10_000
 SCORE_MIN: Final = 5
 SCORE_MAX: Final = 8
 """An undeclared key gains two for each run that reads it, and loses one for each that does not.
-From the first number on, it is fetched with the declared keys."""
+With a score of at least ``SCORE_MIN``, it is prefetched with the declared keys."""
 _RECURRING_MAX: Final = 64
-"""For how many sets of declared keys such keys are remembered, and how many for each."""
+"""The limit for the remembered sets of declared keys, and for the undeclared keys of each set."""
 
 
-class Forecast:
-    """The guesses of one gateway."""
+class Predictor:
+    """The prefetch and conflict prediction of one gateway."""
 
     def __init__(self) -> None:
         self._stats_runs = 0
         self._pages_runs = 0
-        self._held_runs: dict[bytes, int] = {}
+        self._barrier_runs: dict[bytes, int] = {}
         self._scores: dict[frozenset[bytes], dict[bytes, int]] = {}
-        self.held_seconds = 0.0
-        """The duration of the last run that had a conflict or a hold."""
+        self.barrier_seconds = 0.0
+        """The duration of the last run that had a conflict or a write barrier."""
 
     def details(self) -> Details:
         """Return what the next run will need of its keys."""
@@ -40,12 +43,12 @@ class Forecast:
         self._pages_runs = DETAILED_RUNS if used.pages else self._pages_runs - 1
 
     def recurring(self, declared: frozenset[bytes]) -> list[bytes]:
-        """Return the other keys that a run will probably read if it begins with these."""
+        """Return the undeclared keys that a run with these declared keys will probably read."""
         scores = self._scores.get(declared, {})
         return [key for key, score in scores.items() if score >= SCORE_MIN]
 
     def note_undeclared(self, declared: frozenset[bytes], used: set[bytes]) -> None:
-        """Learn which other keys a run has read that began with these.
+        """Record the undeclared keys that a run with these declared keys has read.
 
         Without declared keys, a wrong guess would cost a request of its own.
         """
@@ -60,16 +63,16 @@ class Forecast:
             del self._scores[next(iter(self._scores))]
 
     def note_conflict(self, declared: Iterable[bytes]) -> None:
-        """Learn that a run with these keys has lost against another write."""
-        if len(self._held_runs) > _CONTENDED_MAX:
-            self._held_runs.clear()
-        self._held_runs.update(dict.fromkeys(declared, HELD_RUNS))
+        """Record that a run with these keys has conflicted with another write."""
+        if len(self._barrier_runs) > _CONTENDED_MAX:
+            self._barrier_runs.clear()
+        self._barrier_runs.update(dict.fromkeys(declared, BARRIER_RUNS))
 
     def take_contended(self, declared: Iterable[bytes]) -> list[bytes]:
-        """Return the keys of a run that will probably lose without a hold, and count that run."""
-        contended = [*self._held_runs.keys() & declared] if self._held_runs else []
+        """Return the declared keys with recent conflicts, which need a barrier. Count the run."""
+        contended = [*self._barrier_runs.keys() & declared] if self._barrier_runs else []
         for key in contended:
-            self._held_runs[key] -= 1
-            if not self._held_runs[key]:
-                del self._held_runs[key]
+            self._barrier_runs[key] -= 1
+            if not self._barrier_runs[key]:
+                del self._barrier_runs[key]
         return contended

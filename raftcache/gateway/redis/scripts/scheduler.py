@@ -9,10 +9,10 @@ A transaction is a script, a command that runs like one, or an ``EXEC`` with the
 3. One request to the cluster applies all their writes, on condition that what they have read is
    unchanged (group commit). Only then do they get their replies.
 4. If something has changed, that is a conflict: nothing is applied, and the group runs again while
-   the leader holds other writes back (``barrier``). This ends at the deadline of each transaction.
+   a write barrier delays other writes (``barrier``). This ends at the deadline of each transaction.
 
-The commands behind a script in a pipeline are its followers. As many as fit join its group; the
-others get no outcome here, and their connection passes them on again. So they keep their order.
+Commands that are pipelined behind a script join its group as long as they fit. The remaining
+commands get no outcome here, and their connection submits them again. So they keep their order.
 
 No transaction fails because it shares a commit. If a group exceeds a limit or is refused, a smaller
 one runs again, and only a transaction that is first or alone gets such an error.
@@ -33,14 +33,14 @@ from ....client.raw import Fields
 from ....errors import InternalError, RequestError
 from ..cluster.backend import Backend
 from ..cluster.batches import PARTIAL_REFUSALS
-from ..cluster.command_queue import BUSY_CONNECTIONS, Gathering
+from ..cluster.command_queue import BUSY_CONNECTIONS, BatchingDelay
 from ..cluster.deadline import Deadline
 from ..cluster.shared_cursors import SharedCursors
-from ..commands.databases import Shared
+from ..commands.databases import DatabaseContext
 from ..commands.error_replies import is_unavailable
 from ..limits import SCRIPTS_PER_COMMIT_MAX
 from ..resp.replies import Reply, ReplyError, unavailable
-from .barrier import Hold
+from .barrier import WriteBarrier
 from .commit import CONFLICT, commit_group
 from .group_runs import GroupRun
 from .messages import (
@@ -49,13 +49,13 @@ from .messages import (
     Run,
     reads_of,
 )
-from .prediction import Forecast
-from .steps import Answers, Step
-from .transactions import TOO_LATE, Batch, Rights, ScriptOutcome, Transaction, is_settled
+from .prediction import Predictor
+from .steps import Responder, Step
+from .transactions import TOO_LATE, Batch, Rights, ScriptOutcome, Transaction, has_outcome
 
 BATCH_SECONDS: Final = 0.05
 """The next batch waits this long at most for the end of the last one, and grows meanwhile."""
-GATHER_SECONDS: Final = 0.004
+BATCHING_DELAY_SECONDS: Final = 0.004
 """After that, a busy gateway waits this long at most for more transactions."""
 
 
@@ -68,20 +68,25 @@ class _Attempt(enum.Enum):
     COMMITTED = enum.auto()
     CONFLICT = enum.auto()
     ABANDONED = enum.auto()
-    """The group was reduced to those that may run together next time."""
+    """The group was reduced to the transactions that may run together next time."""
 
 
 class Scheduler:
     """The transactions with scripts of one gateway.
 
-    With ``may_split``, one that only deletes may be committed in parts.
+    With ``may_split``, a transaction that only deletes may be committed in chunks.
     """
 
     def __init__(
-        self, backend: Backend, shared: Shared, cursors: SharedCursors, *, may_split: bool = False
+        self,
+        backend: Backend,
+        context: DatabaseContext,
+        cursors: SharedCursors,
+        *,
+        may_split: bool = False,
     ) -> None:
         self._backend = backend
-        self._shared = shared
+        self._context = context
         self._cursors = cursors
         self.pending_outcomes: set[asyncio.Future[ScriptOutcome]] = set()
         """The outcomes of the transactions that wait or run."""
@@ -91,8 +96,8 @@ class Scheduler:
         self._newest: Batch | None = None
         """The batch for whose end the next one waits."""
         self._is_start_due = False
-        self._gathering = Gathering()
-        self._forecast = Forecast()
+        self._batching_delay = BatchingDelay()
+        self._predictor = Predictor()
 
     async def execute(
         self, steps: list[Step], conditions: list[Fields], rights: Rights, deadline: Deadline
@@ -113,7 +118,7 @@ class Scheduler:
     async def execute_some(
         self, steps: list[Step], rights: Rights, deadline: Deadline
     ) -> list[Reply]:
-        """Run the first of these steps, and those that fit in its commit; return their replies."""
+        """Run the first step, and the later steps that fit in its commit; return their replies."""
         outcomes = await self._outcomes(
             deadline,
             lambda: [Transaction([step], frozenset(step.keys), rights, deadline) for step in steps],
@@ -135,9 +140,9 @@ class Scheduler:
                 raise unavailable(TOO_LATE)
             began = monotonic()
             first, *others = transactions = make()
-            first.followers = others
+            first.pipelined = others
             await self._outcome_of(first)
-            outcomes[:] = [done.outcome.result() for done in takewhile(is_settled, transactions)]
+            outcomes[:] = [done.outcome.result() for done in takewhile(has_outcome, transactions)]
             was_slow = first.has_timed_out and not quorum.has_failed_since(began)
             if all(map(_is_unavailable, outcomes)) and not was_slow:
                 raise unavailable(TOO_LATE)
@@ -149,8 +154,8 @@ class Scheduler:
     async def _outcome_of(self, transaction: Transaction) -> ScriptOutcome:
         transaction.start_timer()
         self._waiting.append(transaction)
-        if self._gathering.awaited:
-            self._gathering.count_arrival()
+        if self._batching_delay.awaited:
+            self._batching_delay.count_arrival()
         self._start_soon()
         self.pending_outcomes.add(transaction.outcome)
         try:
@@ -180,9 +185,9 @@ class Scheduler:
         size = sum(first.size for first in batch.waiting)
         while self._waiting and size < SCRIPTS_PER_COMMIT_MAX:
             first = self._waiting.popleft()
-            if is_settled(first):
+            if has_outcome(first):
                 continue
-            keys = first.keys.union(*(follower.keys for follower in first.followers))
+            keys = first.keys.union(*(command.keys for command in first.pipelined))
             is_apart = size and (first.conditions or not first.is_like(batch.waiting[0]))
             if is_apart or not taken.isdisjoint(keys):
                 left.append(first)
@@ -193,12 +198,12 @@ class Scheduler:
                 size += first.size
         self._waiting.extendleft(reversed(left))
 
-    def _gather(self, count: int, seconds: float) -> None:
+    def _start_batching_delay(self, count: int, seconds: float) -> None:
         """Let the next batch wait briefly for the connections that were just answered."""
         count = min(count, SCRIPTS_PER_COMMIT_MAX - len(self._waiting))
         if count > 0 and not self._is_start_due:
             self._is_start_due = True
-            self._gathering.begin(count, seconds, self._start_batch)
+            self._batching_delay.begin(count, seconds, self._start_batch)
 
     def _stop_waiting_for(self, batch: Batch) -> None:
         if self._newest is batch:
@@ -209,7 +214,7 @@ class Scheduler:
         """Let the transactions that have left a slow group go on in other batches."""
         while batch.waiting and batch.waiting[-1] not in group:
             self._waiting.appendleft(batch.waiting.pop())
-        members = (member for first in batch.waiting for member in (first, *first.followers))
+        members = (member for first in batch.waiting for member in (first, *first.pipelined))
         batch.keys = {key for member in members for key in member.keys}
         self._stop_waiting_for(batch)
 
@@ -229,33 +234,39 @@ class Scheduler:
             timer.cancel()
             self._running.remove(batch)
             if self._newest is batch and count + len(self._waiting) >= BUSY_CONNECTIONS:
-                self._gather(count, min(GATHER_SECONDS, (monotonic() - began) / 2))
+                self._start_batching_delay(
+                    count, min(BATCHING_DELAY_SECONDS, (monotonic() - began) / 2)
+                )
             self._stop_waiting_for(batch)
 
     async def _attempt(self, batch: Batch, group: list[Transaction]) -> _Attempt:
         """Fetch, run and commit once. Transactions that do not take part leave the group."""
-        hold = Hold(self._backend)
-        keeps_trees = batch.conflict is not None and not group[0].rights.may_write
-        answers = Answers(self._backend, self._shared, self._cursors, keeps_trees=keeps_trees)
+        barrier = WriteBarrier(self._backend)
+        pins_snapshots = batch.conflict is not None and not group[0].rights.may_write
+        responder = Responder(
+            self._backend, self._context, self._cursors, pins_snapshots=pins_snapshots
+        )
         try:
-            await self._hold_if_contended(batch, group, hold)
+            await self._acquire_if_contended(batch, group, barrier)
             for member in group:
                 member.begin()
             declared = {key: None for member in group for key in member.keys}
-            undeclared = batch.checked or self._forecast.recurring(group[0].keys)
+            undeclared = batch.checked or self._predictor.recurring(group[0].keys)
             began = monotonic()
             finished = await self._run(
-                batch, group, answers, [*(declared | dict.fromkeys(undeclared))]
+                batch, group, responder, [*(declared | dict.fromkeys(undeclared))]
             )
             if finished is None:
                 return _Attempt.ABANDONED
             checked = [check["key"] for check in finished.changes.conditions]
-            self._forecast.note_undeclared(group[0].keys, {*checked}.difference(declared))
+            self._predictor.note_undeclared(group[0].keys, {*checked}.difference(declared))
             seconds = monotonic() - began
-            if hold.number is not None:
-                self._forecast.held_seconds = seconds
-            self._shared.cursors.keep(finished.cursors)
-            outcome = await commit_group(self._backend, group, finished, answers.read_count, hold)
+            if barrier.number is not None:
+                self._predictor.barrier_seconds = seconds
+            self._context.cursors.keep(finished.cursors)
+            outcome = await commit_group(
+                self._backend, group, finished, responder.read_count, barrier
+            )
             batch.conflict, batch.checked = None, []
             if outcome is not CONFLICT:
                 _deliver(group, finished.replies, outcome)
@@ -263,7 +274,7 @@ class Scheduler:
             batch.checked = checked
             starts = [check["key"] for check in finished.changes.ranges]
             batch.conflict = batch.checked + starts, seconds * group[0].conflicts + seconds
-            self._forecast.note_conflict(declared)
+            self._predictor.note_conflict(declared)
             return self._count_conflict(group)
         except RequestError as error:
             _fail(group, error)
@@ -271,36 +282,38 @@ class Scheduler:
             _log.exception("an error in the Redis gateway")
             _fail(group, InternalError("an error in the gateway: see its log"))
         finally:
-            hold.release()
-            answers.end()
+            barrier.release()
+            responder.end()
         return _Attempt.ABANDONED
 
-    async def _hold_if_contended(self, batch: Batch, group: list[Transaction], hold: Hold) -> None:
+    async def _acquire_if_contended(
+        self, batch: Batch, group: list[Transaction], barrier: WriteBarrier
+    ) -> None:
         rights = group[0].rights
         if not rights.role_writes:
             return
         declared = (key for member in group for key in member.keys)
         if batch.conflict:
-            await hold.acquire(*batch.conflict)
-        elif rights.may_write and (keys := self._forecast.take_contended(declared)):
-            await hold.acquire(keys, self._forecast.held_seconds)
-            # Gateways take turns: those that have arrived meanwhile would wait a whole round.
+            await barrier.acquire(*batch.conflict)
+        elif rights.may_write and (keys := self._predictor.take_contended(declared)):
+            await barrier.acquire(keys, self._predictor.barrier_seconds)
+            # Gateways take turns, so newly arrived transactions would wait a whole round.
             self._fill(batch)
             group[:] = batch.next_group() or group
 
     async def _run(
-        self, batch: Batch, group: list[Transaction], answers: Answers, expected: list[bytes]
+        self, batch: Batch, group: list[Transaction], responder: Responder, expected: list[bytes]
     ) -> Finished | None:
-        """Run a group, and reduce it to those that have run. None: nothing may be committed."""
-        details = self._forecast.details()
+        """Run a group, and reduce it to the transactions that ran. None: do not commit."""
+        details = self._predictor.details()
         reads = reads_of(expected[:FETCH_KEYS], details)
-        results = await answers.read(reads) if reads else []
+        results = await responder.read(reads) if reads else []
         rights = group[0].rights
         settings = self._backend.value_bytes, rights.role_writes, self._may_split
         run = Run([], {}, expected, reads, results, *settings, details)
-        finished = await GroupRun(group, answers, partial(self._shorten, batch, group)).run(run)
+        finished = await GroupRun(group, responder, partial(self._shorten, batch, group)).run(run)
         if finished is not None:
-            self._forecast.note_details(finished.used)
+            self._predictor.note_details(finished.used)
         return finished
 
     def _count_conflict(self, group: list[Transaction]) -> _Attempt:
@@ -317,9 +330,9 @@ def _deliver(group: list[Transaction], reports: list[list[Any]], outcome: Reply)
     """Give each transaction its part of the outcome of a commit."""
     for transaction, own in zip(group, reports, strict=True):
         if outcome is None or isinstance(outcome, ReplyError):
-            transaction.settle(outcome)
+            transaction.set_outcome(outcome)
         else:
-            transaction.settle([*map(Step.reply_to, transaction.steps, own)])
+            transaction.set_outcome([*map(Step.reply_to, transaction.steps, own)])
 
 
 def _fail(group: list[Transaction], error: RequestError) -> None:

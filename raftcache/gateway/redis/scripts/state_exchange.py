@@ -1,8 +1,8 @@
 """Keeps loaded scripts and cursors while nodes and gateways restart or are replaced in turn.
 
-The gateway fetches the new entries of each node, so it soon has those of all gateways. It gives all
+The gateway fetches the new entries of each node, so it soon knows every entry. It gives all
 that it has to a node that has started since. Nothing is lost as long as one gateway runs.
-The same replies tell which databases hold jobs.
+The same replies identify the job databases.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ class _Progress:
 
 
 class StateExchange:
-    """Exchanges the entries of ``nodes.state`` with each node. A slow node holds up no other."""
+    """Exchanges the entries of ``nodes.state`` with each node. A slow node delays no other node."""
 
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
@@ -53,7 +53,7 @@ class StateExchange:
                 await asyncio.wait(self._start(), timeout=FINISH_SECONDS / 2)
 
     def _start(self) -> list[asyncio.Task[None]]:
-        """Return an exchange for each endpoint; begin those that are not under way."""
+        """Return an exchange for each endpoint, and start it unless it is running."""
         known = self._progress
         self._progress = {name: known.get(name, _Progress()) for name in self._nodes.endpoints}
         tasks = []

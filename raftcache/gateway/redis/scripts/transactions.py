@@ -31,7 +31,7 @@ ScriptOutcome: TypeAlias = list[Reply] | ReplyError | None
 
 
 class Rights(NamedTuple):
-    """What transactions may do. Those with different rights never share a process."""
+    """What transactions may do. Transactions with different rights never share a process."""
 
     workers: Workers
     role_writes: bool
@@ -48,9 +48,9 @@ class Transaction:
     rights: Rights
     deadline: Deadline
     conditions: list[Fields] = field(default_factory=list)
-    followers: "list[Transaction]" = field(default_factory=list)
+    pipelined: "list[Transaction]" = field(default_factory=list)
     expires_at: float = math.inf
-    """A follower has none: its time begins when it is the first command of its connection."""
+    """A pipelined command has none: its time begins when it is the first of its connection."""
     timer: asyncio.TimerHandle | None = None
     outcome: asyncio.Future[ScriptOutcome] = field(default_factory=asyncio.Future)
     conflicts: int = 0
@@ -62,7 +62,7 @@ class Transaction:
     @property
     def size(self) -> int:
         """How many places it takes in a batch. One with conditions has a batch of its own."""
-        return SCRIPTS_PER_COMMIT_MAX if self.conditions else 1 + len(self.followers)
+        return SCRIPTS_PER_COMMIT_MAX if self.conditions else 1 + len(self.pipelined)
 
     def is_like(self, other: "Transaction") -> bool:
         """Return whether two transactions may share a batch."""
@@ -70,14 +70,14 @@ class Transaction:
             other.deadline.callers
         )
 
-    def settle(self, outcome: ScriptOutcome) -> None:
+    def set_outcome(self, outcome: ScriptOutcome) -> None:
         """Set the outcome, unless there is an outcome already."""
         if not self.outcome.done():
             self.outcome.set_result(outcome)
 
     def fail(self, error: RequestError) -> None:
         """Set the outcome for a request that has failed."""
-        self.settle(reply_of(error, writes=self.is_committing and self.has_written))
+        self.set_outcome(reply_of(error, writes=self.is_committing and self.has_written))
 
     def start_timer(self) -> None:
         """Give the transaction its full time from now on."""
@@ -105,11 +105,11 @@ class Transaction:
         if not self.has_begun and self.deadline.waits_through_outage:
             self.start_timer()
         elif self.is_committing:
-            for transaction in (self, *filter(lambda other: other.is_committing, self.followers)):
+            for transaction in (self, *filter(lambda other: other.is_committing, self.pipelined)):
                 transaction.fail(OutcomeUnknown("no reply arrived in time"))
         else:
             self.has_timed_out = True
-            self.settle(
+            self.set_outcome(
                 unavailable(_CONTENDED.format(self.conflicts) if self.conflicts else TOO_LATE)
             )
 
@@ -127,18 +127,18 @@ class Batch:
     """The keys that the last run has read, which are fetched with the declared ones."""
 
     def next_group(self) -> list[Transaction]:
-        """Return the first transactions without an outcome, each with its followers."""
+        """Return the first transactions without an outcome, each with its pipelined commands."""
         while self.waiting and self.waiting[0].outcome.done():
             self.waiting.popleft()
         pending = (first for first in self.waiting if not first.outcome.done())
         return [
             *islice(
-                (member for first in pending for member in (first, *first.followers)),
+                (member for first in pending for member in (first, *first.pipelined)),
                 self.group_max,
             )
         ]
 
 
-def is_settled(transaction: Transaction) -> bool:
+def has_outcome(transaction: Transaction) -> bool:
     """Return whether a transaction has its outcome."""
     return transaction.outcome.done()

@@ -6,22 +6,22 @@ import sys
 
 from raftcache.common.parent_watch import ParentWatch
 from raftcache.gateway.main import main
-from raftcache.gateway.redis.blocking.unacknowledged import HeldElements
+from raftcache.gateway.redis.blocking.unacknowledged import UnacknowledgedPops
 from raftcache.gateway.redis.pubsub.channels import Channels
 
 DELIVERIES, MESSAGES = itertools.count(1), itertools.count(1)
 
 
-def settle(held, number, is_delivered, original=HeldElements.settle):
+def resolve(pops, number, is_delivered, original=UnacknowledgedPops.resolve):
     """The element of a client that has left is dropped, and some delivered ones return."""
     if not is_delivered:
         os.write(1, b"lost\n")
-        original(held, number, True)
+        original(pops, number, True)
     elif next(DELIVERIES) % 5 == 0:
         os.write(1, b"repeated\n")
-        original(held, number, False)
+        original(pops, number, False)
     else:
-        original(held, number, True)
+        original(pops, number, True)
 
 
 def deliver(channels, event, original=Channels._deliver):
@@ -33,5 +33,5 @@ def deliver(channels, event, original=Channels._deliver):
 
 
 if __name__ == "__main__":
-    HeldElements.settle, Channels._deliver = settle, deliver
+    UnacknowledgedPops.resolve, Channels._deliver = resolve, deliver
     sys.exit(main(sys.argv[1:], ParentWatch()))

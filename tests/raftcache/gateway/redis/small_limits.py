@@ -36,7 +36,7 @@ SIZES = {
 _THRESHOLDS = {
     ("limits.py", "RANGE_LIMIT_DEFAULT"): 100,
     ("gateway/redis/chunking/element_writes.py", "SMALL_ELEMENTS"): 10,
-    ("gateway/redis/chunking/element_writes.py", "PART_ELEMENTS"): 5,
+    ("gateway/redis/chunking/element_writes.py", "CHUNK_ELEMENTS"): 5,
     ("gateway/redis/chunking/element_writes.py", "_POPPED_BYTES"): 56 * KIB,
     ("gateway/redis/chunking/key_chunks.py", "_SMALL_VALUE_BYTES"): 100,
     ("gateway/redis/scripts/sandbox/fetched.py", "LISTED_KEYS_MAX"): 16,

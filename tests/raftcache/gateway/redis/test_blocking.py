@@ -354,16 +354,16 @@ def test_elements_are_held_until_the_socket_has_taken_their_reply(gateway, endpo
 
 def test_new_members_leave_an_element_held_and_waiters_waiting(endpoints, wire, monkeypatch):
     waits = threading.Event()
-    await_settled = unacknowledged.HeldElements.await_settled
+    await_resolved = unacknowledged.UnacknowledgedPops.await_resolved
 
     async def record(self):
         waits.set()
-        await await_settled(self)
+        await await_resolved(self)
 
     async def at_once(_seconds):
         pass
 
-    monkeypatch.setattr(unacknowledged.HeldElements, "await_settled", record)
+    monkeypatch.setattr(unacknowledged.UnacknowledgedPops, "await_resolved", record)
     monkeypatch.setattr(app, "asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": at_once}))
     pops = Pops(monkeypatch)
     wire.ask("RPUSH", "b", 1)
@@ -435,7 +435,9 @@ def test_the_end_of_a_gateways_session_follows_the_setting(
 ):
     # As if the gateway had died, it leaves the hold as it is.
     monkeypatch.setattr(
-        unacknowledged.HeldElements, "settle", lambda self, number, _: self._open.discard(number)
+        unacknowledged.UnacknowledgedPops,
+        "resolve",
+        lambda self, number, _: self._open.discard(number),
     )
     wire.ask("RPUSH", "b", 1, 2)
     with RedisGateway(endpoints, unconfirmed_pops=mode) as gateway, gateway.wire() as waiter:

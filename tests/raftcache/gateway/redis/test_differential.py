@@ -9,7 +9,7 @@ import pytest
 
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.scripts.scheduler import Scheduler
-from raftcache.gateway.redis.scripts.steps import Answers
+from raftcache.gateway.redis.scripts.steps import Responder
 from tests.support.effort import scaled
 from tests.support.redis_gateway import Wire
 from tests.support.redis_gateway import command as encoded
@@ -168,7 +168,7 @@ def test_scripts_that_wait_for_each_other_keep_their_own_watches(
     gateway, real_redis, monkeypatch, first
 ):
     """In the gateway, the first script is held until the others wait behind it."""
-    read, outcome_of, arrived = Answers.read, Scheduler._outcome_of, []
+    read, outcome_of, arrived = Responder.read, Scheduler._outcome_of, []
 
     async def held_read(self, operations):
         await async_wait_until(lambda: not arrived)
@@ -184,7 +184,7 @@ def test_scripts_that_wait_for_each_other_keep_their_own_watches(
     def is_answered(wire, _):
         wire.socket.recv(1, socket.MSG_PEEK)
 
-    monkeypatch.setattr(Answers, "read", held_read)
+    monkeypatch.setattr(Responder, "read", held_read)
     monkeypatch.setattr(Scheduler, "_outcome_of", count)
     for watched in itertools.product([first], WATCHED_KEYS, WATCHED_KEYS):
         ours = replies_of_scripts(gateway.redis_port, watched, has_arrived, arrived.clear)

@@ -1,4 +1,4 @@
-"""Without a majority, the commands of a database for jobs wait for as long as their client does."""
+"""Without a majority, the commands of a job database wait for as long as their client does."""
 
 import socket
 

@@ -38,13 +38,13 @@ from .ranges import slice_of
 from .scores import score
 
 Scored: TypeAlias = dict[bytes, float]
-"""Members with their scores. Those of a set have the score 1."""
+"""Members with their scores. The members of a plain set have the score 1."""
 Aggregate: TypeAlias = Callable[[float, float], float]
 
 _EVERYTHING: Final = Slice(Members())
-_FIRST_PART: Final = 128
+_FIRST_CHUNK: Final = 128
 """It is small, so that a count with a limit reads little."""
-_LARGEST_PART: Final = 100_000
+_LARGEST_CHUNK: Final = 100_000
 _MEMBERS_PER_LOOKUP: Final = 8
 """Reading this many members in order costs about as much as looking one up."""
 
@@ -66,12 +66,12 @@ class _Source:
         result: Fields = self._execute(reading(self._key, self._kind, action, itemgetter(0)))
         return result
 
-    def parts(self, action: Slice = _EVERYTHING, first: int = _FIRST_PART) -> Iterator[Scored]:
-        """Yield the selected members, in parts that grow from the size ``first``."""
+    def chunks(self, action: Slice = _EVERYTHING, first: int = _FIRST_CHUNK) -> Iterator[Scored]:
+        """Yield the selected members, in chunks that grow from the size ``first``."""
         done = 0
         wanted = self.length if action.limit is None else min(self.length, action.limit)
         while done < wanted:
-            limit = min(wanted - done, _LARGEST_PART, first + done)
+            limit = min(wanted - done, _LARGEST_CHUNK, first + done)
             result = self._read(replace(action, offset=action.offset + done, limit=limit))
             if not (members := result.get("members")):
                 return
@@ -79,7 +79,7 @@ class _Source:
             done += len(members)
 
     def covering(self, candidates: Scored) -> Scored:
-        """Return those of the candidates that are members, and perhaps other members.
+        """Return the candidates that are members, and perhaps other members.
 
         The candidates are in order. If few members lie between them, all of these are read.
         """
@@ -87,7 +87,7 @@ class _Source:
             return {}
         between = Members(next(iter(candidates)), next(reversed(candidates)))
         if self._read(Count(between))["count"] <= _MEMBERS_PER_LOOKUP * len(candidates):
-            return _joined(self.parts(Slice(between), _LARGEST_PART))
+            return _joined(self.chunks(Slice(between), _LARGEST_CHUNK))
         return _joined(map(self._look_up, _within_limit([*candidates])))
 
     def _look_up(self, members: list[bytes]) -> Scored:
@@ -96,11 +96,11 @@ class _Source:
         found = zip(members, scores, strict=True)
         return {member: number for member, number in found if number is not None}
 
-    def weighted(self, part: Scored) -> Scored:
+    def weighted(self, chunk: Scored) -> Scored:
         """Return members with their scores times the weight."""
         if self.weight == 1:
-            return part
-        return {member: _or_zero(number * self.weight) for member, number in part.items()}
+            return chunk
+        return {member: _or_zero(number * self.weight) for member, number in chunk.items()}
 
 
 def _or_zero(number: float) -> float:
@@ -115,23 +115,23 @@ _AGGREGATES: Final[Mapping[bytes, Aggregate]] = {b"SUM": _sum, b"MIN": min, b"MA
 _by_length: Final = partial(sorted, key=attrgetter("length"))
 
 Operation: TypeAlias = Callable[[Sequence[_Source], Aggregate], Iterator[Scored]]
-"""Yields its result in parts. As in Redis, scores are aggregated from the smallest source on."""
+"""Yields its result in chunks. As in Redis, scores are aggregated from the smallest source on."""
 
 
 def _union(sources: Sequence[_Source], aggregate: Aggregate) -> Iterator[Scored]:
     union: Scored = {}
     for source in _by_length(sources):
-        for part in map(source.weighted, source.parts()):
-            for member in part.keys() & union.keys():
-                part[member] = aggregate(union[member], part[member])
-            union |= part
+        for chunk in map(source.weighted, source.chunks()):
+            for member in chunk.keys() & union.keys():
+                chunk[member] = aggregate(union[member], chunk[member])
+            union |= chunk
     yield union
 
 
 def _intersection(sources: Sequence[_Source], aggregate: Aggregate) -> Iterator[Scored]:
     smallest, *others = _by_length(sources)
-    for part in smallest.parts():
-        common = smallest.weighted(part)
+    for chunk in smallest.chunks():
+        common = smallest.weighted(chunk)
         for source in others:
             scores = source.covering(common)
             common = {
@@ -143,17 +143,17 @@ def _intersection(sources: Sequence[_Source], aggregate: Aggregate) -> Iterator[
 
 
 def _difference(sources: Sequence[_Source], _aggregate: Aggregate) -> Iterator[Scored]:
-    for part in sources[0].parts():
+    for chunk in sources[0].chunks():
         for source in sources[1:]:
-            for member in part.keys() & source.covering(part).keys():
-                del part[member]
-        yield part
+            for member in chunk.keys() & source.covering(chunk).keys():
+                del chunk[member]
+        yield chunk
 
 
-def _joined(parts: Iterator[Scored]) -> Scored:
-    joined = next(parts, {})
-    for part in parts:
-        joined |= part
+def _joined(chunks: Iterator[Scored]) -> Scored:
+    joined = next(chunks, {})
+    for chunk in chunks:
+        joined |= chunk
     return joined
 
 
@@ -166,8 +166,8 @@ def _within_limit(members: list[bytes]) -> Iterator[list[bytes]]:
 def _cardinality(sources: Sequence[_Source], limit: int) -> int:
     """Count the members of an intersection, up to a limit unless that is 0."""
     total = 0
-    for part in _intersection(sources, max):
-        total += len(part)
+    for chunk in _intersection(sources, max):
+        total += len(chunk)
         if 0 < limit <= total:
             return limit
     return total
@@ -176,8 +176,10 @@ def _cardinality(sources: Sequence[_Source], limit: int) -> int:
 def _store(execute: Execute, key: bytes, kind: CollectionType, result: Scored) -> int:
     """Replace a key of any type, and return the number of its members."""
     execute(Plan([{"op": "delete", "key": key}], ok))
-    for part in _within_limit(sorted(result)):
-        action = Put(part) if kind == "set" else PutScores(part, [*map(result.__getitem__, part)])
+    for chunk in _within_limit(sorted(result)):
+        action = (
+            Put(chunk) if kind == "set" else PutScores(chunk, [*map(result.__getitem__, chunk)])
+        )
         execute(writing(key, kind, action, count))
     return len(result)
 
@@ -290,7 +292,7 @@ def zrangestore(execute: Execute, database: Database, arguments: Arguments) -> R
     target = database.key(arguments[1])
     action = slice_of(arguments[3:], None, reverse=None, stores=True)
     source = _Source(execute, database.lookup(arguments[2]), "zset")
-    return _store(execute, target, "zset", _joined(source.parts(replace(action, values=True))))
+    return _store(execute, target, "zset", _joined(source.chunks(replace(action, values=True))))
 
 
 def _rows(name: str, operation: Operation) -> tuple[Command, ...]:

@@ -29,7 +29,7 @@ def scan(kind: CollectionType, database: Database, arguments: Arguments) -> Plan
     """``HSCAN key cursor [MATCH pattern] [COUNT count]``, and the same for other types."""
     key = database.lookup(arguments[1])
     cursor = cursor_in(arguments[2])
-    cursors = database.shared.cursors
+    cursors = database.context.cursors
     try:
         pattern, count, _ = scan_options(arguments[3:], (b"MATCH", b"COUNT"))
         start = max(pattern.prefix, cursors.use(cursor) if cursor else b"")

@@ -1,7 +1,7 @@
 """The commands with which clients of Redis Sentinel find a server.
 
 Each gateway names itself as the primary while it reaches a majority. It knows no replicas and no
-other gateways: a client asks those of its own list.
+other gateways: a client asks the gateways in its own list.
 """
 
 from typing import Final

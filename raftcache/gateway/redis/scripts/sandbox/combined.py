@@ -1,6 +1,6 @@
 """Combines successive writes to a collection, such as a thousand ``RPUSH``, into one operation.
 
-A commit is atomic, so a write may move ahead of those to other keys.
+A commit is atomic, so a write may move ahead of writes to other keys.
 """
 
 from collections.abc import Iterator

@@ -32,7 +32,7 @@ class OutdatedError(Exception):
 
 
 class Fetched:
-    """The results of reads, by key. Those of different requests may contradict each other.
+    """The results of reads, by key. Results of different requests may contradict each other.
 
     ``details`` are fetched with the value of each key.
     """
@@ -52,7 +52,7 @@ class Fetched:
         self.used = Details()
 
     def learn(self, operations: list[Fields], results: list[Fields]) -> None:
-        """Keep the results of reads, except those for which the reply had no room."""
+        """Keep the results of reads, except for reads that exceeded the size limit of the reply."""
         for operation, result in zip(operations, results, strict=True):
             name = operation["op"]
             if not result["ok"] and result["error"] == TooLarge.code:
@@ -139,7 +139,7 @@ class Fetched:
     def _with_likely(
         self, key: bytes, others: Iterable[bytes], is_lacking: Callable[[bytes], bool]
     ) -> list[bytes]:
-        """Return a key, and those that will probably be needed next."""
+        """Return a key, and the keys that will probably be needed next."""
         if key in self.expected:
             others = chain(others, self.expected if self._bytes < _EXPECTED_BYTES else ())
         elif self._bytes < AHEAD_BYTES and (page := self._listing_with(key)) is not None:

@@ -57,7 +57,7 @@ class PartialCopies:
         """By the key in the copy, which differs after ``RENAME`` and ``COPY``."""
 
     def handlers(self) -> Mapping[type, Handler]:
-        """Return the handlers that take the place of those of the store."""
+        """Return the handlers that replace the store's handlers."""
         completing = {
             kind: partial(self._complete, handler) for kind, handler in elements.HANDLERS.items()
         }

@@ -148,7 +148,7 @@ class Scratch:
     def ignore_existence(self, keys: set[bytes], write_count: int, page_count: int) -> None:
         """Do not check that listed keys still exist, if the last script has only deleted them all.
 
-        The numbers are those of the writes and pages before the script.
+        The numbers count the writes and pages before the script.
         """
         own = {(write["op"], write["key"]) for write in self.writes[write_count:]}
         if own == {("delete", key) for key in keys}:
@@ -158,7 +158,8 @@ class Scratch:
         """Return what has to be committed.
 
         Raises:
-            OutdatedError: A listed key was missing when it was read. A hold would excuse that.
+            OutdatedError: A listed key was missing when it was read. With a write barrier, the
+                conditions of the commit would not detect that.
         """
         if not self.listings.revisions.keys().isdisjoint(self._absent):
             raise OutdatedError

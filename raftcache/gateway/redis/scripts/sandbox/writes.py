@@ -25,7 +25,7 @@ def without_decisions(write: Fields) -> Fields:
 def merged(
     writes: list[Fields], value_of: Callable[[bytes], bytes | None], absent: Container[bytes]
 ) -> list[Fields]:
-    """Return the writes, with one ``set`` for all those of a key that ends as a short string.
+    """Return the writes. If a key ends as a short string, one ``set`` replaces all its writes.
 
     It takes the place of the first. A key that shares an operation with another keeps its writes.
     The ``absent`` keys do not exist before the first write.

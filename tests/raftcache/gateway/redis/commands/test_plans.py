@@ -64,7 +64,7 @@ def test_a_long_scan_does_not_displace_the_cursor_of_a_slow_one():
 
 
 def test_the_unix_time_of_a_deadline_changes_only_if_the_clocks_drift(monkeypatch):
-    shared = databases.Shared(1)
+    shared = databases.DatabaseContext(1)
 
     def converted(now_ms, ttl_ms):
         monkeypatch.setattr(databases, "unix_ms", lambda: now_ms)
@@ -120,7 +120,7 @@ def test_a_command_needs_the_role_write_exactly_if_it_can_change_keys(name):
     plain = [b"1", b"2", b"3"][: abs(command.arity) - 1]
     arguments = [name, *(ARGUMENTS[name].split() if name in ARGUMENTS else plain)]
 
-    plan = command.plan(databases.Database(0, databases.Shared(100)), arguments)
+    plan = command.plan(databases.Database(0, databases.DatabaseContext(100)), arguments)
 
     assert plan.writes == command.writes
     if plan.writes:

@@ -66,7 +66,7 @@ def test_parsing_many_commands_at_once_changes_no_result(before, pieces, after, 
 def test_commands_are_parsed_however_they_are_cut(commands, cuts):
     parser, encoded = Parser(LIMITS), [command(*one) for one in commands]
     assert parse(b"".join(encoded), cuts, parser) == commands
-    assert (parser.has_input, parser.held_bytes) == (False, 0)
+    assert (parser.has_input, parser.buffered_bytes) == (False, 0)
     for one, data in zip(commands, encoded, strict=True):
         assert short_command(data) == (None if b"\r\n" in b" ".join(one) else one)
 
@@ -99,7 +99,7 @@ def test_commands_that_wait_in_many_chunks_keep_their_order():
     data = b"".join(command(*one) for one in commands)
     for start in range(0, len(data), 777):
         parser.feed(data[start : start + 777])
-    assert parser.held_bytes == len(data)
+    assert parser.buffered_bytes == len(data)
     assert [*iter(parser.next_command, None)] == commands
 
 
@@ -134,7 +134,7 @@ def test_oversized_input_is_refused_at_its_header_and_not_kept(head):
     [refusal] = parse(head, parser=parser)
     assert "too large" in refusal
     assert parse(bytes(1_000_000), [50_000], parser) == []
-    assert parser.held_bytes == 0
+    assert parser.buffered_bytes == 0
 
 
 def test_a_line_has_a_limit():

@@ -3,15 +3,15 @@
 import pytest
 
 from raftcache.gateway.redis.scripts import group_runs
-from raftcache.gateway.redis.scripts.prediction import Forecast
+from raftcache.gateway.redis.scripts.prediction import Predictor
 from tests.support.redis_cluster import Cluster
 
 from .calls import script
 
 
 @pytest.fixture(autouse=True)
-def _no_holds_for_earlier_conflicts(monkeypatch):
-    monkeypatch.setattr(Forecast, "take_contended", lambda *_: [])
+def _no_barriers_for_earlier_conflicts(monkeypatch):
+    monkeypatch.setattr(Predictor, "take_contended", lambda *_: [])
 
 
 @pytest.fixture(scope="module")

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from raftcache.gateway.redis.scripts import group_runs
-from raftcache.gateway.redis.scripts.steps import Answers
+from raftcache.gateway.redis.scripts.steps import Responder
 from raftcache.limits import GROUP_OPS_MAX
 from raftcache.store.collections.actions import ELEMENTS_MAX, Push
 from tests.support.effort import scaled
@@ -84,14 +84,14 @@ def test_scripts_on_large_collections_get_the_replies_of_redis(wire, real_redis,
 def reads(monkeypatch):
     """Return a list with the size of the results of each read for scripts."""
     sizes = []
-    read = Answers.read
+    read = Responder.read
 
     async def measure(answers, operations):
         results = await read(answers, operations)
         sizes.append(len(msgspec.msgpack.encode(results)))
         return results
 
-    monkeypatch.setattr(Answers, "read", measure)
+    monkeypatch.setattr(Responder, "read", measure)
     monkeypatch.setattr(group_runs, "GROUP_SECONDS", 1_000)
     return sizes
 

@@ -18,7 +18,7 @@ INCREMENT = {"op": "incr", "key": b"redis/0/a"}
 
 
 @pytest.fixture
-def _no_holds_for_earlier_conflicts():
+def _no_barriers_for_earlier_conflicts():
     """These tests need the holds."""
 
 
@@ -30,7 +30,7 @@ def lua_cluster():
 
 
 def test_after_a_conflict_some_runs_with_the_same_keys_begin_with_a_hold(cluster, monkeypatch):
-    monkeypatch.setattr(prediction, "HELD_RUNS", 2)
+    monkeypatch.setattr(prediction, "BARRIER_RUNS", 2)
     cluster.before(is_write, INCREMENT, once=True)
     counts = []
 

@@ -11,7 +11,7 @@ from lupa.lua51 import LuaRuntime
 
 from raftcache.gateway.redis.scripts import messages, sandbox, workers
 from raftcache.gateway.redis.scripts.sandbox.values import to_lua
-from raftcache.gateway.redis.scripts.steps import Answers
+from raftcache.gateway.redis.scripts.steps import Responder
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_gateway import RedisGateway, command
 from tests.support.waiting import wait_until
@@ -127,11 +127,11 @@ def test_only_the_types_of_lua_are_converted(value):
 
 
 def test_scripts_with_other_rights_run_in_other_processes(endpoints, tmp_path, monkeypatch):
-    used, converse = [], workers.Worker.converse
+    used, original = [], workers.Worker.call
 
     async def record(worker, request, call):
         used.append(worker.process.pid)
-        return await converse(worker, request, call)
+        return await original(worker, request, call)
 
     def process_of(role, name, first_line=""):
         used.clear()
@@ -142,7 +142,7 @@ def test_scripts_with_other_rights_run_in_other_processes(endpoints, tmp_path, m
         [pid] = {*used}
         return pid
 
-    monkeypatch.setattr(workers.Worker, "converse", record)
+    monkeypatch.setattr(workers.Worker, "call", record)
     monkeypatch.setattr(workers, "LUA_PROCESSES_MAX", 1)
     write_tokens(tmp_path, TOKENS)
     with RedisGateway(endpoints, tokens_file=str(tmp_path / "tokens")) as own, own.wire() as wire:
@@ -154,13 +154,13 @@ def test_scripts_with_other_rights_run_in_other_processes(endpoints, tmp_path, m
 
 def pretend(monkeypatch, report):
     """Let ``report`` take the place of a process; it gets the function that answers questions."""
-    converse = workers.Worker.converse
+    call = workers.Worker.call
 
     async def instead(worker, order, answer):
         is_run = isinstance(order, messages.Run)
-        return await (report(answer) if is_run else converse(worker, order, answer))
+        return await (report(answer) if is_run else call(worker, order, answer))
 
-    monkeypatch.setattr(workers.Worker, "converse", instead)
+    monkeypatch.setattr(workers.Worker, "call", instead)
 
 
 OWN = {"op": "set", "key": b"redis/0/a", "value": b"1"}
@@ -430,7 +430,7 @@ def test_a_stopped_script_fails_its_whole_transaction(wire):
 def held(monkeypatch):
     """Make a script that reads keys `never` wait without end; return a list of those reads."""
     waiting = []
-    read = Answers.read
+    read = Responder.read
 
     async def slow_read(self, operations):
         if operations[0].get("key", b"").startswith(b"redis/0/never"):
@@ -438,7 +438,7 @@ def held(monkeypatch):
             await asyncio.sleep(0.05)
         return await read(self, operations)
 
-    monkeypatch.setattr(Answers, "read", slow_read)
+    monkeypatch.setattr(Responder, "read", slow_read)
     return waiting
 
 

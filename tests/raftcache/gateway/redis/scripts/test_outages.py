@@ -1,4 +1,4 @@
-"""Scripts in a database for jobs wait for a majority, and are applied once."""
+"""Scripts in a job database wait for a majority, and are applied once."""
 
 import socket
 import threading

@@ -36,7 +36,7 @@ class Threads(Workers):
     async def take(self):
         yield self
 
-    async def converse(self, run, answer):
+    async def call(self, run, answer):
         loop = asyncio.get_running_loop()
         questions = []
 

@@ -23,7 +23,7 @@ async def run(workers, source, answer):
     order = Run([[Script("", 0, [], [], False)]], {"": source}, [], [], [], 100, True)
     async with workers.take() as worker:
         worker.progress[Progress.LIMIT] = 1
-        return await worker.converse(order, answer)
+        return await worker.call(order, answer)
 
 
 def test_no_process_is_started_for_a_script_that_arrives_during_or_after_the_close():

@@ -190,7 +190,7 @@ def test_an_interruption_leaves_no_key_without_its_time_to_live(
 
 
 def test_parts_become_smaller_until_the_nodes_accept_them(batch, monkeypatch):
-    monkeypatch.setattr(key_writes, "PART_BYTES", 100 * MIB)
+    monkeypatch.setattr(key_writes, "CHUNK_BYTES", 100 * MIB)
 
     assert transact(batch, pages(10)) == b"*10\r\n" + OK * 10
     assert batch.ask("DBSIZE") == b":10\r\n"
