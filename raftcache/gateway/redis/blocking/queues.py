@@ -253,7 +253,7 @@ class Queues:
 
 
 def _subtract(counts: Counter[bytes], key: bytes, amount: int) -> None:
-    """Lower a count and drop it at zero. ``-=`` would visit all others."""
+    """Lower a count and drop it at zero. ``-=`` would visit every key of the counter."""
     counts[key] -= amount
     if not counts[key]:
         del counts[key]

@@ -124,7 +124,7 @@ class _Writer:
         return result | {"count": self.done + result["count"]}
 
     async def _send(self, action: Any) -> Fields:
-        """Execute a chunk, and return its result; a failure only for the first one.
+        """Execute a chunk, and return its result. Only the first chunk may return a failure.
 
         Raises:
             RequestError: The chunk has failed.

@@ -1,7 +1,7 @@
 """Writes many keys in chunks: ``MSET``, ``DEL``, and split transactions.
 
 Libraries use ``MULTI`` only to save round trips. An operation that sets, deletes or expires a key
-without a condition depends on no other key. So the operations are regrouped by key, and those of
+without a condition depends on no other key. So the operations are regrouped, and all operations on
 one key share a request: the replies stay the same, and no key is left without its time to live.
 """
 

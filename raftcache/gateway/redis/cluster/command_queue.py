@@ -26,7 +26,7 @@ BYTES_MAX: Final = 256 * 1024
 """With that many bytes, nothing more is merged into a request."""
 READS_IN_FLIGHT: Final = 4
 ENOUGH_OPERATIONS: Final = 400
-"""This many are worth a request. The nodes answer such reads while the next ones are parsed."""
+"""This many operations are sent at once. The nodes answer them while more commands are parsed."""
 BUSY_CONNECTIONS: Final = 8
 BATCHING_DELAY_SECONDS: Final = 0.002
 """While this many connections are busy, a request waits this long at most for further commands."""
@@ -239,7 +239,7 @@ class CommandQueue(RequestQueue[Entry]):
     def _distribute(
         self, batch: list[Entry], results: list[Fields], sent: float, *, has_truncated: bool
     ) -> None:
-        """Deliver the results. Reads and pops that did not fit behind others are sent again."""
+        """Deliver the results. Reads and pops are retried if earlier entries filled the reply."""
         self._expects_more = len(batch) > 1
         if len(batch) + len(self._waiting) >= BUSY_CONNECTIONS:
             self._is_delaying = self._expects_more = True

@@ -19,7 +19,7 @@ from .batches import PARTIAL_REFUSALS
 from .deadline import Deadline
 
 GRACE_SECONDS: Final = 0.4
-"""After one node has answered, others are awaited only until they have been silent that long."""
+"""After the first reply, a node that stays silent for this long is no longer awaited."""
 SKIP_SECONDS: Final = 1.0
 """After its connection has failed, a node is asked this long only if a majority needs it."""
 RETRY_SECONDS: Final = 0.1
@@ -34,7 +34,7 @@ class _Broadcast:
     deadline: float
     replies_wanted: float
     replies: dict[str, Fields] = field(default_factory=dict)
-    """By node, because several endpoints may lead to one."""
+    """The replies by node, because several endpoints may lead to the same node."""
     has_answer: bool = False
     """Whether a node has replied, or has refused the request."""
 

@@ -1,4 +1,4 @@
-"""A row of the table of commands: all that the dispatcher knows about one."""
+"""A row of the command table, which is all that the dispatcher knows about a command."""
 
 import enum
 from collections.abc import Callable, Mapping

@@ -31,7 +31,7 @@ _ELEMENT_BYTES: Final = 32
 _KEEP_SIZE: Final = frozenset(
     {"group", "get", "collection_read", "stat", "delete", "set_deadline", "incr"}
 )
-"""After these, a value is no longer than it was, or than a number."""
+"""These operations never make a value longer, except up to the length of a number."""
 
 
 def candidates(steps: Iterable[object]) -> list[Plan]:

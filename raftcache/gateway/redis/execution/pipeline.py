@@ -59,10 +59,10 @@ class Owner(Protocol):
         """Take the next replies."""
 
     def advance(self) -> None:
-        """Go on, because the pipeline no longer waits."""
+        """Execute further commands, because the pipeline no longer waits."""
 
     def reply_last(self, reply: Reply) -> None:
-        """Take the reply of the last command in the pipeline, and go on."""
+        """Take the reply of the last command in the pipeline, and continue with new input."""
 
     def abort_transaction(self) -> None:
         """Make the present transaction fail, if there is one."""

@@ -118,7 +118,7 @@ class Parser:
         """How many arguments the current command lacks."""
         self._size = 0
         self._length = -1
-        """The length of the argument whose header was read; of a refused one, what is left."""
+        """The length of the current argument, or its remaining bytes if it was refused."""
         self.refusal = ""
         """If set, the error for every command, including the commands that were already fed."""
         self._dropped = 0
@@ -139,7 +139,7 @@ class Parser:
 
     @property
     def has_input(self) -> bool:
-        """Whether a command, or a part of one, is left."""
+        """Whether a complete or incomplete command is buffered."""
         return bool(self.ready or self._data or self._chunks or self._missing or self._dropped)
 
     def feed(self, data: bytes) -> None:
@@ -217,7 +217,7 @@ class Parser:
         return self.ready.popleft()
 
     def _extend(self) -> bool:
-        """Drop what was parsed, and go on with the next chunks; False if these are too few."""
+        """Drop the parsed input, and load the next chunks; return False if more must arrive."""
         parts: list[bytes | bytearray] = [self._data[self._position :]]
         is_awaited = self._length >= 0 and self._arguments is not None
         wanted = self._length + 2 - len(parts[0]) if is_awaited else 1

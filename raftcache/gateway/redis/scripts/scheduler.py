@@ -54,7 +54,7 @@ from .steps import Responder, Step
 from .transactions import TOO_LATE, Batch, Rights, ScriptOutcome, Transaction, has_outcome
 
 BATCH_SECONDS: Final = 0.05
-"""The next batch waits this long at most for the end of the last one, and grows meanwhile."""
+"""The longest time that a batch waits for the end of the previous batch. It grows meanwhile."""
 BATCHING_DELAY_SECONDS: Final = 0.004
 """After that, a busy gateway waits this long at most for more transactions."""
 

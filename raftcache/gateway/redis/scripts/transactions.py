@@ -124,7 +124,7 @@ class Batch:
     conflict: tuple[list[bytes], float] | None = None
     """The keys and the starts of the ranges in the last run, if it has lost, and its duration."""
     checked: list[bytes] = field(default_factory=list)
-    """The keys that the last run has read, which are fetched with the declared ones."""
+    """The keys that the last run has read, which are prefetched with the declared keys."""
 
     def next_group(self) -> list[Transaction]:
         """Return the first transactions without an outcome, each with its pipelined commands."""

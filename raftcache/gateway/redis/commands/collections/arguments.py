@@ -19,7 +19,7 @@ class MultiPop(NamedTuple):
 
 
 def at_least(least: int, argument: bytes, problem: str) -> int:
-    """Parse an integer. ``problem`` is the error for one that is too small, and for other text."""
+    """Parse an integer. ``problem`` is the error if it is too small or is not an integer."""
     try:
         number = integer(argument)
     except ReplyError:

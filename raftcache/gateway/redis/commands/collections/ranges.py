@@ -21,7 +21,7 @@ def by_rank(first: bytes, last: bytes) -> Ranks:
 
 
 def by_score(lowest: bytes, highest: bytes) -> Scores:
-    """Parse two scores. ``(`` excludes one."""
+    """Parse two scores. The prefix ``(`` makes a bound exclusive."""
     low, low_open = score_end(lowest)
     high, high_open = score_end(highest)
     return Scores(low, high, low_open, high_open)

@@ -79,7 +79,7 @@ class CombinedWrites:
         return map(_Series.operation, self._series)
 
     def add(self, write: Fields) -> None:
-        """Add a write after the others."""
+        """Append a write."""
         last = self._last.get(write["key"])
         if last is None or not last.extend(write):
             self._series.append(series := _Series(write))

@@ -1,8 +1,8 @@
-"""What a scratch copy has learned of keys in the cluster, and how it reads further ones.
+"""Fetches keys from the cluster for a scratch copy, and remembers the results.
 
-With a key that was not declared, it lists the next ones (read-ahead). That shows which keys nearby
-do not exist. If one of the others is needed too, those after it are fetched with it: the next few,
-and more of its own length, which are probably of the same kind, such as jobs with the next numbers.
+When it fetches an undeclared key, it also lists the keys that follow (read-ahead). That shows which
+nearby keys do not exist. If a listed key is needed too, later keys are prefetched: the next few,
+and more keys of the same length, which are probably of the same kind, such as consecutive jobs.
 """
 
 from collections.abc import Callable, Iterable
@@ -46,7 +46,7 @@ class Fetched:
         self._ahead: list[Page] = []
         self._bytes = 0
         self.expected: dict[bytes, None] = {}
-        """The keys that were declared or listed. When one is needed, others are fetched with it."""
+        """The declared and listed keys, which are the candidates for prefetching."""
         self.script_count = 1
         """The more scripts share the copy, the longer are the listings."""
         self.used = Details()
@@ -84,7 +84,7 @@ class Fetched:
         return bool(self.revision(key))
 
     def content(self, key: bytes, others: Iterable[bytes]) -> Fields:
-        """Return the result of ``get``; for a collection, that of reading the pages at its ends.
+        """Return the result of ``get``, or the first and last pages of a collection.
 
         Raises:
             OutdatedError: The key was a collection, and no longer is.
