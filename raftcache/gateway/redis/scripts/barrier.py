@@ -1,6 +1,6 @@
 """Write barriers: the leader delays other writes while scripts run again after a conflict.
 
-The native protocol calls a write barrier ``hold``.
+The native protocol calls a write barrier ``hold`` (``node/requests/write_barriers.py``).
 """
 
 import contextlib

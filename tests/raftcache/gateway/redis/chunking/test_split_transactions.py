@@ -227,17 +227,17 @@ def test_the_client_receives_something_while_the_parts_run(
     batch, intercept, monkeypatch, count, sends
 ):
     """Its timeout begins anew with each reply, or with each byte."""
-    sent, flush = [], connection.Connection.flush
+    sent, write = [], connection.Connection._write
 
-    def note(self):
-        sent.append(b"".join(self._output))
-        flush(self)
+    def note(self, data):
+        sent.append(data)
+        write(self, data)
 
     async def hold(_number):
         await async_wait_until(lambda: b"".join(sent).count(b"+QUEUED\r\n") == count)
 
     intercept(hold)
-    monkeypatch.setattr(connection.Connection, "flush", note)
+    monkeypatch.setattr(connection.Connection, "_write", note)
     monkeypatch.setattr(delayed_replies, "REPLY_PAUSE_SECONDS", 0.001)
     monkeypatch.setattr(delayed_replies, "BYTE_PAUSE_SECONDS", 0.001)
     monkeypatch.setattr(backend, "GROUP_OPS_MAX", 100)
