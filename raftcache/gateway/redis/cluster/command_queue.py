@@ -191,7 +191,7 @@ class CommandQueue(RequestQueue[Entry]):
         if (batch := self._in_flight.pop(end, None)) is None:
             return
         if isinstance(reply, dict):
-            self._deliver_reply(batch, op, reply, sent)
+            self._distribute(batch, op, reply, sent)
             if self._waiting and not (self._flush_is_due or self._is_delaying):
                 self._flush_soon()
         else:
@@ -208,13 +208,13 @@ class CommandQueue(RequestQueue[Entry]):
         except Exception as error:  # noqa: BLE001 - the connections must get an answer
             await self._recover(batch, op, self._sender.failure(error), now)
         else:
-            self._deliver_reply(batch, op, reply, now)
+            self._distribute(batch, op, reply, now)
 
     async def _recover(self, batch: list[Entry], op: str, error: RequestError, sent: float) -> None:
         """Deliver an error, but not to entries that others may have caused it for."""
         outcome = batches.outcome_after(error, op, _operations_of(batch))
         if isinstance(outcome, list):
-            self._distribute(batch, outcome, sent, has_truncated=False)
+            self._distribute(batch, op, {"results": outcome}, sent)
         elif isinstance(error, ResultsFull):
             await self._send(batch)
         elif isinstance(error, PARTIAL_REFUSALS) and len(batch) > 1:
@@ -224,8 +224,11 @@ class CommandQueue(RequestQueue[Entry]):
             for entry in batch:
                 entry.deliver(error)
 
-    def _deliver_reply(self, batch: list[Entry], op: str, reply: Fields, sent: float) -> None:
-        """Deliver the results in a reply. If the reply is malformed, each entry gets an error."""
+    def _distribute(self, batch: list[Entry], op: str, reply: Fields, sent: float) -> None:
+        """Deliver the results in a reply. If the reply is malformed, each entry gets an error.
+
+        Reads and pops are retried if earlier entries have filled the reply.
+        """
         try:
             results = batches.results_of(op, reply)
             has_truncated = is_truncated(results)  # It also raises for a result without "ok".
@@ -233,19 +236,14 @@ class CommandQueue(RequestQueue[Entry]):
             failure = self._sender.failure(error)
             for entry in batch:
                 entry.deliver(failure)
-        else:
-            self._distribute(batch, results, sent, has_truncated=has_truncated)
-
-    def _distribute(
-        self, batch: list[Entry], results: list[Fields], sent: float, *, has_truncated: bool
-    ) -> None:
-        """Deliver the results. Reads and pops are retried if earlier entries filled the reply."""
-        self._expects_more = len(batch) > 1
-        if len(batch) + len(self._waiting) >= BUSY_CONNECTIONS:
+            return
+        count = len(batch)
+        self._expects_more = count > 1
+        if count + len(self._waiting) >= BUSY_CONNECTIONS:
             self._is_delaying = self._expects_more = True
             seconds = min(BATCHING_DELAY_SECONDS, monotonic() - sent)
-            self._batching_delay.begin(len(batch), seconds, self._end_batching_delay)
-        if len(batch) == 1:
+            self._batching_delay.begin(count, seconds, self._end_batching_delay)
+        if count == 1:
             batch[0].deliver(results)
             return
         again = []
