@@ -74,10 +74,10 @@ ROWS = {
     "scripts of `SCRIPT LOAD`": [redis_state.SCRIPTS_MAX, redis_state.BYTES_MAX],
     # Connections
     "connections": [OWN_FILE_DESCRIPTORS + HTTP_CONNECTIONS_MAX],
-    "argument": [limits.MIB, limits.ANONYMOUS_ARGUMENT_BYTES_MAX],
+    "argument": [limits.ARGUMENT_LIMIT_BYTES_MIN, limits.ANONYMOUS_ARGUMENT_BYTES_MAX],
     "command": [
         limits.COMMAND_BYTES_MAX,
-        2 * limits.ANONYMOUS_ARGUMENT_BYTES_MAX,
+        limits.ANONYMOUS_COMMAND_BYTES_MAX,
         limits.ARGUMENT_OVERHEAD_BYTES,
         limits.COMMAND_ARGUMENTS_MAX,
     ],

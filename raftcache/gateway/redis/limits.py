@@ -23,7 +23,7 @@ KEY_REPLY_BYTES_MAX: Final = 64 * MIB
 ELEMENT_REPLY_BYTES_MAX: Final = 256 * MIB
 """The elements of collections that one command reads or pops."""
 ELEMENT_OVERHEAD_BYTES: Final = 48
-"""What each member, value or score counts for that limit besides its length."""
+"""What each listed key, member, value or score counts for these limits besides its length."""
 LARGE_READS_MAX: Final = 2
 """How many commands can collect a reply from several chunks at the same time."""
 SHARED_COMMIT_READ_BYTES_MAX: Final = 32 * KIB
@@ -93,3 +93,7 @@ REMOVED_BYTES_MAX: Final = 512 * MIB
 """With this many unread bytes of removed data in all connections, no more data is removed."""
 ANONYMOUS_ARGUMENT_BYTES_MAX: Final = 4 * KIB
 """The length of an argument on a connection without a token."""
+ANONYMOUS_COMMAND_BYTES_MAX: Final = 8 * KIB
+"""The size of a command on a connection without a token."""
+ARGUMENT_LIMIT_BYTES_MIN: Final = MIB
+"""An argument may have this length even if ``limits.value`` is lower. Scripts are arguments too."""

@@ -39,7 +39,7 @@ def chunk_size_for(operations: list[Fields]) -> int:
 
 
 class KeyChunks:
-    """Executes the operations in ``keys.pending``, which has a list of operations for each key.
+    """Executes the operations in ``keys.pending``, which has the operations for each key.
 
     A chunk with several keys has at most ``operations_max`` operations and ``bytes_max`` bytes.
     """

@@ -2,7 +2,6 @@
 
 import contextlib
 from functools import partial
-from typing import Final
 
 from ....client.raw import Fields
 from ....errors import Compacted
@@ -13,10 +12,8 @@ from ..commands.error_replies import check_reply_size
 from ..commands.listing import names_in
 from ..commands.patterns import Pattern
 from ..commands.plans import Plan
-from ..limits import KEY_REPLY_BYTES_MAX
+from ..limits import ELEMENT_OVERHEAD_BYTES, KEY_REPLY_BYTES_MAX
 from ..resp.replies import Reply
-
-_ITEM_BYTES: Final = 48
 
 
 async def run(
@@ -61,7 +58,7 @@ async def _all_keys(
             continue
         names = [*filter(pattern.matches, names_in(database, result))]
         found += names
-        size += sum(map(len, names)) + _ITEM_BYTES * len(names)
+        size += sum(map(len, names)) + ELEMENT_OVERHEAD_BYTES * len(names)
         check_reply_size(size, KEY_REPLY_BYTES_MAX, "use SCAN")
         if not result["more"]:
             return found

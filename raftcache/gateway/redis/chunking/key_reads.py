@@ -22,6 +22,7 @@ from ..resp.replies import Reply
 from .element_reads import elements_bytes, result_of
 from .key_chunks import KeyChunks, chunk_size_for
 
+_FEWER_KEYS: Final = "ask for fewer keys"
 _READS: Final = ("get", "stat", "collection_read")
 
 
@@ -55,18 +56,29 @@ async def read_values(backend: Backend, plan: Plan, deadline: Deadline) -> Reply
 
 async def read_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
     """Execute a command with one read for each key."""
-    reads = KeyReads(KEY_REPLY_BYTES_MAX, "ask for fewer keys")
-    await reads.add(plan)
-    [reply] = await reads.run(backend, deadline, chunk_size_for(plan.operations))
-    return reply
+    pending = {read["key"]: (read,) for read in plan.operations}
+    chunks = KeyChunks(backend, deadline, Reservation(pending), chunk_size_for(plan.operations))
+    found: dict[bytes, Fields] = {}
+    size = 0
+    while done := await chunks.execute_next():
+        found.update({key: result for key, [result] in done.items()})
+        size += _value_bytes(map(found.__getitem__, done))
+        check_reply_size(size, KEY_REPLY_BYTES_MAX, _FEWER_KEYS)
+    results = [found[read["key"]] for read in plan.operations]
+    if len(results) > len(found):  # A value is in the reply several times.
+        check_reply_size(_value_bytes(results), KEY_REPLY_BYTES_MAX, _FEWER_KEYS)
+    return plan.answer(results)
 
 
-class KeyReads:
-    """Collects commands, and then reads at most ``bytes_max`` of values for them."""
+def _value_bytes(results: Iterable[Fields]) -> int:
+    return sum([len(result.get("value") or b"") for result in results])
 
-    def __init__(self, bytes_max: int, advice: str) -> None:
+
+class SplitReads:
+    """Collects the commands of a transaction, and then reads at most ``bytes_max`` of values."""
+
+    def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
-        self._advice = advice
         self._plans: list[Plan] = []
         self._keys: dict[bytes, dict[str | bytes, Fields]] = {}
         """The distinct reads of each key. Their results replace them."""
@@ -82,13 +94,13 @@ class KeyReads:
                 await asyncio.sleep(0)  # Other connections have their turn.
         return True
 
-    async def run(self, backend: Backend, deadline: Deadline, chunk_size: int) -> list[Reply]:
+    async def run(self, backend: Backend, deadline: Deadline) -> list[Reply]:
         """Execute the commands, and return their replies.
 
         Raises:
             RequestError: A chunk has failed.
         """
-        await self._read_all(backend, deadline, chunk_size)
+        await self._read_all(backend, deadline)
         replies = []
         size = 0  # A value may be in the reply many times.
         for plan in self._plans:
@@ -101,9 +113,9 @@ class KeyReads:
                 await asyncio.sleep(0)
         return replies
 
-    async def _read_all(self, backend: Backend, deadline: Deadline, chunk_size: int) -> None:
+    async def _read_all(self, backend: Backend, deadline: Deadline) -> None:
         pending = {key: [*reads.values()] for key, reads in self._keys.items()}
-        chunks = KeyChunks(backend, deadline, Reservation(pending), chunk_size)
+        chunks = KeyChunks(backend, deadline, Reservation(pending), OPERATIONS_MAX)
         size = 0
         while done := await chunks.execute_next():
             key, results = next(iter(done.items()))  # Only the first key can be truncated.
@@ -119,5 +131,5 @@ class KeyReads:
         """Return a size with the values of these results added, unless that is too much."""
         for result in results:
             size += len(result.get("value") or b"") if "found" in result else elements_bytes(result)
-        check_reply_size(size, self._bytes_max, self._advice)
+        check_reply_size(size, self._bytes_max, "read fewer keys in each transaction")
         return size

@@ -31,20 +31,20 @@ _NO_EFFECT: Final = {"ok": True, "deleted": False, "changed": False}
 async def write_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
     """Execute ``MSET`` or ``DEL``. For a key that is repeated, the last operation is enough."""
     last = {operation["key"]: operation for operation in plan.operations}
-    pending = {key: [operation] for key, operation in last.items()}
-    results: dict[bytes, Results] = {}
+    pending = {key: (operation,) for key, operation in last.items()}
+    results: dict[bytes, Fields] = {}
     with backend.reservations.reserve(pending, deadline) as reservation:
         chunks = KeyChunks(backend, deadline, reservation, chunk_size_for([*last.values()]))
         try:
             while done := await chunks.execute_next():
-                results |= done
+                results.update({key: result for key, [result] in done.items()})
         except RequestError as error:
             count = chunks.done_count + (0 if error.applied == "no" else chunks.sent_count)
             if not 0 < count < len(last):
                 raise
             what = f"the first {count} keys" if reservation.is_in_order else "some keys"
             raise partly_done(what, error) from error
-    return Plan([*last.values()], plan.reply).answer([results[key][0] for key in last])
+    return Plan([*last.values()], plan.reply).answer([results[key] for key in last])
 
 
 class SplitTransaction:

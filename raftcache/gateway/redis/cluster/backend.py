@@ -231,7 +231,7 @@ class Backend:
     ) -> asyncio.Future[list[Fields]]:
         """Like :meth:`submit`, with a future for the results or for the ``RequestError``."""
         future = self._loop.create_future()
-        deadline.renew()
+        deadline.begin_request()
         self.submit(
             operations, lane, size, partial(_resolve, future), deadline, needs_revisions=True
         )
@@ -279,6 +279,7 @@ class Backend:
             deadline.renew()
             return await self.send(operation["op"], fields, deadline, writes=writes)
 
+        deadline.begin_request()
         return await self.quorum.retry(attempt, deadline, writes=writes)
 
     async def send(self, op: str, fields: Fields, deadline: Deadline, *, writes: bool) -> Fields:
@@ -324,7 +325,9 @@ class Backend:
         return raw.send_now(self.client, op, fields, kind, seconds=seconds, deliver=deliver)
 
     async def _probe(self) -> None:
-        await self.client.count(CHECKED_PREFIX, timeout=self.probe_seconds)
+        # An outage is over when the cluster answers in the time that a command has.
+        seconds = max(self.probe_seconds, self.seconds if self.quorum.is_recovering else 0)
+        await self.client.count(CHECKED_PREFIX, timeout=seconds)
 
     def failure(self, error: BaseException) -> RequestError:
         """Report an outage or log a defect, and return the outcome of the commands."""

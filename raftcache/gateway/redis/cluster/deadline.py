@@ -76,8 +76,13 @@ class Deadline:
         return self.seconds * (1 + EXTENSIONS_MAX if self.callers else 1)
 
     def renew(self) -> None:
-        """Give the next request of the command its full time."""
+        """Let the time of the present request begin again."""
         self.expires_at = monotonic() + self.seconds
+
+    def begin_request(self) -> None:
+        """Give a new request of the command, such as a chunk, its full time and all extensions."""
+        self.extensions = 0
+        self.renew()
 
     def extend(self, *, timed_out: bool, had_outage: bool) -> bool:
         """Renew the deadline after a failed request; return False if the command must end.

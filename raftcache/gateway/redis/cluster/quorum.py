@@ -12,7 +12,7 @@ from time import monotonic
 from typing import Any, Final, TypeVar
 
 from ....errors import IndefiniteError, NoLeader, RequestError, Timeout, Unreachable
-from ..commands.error_replies import cause_of, is_unavailable
+from ..commands.error_replies import cause_of, is_unavailable, reply_of
 from ..resp.replies import ReplyError, unavailable
 from .deadline import Deadline
 
@@ -63,12 +63,17 @@ class Quorum:
         """Whether :meth:`require` has nothing to wait for."""
         return self.is_reached and monotonic() - self._probe_answered_at < FRESH_SECONDS
 
+    @property
+    def is_recovering(self) -> bool:
+        """Whether a request has failed, and commands wait for a probe that is answered."""
+        return self._recovering is not None
+
     def defers(self, deadline: Deadline) -> bool:
         """Return whether a command must wait for the end of an outage before it is sent.
 
         A command that was never sent can be dropped if its client leaves.
         """
-        return self._recovering is not None and bool(deadline.callers)
+        return self.is_recovering and bool(deadline.callers)
 
     def has_failed_since(self, moment: float) -> bool:
         """Return whether any request was unanswered after a time of the monotonic clock."""
@@ -103,12 +108,14 @@ class Quorum:
             self._probing = self._start(self._probe_once())
         return self._probing
 
-    async def require(self) -> None:
+    async def require(self, deadline: Deadline) -> None:
         """Wait for a quorum: through a failover, but only briefly if the last probe has failed.
 
         Raises:
             ReplyError: The cluster has not answered.
         """
+        if self.defers(deadline):
+            raise reply_of(self.report_not_sent(), writes=False)
         if not self.has_just_answered:
             await asyncio.wait([self.check()], timeout=None if self.is_reached else FRESH_SECONDS)
         if (error := self._probe_error) is not None:

@@ -8,7 +8,7 @@ from typing import Final
 
 from ....errors import RequestError, TooLarge
 from ..chunking import element_writes
-from ..chunking.key_reads import KeyReads, reads_keys
+from ..chunking.key_reads import SplitReads, reads_keys
 from ..chunking.key_writes import SplitTransaction
 from ..cluster.backend import OPERATIONS_MAX
 from ..cluster.reservations import Reservation
@@ -143,16 +143,16 @@ class _Exec:
 
     async def _read_in_chunks(self, reason: str = "") -> Reply:
         deadline = self._client.deadline
-        reads = KeyReads(SPLIT_BYTES_MAX, "read fewer keys in each transaction")
+        reads = SplitReads(SPLIT_BYTES_MAX)
         with self._client.gateway.running_memory.reserve(self._size):
             await self._collect(reads, reason)
             try:
                 async with self._backend.large_read(deadline):
-                    return await reads.run(self._backend, deadline, OPERATIONS_MAX)
+                    return await reads.run(self._backend, deadline)
             except RequestError as error:
                 return reply_of(error, writes=False)
 
-    async def _collect(self, split: SplitTransaction | KeyReads, reason: str) -> None:
+    async def _collect(self, split: SplitTransaction | SplitReads, reason: str) -> None:
         """Move the queued commands to ``split``. ``reason`` names the limit that they exceed.
 
         Raises:

@@ -144,6 +144,9 @@ class Scheduler:
             await self._outcome_of(first)
             outcomes[:] = [done.outcome.result() for done in takewhile(has_outcome, transactions)]
             was_slow = first.has_timed_out and not quorum.has_failed_since(began)
+            if was_slow and deadline.callers:  # An outage may have begun just before the timeout.
+                await asyncio.wait([quorum.check()])
+                was_slow = quorum.is_reached
             if all(map(_is_unavailable, outcomes)) and not was_slow:
                 raise unavailable(TOO_LATE)
 

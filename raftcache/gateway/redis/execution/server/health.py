@@ -9,7 +9,7 @@ from ..state import ClientState
 def needs_quorum(client: ClientState, _arguments: Arguments) -> Wait | None:
     """Make a command fail without a majority, because health checks send it."""
     quorum = client.gateway.backend.quorum
-    return None if quorum.has_just_answered else quorum.require
+    return None if quorum.has_just_answered else lambda: quorum.require(client.deadline)
 
 
 def role(_client: ClientState, _arguments: Arguments) -> Reply:

@@ -94,3 +94,28 @@ def test_the_time_of_a_script_begins_with_its_turn_while_its_client_stays(cluste
 
     assert last.read().startswith(array(b":1") if stays else b"-UNAVAILABLE")
     assert ("a" in cluster.names) == stays
+
+
+def test_a_script_that_calls_info_waits_through_an_outage(cluster):
+    wire = cluster.connect(JOBS)
+    call = ["EVAL", "redis.call('info', 'keyspace') return redis.call('incr', 'a')", 0]
+    assert wire.ask(*call) == b":1\r\n"
+    has_begun = lose_majority_at(cluster, lambda request: "count_only" in repr(request))
+    wire.send(command(*call))
+    assert has_begun.wait(BOUND_S)
+    cluster.pass_deadlines(2)
+
+    cluster.recover()
+
+    assert wire.read() == b":2\r\n"
+
+
+def test_a_script_whose_cursor_cannot_be_fetched_changes_nothing(cluster):
+    wire = cluster.connect(JOBS)
+    cluster.delay(lambda request: request["op"] == "redis_cursor")
+    wire.send(command("EVAL", "redis.call('incr', 'a') redis.call('scan', 12345)", 0))
+    cluster.await_delayed()
+    wire.socket.shutdown(socket.SHUT_WR)
+
+    assert cluster.advance_until_reply(wire).startswith(b"-UNAVAILABLE")
+    assert cluster.names == []

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from raftcache.gateway.redis.cluster.statistics import Statistics
-from raftcache.gateway.redis.resp.replies import ReplyError
+from raftcache.gateway.redis.resp.replies import unavailable
 from raftcache.gateway.redis.scripts.sandbox import scratch
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_cluster import is_hold, is_write, send
@@ -319,11 +319,11 @@ def test_a_script_cannot_call_other_commands_of_the_server(wire, call):
 
 def test_a_script_changes_nothing_if_the_cluster_does_not_answer_its_info(wire, monkeypatch):
     async def fail(_statistics):
-        raise ReplyError("UNAVAILABLE no majority")
+        raise unavailable("no majority")
 
     monkeypatch.setattr(Statistics, "update", fail)
 
     reply = wire.ask("EVAL", "redis.call('set', 'a', 1) redis.call('info')", 0)
 
-    assert b"has changed nothing: INFO has failed: UNAVAILABLE no majority" in reply
+    assert reply.startswith(b"-UNAVAILABLE")
     assert wire.ask("EXISTS", "a") == b":0\r\n"

@@ -1,0 +1,24 @@
+"""A request in a job database gets a few extensions, and any number during an outage."""
+
+import asyncio
+
+from raftcache.gateway.redis.cluster.deadline import EXTENSIONS_MAX, Caller, Deadline
+
+
+def test_each_chunk_and_each_outage_renews_the_extensions():
+    async def check():
+        caller = Caller()
+        deadline = Deadline(1, (caller,))
+
+        def count_extensions():
+            return sum(deadline.extend(timed_out=True, had_outage=False) for _ in range(9))
+
+        assert count_extensions() == EXTENSIONS_MAX
+        deadline.begin_request()
+        assert count_extensions() == EXTENSIONS_MAX
+        assert deadline.extend(timed_out=True, had_outage=True)
+        assert count_extensions() == EXTENSIONS_MAX
+        caller.leave()
+        assert not deadline.extend(timed_out=True, had_outage=True)
+
+    asyncio.run(check())
