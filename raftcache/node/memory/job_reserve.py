@@ -1,6 +1,6 @@
 """The memory above a limit with which workers drain the job databases.
 
-The gateway tells the kind of each write (``raftcache.job_writes``). Each kind may use
+The gateway tells the kind of each write (``gateway.redis.cluster.job_writes``). Each kind may use
 a larger part of the reserve than the previous kind. So producers are refused first, and no kind
 can use up the memory that the next kind needs.
 """

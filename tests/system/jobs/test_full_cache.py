@@ -14,6 +14,7 @@ pytestmark = pytest.mark.processes
 MIB = 1024 * 1024
 NEVER_EVICT = ["redis/15/"]
 WHOLE_CACHE = {"max_bytes": MIB}
+RESERVE_BYTES = MIB // 4
 JOB_SHARE = {"max_bytes": 2 * MIB, "max_job_percent": 50}
 JOB_BYTES = 30_000
 JOBS_AHEAD = 20
@@ -71,32 +72,100 @@ def test_a_new_worker_runs_all_accepted_jobs_while_the_sender_keeps_the_memory_f
             assert not jobs.exited()
 
 
+@pytest.fixture
+def nodes(tmp_path):
+    with Nodes(tmp_path, 1, durability="memory") as started:
+        write_settings(started["n1"], cache={"never_evict": NEVER_EVICT, **WHOLE_CACHE})
+        started.start()
+        yield started
+
+
+@pytest.fixture
+def url(nodes):
+    with RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as gateway:
+        yield f"{gateway.redis_url}/15"
+
+
+@pytest.fixture
+def other_worker(url):
+    with redis.Redis.from_url(url) as client:
+        client.lpop("empty")
+        yield client
+
+
+def send_backlog(jobs: JobSystem, url: str, count: int) -> None:
+    jobs.start(SENDER, url)
+    for _ in range(count):
+        jobs.send()
+    wait_until(lambda: not jobs.unanswered(), "the sender has finished")
+
+
+def fill_reserve(nodes: Nodes, worker: redis.Redis, free_bytes: int) -> None:
+    worker.set("first", bytes(MIB // 2))
+    worker.set("second", bytes(MIB // 2))
+    left = MIB + RESERVE_BYTES - nodes.done("n1", "status")["sizes"]["job_bytes"]
+    worker.set("third", bytes(left - free_bytes))
+
+
+def free_memory_after_retries(nodes: Nodes, client: redis.Redis) -> None:
+    before = refusals(nodes)
+    wait_until(lambda: refusals(nodes) > before + 10, "the worker has retried")
+    # The waiting worker must not hold up other scripts.
+    client.eval("return redis.call('DEL', KEYS[1])", 1, "first")
+
+
+def assert_each_job_runs_once(jobs: JobSystem) -> None:
+    wait_until(lambda: jobs.runs().keys() == {*jobs.sent}, "all jobs have run")
+    assert {*jobs.runs().values()} == {1}
+    assert not jobs.exited()
+    assert "maxmemory" not in jobs.logs()
+
+
 @pytest.mark.parametrize("jobs", ["rq", "bullmq"], indirect=True)
-def test_a_worker_that_has_used_up_the_reserve_continues_when_memory_is_freed(jobs, tmp_path):
-    with Nodes(tmp_path, 1, durability="memory") as nodes:
-        write_settings(nodes["n1"], cache={"never_evict": NEVER_EVICT, **WHOLE_CACHE})
-        nodes.start()
-        with (
-            RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as gateway,
-            redis.Redis.from_url(f"{gateway.redis_url}/15") as other_worker,
-        ):
-            jobs.start(SENDER, f"{gateway.redis_url}/15")
-            for _ in range(JOBS_AHEAD):
-                jobs.send()
-            wait_until(lambda: not jobs.unanswered(), "the sender has finished")
-            other_worker.lpop("empty")
-            other_worker.set("first", bytes(MIB // 2))
-            other_worker.set("second", bytes(MIB * 3 // 4 - 100_000))
-            left = MIB * 5 // 4 - nodes.done("n1", "status")["sizes"]["job_bytes"]
-            other_worker.set("third", bytes(left - 2_000))
-            before = refusals(nodes)
+def test_a_worker_that_has_used_up_the_reserve_continues_when_memory_is_freed(
+    nodes, url, other_worker, jobs, monkeypatch
+):
+    monkeypatch.setenv("KEY_PREFIX", "shop")
+    send_backlog(jobs, url, JOBS_AHEAD)
+    fill_reserve(nodes, other_worker, free_bytes=2_000)
 
-            jobs.start(WORKERS[0], f"{gateway.redis_url}/15")
-            wait_until(lambda: refusals(nodes) > before + 10, "the worker has retried")
-            # The waiting worker must not hold up other scripts.
-            other_worker.eval("return redis.call('DEL', KEYS[1])", 1, "first")
+    jobs.start(WORKERS[0], url)
+    free_memory_after_retries(nodes, other_worker)
 
-            wait_until(lambda: jobs.runs().keys() == {*jobs.sent}, "all jobs have run")
-            assert {*jobs.runs().values()} == {1}
-            assert not jobs.exited()
-            assert "maxmemory" not in jobs.logs()
+    assert_each_job_runs_once(jobs)
+
+
+@pytest.mark.parametrize("jobs", ["celery"], indirect=True)
+def test_celery_keeps_a_popped_task_until_memory_is_freed(
+    nodes, url, other_worker, jobs, monkeypatch
+):
+    monkeypatch.setenv("KEY_PREFIX", "shop:")
+    monkeypatch.setenv("DELAY", "1")
+    send_backlog(jobs, url, 1)
+    other_worker.rename("shop:celery", "hidden backlog")
+    jobs.start(WORKERS[0], url)
+    jobs.send()
+    wait_until(lambda: other_worker.keys("celery-task-meta-*"), "the worker has stored a result")
+    fill_reserve(nodes, other_worker, free_bytes=-10_000)
+
+    other_worker.rename("hidden backlog", "shop:celery")
+    free_memory_after_retries(nodes, other_worker)
+
+    assert_each_job_runs_once(jobs)
+
+
+@pytest.mark.parametrize("jobs", ["celery", "dramatiq", "sidekiq"], indirect=True)
+def test_a_delayed_job_is_retried_although_follow_up_jobs_have_no_room(
+    nodes, url, other_worker, jobs, monkeypatch
+):
+    monkeypatch.setenv("FAILS_ONCE", "1")
+    monkeypatch.setenv("DELAY", "1")
+    send_backlog(jobs, url, 1)
+    fill_reserve(nodes, other_worker, free_bytes=RESERVE_BYTES * 2 // 5)
+
+    jobs.start(WORKERS[0], url)
+    if jobs.name == "sidekiq":  # Its first retry would be due after at least 15 s.
+        wait_until(lambda: other_worker.exists("retry"), "the job has failed")
+        other_worker.zadd("retry", dict.fromkeys(other_worker.zrange("retry", 0, 0), 0), xx=True)
+
+    assert_each_job_runs_once(jobs)

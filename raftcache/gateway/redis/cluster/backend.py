@@ -312,8 +312,8 @@ class Backend:
                 self.quorum.report(error)
                 raise
             else:
-                if "job_write" in fields:
-                    self.job_writes.on_accepted(callers)
+                if job_operations and "job_write" in fields:
+                    self.job_writes.on_accepted(callers, job_operations)
                 return reply
         raise self.quorum.report_not_sent()
 

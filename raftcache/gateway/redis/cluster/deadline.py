@@ -20,6 +20,8 @@ class Caller:
         self.departure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.is_worker = False
         """Whether it has ever taken a job, or waited for a job (``job_writes``)."""
+        self.has_due_job = False
+        """Whether its next push may be a job that its script took from a sorted set."""
         self.memory_retries = 0
         """How often its present write was refused and has waited for memory (``job_writes``)."""
         self.lacks_memory = False

@@ -8,8 +8,9 @@ So the gateway names the kind of each write in a job database, once the nodes ha
 A merged request gets nothing of the reserve. If it is refused, it is split as after any refusal.
 
 When the reserve is used up, a worker's write that records a popped job waits for memory, because an
-error would lose the job. These writes are recognized by their keys. Any other write is refused: an
-application that pops and writes on one connection could otherwise wait for itself.
+error would lose the job. Such a write adds a failed job for a retry, pushes a due job, or changes a
+known key of a job system. Any other write is refused: an application that pops and writes on one
+connection could otherwise wait for itself.
 """
 
 import re
@@ -31,14 +32,23 @@ _PUSHES: Final = (actions.Push, actions.Insert)
 
 _WORKER_KEYS: Final = re.compile(rb"unacked$|/rq:worker:|/huey\.schedule\.")
 """Only the workers of Celery, RQ and Huey write these keys, also on connections that never pop."""
-_POPPED_JOB_KEYS: Final = re.compile(rb"/rq:|/huey\.|/bull:")
-"""The keys in which the workers of RQ, Huey and BullMQ record the jobs that they have popped."""
+_POPPED_JOB_KEYS: Final = re.compile(rb"/rq:|/huey\.|/bull:|:(active|stalled)$|:__acks__\.|\.msgs$")
+"""Where RQ, Huey, BullMQ and Dramatiq record popped jobs. BullMQ and Dramatiq allow any prefix."""
+_REGISTRATION_KEYS: Final = re.compile(rb"_kombu\.binding|unacked_mutex$|:__heartbeats__$")
+"""A new worker of Celery or Dramatiq must write these keys before it can take its first job."""
 
 # Huey's workers move delayed tasks into a sorted set, where they need up to four times the memory.
 # Its scheduler moves them back. Each must leave room for the other, or both would wait forever.
 _HUEY_TASKS: Final = re.compile(rb"/huey\.(schedule|redis)\.")
-HUEY_RETRIES: Final = 10
-"""After this many retries, the move of a task may use the whole reserve."""
+_DRAMATIQ_MESSAGES: Final = re.compile(rb"\.msgs$")
+"""Dramatiq's workers write due jobs, failed jobs and new jobs to this hash in the same way."""
+MOVE_RETRIES: Final = 10
+"""After this many retries, a write that may move a job may use the whole reserve."""
+
+_FAILED_JOB: Final = re.compile(
+    rb'"failed_at":[\d.]+,"retry_count":|"retries": [1-9]\d*, "timelimit": '
+)
+"""In a job that Sidekiq or Celery sends again after a failure, on any connection of a pool."""
 
 _CELERY_PARENT: Final = b'"parent_id": "'
 """In the message of a task that another task has sent, such as a retry or a step of a chain."""
@@ -77,19 +87,29 @@ class JobWrites:
             for caller in callers:
                 caller.is_worker = True
 
+    def note_scripts(self, callers: Callers, operations: list[Fields]) -> None:
+        """Like :meth:`note_workers`, for the writes of scripts, with which schedulers take jobs."""
+        self.note_workers(callers, operations)
+        workers = [caller for caller in callers if caller.is_worker and not caller.has_due_job]
+        if workers and any(map(_takes_due_jobs, _collection_writes(operations))):
+            for worker in workers:
+                worker.has_due_job = True
+
     def kind_of(self, callers: Callers, operations: list[Fields]) -> JobWrite:
         """Return the kind of a write, after :meth:`note_workers` has seen it."""
         if len({*callers}) > 1:
             return "merged"
         writes = [*_collection_writes(operations)]
         is_worker = callers[0].is_worker or any(map(self._names_worker, writes))
-        if _has_taken_job(callers[0], writes) and _has_key(writes, _HUEY_TASKS):
-            return _kind_of_huey_move(callers[0], writes)
+        if _may_move_job(callers[0], writes):
+            return _kind_of_move(callers[0], writes)
+        if _requeues_job(callers[0], writes):
+            return "worker"
         if pushes := [*filter(_pushes, writes)]:
             if is_worker and any(map(_takes_jobs, writes)):
                 return "worker"
             return "follow_up" if is_worker or all(map(_has_parent, pushes)) else "new_job"
-        if is_worker or _has_key(writes, _WORKER_KEYS):
+        if is_worker or _has_key(writes, _WORKER_KEYS) or _registers_worker(operations):
             return "worker"
         return "delayed_job" if any(map(_schedules, writes)) else "other"
 
@@ -99,17 +119,19 @@ class JobWrites:
         """Return the outcome of a write that lacks memory. ``Overloaded`` causes a retry."""
         caller, writes = callers[0], [*_collection_writes(operations)]
         kind = self.kind_of(callers, operations)
-        may_wait = kind == "worker" or (kind != "merged" and _has_key(writes, _HUEY_TASKS))
+        may_wait = kind == "worker" or (kind != "merged" and _may_move_job(caller, writes))
         if not (may_wait and _has_taken_job(caller, writes)):
             return error
         caller.lacks_memory = True
         caller.memory_retries += 1
         return Overloaded(str(error), applied="no")
 
-    def on_accepted(self, callers: Callers) -> None:
+    def on_accepted(self, callers: Callers, operations: list[Fields]) -> None:
         """Record that the writes of these callers no longer wait for memory."""
         for caller in callers:
             caller.memory_retries = 0
+        if len({*callers}) == 1 and any(map(_pushes, _collection_writes(operations))):
+            callers[0].has_due_job = False
 
     def _note_worker_ids(self, writes: list[Fields]) -> None:
         for write in writes:
@@ -142,13 +164,32 @@ def _has_key(writes: list[Fields], pattern: re.Pattern[bytes]) -> bool:
 
 
 def _has_taken_job(caller: Caller, writes: list[Fields]) -> bool:
-    return _has_key(writes, _WORKER_KEYS) or (
-        caller.is_worker and _has_key(writes, _POPPED_JOB_KEYS)
+    return (
+        _has_key(writes, _WORKER_KEYS)
+        or (caller.is_worker and _has_key(writes, _POPPED_JOB_KEYS))
+        or _requeues_job(caller, writes)
     )
 
 
-def _kind_of_huey_move(caller: Caller, writes: list[Fields]) -> JobWrite:
-    if caller.memory_retries >= HUEY_RETRIES:
+def _registers_worker(operations: list[Fields]) -> bool:
+    writes = [operation for operation in flattened(operations) if "key" in operation]
+    return _has_key(writes, _REGISTRATION_KEYS)
+
+
+def _requeues_job(caller: Caller, writes: list[Fields]) -> bool:
+    """Return whether the writes put back an accepted job, which is due or has failed."""
+    pushes_due_job = caller.has_due_job and any(map(_pushes, writes))
+    return pushes_due_job or any(map(_adds_failed_job, writes))
+
+
+def _may_move_job(caller: Caller, writes: list[Fields]) -> bool:
+    """Return whether a worker of Huey or Dramatiq adds a job, which may be accepted or new."""
+    is_of_dramatiq = _has_key(writes, _DRAMATIQ_MESSAGES) and any(map(_pushes, writes))
+    return (is_of_dramatiq or _has_key(writes, _HUEY_TASKS)) and _has_taken_job(caller, writes)
+
+
+def _kind_of_move(caller: Caller, writes: list[Fields]) -> JobWrite:
+    if caller.memory_retries >= MOVE_RETRIES:
         return "worker"
     is_into_schedule = _has_key(writes, _WORKER_KEYS)
     return "delayed_job" if is_into_schedule else "follow_up"
@@ -158,6 +199,17 @@ def _takes_jobs(write: Fields) -> bool:
     if write["key"].endswith(_DRAMATIQ_HEARTBEATS):  # Producers also remove dead workers there.
         return False
     return write["type"] in _QUEUE_TYPES and isinstance(write["action"], _REMOVALS)
+
+
+def _takes_due_jobs(write: Fields) -> bool:
+    return write["type"] == "zset" and _takes_jobs(write)
+
+
+def _adds_failed_job(write: Fields) -> bool:
+    action = write["action"]
+    if isinstance(action, actions.PutScores):
+        return bool(_FAILED_JOB.search(action.members[0]))
+    return isinstance(action, actions.Push) and bool(_FAILED_JOB.search(action.elements[0]))
 
 
 def _pushes(write: Fields) -> bool:

@@ -14,6 +14,7 @@ from raftcache.client.requests.routing import (
     Kind,
     NoAnswer,
     OkReply,
+    Pause,
     RoutedCall,
     Send,
 )
@@ -79,6 +80,23 @@ def test_a_late_hint_matters_if_it_names_a_new_leader():
         redirects.append(call.is_redirected)
 
     assert redirects == [False, False, False, True]
+
+
+@pytest.mark.parametrize("code", ["over_quota", "no_space"])
+def test_a_slow_refusal_for_lack_of_room_pauses_for_each_unanswered_attempt(code):
+    call = RoutedCall(World(leader=A).routing, Kind.ONCE, 60_000)
+    for now_ms, endpoint in ((0, A), (100, B), (300, C)):
+        assert endpoint_of(call.next_step(now_ms)) == endpoint
+        call.settle(now_ms + 100, NoAnswer(), endpoint)
+
+    call.settle(2_000, no(code, A)[1], A)
+    assert call.next_step(2_000) == Pause(2_000 + 2 * 2_000)
+
+    call.settle(2_100, no(code)[1], B)  # A further refusal does not shorten the pause.
+    assert call.next_step(2_100) == Pause(6_000)
+
+    with pytest.raises(DefiniteError, match=code):
+        call.settle(2_200, no(code)[1], C)
 
 
 def test_reply_to_an_earlier_attempt_settles_the_call():

@@ -19,6 +19,9 @@ def append(file: str, line: str) -> None:
 
 
 def record_run(name: str, _padding: str = "") -> str:
+    if "FAILS_ONCE" in os.environ and not Path(f"{name}.failed").exists():
+        Path(f"{name}.failed").touch()
+        raise RuntimeError("the first attempt fails")
     append("ran", f"{name} {os.environ['WORKER']}")
     return name
 

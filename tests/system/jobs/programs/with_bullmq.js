@@ -3,6 +3,7 @@ const readline = require("readline");
 const { Queue, Worker } = require("bullmq");
 
 const connection = { url: process.env.REDIS_URL };
+const prefix = process.env.KEY_PREFIX ?? "bull";
 const padding = "x".repeat(process.env.JOB_BYTES ?? 0);
 const delay = (process.env.DELAY ?? 0) * 1000;
 
@@ -10,11 +11,12 @@ function work() {
   const recordRun = async (job) => fs.appendFileSync("ran", `${job.name} ${process.env.WORKER}\n`);
   const lockDuration = process.env.TIMEOUT * 1000;
   const concurrency = Number(process.env.CONCURRENCY ?? 1);
-  new Worker("jobs", recordRun, { connection, lockDuration, concurrency }).on("error", console.error);
+  const options = { connection, prefix, lockDuration, concurrency };
+  new Worker("jobs", recordRun, options).on("error", console.error);
 }
 
 async function send() {
-  const queue = new Queue("jobs", { connection }).on("error", console.error);
+  const queue = new Queue("jobs", { connection, prefix }).on("error", console.error);
   for await (const name of readline.createInterface({ input: process.stdin })) {
     try {
       await queue.add(name, { padding }, { delay });

@@ -7,7 +7,8 @@ from .common import DELAY, TIMEOUT, URL, main, record_run
 app = Celery(broker=URL, backend=URL)
 app.conf.update(task_acks_late=True, broker_channel_error_retry=True, worker_prefetch_multiplier=1)
 app.conf.update(broker_connection_timeout=TIMEOUT, worker_proc_alive_timeout=TIMEOUT)
-task = app.task(record_run)
+app.conf.broker_transport_options = {"global_keyprefix": os.environ.get("KEY_PREFIX", "")}
+task = app.task(record_run, autoretry_for=[RuntimeError], default_retry_delay=0.1)
 
 
 def work() -> None:

@@ -9,7 +9,7 @@ broker = RedisBroker(url=f"{URL}?socket_timeout={TIMEOUT}", heartbeat_timeout=TI
 dramatiq.set_broker(broker)
 
 
-@dramatiq.actor
+@dramatiq.actor(min_backoff=100)
 def task(name: str, _padding: str = "") -> None:
     record_run(name)
 

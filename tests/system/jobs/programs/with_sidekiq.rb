@@ -11,6 +11,10 @@ class RecordRun
   include Sidekiq::Worker
 
   def perform(name, _padding)
+    if ENV["FAILS_ONCE"] && !File.exist?("#{name}.failed")
+      File.write("#{name}.failed", "")
+      raise "the first attempt fails"
+    end
     File.write("ran", "#{name} #{ENV["WORKER"]}\n", mode: "a")
   end
 end

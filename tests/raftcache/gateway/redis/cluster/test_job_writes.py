@@ -86,6 +86,14 @@ def test_results_leave_room_for_the_record_of_a_popped_celery_task(connect):
         assert record.execute() == [1, 1]
 
 
+def test_results_leave_room_for_the_registration_of_a_new_worker(connect):
+    fill(connect, lambda client: client.set(f"{uuid4()}", JOB))
+    with connect() as client:
+        assert client.zadd("shop:_kombu.binding_deadlines", {JOB: 1})
+        assert client.set("shop:unacked_mutex", JOB)
+        assert client.zadd("shop:__heartbeats__", {JOB: 1})
+
+
 def test_a_connection_that_has_only_waited_for_a_job_is_a_worker(connect):
     fill(connect, PRODUCERS["list"])
     with connect() as worker:
