@@ -30,7 +30,7 @@ _QUEUE_TYPES: Final = ("list", "zset")
 _REMOVALS: Final = (actions.Pop, actions.Remove, actions.RemoveEqual, actions.RemoveRange)
 _PUSHES: Final = (actions.Push, actions.Insert)
 
-_WORKER_KEYS: Final = re.compile(rb"unacked$|/rq:worker:|/huey\.schedule\.")
+_WORKER_KEYS: Final = re.compile(rb"unacked_index$|/rq:worker:|/huey\.schedule\.")
 """Only the workers of Celery, RQ and Huey write these keys, also on connections that never pop."""
 _POPPED_JOB_KEYS: Final = re.compile(rb"/rq:|/huey\.|/bull:|:(active|stalled)$|:__acks__\.|\.msgs$")
 """Where RQ, Huey, BullMQ and Dramatiq record popped jobs. BullMQ and Dramatiq allow any prefix."""

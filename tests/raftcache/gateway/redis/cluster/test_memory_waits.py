@@ -9,8 +9,8 @@ from tests.support.waiting import wait_until
 ONE = b":1\r\n"
 TAKE_DUE_JOB = """ZADD later 1 job; EVAL "return redis.call('ZREM', KEYS[1], 'job')" 1 later"""
 INCREMENTS = {
-    "command": "HINCRBY unacked count 1",
-    "script": """EVAL "return redis.call('HINCRBY', KEYS[1], 'count', 1)" 1 unacked""",
+    "command": "HINCRBY unacked_index count 1",
+    "script": """EVAL "return redis.call('HINCRBY', KEYS[1], 'count', 1)" 1 unacked_index""",
 }
 
 
@@ -36,7 +36,7 @@ def start_waiting(cluster, wire, write):
 @pytest.mark.parametrize(
     ("earlier", "write"),
     [
-        ("PING", "HSET shop:unacked tag job"),
+        ("PING", "HSET shop:unacked_index tag job"),
         ("PING", """ZADD retry 1 '{"failed_at":1.5,"retry_count":0}'"""),
         ("PING", """LPUSH celery '{"retries": 1, "timelimit": null}'"""),
         ("LPOP queue", "SADD shop:__acks__.worker.default job"),
@@ -56,6 +56,7 @@ def test_a_write_with_an_accepted_job_waits(cluster, wire, earlier, write):
     ("earlier", "write"),
     [
         ("PING", "SADD shop:jobs:stalled job"),
+        ("PING", "HSET orders:unacked order 1"),
         ("PING", """ZADD retry 1 '{"retry_count":0}'"""),
         ("PING", """LPUSH celery '{"retries": 0, "timelimit": null}'"""),
         ("LPOP queue", "LPUSH queue job"),
@@ -110,4 +111,4 @@ def test_a_waiting_write_is_applied_once_after_a_fault(cluster, wire, form, faul
     cluster.recover()
 
     assert cluster.advance_until_reply(wire) == ONE
-    assert wire.ask("HINCRBY", "unacked", "count", 0) == ONE
+    assert wire.ask("HINCRBY", "unacked_index", "count", 0) == ONE

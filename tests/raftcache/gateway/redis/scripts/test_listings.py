@@ -212,7 +212,8 @@ def expiring(monkeypatch):
         return await attempt(self, *arguments)
 
     async def wait_for_expiry(backend, *arguments):
-        while (await backend.execute([{"op": "get", "key": keys[-1]}]))[0]["found"]:  # noqa: ASYNC110
+        read = {"op": "get", "key": keys[-1]}
+        while (await backend.execute([read], backend.new_deadline()))[0]["found"]:  # noqa: ASYNC110
             await asyncio.sleep(0.02)
         return await commit(backend, *arguments)
 
