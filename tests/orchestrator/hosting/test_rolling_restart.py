@@ -21,7 +21,10 @@ class SlowlyJoining:
         self.stopped = []
         self.state = SimpleNamespace(durability="memory")
         self.view = SimpleNamespace(
-            statuses=self.names, leader="n1", node=lambda _: SimpleNamespace(has_process=True)
+            statuses=self.names,
+            reported={},
+            leader="n1",
+            node=lambda _: SimpleNamespace(has_process=True),
         )
         self._polls = polls
         self.learners = Counter()
