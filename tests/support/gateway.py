@@ -245,6 +245,7 @@ class Running:
             **{"value_bytes": VALUE_BYTES, **settings},
         )
         self._started = threading.Event()
+        self._is_stopping = False
         self._thread = threading.Thread(target=lambda: asyncio.run(self._run()))
 
     def __enter__(self) -> Self:
@@ -265,13 +266,15 @@ class Running:
     def stop(self) -> None:
         """Shut it down, and wait until it has ended."""
         if self._thread.is_alive():
-            self._loop.call_soon_threadsafe(self._stop.set)
+            self.begin_stop()
             self._thread.join(BOUND_S)
         assert not self._thread.is_alive(), "the gateway did not end"
 
     def begin_stop(self) -> None:
-        """Begin the shutdown without waiting."""
-        self._loop.call_soon_threadsafe(self._stop.set)
+        """Begin the shutdown without waiting. After that, the loop may be closed at any moment."""
+        if not self._is_stopping:
+            self._is_stopping = True
+            self._loop.call_soon_threadsafe(self._stop.set)
 
     def use_nodes(self, endpoints: Sequence[str]) -> None:
         """Replace its nodes."""
