@@ -5,6 +5,7 @@ import errno
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
+from raftcache.node.leadership.disk_health import BYTES_PER_TIMEOUT
 from raftcache.raft.types import Role
 from raftcache.storage.wal_format import NEXT_NAME
 from tests.support.simulated_nodes import alarms, counter, elected, pause_disk, resume_disk
@@ -22,6 +23,17 @@ def test_a_leader_whose_disk_hangs_hands_over() -> None:
     assert cluster.published[leader, "slow_disk"] == 1
     assert alarms(cluster, leader) == ["slow_disk"]
     assert cluster.ask(followers[0], "incr", key=b"hits")["value"] == 2
+
+
+def test_a_large_entry_may_take_longer_to_write() -> None:
+    cluster, leader, followers = elected()
+    pause_disk(cluster, leader)
+    write = {"op": "set", "key": b"large", "value": bytes(BYTES_PER_TIMEOUT // 2)}
+    cluster.request(leader, "group", do=[write, write])
+
+    waited_ms = cluster.run_until(lambda: cluster.leader() in followers, within_ms=2_000)
+
+    assert 600 <= waited_ms <= 900
 
 
 def test_a_disk_that_is_busy_and_quick_is_not_slow() -> None:
