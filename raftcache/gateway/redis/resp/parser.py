@@ -135,7 +135,11 @@ class Parser:
     def buffered_bytes(self) -> int:
         """The memory of the input that was not yet returned."""
         ready = self._ready_bytes if self.ready else 0
-        return len(self._data) + self._chunk_bytes + self._size + ready
+        size = len(self._data) + self._chunk_bytes + self._size + ready
+        if self._length > 0 and self._arguments is not None:
+            # `_size` includes the announced length of the argument that is still in the chunks.
+            return size - self._length
+        return size
 
     @property
     def has_input(self) -> bool:

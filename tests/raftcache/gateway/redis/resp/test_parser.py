@@ -93,6 +93,15 @@ def test_every_short_line_with_quotes_gives_words_or_a_protocol_error():
         assert found is ProtocolError or 1 <= len(found) <= 3
 
 
+def test_an_incomplete_argument_counts_only_with_the_bytes_that_have_arrived():
+    parser = Parser(LIMITS)
+    parser.feed(b"*1\r\n$4000\r\n")
+    for received in (1_000, 2_000, 3_000):
+        parser.feed(bytes(1_000))
+        assert parser.next_command() is None
+        assert parser.buffered_bytes == ARGUMENT_OVERHEAD_BYTES + received
+
+
 def test_commands_that_wait_in_many_chunks_keep_their_order():
     parser = Parser(LIMITS)
     commands = [[b"SET", b"%d" % number, b"x" * number] for number in range(1_000)]
