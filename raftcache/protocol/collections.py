@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import UNSET
 
+from ..limits import STREAM_ENTRY_EXTRA_BYTES
 from ..operations import HELD_PREFIX, CollectionReadWire, CollectionWire
 from ..store.collections.actions import CollectionType, Pop, ReadAction, Remove, WriteAction
 from ..store.collections.execute import check, stored_items
@@ -45,11 +46,14 @@ def collection_read(wire: CollectionReadWire[Any, Any], *, json: bool) -> Collec
 def collection_write(
     wire: CollectionWire[Any, Any],
     session: int | None,
-    check_length: Callable[[bytes], object],
+    check_length: Callable[[bytes, int], object],
     *,
     json: bool,
 ) -> CollectionWrite | CollectionReturn:
-    """Return the command of a ``collection``. ``check_length`` gets its longest element."""
+    """Return the command of a ``collection``.
+
+    ``check_length`` gets its longest element, and by how much that may exceed ``limits.value``.
+    """
     if wire.give_back:
         if wire.action:
             raise FieldError("bad_request", "`give_back` excludes `action`")
@@ -58,8 +62,9 @@ def collection_write(
     if not wire.action or wire.type is UNSET:
         raise FieldError("bad_request", "`collection` needs `type` and `action`")
     action = _action(wire.action, wire.type, writes=True, json=json)
+    extra_bytes = STREAM_ENTRY_EXTRA_BYTES if wire.type == "stream" else 0
     for items in filter(None, stored_items(action)):
-        check_length(max(items, key=len))
+        check_length(max(items, key=len), extra_bytes)
     if wire.others or wire.hold:
         return _pop(wire, CollectionWrite(key, wire.type, action, wire.quiet), session, json=json)
     if wire.target is UNSET:

@@ -84,9 +84,9 @@ class Database:
         """Return the prefix of the keys whose names start with ``name``, cut to a valid length."""
         return (self.prefix + name)[:KEY_BYTES_MAX]
 
-    def checked(self, value: bytes) -> bytes:
-        """Return a value, unless it is too large to store."""
-        if len(value) > self.context.value_bytes:
+    def checked(self, value: bytes, extra_bytes: int = 0) -> bytes:
+        """Return a value, unless it exceeds ``limits.value`` by more than ``extra_bytes``."""
+        if len(value) > self.context.value_bytes + extra_bytes:
             raise LimitError(
                 f"ERR the value has {len(value)} bytes, and the limit is"
                 f" {self.context.value_bytes} (the setting limits.value)"

@@ -6,6 +6,7 @@ from typing import Final
 import msgspec
 
 from .....client.raw import Fields
+from .....limits import STREAM_ENTRY_EXTRA_BYTES
 from .....store.collections.actions import AddEntry, Members, Remove, Slice
 from .....store.collections.streams import pack_id, unpack_id
 from ...resp.replies import NULL_ARRAY, NestedMap, Reply, ReplyError
@@ -45,7 +46,8 @@ def xadd(database: Database, arguments: Arguments) -> Plan:
         raise wrong_arity(arguments)
     if time_ms == sequence == 0:
         raise ReplyError("ERR The ID specified in XADD must be greater than 0-0")
-    value = database.checked(_pack_fields(fields))
+    database.checked(max(fields, key=len))
+    value = database.checked(_pack_fields(fields), STREAM_ENTRY_EXTRA_BYTES)
     action = AddEntry(value, time_ms, sequence, wanted == b"*", options.if_exists, trim)
     return writing(database.key(arguments[1]), "stream", action, _added_id)
 

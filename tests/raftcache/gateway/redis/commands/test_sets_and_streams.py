@@ -4,6 +4,7 @@ import pytest
 import redis
 
 from raftcache.gateway.redis.commands.collections import streams
+from raftcache.limits import STREAM_ENTRY_EXTRA_BYTES
 from raftcache.store.collections.actions import ELEMENTS_MAX
 from tests.support.redis_gateway import Wire
 from tests.support.waiting import BOUND_S
@@ -114,6 +115,15 @@ def test_a_command_that_exceeds_the_limit_of_a_value_is_refused(wire, command):
     assert reply.startswith(b"-ERR")
     assert b"limit" in reply
     assert wire.ask("EXISTS", "k") == b":0\r\n"
+
+
+def test_an_entry_has_room_for_the_largest_value_and_short_fields(wire):
+    encoding_bytes = 15
+    rest = bytes(STREAM_ENTRY_EXTRA_BYTES - encoding_bytes)
+    command = ("XADD", "k", "1-1", "a", bytes(MIB), "b")
+
+    assert b"limits.value" in wire.ask(*command, rest + b"x")
+    assert wire.ask(*command, rest) == b"$3\r\n1-1\r\n"
 
 
 def test_a_bit_field_can_end_the_largest_value(wire):
