@@ -8,6 +8,7 @@ from msgspec import UNSET, Meta, UnsetType
 
 from ...client import Item
 from ...limits import INT64_MAX
+from ...settings import DEFAULTS
 from ..http.call import RouteCall
 from ..http.json_text import Text, text_of
 from ..http.responses import HttpError, result_of
@@ -23,8 +24,8 @@ from .operations import (
     results_of,
 )
 
-REQUEST_BYTES_MAX: Final = 4 * 1024 * 1024
-"""The maximum length of a batch or transaction; ``limits.request`` of the cluster may be lower."""
+_VALUES_IN_BODY: Final = 3
+"""A body has room for a compared value and a new value, both in base64."""
 _LIST_MAX: Final = 1_000
 
 
@@ -156,7 +157,7 @@ async def incr(context: Context, call: RouteCall) -> Sum:
 async def batch(context: Context, call: RouteCall) -> BatchResults:
     """Execute independent operations."""
     example = '{"ops": [{"op": "set", "key": "a", "value": "1"}]}'
-    ops = (await call.document(Batch, REQUEST_BYTES_MAX, example)).ops
+    ops = (await call.document(Batch, _body_bytes_max(context), example)).ops
     outcomes = await result_of(
         context.client.batch([operation.for_client() for operation in ops]),
         is_read=not any(operation.row.writes for operation in ops),
@@ -167,7 +168,7 @@ async def batch(context: Context, call: RouteCall) -> BatchResults:
 async def txn(context: Context, call: RouteCall) -> TransactionResults:
     """Execute a transaction."""
     example = '{"then": [{"op": "set", "key": "a", "value": "1"}]}'
-    txn = await call.document(Transaction, REQUEST_BYTES_MAX, example)
+    txn = await call.document(Transaction, _body_bytes_max(context), example)
     result = await result_of(
         context.client.txn(
             [comparison_for_client(comparison) for comparison in txn.compare],
@@ -186,3 +187,8 @@ def _item(item: Item[bytes], *, with_value: bool) -> KeyItem:
     revisions = item.mod_rev, item.create_rev, item.key_version
     is_bound = bool(item.session)
     return KeyItem(text_of(item.key), *revisions, value, ttl_ms, is_bound, item.type, item.length)
+
+
+def _body_bytes_max(context: Context) -> int:
+    """Return the maximum length of a batch or transaction; ``limits.request`` may be lower."""
+    return max(DEFAULTS.request_bytes, _VALUES_IN_BODY * context.settings.value_bytes)

@@ -1,7 +1,7 @@
 """Reads the bodies of requests, within the limits for their length and time."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from http import HTTPStatus
 
 from aiohttp import HttpVersion11
@@ -36,16 +36,17 @@ class BodyReader:
                 HTTPStatus.LENGTH_REQUIRED,
                 "the request has no body: for an empty value, send Content-Length: 0",
             )
+        refusal = value_too_large if bytes_max is None else _body_too_large
         bytes_max = self.value_bytes if bytes_max is None else bytes_max
         if (request.content_length or 0) > bytes_max:
-            raise too_large(bytes_max)
+            raise refusal(bytes_max)
         if "Expect" in headers:
             _continue(request, elements(headers.getall("Expect")))
         if request.content.is_eof():
-            return await _read(request, bytes_max)
+            return await _read(request, bytes_max, refusal)
         try:
             async with asyncio.timeout(self._seconds):
-                return await _read(request, bytes_max)
+                return await _read(request, bytes_max, refusal)
         except TimeoutError:
             message = "the body did not arrive in time"
             raise HttpError(HTTPStatus.REQUEST_TIMEOUT, message, close=True) from None
@@ -54,8 +55,17 @@ class BodyReader:
             raise HttpError(HTTPStatus.BAD_REQUEST, message, close=True) from None
 
 
-def too_large(bytes_max: int) -> HttpError:
-    """Return the error for a body or value that is longer than ``bytes_max``."""
+def value_too_large(bytes_max: int) -> HttpError:
+    """Return the error for a value that is longer than ``bytes_max``."""
+    return HttpError(
+        HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
+        f"the value is too long: at most {bytes_max} bytes are accepted here (the setting"
+        " limits.value); nothing was changed",
+        close=True,
+    )
+
+
+def _body_too_large(bytes_max: int) -> HttpError:
     return HttpError(
         HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
         f"the body is too long: at most {bytes_max} bytes are accepted here",
@@ -63,13 +73,13 @@ def too_large(bytes_max: int) -> HttpError:
     )
 
 
-async def _read(request: BaseRequest, bytes_max: int) -> bytes:
+async def _read(request: BaseRequest, bytes_max: int, refusal: Callable[[int], HttpError]) -> bytes:
     parts = []
     size = 0
     while part := await request.content.readany():
         size += len(part)
         if size > bytes_max:
-            raise too_large(bytes_max)
+            raise refusal(bytes_max)
         parts.append(part)
     return parts[0] if len(parts) == 1 else b"".join(parts)
 

@@ -25,6 +25,7 @@ def test_a_body_that_is_announced_too_long_is_refused_before_it_is_sent(gateway)
 
         assert answer.status == 413
         assert str(VALUE_BYTES) in answer.error[0]
+        assert "limits.value" in answer.error[0]
         assert wire.is_closed()
 
 
