@@ -1,6 +1,6 @@
 # A cluster for trying things out: `bin/cluster up` starts it, `bin/cluster check` checks this file.
-# All settings are optional. These are the defaults, but for `never_evict`, `max_job_percent`,
-# `gateway` and `chaos`.
+# All settings are optional. These are the defaults, except for `gateway` and `chaos`, and for
+# `limits` and `cache`, which are set for job systems.
 # docs/reference/configuration.md lists all settings and their values. `bin/cluster --help` ends with
 # the place of the documentation.
 
@@ -47,20 +47,20 @@ storage:
 # Limits for clients.
 limits:
   # Largest value.
-  value: 1MiB
+  value: 8MiB
   # Largest request, batches included.
-  request: 4MiB
+  request: 24MiB
   # Client connections per node, and per Redis gateway. Each takes a file descriptor.
   clients: 10000
   # Past changes that watches and `at_rev` can read, counted by their keys and previous values; at
   # least three times `limits.value`. Each 8MiB hold up to 10,000 changes, 100,000 at most. The
   # setting of the leader applies to all nodes.
-  history: 8MiB
+  history: 32MiB
 
 # Memory for data.
 cache:
   # Memory for keys and values on each node.
-  max_bytes: 512MiB
+  max_bytes: 1536MiB
   # What happens to a write when `max_bytes` is reached. `volatile-` policies evict keys with a time
   # to live, `allkeys-` policies all but bound and pinned keys: with `lru` those that were not used
   # recently, with `lfu` those that bring the fewest hits for their size. `none` refuses the write.

@@ -17,16 +17,17 @@ VALUES_IN_HISTORY: Final = 3
 PROCESS_BYTES: Final = 128 * MIB
 """The interpreter, the libraries, the reserve for locks, and tables and queues of a fixed size."""
 QUEUED_REQUESTS: Final = 32
-"""Queues and buffers hold about this many copies of the largest request at most."""
+"""Queues and buffers hold about this many copies of the largest request at most. The number
+includes the reserve of workers."""
 PEER_BYTES: Final = 16 * MIB
 """Entries on their way to a peer, and requests that it has forwarded."""
 CLIENT_BYTES: Final = 64 * KIB
 """A connection and its session, without large requests and replies in transit."""
 GATEWAY_CLIENT_BYTES: Final = 192 * KIB
 """A TLS connection of a gateway whose buffers have grown, without its commands and replies."""
-GATEWAY_DATA_BYTES: Final = (256 + 512 + 3 * 256 + 4 * 16) * MIB
-"""Commands and replies, replies with removed data, three copies of chunked commands, and scripts
-and cursors."""
+GATEWAY_DATA_BYTES: Final = (3 * 256 + 512 + 3 * 256 + 4 * 16) * MIB
+"""Three copies of commands and replies, replies with removed data, three copies of chunked
+commands, and scripts and cursors."""
 GATEWAY_LUA_BYTES: Final = (40 * 40 + 8 * (64 + 32)) * MIB
 """The Lua processes of all roles, of which eight hold as much as a script and its copy may."""
 

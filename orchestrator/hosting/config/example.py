@@ -4,14 +4,15 @@ import textwrap
 
 from raftcache.common.program import PROGRAM
 from raftcache.operations import REDIS_PREFIXES
+from raftcache.settings import MIB
 
 from .spec import SECTIONS, Spec
 from .table import SETTINGS
 
 _HEAD = f"""\
 # A cluster for trying things out: `{PROGRAM} up` starts it, `{PROGRAM} check` checks this file.
-# All settings are optional. These are the defaults, but for `never_evict`, `max_job_percent`,
-# `gateway` and `chaos`.
+# All settings are optional. These are the defaults, except for `gateway` and `chaos`, and for
+# `limits` and `cache`, which are set for job systems.
 # docs/reference/configuration.md lists all settings and their values. `{PROGRAM} --help` ends with
 # the place of the documentation.
 """
@@ -29,6 +30,11 @@ def example() -> str:
         chaos_enabled=True,
         never_evict=(REDIS_PREFIXES[-1].decode(),),
         max_job_percent=50,
+        value_bytes=8 * MIB,
+        request_bytes=24 * MIB,  # A compare-and-set has two values, which JSON sends as base64.
+        history_bytes=32 * MIB,
+        # The share of jobs holds the largest transaction twice, also if it fills sorted sets.
+        cache_bytes=1536 * MIB,
     )
     text = _HEAD
     section = ""

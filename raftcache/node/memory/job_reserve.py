@@ -8,15 +8,24 @@ can use up the memory that the next kind needs.
 from typing import Final
 
 from ...operations import JobWrite
+from ...settings import MIB, LimitSettings
 
 RESERVE_PERCENT: Final = 25
 """The size of the reserve, relative to its limit."""
+VALUES_IN_RESERVE: Final = 8
+"""The reserve above the cache needs room for no more than this many of the largest values."""
 USABLE_PERCENT: Final[dict[JobWrite | None, int]] = {
     "delayed_job": 25,
     "follow_up": 50,
     "other": 75,
     "worker": 100,
 }
+
+
+def cache_reserve_bytes(limits: LimitSettings) -> int:
+    """Return by how much workers may exceed ``cache.max_bytes``."""
+    bytes_max = VALUES_IN_RESERVE * max(limits.value_bytes, MIB)
+    return min(limits.cache_bytes * RESERVE_PERCENT // 100, bytes_max)
 
 
 class JobReserve:

@@ -34,6 +34,10 @@ def test_repository_cluster_yaml_matches_the_defaults() -> None:
     assert reading.spec == Spec(
         never_evict=("redis/15/",),
         max_job_percent=50,
+        value_bytes=8 << 20,
+        request_bytes=24 << 20,
+        history_bytes=32 << 20,
+        cache_bytes=1536 << 20,
         large_transactions="split",
         chaos_enabled=True,
         gateway_host="127.0.0.1",

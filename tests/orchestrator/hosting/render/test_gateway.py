@@ -81,7 +81,7 @@ def test_the_memory_limit_has_room_for_all_connections_and_their_commands(client
 
     limit = int(container["resources"]["limits"]["memory"].removesuffix("Mi")) << 20
 
-    data = CONNECTIONS_BYTES_MAX + 3 * RUNNING_BYTES_MAX + 4 * redis_state.BYTES_MAX
+    data = 3 * (CONNECTIONS_BYTES_MAX + RUNNING_BYTES_MAX) + 4 * redis_state.BYTES_MAX
     assert limit > data + sizing.GATEWAY_LUA_BYTES + connections * sizing.GATEWAY_CLIENT_BYTES
 
 

@@ -4,6 +4,8 @@ import msgspec
 import pytest
 
 from raftcache.alarms import code_of
+from raftcache.node.memory.job_reserve import cache_reserve_bytes
+from raftcache.settings import GIB, KIB, MIB, Limits
 from tests.support.simulated_nodes import ready
 
 from .full_cache import CACHE_BYTES, keys, put
@@ -70,6 +72,14 @@ def test_a_worker_may_store_one_job_that_is_larger_than_the_reserve(percent, lim
     assert cache.fill_to(limit)
     assert cache.fill_to(end, "worker")
     assert not cache.fill_to(end + 1, "worker")
+
+
+@pytest.mark.parametrize(
+    ("cache", "value", "reserve"),
+    [(GIB, KIB, 8 * MIB), (GIB, 8 * MIB, 64 * MIB), (64 * MIB, 8 * MIB, 16 * MIB)],
+)
+def test_the_reserve_above_the_cache_grows_with_the_largest_value(cache, value, reserve):
+    assert cache_reserve_bytes(Limits(cache_bytes=cache, value_bytes=value)) == reserve
 
 
 def test_workers_evict_nothing_beyond_their_reserve():

@@ -1,0 +1,39 @@
+"""The manual states the sizes that the shipped cluster.yaml has, and that `render` requests."""
+
+import re
+
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.config.example import example
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.config.table import SETTINGS
+from orchestrator.hosting.render.sizes import disk_bytes, gateway_memory_mib, memory_bytes
+from raftcache.settings import KIB, MIB
+from raftcache.sizing import GATEWAY_CLIENT_BYTES, gateway_memory_bytes
+from tests.support.paths import ROOT
+
+SHIPPED = parse_spec(example().encode()).spec
+
+
+def test_sizes_of_the_shipped_file() -> None:
+    page = (ROOT / "docs/reference/configuration.md").read_text()
+    section = page.partition("## The shipped file")[2].partition("## ")[0]
+    sizes = dict(re.findall(r"\| `(\S+)` \| `(\S+)` \|", section))
+
+    assert sizes
+    assert sizes == {name: SETTINGS[name].text(SHIPPED) for name in sizes}
+
+
+def test_memory_and_disk_space_of_a_node() -> None:
+    page = (ROOT / "docs/operate/operations.md").read_text()
+
+    for spec in (Spec(), SHIPPED):
+        assert f"{disk_bytes(spec) // MIB:,} MiB" in page
+        assert f"{memory_bytes(spec, clients=0) // MIB:,} MiB" in page
+
+
+def test_memory_of_a_gateway() -> None:
+    page = (ROOT / "docs/operate/deployment.md").read_text()
+
+    assert f"{gateway_memory_bytes(0) // MIB:,} MiB" in page
+    assert f"{GATEWAY_CLIENT_BYTES // KIB} KiB" in page
+    assert f"{gateway_memory_mib(Spec()):,} MiB" in page
