@@ -27,6 +27,7 @@ from ..store.model.commands import (
     Mutation,
     Operation,
     RejectedOperation,
+    TransactionChunk,
     Txn,
     Unnumbered,
     command_digest,
@@ -34,7 +35,7 @@ from ..store.model.commands import (
 )
 from .refusals import FieldError
 
-_WHOLES = frozenset({Batch, IdempotentBatch, Txn, Group})
+_WHOLES = frozenset({Batch, IdempotentBatch, Txn, Group, TransactionChunk})
 _ADDED_BY_NODE: Final[dict[type, dict[str, Any]]] = {
     Append: {"size_max": 2**20},
     RejectedOperation: {"message": ""},
@@ -86,7 +87,9 @@ def with_sequence_in_batch(wire: AnyWire, batch: AnyWire, operation: Operation) 
 
 def digest_of(mutation: Unnumbered) -> int:
     """Return the digest of an operation, which is the same on every node."""
-    if type(mutation) in _MAY_HAVE_ADDED_FIELDS and contains([mutation], _WITH_ADDED_FIELDS):
+    if type(mutation) in _MAY_HAVE_ADDED_FIELDS and contains(
+        getattr(mutation, "ops", [mutation]), _WITH_ADDED_FIELDS
+    ):
         mutation = _without_added_fields(mutation)
     return command_digest(mutation)
 

@@ -16,8 +16,18 @@ from typing import Any, Final
 from ..common.progress import with_progress
 from ..errors import RaftCacheError
 from ..operations import PINNED_SUFFIX
-from .apply import elements, exactly_once, flushes, job_claims, reads, transactions, writes
+from .apply import (
+    elements,
+    exactly_once,
+    flushes,
+    job_claims,
+    large_transactions,
+    reads,
+    transactions,
+    writes,
+)
 from .apply.context import AccessStats, ExecutionContext, Handler, StoreLimits, empty_keyspace
+from .apply.database_locks import refusal_by_lock
 from .apply.dry_run import Effect, dry_run
 from .apply.exactly_once import expire_sessions
 from .apply.transactions import DELETED_MAX
@@ -118,12 +128,15 @@ class StateMachine:
 
     @property
     def next_deadline_ms(self) -> int:
-        """No key or session expires before this cluster time, which may be ``NEVER``.
+        """No key, session or transaction expires before this time, which may be ``NEVER``.
 
         If it is not after the time of :meth:`prepare_expiry`, one of them expires exactly then.
         """
         keyspace = self.keyspace
-        return min(keyspace.deadlines.next_ms, keyspace.sessions.find_due_ms())
+        first_ms = min(keyspace.deadlines.next_ms, keyspace.sessions.find_due_ms())
+        if keyspace.transactions:
+            return min(first_ms, keyspace.transactions.next_deadline_ms)
+        return first_ms
 
     @property
     def has_delayed_jobs(self) -> bool:
@@ -184,11 +197,16 @@ class StateMachine:
         keyspace = self.keyspace
         if timed:
             return keyspace.table.volatile_bytes
-        return keyspace.data_bytes - keyspace.table.ephemeral_bytes - keyspace.sessions.keys_bytes
+        stored = keyspace.data_bytes - keyspace.transactions.reserved_bytes()
+        return stored - keyspace.table.ephemeral_bytes - keyspace.sessions.keys_bytes
 
     def record_bytes(self, key: bytes, value_bytes: int, *, timed: bool) -> int:
         """See :meth:`Keyspace.record_bytes`."""
         return self.keyspace.record_bytes(key, value_bytes, timed=timed)
+
+    def unreserved_bytes(self, number: int) -> int:
+        """Return the growth of a large transaction for which no memory is reserved yet."""
+        return self.keyspace.transactions.unreserved_bytes(number)
 
     def find(self, key: bytes) -> Record | None:
         """Return the record of ``key``, without counting a read."""
@@ -220,7 +238,8 @@ class StateMachine:
             keyspace.time_ms = stamp_ms
             if keyspace.times.next_ms <= stamp_ms and keyspace.command_version >= TIMES_VERSION:
                 keyspace.times.add(keyspace.store_rev + 1, stamp_ms)
-            if keyspace.deadlines.next_ms <= stamp_ms or keyspace.sessions.due_ms <= stamp_ms:
+            is_due = keyspace.deadlines.next_ms <= stamp_ms or keyspace.sessions.due_ms <= stamp_ms
+            if is_due or keyspace.transactions:
                 self._expire_due()
             # The results of reads within an entry must be the same on every server.
             context.now_ms = stamp_ms
@@ -232,7 +251,7 @@ class StateMachine:
             evictions: list[Any] = [*takewhile(lambda op: type(op) in _EVICTIONS, commands)]
             results += writes.evict_all(context, evictions)
             commands = commands[len(evictions) :]
-        if are_plain(commands):
+        if are_plain(commands) and not keyspace.transactions:
             results += keyspace.put_all(commands)
         else:
             handlers = context.handlers
@@ -243,7 +262,8 @@ class StateMachine:
                 context.largest_bytes = context.element_bytes = 0
                 context.delete_budget = DELETED_MAX
                 context.rewritten_bytes = 0
-                results.append(handlers[type(command)](context, command))
+                refusal = refusal_by_lock(context, command) if keyspace.transactions else None
+                results.append(refusal or handlers[type(command)](context, command))
             context.long_integers.clear()
         self._advance(index)
         return results
@@ -257,6 +277,7 @@ class StateMachine:
         assert index == self.last_applied + 1, "entries are applied in order and once"
         if begins_term:
             self.keyspace.sessions.begin_term(self.keyspace.time_ms)
+            self.keyspace.transactions.begin_term(self.keyspace.time_ms)
         self._advance(index)
 
     def read(self, query: Query, has_time: Callable[[], bool] | None = None) -> Result:
@@ -314,11 +335,12 @@ class StateMachine:
         self._digests.append(self.keyspace.digest())
 
     def _expire_due(self) -> None:
-        """Remove the sessions and keys that are due, the earliest first.
+        """Remove the transactions, sessions and keys that are due, the earliest first.
 
         Those that exceed the maximum of one entry stay, and can be read, until the next one.
         """
         keyspace = self.keyspace
+        keyspace.transactions.expire(keyspace.time_ms)
         self._context.stats.expired += keyspace.expire(expire_sessions(keyspace, EXPIRED_MAX))
 
     def _check_digest(self, _context: ExecutionContext, command: CheckDigest) -> SingleResult:
@@ -371,6 +393,7 @@ _HANDLERS: Final[Mapping[type, Handler]] = {
     **elements.HANDLERS,
     **job_claims.HANDLERS,
     **transactions.HANDLERS,
+    **large_transactions.HANDLERS,
     **flushes.HANDLERS,
     **exactly_once.HANDLERS,
     RaiseVersion: _raise_version,

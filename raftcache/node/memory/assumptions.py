@@ -43,6 +43,10 @@ class Assumptions:
             self._replaced[key] = self._store.keyspace.size_of(key, record)
         return record
 
+    def unreserved_bytes(self, number: int) -> int:
+        """Return the growth of a large transaction for which no memory is reserved yet."""
+        return self._store.unreserved_bytes(number)
+
     def sizes_to_check(self, evicted: Iterable[bytes]) -> Iterator[tuple[bytes, int]]:
         """Yield the assumed size of each replaced or evicted key, if the store has changed."""
         if self._store.last_applied == self._last_applied:

@@ -14,6 +14,7 @@ from ...store.apply.context import REWRITTEN_BYTES_MAX
 from ...store.machine import StateMachine
 from ...store.model.commands import (
     ON_COLLECTIONS,
+    RESERVING,
     ClaimJob,
     CollectionMove,
     Copy,
@@ -46,6 +47,8 @@ def needs_disk_space(command: Any, store: StateMachine) -> bool:
     """
     if not command.stores_values() or takes_lock(command, store):
         return False
+    if contains([command], RESERVING):
+        return bool(command.growth(store))
     if (
         not is_overestimated(command, store)
         or Rewrites(command, store, []).size_bytes > REWRITTEN_BYTES_MAX

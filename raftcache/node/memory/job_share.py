@@ -5,6 +5,7 @@ from typing import Any, Final
 from ...alarms import jobs_almost_full
 from ...operations import JobWrite
 from ...settings import JOB_SHARE_SETTING
+from ...store.model.commands import RESERVING
 from ..context import NodeContext
 from .dry_runs import DryRuns
 from .exemptions import storing_parts
@@ -32,7 +33,14 @@ class JobShare:
     @property
     def free_bytes(self) -> int:
         """What is left of the share; negative while the reserve is in use."""
-        return self._node.limits.job_bytes_max - self._node.store.keyspace.table.job_bytes
+        return self._node.limits.job_bytes_max - self._used_bytes
+
+    @property
+    def _used_bytes(self) -> int:
+        keyspace = self._node.store.keyspace
+        if keyspace.transactions:
+            return keyspace.table.job_bytes + keyspace.transactions.reserved_bytes(self._prefixes)
+        return keyspace.table.job_bytes
 
     @property
     def why_full(self) -> str:
@@ -59,7 +67,7 @@ class JobShare:
         # The place of the reserve is kept only once all keys are counted.
         reserve = JobReserve(limits.job_bytes_max) if table.protected.uncounted else self._reserve
         size = limits.job_bytes_max * RESERVE_PERCENT // 100
-        reserve.update(limit=limits.job_bytes_max, size=size, used=table.job_bytes)
+        reserve.update(limit=limits.job_bytes_max, size=size, used=self._used_bytes)
         room = reserve.room(kind, limits.request_bytes)
         if kind != "worker":
             return room
@@ -75,6 +83,8 @@ class JobShare:
         total = 0
         writes_jobs = False
         for op in storing_parts(command):
+            if type(op) in RESERVING:
+                return store.keyspace.transactions.unreserved_bytes(op.number, prefixes)
             source = getattr(op, "key", b"")
             if getattr(op, "target", source).startswith(prefixes):
                 writes_jobs = True

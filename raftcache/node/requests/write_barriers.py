@@ -17,12 +17,12 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from ...common.progress import with_progress
 from ...limits import HOLD_MS_MAX
 from ...operations import REDIS_PREFIXES
 from ...raft.types import Index
+from ...store.apply.database_locks import writes_to
 from ...store.model.commands import CompareRange, Group, IdempotentCommand
-from ...store.model.records import Span, prefix_end
+from ...store.model.records import prefix_end
 from ..context import NodeContext
 from ..messages.pending import Pending, take_expired
 from ..scheduler import Task
@@ -95,7 +95,7 @@ class WriteBarriers:
         barrier = self.current
         if barrier is None or self.is_commit(pending):
             return False
-        return _concerns(pending.request.command, barrier.prefixes)
+        return writes_to(self._node.store.keyspace, pending.request.command, barrier.prefixes)
 
     def confirm(self, *, is_all_proposed: bool) -> None:
         """Reply to the owner as soon as its reads will see all writes that were not delayed."""
@@ -169,18 +169,3 @@ def _allowing_fewer_keys(command: Any, prefixes: tuple[bytes, ...]) -> Any:
             if prefix <= command.start <= command.end <= (prefix_end(prefix) or b""):
                 return dataclasses.replace(command, sign="<", to=command.to + 1)
     return command
-
-
-def _concerns(command: Any, prefixes: tuple[bytes, ...]) -> bool:
-    """Return whether a command names a key with one of the prefixes, or a range with such keys."""
-    if any(getattr(command, name, b"").startswith(prefixes) for name in ("key", "target")):
-        return True
-    if any(key.startswith(prefixes) for key in getattr(command, "others", ())):
-        return True
-    if hasattr(command, "start"):
-        span = Span(command.start, command.end)
-    elif hasattr(command, "prefix"):
-        span = Span(command.prefix, prefix_end(command.prefix))
-    else:
-        return any(_concerns(part, prefixes) for part in with_progress(command.parts()))
-    return span.start.startswith(prefixes) or any(prefix in span for prefix in prefixes)

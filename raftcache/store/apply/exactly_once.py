@@ -22,6 +22,7 @@ from ..model.commands import (
     OpenDistinctSession,
     OpenNamedSession,
     OpenSession,
+    TransactionChunk,
     command_digest,
     contains,
 )
@@ -34,6 +35,7 @@ from .result_limits import RESULTS_FULL, RETRY_REPLY_BYTES_MAX, refuse_rest
 from .transactions import execute_batch
 from .unacknowledged_pops import requeue_all
 
+_WITH_ELEMENTS: Final = ON_COLLECTIONS | {TransactionChunk}
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
@@ -81,7 +83,7 @@ def execute_once(context: ExecutionContext, command: IdempotentCommand) -> Any:
             # The digests that 0.2.0 has stored include the fields that its leader added.
             return sessions.look_up(session, seq, command.ack, command_digest(command.op))
         return refuse_rest(context) if cached == RESULTS_FULL else charged
-    if sessions.is_full_of_elements(session) and contains([command.op], ON_COLLECTIONS):
+    if sessions.is_full_of_elements(session) and contains([command.op], _WITH_ELEMENTS):
         result: Result = refuse_rest(context)
     else:
         result = context.handlers[type(command.op)](context, command.op)

@@ -30,17 +30,17 @@ _TO_INSPECT: Final = _UNSTAGED | {Group, CollectionPop}
 
 def is_all_or_nothing(keyspace: Keyspace, group: Group) -> bool:
     """Return whether a nested group of a write fails as a whole if it exceeds a limit."""
-    return keyspace.command_version >= ALL_OR_NOTHING_VERSION and _can_all_be_staged(group.ops)
+    return keyspace.command_version >= ALL_OR_NOTHING_VERSION and can_all_be_staged(group.ops)
 
 
-def _can_all_be_staged(ops: Sequence[Any]) -> bool:
+def can_all_be_staged(ops: Sequence[Any]) -> bool:
     """Return whether operations change only records: no WATCH tokens, flushes or sessions."""
     return _TO_INSPECT.isdisjoint(map(type, ops)) or all(map(_can_be_staged, ops))
 
 
 def _can_be_staged(op: Any) -> bool:
     if type(op) is Group:
-        return _can_all_be_staged(op.ops)
+        return can_all_be_staged(op.ops)
     return op.hold is None if type(op) is CollectionPop else type(op) not in _UNSTAGED
 
 

@@ -57,7 +57,7 @@ def requeue(view: Keyspace | StagedChanges, popped: Record) -> int:
 
     They are dropped if their key has another type now, or would have expired.
     """
-    origin = _origin_of(popped)
+    origin = origin_of(popped)
     if origin is None or not isinstance(popped.value, Collection):
         return 0
     before = view.get(origin.key)
@@ -84,7 +84,7 @@ def requeue_all(keyspace: Keyspace, keys: list[bytes]) -> None:
     """Requeue the unacknowledged pops among the keys of an ended session, newest first."""
     records = [keyspace.get(key) for key in with_progress(keys) if key.startswith(HELD_PREFIX)]
     for popped in sorted(filter(None, records), key=lambda record: record.mod_rev, reverse=True):
-        origin = _origin_of(popped)
+        origin = origin_of(popped)
         if origin is not None and not origin.drop:
             requeue(keyspace, popped)
 
@@ -94,13 +94,13 @@ def drop_unacknowledged(view: Keyspace | StagedChanges, span: Span) -> None:
     dropped = [
         (key, popped)
         for key, popped in with_progress([*view.scan(_UNACKNOWLEDGED, {})])
-        if (origin := _origin_of(popped)) is not None and origin.key in span
+        if (origin := origin_of(popped)) is not None and origin.key in span
     ]
     if dropped:
         view.remove_all(dropped)
 
 
-def _origin_of(popped: Record) -> Origin | None:
+def origin_of(popped: Record) -> Origin | None:
     """Return the first element of a record; None: a client has put something else there."""
     value = popped.value
     if not popped.session or not isinstance(value, Collection):

@@ -48,6 +48,7 @@ from ..collections.actions import (
 )
 from ..collections.pages import PAGE_BYTES_MAX
 from ..collections.values import Collection
+from ..collections.work import CHUNK_WORK
 from ..long_double import sum_bytes_max
 from .records import EPHEMERAL_INDEX_BYTES, EPHEMERAL_KEY_BYTES, Record, unpack_digests
 
@@ -64,8 +65,8 @@ COMMAND_VERSION: Final = 8
 6. Claims of jobs, the removal of a job's error and claim with its data, keys of more than 1,024
    bytes, the names of clients, and the times of revisions.
 7. Flushes, conditions on ranges, and collections.
-8. (Not released yet.) Evictions that check the policy when they are applied, and nested groups that
-   change nothing if they exceed a limit.
+8. (Not released yet.) Evictions that check the policy when they are applied, nested groups that
+   change nothing if they exceed a limit, and transactions that span several entries.
 """
 
 LONG_KEYS_VERSION: Final = 6
@@ -88,6 +89,9 @@ class Memory(Protocol):
 
     def record_bytes(self, key: bytes, value_bytes: int, *, timed: bool) -> int:
         """Return the memory of a record with a value of this length; ``timed``: with a deadline."""
+
+    def unreserved_bytes(self, number: int) -> int:
+        """Return the growth of a large transaction for which no memory is reserved yet."""
 
 
 class _Command(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
@@ -964,10 +968,76 @@ class IdempotentBatch(_Sequence, frozen=True, tag=24):
         )
 
 
+class TransactionBegin(_NotStoring, frozen=True, tag=48):
+    """Open a large transaction on Redis databases, and lock them unless it only reads."""
+
+    since = 8
+    number: int
+    databases: tuple[int, ...]
+    is_read_only: bool
+
+
+class _Reserving(_Storing, frozen=True):
+    """A step of a large transaction that takes the memory for what the earlier steps staged.
+
+    So the growth is exact, and what a transaction frees counts against what it adds.
+    """
+
+    number: int
+
+    def growth(self, store: Memory) -> int:
+        return store.unreserved_bytes(self.number)
+
+    def work(self) -> int:
+        return CHUNK_WORK
+
+
+class TransactionChunk(_Reserving, frozen=True, tag=49):
+    """Stage the first of these operations. They are no ``parts``, because they change no key."""
+
+    since = 8
+    ops: tuple[BranchOperation | RejectedOperation | Group, ...]
+
+
+class TransactionCommit(_Reserving, frozen=True, tag=51):
+    """Publish the staged changes of a large transaction at one revision."""
+
+    since = 8
+
+
+class TransactionRenewal(_NotStoring, frozen=True, tag=52):
+    """Keep a large transaction from timing out."""
+
+    since = 8
+    number: int
+
+
+class TransactionAbort(_NotStoring, frozen=True, tag=53):
+    """Discard a large transaction, if it is open."""
+
+    since = 8
+    number: int
+
+
+class TransactionRead(msgspec.Struct, frozen=True, gc=False):
+    """Like :class:`TransactionChunk`, for reads alone. The log never contains it."""
+
+    number: int
+    ops: tuple[BranchOperation | RejectedOperation | Group, ...]
+
+
+class TransactionLocks(msgspec.Struct, frozen=True, gc=False):
+    """Read which Redis databases are locked. The log never contains it."""
+
+
+TransactionStep: TypeAlias = (
+    TransactionBegin | TransactionChunk | TransactionCommit | TransactionRenewal | TransactionAbort
+)
+
 Fencible: TypeAlias = Single | Batch | Txn | Group
 """Commands that may be fenced."""
 
-Unnumbered: TypeAlias = Fencible | Fenced | ClaimJob
+Unnumbered: TypeAlias = Fencible | Fenced | ClaimJob | TransactionStep
 """Commands that may have a number, so that they are executed once."""
 
 
@@ -985,12 +1055,14 @@ AboutStore: TypeAlias = RaiseVersion | CheckDigest | Touch | AnyEvict | Compact 
 Command: TypeAlias = Mutation | AboutSession | AboutStore
 """Commands in the log."""
 
-Query: TypeAlias = Read | ReverseRange | GetMany | NextJob | Batch | Group
+_OnlyQuery: TypeAlias = ReverseRange | GetMany | NextJob | TransactionRead | TransactionLocks
+Query: TypeAlias = Read | _OnlyQuery | Batch | Group
 """Queries outside the log. A batch or a group here changes nothing."""
 
 MAY_CHANGE: Final = frozenset({Batch, Group})
 """These are commands or queries, depending on their operations."""
-READS: Final = frozenset({*get_args(Read), ReverseRange, GetMany, NextJob})
+READS: Final = frozenset(get_args(Read | _OnlyQuery))
+RESERVING: Final = frozenset({TransactionChunk, TransactionCommit})
 ON_COLLECTIONS: Final = frozenset(
     {CollectionRead, CollectionWrite, CollectionMove, CollectionPop, CollectionReturn}
 )
@@ -1004,8 +1076,8 @@ _MAY_HAVE_NEWER_PARTS: Final = frozenset(
     kind for kind in _COMPOUND if any(part.since > kind.since for part in _PARTS)
 )
 _MORE_WORK: Final = frozenset(kind for kind in _KINDS if kind.work is not _Command.work)
-_REWRITING: Final = frozenset({Append, Copy, IncrFloat})
-"""The commands of the operations in ``REWRITING_OPS``: they may store more than they contain."""
+_REWRITING: Final = frozenset({Append, Copy, IncrFloat, *RESERVING})
+"""These commands may store more than they contain."""
 
 
 def command_digest(command: Unnumbered) -> int:

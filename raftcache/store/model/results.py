@@ -264,6 +264,19 @@ class TxnResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10):
     results: list["SingleResult"]
 
 
+class ChunkResult(TxnResult, frozen=True, tag=27):
+    """The result of a step of a large transaction. It is always cached."""
+
+    has_waiters: bool = False
+    """After a commit: other clients may wait for the locks, and should have their turn."""
+
+
+class LocksResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=28):
+    """The Redis databases that large transactions have locked."""
+
+    databases: list[int]
+
+
 SingleResult: TypeAlias = (
     GetResult
     | SetResult
@@ -285,6 +298,8 @@ SingleResult: TypeAlias = (
     | NextJobResult
     | ValuesResult
     | TxnResult
+    | ChunkResult
+    | LocksResult
     | SessionResult
     | ReplyNotKept
     | CompactResult

@@ -44,6 +44,7 @@ from ..model.results import SetResult, SingleResult
 from .discarded_trees import STEP_BYTES, DiscardedTrees
 from .flushed_keys import LargeFlush
 from .history import ChangeBatch, ChangedKeys, History, RevisionTimes, packed_change_size
+from .open_transactions import OpenTransactions
 from .sessions import Sessions
 from .table import RecordTable, Replaced
 from .watch_tokens import WatchTokens
@@ -83,6 +84,7 @@ class Keyspace:
         self.command_version = 1
         self.sessions = Sessions()
         self.watch_tokens = WatchTokens()
+        self.transactions = OpenTransactions()
         self.times = RevisionTimes()
         self.table = RecordTable(self.sessions)
         self._ordered = self.table.ordered
@@ -125,8 +127,10 @@ class Keyspace:
 
     @property
     def data_bytes(self) -> int:
-        """The memory of all records, by the formula of the cluster's version."""
+        """The memory of all records and open transactions, by the formula of this version."""
         overhead = self.table.costs.of(len(self._ordered) + self.flushed.count, len(self.deadlines))
+        if self.transactions:
+            overhead += self.transactions.reserved_bytes()
         return self.table.payload_bytes + overhead + self.sessions.keys_bytes
 
     def record_bytes(self, key: bytes, value_bytes: int, *, timed: bool) -> int:
@@ -161,6 +165,8 @@ class Keyspace:
         """Return 64 bits that are equal for equal states and, except by chance, only for these."""
         digest_sum = self.table.digest_sum + self.sessions.digest() + self.watch_tokens.digest()
         digest_sum += version_digest(self.command_version) + self.flushed.digest
+        if self.transactions:
+            digest_sum += self.transactions.digest()
         return state_digest(digest_sum, self.store_rev, self.time_ms)
 
     def raise_version(self, version: int) -> None:
@@ -285,6 +291,7 @@ class Keyspace:
 
         The ``special`` ones, which are not all, stay. Those of them in ``deleted`` go at once.
         """
+        self.transactions.on_flush(span)
         flush = LargeFlush(span, self.store_rev + 1, keeps_recipes, self._ordered.cut(span))
         for start in range(0, len(special), _MOVED_KEYS):
             flush.keys.remove_all(special[start : start + _MOVED_KEYS])
@@ -341,6 +348,8 @@ class Keyspace:
         ``ttl_ms`` is how far reads extend it from now on; 0: they don't.
         """
         self.watch_tokens.remove([key])
+        if self.transactions:
+            self._tell_transactions(key, before, SET)
         self.extend(key, before, deadline_ms, ttl_ms)
 
     def extend(self, key: bytes, before: Record, deadline_ms: int, ttl_ms: int) -> None:
@@ -365,11 +374,17 @@ class Keyspace:
             self.on_keys_changed(keys)
         return has_large
 
+    def _tell_transactions(self, key: bytes, before: Record | None, kind: int) -> None:
+        self.transactions.on_change(key, before, self.size_of(key, before), kind)
+
     def _record_changes(self, keys: Sequence[bytes], replaced: Replaced, kind: int) -> None:
         assert not self._open_rev, "each of these changes takes a revision"
         if not keys:
             return
         has_large = self._report(keys, replaced)
+        if self.transactions:
+            for key, packed in zip(keys, replaced.records, strict=True):
+                self._tell_transactions(key, None if packed is None else unpack(packed), kind)
         if self.watch_tokens.numbers:
             self.watch_tokens.remove(keys)
         first_rev = self.store_rev + 1
@@ -387,6 +402,8 @@ class Keyspace:
         self.forget()
 
     def _record_change(self, rev: int, key: bytes, before: Record | None, kind: int) -> None:
+        if self.transactions:
+            self._tell_transactions(key, before, kind)
         if before is not None:
             if self.observer is not None:
                 self.observer.on_change(key, before)

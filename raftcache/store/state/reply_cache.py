@@ -20,6 +20,7 @@ from ..model.records import (
 )
 from ..model.results import (
     BatchResult,
+    ChunkResult,
     CollectionResult,
     Failure,
     ReplyNotKept,
@@ -28,7 +29,7 @@ from ..model.results import (
     TxnResult,
 )
 
-MAY_HAVE_ELEMENTS: Final = frozenset({CollectionResult, BatchResult, TxnResult})
+MAY_HAVE_ELEMENTS: Final = frozenset({CollectionResult, BatchResult, TxnResult, ChunkResult})
 
 _MIX: Final = 0x94D049BB133111EB  # odd, bits well spread, from splitmix64
 decode_reply: Final[Callable[[bytes], Result]] = msgspec.msgpack.Decoder(Result).decode
@@ -112,13 +113,13 @@ class Session:
 
 
 def has_elements(results: Sequence[Result]) -> bool:
-    """Return whether any result, including nested results, is the result of a collection."""
+    """Return whether any result, including nested results, is of a collection or a chunk."""
     if MAY_HAVE_ELEMENTS.isdisjoint(map(type, results)):
         return False
     return any(
         has_elements(result.results)
-        if isinstance(result, BatchResult | TxnResult)
-        else type(result) is CollectionResult
+        if type(result) is TxnResult or type(result) is BatchResult
+        else type(result) in MAY_HAVE_ELEMENTS
         for result in results
     )
 

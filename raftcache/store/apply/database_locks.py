@@ -1,0 +1,84 @@
+"""Refuses the writes to databases that a large transaction has locked; part of version 8.
+
+A gateway merges the commands of many connections into one numbered group or batch. Its refusal is
+saved in the reply cache, so that the gateway can safely regroup the commands under new numbers.
+Any other client simply retries its request.
+"""
+
+from dataclasses import replace
+from typing import Any, Final
+
+from ...common.progress import with_progress
+from ...operations import REDIS_PREFIXES
+from ..model.commands import (
+    READS,
+    Batch,
+    CollectionReturn,
+    Compare,
+    CompareRange,
+    CompareSize,
+    Evict,
+    EvictByPolicy,
+    Group,
+    IdempotentCommand,
+    Mark,
+    Touch,
+)
+from ..model.records import Span, prefix_end
+from ..model.results import Failure, Result
+from ..state.keyspace import Keyspace
+from .context import ExecutionContext, Handler
+from .exactly_once import execute_once
+from .unacknowledged_pops import origin_of
+
+RETRY_AFTER_MS: Final = 50
+
+_REASON: Final = (
+    "a large transaction has locked a Redis database of this write: nothing was changed"
+)
+_RETRY: Final = Failure("overloaded", f"{_REASON}; try again", retry_after_ms=RETRY_AFTER_MS)
+_RENUMBER: Final = Failure(
+    "results_full", f"{_REASON}; send it again with a new `seq`", retry_after_ms=RETRY_AFTER_MS
+)
+"""This is the only code after which the gateways of all releases retry with a new number."""
+_REFUSING: Final[dict[type, Handler]] = dict.fromkeys(
+    (Batch, Group), lambda _context, _command: _RENUMBER
+)
+_HARMLESS: Final = READS | {Compare, CompareRange, CompareSize, Mark, Touch, Evict, EvictByPolicy}
+
+
+def refusal_by_lock(context: ExecutionContext, command: Any) -> Result | None:
+    """Return the result of a command that writes to a locked database, or else None."""
+    keyspace = context.keyspace
+    prefixes = tuple([REDIS_PREFIXES[number] for number in keyspace.transactions.locked_databases])
+    if not prefixes or not writes_to(keyspace, command, prefixes):
+        return None
+    keyspace.transactions.note_waiter()
+    if type(command) is not IdempotentCommand:
+        return _RETRY
+    if type(command.op) in _REFUSING:
+        result: Result = execute_once(replace(context, handlers=_REFUSING), command)
+        return result
+    return None if keyspace.sessions.is_used(command.session, command.seq) else _RETRY
+
+
+def writes_to(keyspace: Keyspace, command: Any, prefixes: tuple[bytes, ...]) -> bool:
+    """Return whether a command of a client may change a key with one of these prefixes."""
+    if type(command) in _HARMLESS:
+        return False
+    if parts := command.parts():
+        return any(writes_to(keyspace, part, prefixes) for part in with_progress(parts))
+    if type(command) is CollectionReturn:
+        popped = keyspace.get(command.key)
+        origin = None if popped is None else origin_of(popped)
+        return origin is not None and origin.key.startswith(prefixes)
+    if hasattr(command, "key"):
+        keys = command.key, getattr(command, "target", b""), *getattr(command, "others", ())
+        return any(key.startswith(prefixes) for key in keys)
+    if hasattr(command, "start"):
+        span = Span(command.start, command.end)
+    elif hasattr(command, "prefix"):
+        span = Span(command.prefix, prefix_end(command.prefix))
+    else:
+        return False
+    return span.start.startswith(prefixes) or any(prefix in span for prefix in prefixes)

@@ -1,0 +1,49 @@
+"""Estimates how long an action on a collection takes; part of command version 8.
+
+The unit of work is one write of a short string. The estimate assumes that each member of a sorted
+tree is on another page.
+"""
+
+from typing import Any, Final
+
+from . import actions
+from .actions import READ_ACTIONS, CollectionType
+from .reads import select
+from .values import Collection
+
+CHUNK_WORK: Final = 2_500
+"""A log entry of a large transaction executes no further operation after this much work."""
+ACTION_WORK: Final = 2
+"""The work of an action besides its elements."""
+SEARCHED_BYTES_PER_WORK: Final = 2_048
+
+_ELEMENT_WORK: Final = {"list": 0.25, "hash": 2, "set": 2, "stream": 2, "zset": 4}
+_SEARCHES: Final = frozenset({actions.Find, actions.Insert, actions.RemoveEqual})
+
+
+def elements_per_chunk(kind: CollectionType) -> int:
+    """Return how many elements an action can change within the work of one chunk."""
+    return max(1, int((CHUNK_WORK - ACTION_WORK) / _ELEMENT_WORK[kind]))
+
+
+def action_work(kind: CollectionType | None, action: Any, found: Collection | None = None) -> int:
+    """Return the work of an action. Without its collection, only its own fields count."""
+    if type(action) in _SEARCHES and found is not None:
+        return ACTION_WORK + found.size // SEARCHED_BYTES_PER_WORK
+    count = _element_count(action, found)
+    if kind is None or type(action) in READ_ACTIONS:
+        return ACTION_WORK + count
+    return ACTION_WORK + int(count * _ELEMENT_WORK[kind])
+
+
+def _element_count(action: Any, found: Collection | None) -> int:
+    if named := getattr(action, "members", None) or getattr(action, "elements", None):
+        return len(named)
+    if found is None:
+        return 1
+    if type(action) is actions.RemoveRange and found.type == "zset":
+        count = select(found, action.selection).length
+        count = count if action.limit is None else min(count, action.limit)
+        return count if count < found.length else 1  # The whole set is dropped at once.
+    count = getattr(action, "count", 1)
+    return count if getattr(action, "repeats", False) else min(count, found.length)

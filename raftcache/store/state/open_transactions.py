@@ -1,0 +1,160 @@
+"""The large transactions that have begun and not ended; part of command version 8.
+
+A large transaction spans several log entries, and sees its Redis databases as they were at its
+begin. So it keeps the *pre-image* of each key that changes meanwhile. A transaction that writes
+also locks its databases, where keys can then only expire or be evicted. Any other change aborts it.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Final
+
+from ...limits import TRANSACTION_IDLE_MS, TRANSACTION_MS_MAX
+from ...operations import REDIS_PREFIXES
+from ..model.records import EVICT, EXPIRE, NEVER, SET, Record, Span, prefix_end
+from .containers import OrderedKeys
+from .reply_cache import mixed
+
+STAGED_REV: Final = 2**53 - 1
+"""In a staged record, this stands for the revision of the commit."""
+READ_ONLY_TRANSACTIONS_MAX: Final = 8
+PRE_IMAGE_BYTES_MAX: Final = 256 * 1024 * 1024
+"""Above this total, the transaction with the largest pre-images is aborted."""
+PRE_IMAGE_OVERHEAD_BYTES: Final = 256
+
+
+@dataclass(slots=True, eq=False)
+class OpenTransaction:
+    """One large transaction. In its dictionaries, None stands for a missing key."""
+
+    number: int
+    databases: tuple[int, ...]
+    is_read_only: bool
+    time_ms: int
+    """The cluster time of its begin. Its own clock stands still."""
+    renewed_ms: int
+    growth: dict[bytes, int]
+    """How much memory a commit would add, by the prefix of each database."""
+    reserved: dict[bytes, int]
+    """The growth at the beginning of the last chunk. It counts as data."""
+    written_bytes: int = 0
+    """The size of the strings and messages that it has staged."""
+    pre_image_bytes: int = 0
+    has_waiters: bool = False
+    """Whether a request was refused because of a lock since its begin."""
+    staged: dict[bytes, Record | None] = field(default_factory=dict)
+    pre_images: dict[bytes, Record | None] = field(default_factory=dict)
+    messages: list[tuple[bytes, Record]] = field(default_factory=list)
+    """The keys of channels and the published messages, in order."""
+    hidden: OrderedKeys = field(default_factory=OrderedKeys)
+    added: OrderedKeys = field(default_factory=OrderedKeys)
+    unindexed: set[bytes] = field(default_factory=set)
+    """For ranges, two indexes have the keys that exist only outside and only inside the
+    transaction. They are not up to date for these keys, and are not replicated."""
+
+    @property
+    def prefixes(self) -> tuple[bytes, ...]:
+        """The prefixes of its databases."""
+        return (*self.growth,)
+
+    @property
+    def deadline_ms(self) -> int:
+        """The cluster time at which it is aborted, unless it is renewed."""
+        return min(self.renewed_ms + TRANSACTION_IDLE_MS, self.time_ms + TRANSACTION_MS_MAX)
+
+    def grow(self, key: bytes, size: int) -> bool:
+        """Add to the growth of the database of a key. Return False if it has no such database."""
+        prefix = key[: key.find(b"/", len(b"redis/")) + 1]
+        if prefix not in self.growth:
+            return False
+        self.growth[prefix] += size
+        return True
+
+
+class OpenTransactions(dict[int, OpenTransaction]):
+    """The open transactions by their numbers, the oldest first."""
+
+    @property
+    def locked_databases(self) -> list[int]:
+        """The databases of the transactions that write."""
+        writing = [transaction for transaction in self.values() if not transaction.is_read_only]
+        return [database for transaction in writing for database in transaction.databases]
+
+    @property
+    def next_deadline_ms(self) -> int:
+        """The first deadline of a transaction."""
+        return min([transaction.deadline_ms for transaction in self.values()], default=NEVER)
+
+    def reserved_bytes(self, prefixes: Iterable[bytes] = REDIS_PREFIXES) -> int:
+        """Return the memory that is reserved for commits in the databases with these prefixes."""
+        return sum([_total(transaction.reserved, prefixes) for transaction in self.values()])
+
+    def unreserved_bytes(self, number: int, prefixes: Iterable[bytes] = REDIS_PREFIXES) -> int:
+        """Return how much more memory the next chunk or the commit of a transaction takes."""
+        if (transaction := self.get(number)) is None:
+            return 0
+        return max(0, _total(transaction.growth, prefixes) - _total(transaction.reserved, prefixes))
+
+    def digest(self) -> int:
+        """Return a digest of the totals. Staged records count in full once they are committed."""
+        return sum(
+            mixed(each.number, each.deadline_ms, len(each.staged), sum(each.growth.values()))
+            + len(each.pre_images)
+            + len(each.messages)
+            for each in self.values()
+        )
+
+    def note_waiter(self) -> None:
+        """Record that a request was refused because of a lock."""
+        for transaction in self.values():
+            transaction.has_waiters = True
+
+    def begin_term(self, time_ms: int) -> None:
+        """Renew all transactions, because their clients could not reach the former leader."""
+        for transaction in self.values():
+            transaction.renewed_ms = time_ms
+
+    def expire(self, time_ms: int) -> None:
+        """Abort the transactions whose deadlines have passed."""
+        for transaction in [*self.values()]:
+            if transaction.deadline_ms <= time_ms:
+                del self[transaction.number]
+
+    def on_change(self, key: bytes, before: Record | None, size: int, kind: int) -> None:
+        """Keep the record of a key that changes, with its memory, or abort on a conflict."""
+        for transaction in [*self.values()]:
+            if key in transaction.staged:
+                transaction.unindexed.add(key)
+            if not key.startswith(transaction.prefixes):
+                continue
+            if not transaction.is_read_only and kind not in {EXPIRE, EVICT}:
+                del self[transaction.number]
+            elif key in transaction.staged:
+                transaction.grow(key, size)
+            else:
+                _keep_pre_image(transaction, key, before, kind)
+        if sum([each.pre_image_bytes for each in self.values()]) > PRE_IMAGE_BYTES_MAX:
+            del self[max(self.values(), key=lambda each: each.pre_image_bytes).number]
+
+    def on_flush(self, span: Span) -> None:
+        """Abort the transactions that overlap a large flush, which reports no single keys."""
+        for transaction in [*self.values()]:
+            if any(span.overlaps(Span(start, prefix_end(start))) for start in transaction.prefixes):
+                del self[transaction.number]
+
+
+def _keep_pre_image(
+    transaction: OpenTransaction, key: bytes, before: Record | None, kind: int
+) -> None:
+    transaction.unindexed.add(key)
+    if key in transaction.pre_images:
+        return
+    transaction.pre_images[key] = before
+    transaction.pre_image_bytes += PRE_IMAGE_OVERHEAD_BYTES + len(key)
+    # A collection that is only changed shares most of its pages with its pre-image.
+    if before is not None and (type(before.value) is bytes or kind != SET):
+        transaction.pre_image_bytes += len(before.value)
+
+
+def _total(sizes: dict[bytes, int], prefixes: Iterable[bytes]) -> int:
+    return max(0, sum([sizes.get(prefix, 0) for prefix in prefixes]))
