@@ -32,10 +32,16 @@ nodes keeps twice as much for a failover."""
 
 # Transactions
 
-TRANSACTION_BYTES_MAX: Final = 8 * MIB
-"""The queued commands of an atomic transaction, besides one value of the maximum size."""
+TRANSACTION_COMMANDS_MAX: Final = 200_000
+"""The commands of an atomic transaction."""
+TRANSACTION_BYTES_MAX: Final = 64 * MIB
+"""The arguments of an atomic transaction."""
+SHORT_ARGUMENT_BYTES: Final = 64
+"""An argument of at most this length does not count for that limit."""
+TRANSACTION_REPLY_BYTES_MAX: Final = 64 * MIB
+"""The strings and elements that an atomic transaction returns."""
 SPLIT_BYTES_MAX: Final = 192 * MIB
-"""The queued commands of a split transaction, and the values that it reads."""
+"""The memory of the queued commands of any transaction, and the values that a split one reads."""
 WATCHED_KEYS_MAX: Final = GROUP_OPS_MAX // 2
 """The keys that one connection watches."""
 RUNNING_BYTES_MAX: Final = 256 * MIB

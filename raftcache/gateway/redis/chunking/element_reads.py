@@ -7,6 +7,8 @@ writers neither wait for it nor disturb it.
 import asyncio
 import contextlib
 import random
+from collections.abc import Awaitable, Callable
+from functools import partial
 from itertools import chain
 from typing import Any, Final
 
@@ -38,6 +40,7 @@ ATTEMPTS: Final = 3
 
 _COLUMNS: Final = ("members", "values", "scores", "numbers")
 _PAUSE_SECONDS: Final = 0.05
+_PAUSES_MAX: Final = 80
 
 
 def elements_bytes(result: Fields) -> int:
@@ -45,8 +48,17 @@ def elements_bytes(result: Fields) -> int:
     if "results" in result:
         return sum(map(elements_bytes, result["results"]))
     count = sum([len(result.get(name) or ()) for name in _COLUMNS])
+    return ELEMENT_OVERHEAD_BYTES * count + payload_bytes(result)
+
+
+def payload_bytes(result: Fields) -> int:
+    """Return the length of the strings and elements in a result."""
+    if "results" in result:
+        return sum(map(payload_bytes, result["results"]))
+    if type(string := result.get("value") or result.get("prev")) is bytes:
+        return len(string)
     texts = chain(result.get("members") or (), filter(None, result.get("values") or ()))
-    return ELEMENT_OVERHEAD_BYTES * count + sum(map(len, texts))
+    return sum(map(len, texts))
 
 
 class Collected:
@@ -71,14 +83,21 @@ class Collected:
         return count
 
 
-class _Reader:
-    """One attempt to read. The reply of its command has ``used_bytes`` already."""
+class Reader:
+    """One attempt to read. The reply of its command has ``used_bytes`` already.
+
+    ``request`` executes an operation of up to ``request_bytes``, or raises its error.
+    """
 
     def __init__(
-        self, backend: Backend, operation: Fields, used_bytes: int, deadline: Deadline
+        self,
+        request: Callable[[Fields], Awaitable[Fields]],
+        operation: Fields,
+        used_bytes: int,
+        request_bytes: int,
     ) -> None:
-        self._backend = backend
-        self._deadline = deadline
+        self._send = request
+        self._request_bytes = request_bytes
         self._fields = {"key": operation["key"], "type": operation["type"], "reader": seed()}
         self._collected = Collected()
         self._collected.size = used_bytes
@@ -102,7 +121,7 @@ class _Reader:
     async def _slice(self, action: Slice | Find) -> None:
         while True:
             result = await self._ask(action, last=True)
-            _check_size(ELEMENT_OVERHEAD_BYTES * result["count"])
+            check_size(ELEMENT_OVERHEAD_BYTES * result["count"])
             count = self._add(result)
             if not result["more"]:
                 return
@@ -111,13 +130,13 @@ class _Reader:
 
     async def _look_up(self, action: LookUp) -> None:
         while rest := action.members[self._collected.count :][: ELEMENTS_MAX + 1]:
-            chunk = replace(action, members=rest[: _fitting(rest, self._backend.value_bytes)])
+            chunk = replace(action, members=rest[: _fitting(rest, self._request_bytes)])
             self._add(await self._ask(chunk, last=len(chunk.members) == len(rest)))
 
     async def _sample(self, action: Sample) -> None:
         length = (await self._ask(Count(), last=False))["length"]
         wanted = action.count if action.repeats and length else min(action.count, length)
-        _check_size(ELEMENT_OVERHEAD_BYTES * wanted)
+        check_size(ELEMENT_OVERHEAD_BYTES * wanted)
         if not action.repeats and 2 * wanted >= length:
             await self._slice(Slice(Ranks(), values=action.values))
             chosen = random.sample(range(length), wanted)
@@ -136,19 +155,19 @@ class _Reader:
 
     def _add(self, result: Fields) -> int:
         count = self._collected.add(result)
-        _check_size(self._collected.size)
+        check_size(self._collected.size)
         return count
 
     async def _ask(self, action: ReadAction, *, last: bool) -> Fields:
         fields: dict[str, Any] = {**self._fields, "action": action, "last": last}
-        for _ in range(int(self._backend.seconds / _PAUSE_SECONDS)):
+        for _ in range(_PAUSES_MAX):
             with contextlib.suppress(Overloaded):
                 return await self._request(fields)
             await asyncio.sleep(_PAUSE_SECONDS)
         return await self._request(fields)
 
     async def _request(self, fields: Fields) -> Fields:
-        result = await self._backend.request({"op": "collection_read", **fields}, self._deadline)
+        result = await self._send({"op": "collection_read", **fields})
         self._fields["mod_rev"] = result["mod_rev"]
         return result
 
@@ -166,7 +185,8 @@ def _selected(result: Fields, positions: list[int]) -> Fields:
     return result | {name: [items[n] for n in positions] for name, items in columns.items()}
 
 
-def _check_size(size: int) -> None:
+def check_size(size: int) -> None:
+    """Refuse a reply whose elements need too much memory."""
     advice = "read fewer elements at once, by ranges or with a cursor"
     check_reply_size(size, ELEMENT_REPLY_BYTES_MAX, advice)
 
@@ -179,7 +199,9 @@ async def result_of(
         return (await backend.execute([operation], deadline))[0]
     for _ in range(ATTEMPTS):
         with contextlib.suppress(Compacted):
-            return await _Reader(backend, operation, used_bytes, deadline).read(operation["action"])
+            request = partial(backend.request, deadline=deadline)
+            reader = Reader(request, operation, used_bytes, backend.value_bytes)
+            return await reader.read(operation["action"])
     raise unavailable(
         f"the leader has changed {ATTEMPTS} times during the command, and nothing was"
         " read: try again later"

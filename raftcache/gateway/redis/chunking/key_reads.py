@@ -9,7 +9,6 @@ from typing import Final
 import msgspec
 
 from ....client.raw import Fields
-from ....errors import TooLarge
 from ....limits import GROUP_OPS_MAX
 from ..cluster.backend import OPERATIONS_MAX, Backend
 from ..cluster.deadline import Deadline
@@ -17,8 +16,9 @@ from ..cluster.reservations import Reservation
 from ..commands.effects import is_truncated
 from ..commands.error_replies import check_reply_size
 from ..commands.plans import Plan
-from ..limits import KEY_REPLY_BYTES_MAX
+from ..limits import KEY_REPLY_BYTES_MAX, TRANSACTION_COMMANDS_MAX
 from ..resp.replies import Reply
+from . import atomic
 from .element_reads import elements_bytes, result_of
 from .key_chunks import KeyChunks, chunk_size_for
 
@@ -43,19 +43,16 @@ def _name_of(operation: Fields) -> str | bytes:
     return msgspec.msgpack.encode(operation) if "action" in _read_in(operation) else name
 
 
-async def read_values(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
-    """Execute ``MGET`` or ``TOUCH``."""
-    with contextlib.suppress(TooLarge):
-        results = await backend.execute_large(plan.operations, deadline)
-        if not is_truncated(results):
-            return plan.answer(results)
-        del results  # They would take memory during the wait.
-    async with backend.large_read(deadline):
-        return await read_keys(backend, plan, deadline)
-
-
 async def read_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
-    """Execute a command with one read for each key."""
+    """Execute ``MGET``, ``TOUCH`` or ``EXISTS``: atomically if possible, and else in chunks."""
+    if len(plan.operations) <= TRANSACTION_COMMANDS_MAX:
+        with contextlib.suppress(*atomic.NO_TRANSACTIONS):
+            return plan.answer(await atomic.execute(backend, plan.operations, deadline))
+    async with backend.large_read(deadline):
+        return await _read_in_chunks(backend, plan, deadline)
+
+
+async def _read_in_chunks(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
     pending = {read["key"]: (read,) for read in plan.operations}
     chunks = KeyChunks(backend, deadline, Reservation(pending), chunk_size_for(plan.operations))
     found: dict[bytes, Fields] = {}
@@ -130,6 +127,6 @@ class SplitReads:
     def _checked(self, size: int, results: Iterable[Fields]) -> int:
         """Return a size with the values of these results added, unless that is too much."""
         for result in results:
-            size += len(result.get("value") or b"") if "found" in result else elements_bytes(result)
+            size += elements_bytes(result)
         check_reply_size(size, self._bytes_max, "read fewer keys in each transaction")
         return size

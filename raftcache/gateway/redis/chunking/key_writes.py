@@ -1,4 +1,4 @@
-"""Writes many keys in chunks: ``MSET``, ``DEL``, and split transactions.
+"""Writes many keys in chunks, if ``MSET``, ``DEL`` or ``EXEC`` is too large to be atomic.
 
 Libraries use ``MULTI`` only to save round trips. An operation that sets, deletes or expires a key
 without a condition depends on no other key. So the operations are regrouped, and all operations on
@@ -6,19 +6,22 @@ one key share a request: the replies stay the same, and no key is left without i
 """
 
 import asyncio
+import contextlib
 import heapq
 from typing import Any, Final
 
 from ....client.raw import Fields
-from ....errors import OutcomeUnknown, RequestError
+from ....errors import OutcomeUnknown, RequestError, TooLarge
 from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX, TTL_MS_MAX
 from ..cluster.backend import OPERATIONS_MAX, Backend
 from ..cluster.deadline import Deadline
 from ..cluster.reservations import Reservation
-from ..commands.effects import bytes_of
+from ..commands.effects import bytes_of, carried_bytes
 from ..commands.error_replies import partly_done, reply_of
 from ..commands.plans import Plan, Results
+from ..limits import TRANSACTION_BYTES_MAX
 from ..resp.replies import OK, Reply
+from . import atomic
 from .key_chunks import KeyChunks, chunk_size_for
 
 CHUNK_BYTES: Final = 1024 * 1024
@@ -34,7 +37,15 @@ async def write_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
     pending = {key: (operation,) for key, operation in last.items()}
     results: dict[bytes, Fields] = {}
     with backend.reservations.reserve(pending, deadline) as reservation:
-        chunks = KeyChunks(backend, deadline, reservation, chunk_size_for([*last.values()]))
+        whole = Plan([*last.values()], plan.reply)
+        if (
+            carried_bytes(write.get("value", b"") for write in last.values())
+            <= TRANSACTION_BYTES_MAX
+        ):
+            with contextlib.suppress(TooLarge, *atomic.NO_TRANSACTIONS):
+                return whole.answer(await atomic.execute(backend, whole.operations, deadline))
+        reservation.replace(pending)
+        chunks = KeyChunks(backend, deadline, reservation, chunk_size_for(whole.operations))
         try:
             while done := await chunks.execute_next():
                 results.update({key: result for key, [result] in done.items()})
@@ -44,7 +55,7 @@ async def write_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
                 raise
             what = f"the first {count} keys" if reservation.is_in_order else "some keys"
             raise partly_done(what, error) from error
-    return Plan([*last.values()], plan.reply).answer([results[key] for key in last])
+    return whole.answer([results[key] for key in last])
 
 
 class SplitTransaction:

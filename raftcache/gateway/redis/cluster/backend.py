@@ -6,7 +6,6 @@ writes have separate queues, and so have the commands that wait through an outag
 
 import asyncio
 import contextlib
-import enum
 import logging
 from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import partial
@@ -40,7 +39,8 @@ from ..commands.effects import (
 )
 from ..limits import LARGE_READS_MAX
 from .batches import Outcome
-from .command_queue import BatchingDelay, CommandQueue, Entry
+from .command_queue import LEFT_MS, BatchingDelay, CommandQueue, Entry, Lane
+from .database_locks import DatabaseLocks, LockedError
 from .deadline import Deadline
 from .job_writes import JobWrites
 from .quorum import Quorum
@@ -52,24 +52,13 @@ RESULTS_PAUSE_SECONDS: Final = 0.002
 """The pause before retrying a write that was rejected because the reply cache was full."""
 FULL_SECONDS: Final = 60.0
 """For this long after a refusal for lack of memory, the writes of jobs name their kind."""
+TRANSACTION_OP: Final = "redis_transaction"
 CHECKED_PREFIX: Final = b"\0ready"
 """Its keys are counted to check for a majority. A `get` would count as a miss."""
 
 _T = TypeVar("_T")
 
 _log = logging.getLogger("raftcache.gateway")
-
-
-class Lane(enum.Enum):
-    """With which other operations some operations can share a request."""
-
-    READS = enum.auto()
-    WRITES = enum.auto()
-    POPS = enum.auto()
-    """A pop, which shares a request with writes, and is retried if the reply was full. Or
-    a pop and the single writes behind it, whose own request may end early (``count_executed``)."""
-    ALONE = enum.auto()
-    """A request has limits for what it reads and deletes, which others must not use up."""
 
 
 _READS, _WRITES = Lane.READS, Lane.WRITES  # Members of an enum are slow to look up.
@@ -101,6 +90,17 @@ def _resolve(future: asyncio.Future[list[Fields]], outcome: Outcome) -> None:
         future.set_exception(outcome)
 
 
+async def _pause_after(refusal: ResultsFull) -> None:
+    """Wait before a retry, which acknowledges the results that have arrived.
+
+    Raises:
+        LockedError: The cause is the lock of a database, and not a full reply cache.
+    """
+    if "retry_after_ms" in refusal.extra:
+        raise LockedError(str(refusal), applied="no")
+    await asyncio.sleep(RESULTS_PAUSE_SECONDS)
+
+
 class Backend:
     """The cluster, as the commands of one gateway use it.
 
@@ -116,6 +116,7 @@ class Backend:
         self.value_bytes = value_bytes
         self.probe_seconds = probe_seconds
         self.reservations = Reservations()
+        self.locks = DatabaseLocks(self._list_locks, self.start)
         self.job_writes = JobWrites()
         self._loop = asyncio.get_running_loop()
         self.quorum = Quorum(self._probe, self.start)
@@ -144,36 +145,34 @@ class Backend:
         needs_revisions: bool = False,
     ) -> None:
         """Execute operations of ``size`` bytes in order and atomically; deliver the outcome."""
-        entry = Entry(operations, len(operations), size, deliver, deadline, needs_revisions)
+        entry = Entry(operations, len(operations), size, deliver, deadline, needs_revisions, lane)
         if deadline.callers:
             if len(deadline.callers) == 1 and lane is not _READS:
                 self.job_writes.note_workers(deadline.callers, operations)
-            self._attempt(
-                replace(entry, deliver=partial(self._deliver_or_retry, entry, lane)), lane
-            )
-        elif self.reservations:
-            self._attempt(entry, lane)
+            self._attempt(replace(entry, deliver=partial(self._deliver_or_retry, entry)))
+        elif self.reservations or self.locks:
+            self._attempt(entry)
         else:
-            self._enqueue(entry, lane)
+            self._enqueue(entry)
 
-    def _attempt(self, entry: Entry, lane: Lane) -> None:
+    def _attempt(self, entry: Entry) -> None:
         if self.quorum.defers(entry.deadline):
             self._loop.call_soon(entry.deliver, self.quorum.report_not_sent())
-        elif earlier := self.reservations.blocking(entry.operations, entry.deadline):
-            self.start(self._enqueue_after(earlier, entry, lane))
+        elif earlier := self._blocking(entry.operations, entry.deadline):
+            self.start(self._enqueue_after(earlier, entry))
         else:
-            self._enqueue(entry, lane)
+            self._enqueue(entry)
 
-    def _deliver_or_retry(self, entry: Entry, lane: Lane, outcome: Outcome) -> None:
+    def _deliver_or_retry(self, entry: Entry, outcome: Outcome) -> None:
         if isinstance(outcome, list):
             entry.deliver(outcome)
         else:
-            self.start(self._retry(entry, lane, outcome))
+            self.start(self._retry(entry, outcome))
 
-    async def _retry(self, entry: Entry, lane: Lane, failure: RequestError) -> None:
+    async def _retry(self, entry: Entry, failure: RequestError) -> None:
         def attempt() -> asyncio.Future[list[Fields]]:
             future = self._loop.create_future()
-            self._attempt(replace(entry, deliver=partial(_resolve, future)), lane)
+            self._attempt(replace(entry, deliver=partial(_resolve, future)))
             return future
 
         outcome: Outcome
@@ -186,31 +185,64 @@ class Backend:
             outcome = error
         entry.deliver(outcome)
 
-    async def _enqueue_after(self, earlier: list[Reservation], entry: Entry, lane: Lane) -> None:
+    async def retry_when_unlocked(self, batch: list[Entry]) -> None:
+        """Queue the commands of a request again that a lock has refused, each when it can run."""
+        await self.locks.refresh()
+        for entry in batch:
+            self.start(self._enqueue_after([], entry))
+
+    async def _enqueue_after(self, earlier: list[Reservation], entry: Entry) -> None:
         try:
             await self._wait_for(earlier, entry.operations, entry.deadline)
         except Unreachable as error:
             entry.deliver(error)
         else:
             entry.deadline.renew()
-            self._enqueue(entry, lane)
+            self._enqueue(entry)
+
+    def _blocking(self, operations: list[Fields], deadline: Deadline) -> list[Reservation]:
+        if not (self.reservations or self.locks):
+            return []
+        return self.reservations.blocking(operations, deadline) + self.locks.blocking(operations)
+
+    def must_wait(self, operations: list[Fields], deadline: Deadline) -> bool:
+        """Return whether writes would wait for a reservation or for a known lock."""
+        return bool(self._blocking(operations, deadline))
+
+    async def wait_until_writable(self, operations: list[Fields], deadline: Deadline) -> None:
+        """Wait for the reservations and the known locks that delay these writes.
+
+        Raises:
+            Unreachable: The cluster has not answered meanwhile, or the client has left.
+        """
+        await self._wait_for(self._blocking(operations, deadline), operations, deadline)
 
     async def _wait_for(
         self, earlier: list[Reservation], operations: list[Fields], deadline: Deadline
     ) -> None:
-        """Wait until earlier chunked commands have written the keys of these operations.
-
-        Raises:
-            Unreachable: The cluster has not answered meanwhile.
-        """
+        """Wait until earlier chunked commands have written the keys, and their locks have ended."""
         queued_at = monotonic()
         for reservation in earlier:
             await reservation.wait({*keys_of(operations)}, prefixes_of(operations))
             self.quorum.check_after_queueing(deadline, queued_at)
+        while locks := self.locks.blocking(operations):
+            await locks[0].wait(set(), locks[0].prefixes)
+            self.quorum.check_after_queueing(deadline, queued_at)
+        # A client that has timed out sends its job again, and would not get a popped job.
+        has_left = deadline.callers and not deadline.waits_through_outage
+        if has_left and (monotonic() - queued_at) * 1_000 > LEFT_MS:
+            raise Unreachable("it was not sent, because its client has left")
 
-    def _enqueue(self, entry: Entry, lane: Lane) -> None:
+    async def _list_locks(self) -> list[int]:
+        reply = await self.send(
+            TRANSACTION_OP, {"step": "locks"}, self.new_deadline(), writes=False
+        )
+        databases: list[int] = reply["databases"]
+        return databases
+
+    def _enqueue(self, entry: Entry) -> None:
         batching_delay = self._batching_delay
-        deadline = entry.deadline
+        deadline, lane = entry.deadline, entry.lane
         entry.deadline_ms = deadline.expires_at * 1_000
         if lane is _READS:
             queue = self._job_reads if deadline.callers else self._reads
@@ -273,11 +305,14 @@ class Backend:
 
         async def attempt() -> Fields:
             earlier = self.reservations.blocking([operation], deadline)
-            await self._wait_for(earlier, [operation], deadline)
-            if self.quorum.defers(deadline):
-                raise self.quorum.report_not_sent()
-            deadline.renew()
-            return await self.send(operation["op"], fields, deadline, writes=writes)
+            while True:
+                await self._wait_for(earlier, [operation], deadline)
+                if self.quorum.defers(deadline):
+                    raise self.quorum.report_not_sent()
+                deadline.renew()
+                with contextlib.suppress(LockedError):
+                    return await self.send(operation["op"], fields, deadline, writes=writes)
+                await self.locks.refresh()
 
         deadline.begin_request()
         return await self.quorum.retry(attempt, deadline, writes=writes)
@@ -291,7 +326,9 @@ class Backend:
         callers = deadline.callers
         extend = partial(self.quorum.extend, deadline) if writes and callers else None
         kind = _MUTATION if writes else _READ
-        job_operations = (fields.get("do") or fields.get("ops")) if writes and callers else None
+        # A large transaction must not wait for memory, because its lock keeps the workers out.
+        is_job_write = writes and callers and op != TRANSACTION_OP
+        job_operations = (fields.get("do") or fields.get("ops")) if is_job_write else None
         while (seconds := deadline.seconds_left) > 0:
             if job_operations and monotonic() < self._full_until:
                 fields = {**fields, "job_write": self.job_writes.kind_of(callers, job_operations)}
@@ -299,8 +336,8 @@ class Backend:
                 reply = await raw.request(
                     self.client, op, fields, kind, seconds, extend_deadline=extend
                 )
-            except ResultsFull:  # The next request acknowledges the results that have arrived.
-                await asyncio.sleep(RESULTS_PAUSE_SECONDS)
+            except ResultsFull as error:
+                await _pause_after(error)
             except OverQuota as error:
                 # Compatibility with 0.3.0: its nodes have no reserve, and refuse `job_write`.
                 if not (job_operations and error.extra.get("has_job_reserve")):

@@ -5,6 +5,7 @@ as the rest of its work.
 """
 
 import asyncio
+import enum
 from collections.abc import Callable
 from functools import partial
 from operator import attrgetter
@@ -19,6 +20,7 @@ from ....limits import BATCH_OPS_MAX
 from ..commands.effects import is_pop, is_truncated
 from . import batches
 from .batches import PARTIAL_REFUSALS, Outcome
+from .database_locks import LockedError
 from .deadline import Deadline
 from .quorum import Quorum
 
@@ -37,6 +39,18 @@ close its side right after sending, and still read the replies."""
 _NEEDS_REVISIONS: Final = attrgetter("needs_revisions")
 
 
+class Lane(enum.Enum):
+    """With which other operations some operations can share a request."""
+
+    READS = enum.auto()
+    WRITES = enum.auto()
+    POPS = enum.auto()
+    """A pop, which shares a request with writes, and is retried if the reply was full. Or
+    a pop and the single writes behind it, whose own request may end early (``count_executed``)."""
+    ALONE = enum.auto()
+    """A request has limits for what it reads and deletes, which others must not use up."""
+
+
 class Entry(msgspec.Struct, gc=False):
     """Operations that are executed in order and atomically."""
 
@@ -47,6 +61,7 @@ class Entry(msgspec.Struct, gc=False):
     deadline: Deadline
     needs_revisions: bool
     """Otherwise, the result of a ``get`` may have only ``found`` and ``value``."""
+    lane: Lane
     deadline_ms: float = 0
     """When the deadline expires. It is set when the entry is queued."""
 
@@ -64,6 +79,9 @@ class Sender(Protocol):
 
     async def send(self, op: str, fields: Fields, deadline: Deadline, *, writes: bool) -> Fields:
         """Send a request, and return its reply."""
+
+    async def retry_when_unlocked(self, batch: list[Entry]) -> None:
+        """Queue the commands of a request again that a lock has refused."""
 
     def failure(self, error: BaseException) -> RequestError:
         """Report an outage or log a defect, and return the outcome of the commands."""
@@ -217,6 +235,8 @@ class CommandQueue(RequestQueue[Entry]):
             self._distribute(batch, op, {"results": outcome}, sent)
         elif isinstance(error, ResultsFull):
             await self._send(batch)
+        elif isinstance(error, LockedError):
+            await self._sender.retry_when_unlocked(batch)
         elif isinstance(error, PARTIAL_REFUSALS) and len(batch) > 1:
             await self._send(batch[: len(batch) // 2])
             await self._send(batch[len(batch) // 2 :])

@@ -23,7 +23,7 @@ from ....client.raw import Fields
 from ....errors import Overloaded, OverQuota, RequestError
 from ....operations import JobWrite
 from ....store.collections import actions
-from ..commands.effects import flattened
+from ..commands.effects import SMALL_OPERATIONS, flattened
 from .deadline import Caller, Callers
 
 _QUEUE_TYPES: Final = ("list", "zset")
@@ -112,6 +112,14 @@ class JobWrites:
         if is_worker or _has_key(writes, _WORKER_KEYS) or _registers_worker(operations):
             return "worker"
         return "delayed_job" if any(map(_schedules, writes)) else "other"
+
+    def kind_of_many(self, callers: Callers, operations: list[Fields]) -> JobWrite:
+        """Return the kind of a large transaction, which repeats its writes for many jobs."""
+        if len(operations) == 1:
+            operations = operations[0].get("do", operations)
+        sample = operations[:SMALL_OPERATIONS] + operations[-SMALL_OPERATIONS:]
+        self.note_workers(callers, sample)
+        return self.kind_of(callers, sample)
 
     def on_refused(
         self, callers: Callers, operations: list[Fields], error: OverQuota

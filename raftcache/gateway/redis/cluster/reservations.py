@@ -2,7 +2,7 @@
 
 Such work reserves its keys when it begins, and releases each when its part is applied. A later
 write of a reserved key waits for that, and the key is moved into the next chunk. So the write waits
-for about two commits, however large the work is.
+for about two commits, however large the work is. A large transaction reserves whole databases.
 """
 
 import asyncio
@@ -12,14 +12,16 @@ from itertools import chain
 from typing import Any
 
 from ....client.raw import Fields
-from ..commands.effects import has_writes, keys_of, prefixes_of
+from ..commands.effects import flattened, has_writes, keys_of, prefixes_of
 from .deadline import Deadline
 
 
 class Reservation:
     """The keys that one chunked command has yet to write."""
 
-    def __init__(self, pending: dict[bytes, Any]) -> None:
+    def __init__(self, pending: dict[bytes, Any], prefixes: tuple[bytes, ...] = ()) -> None:
+        self.prefixes = prefixes
+        """The databases in which all keys are reserved."""
         self.pending = pending
         """In the order of writing, with what the work needs for each."""
         self.is_in_order = True
@@ -35,6 +37,7 @@ class Reservation:
     def replace(self, pending: dict[bytes, Any], first: Iterable[bytes] = ()) -> None:
         """Reserve only these keys from now on, and begin with ``first``."""
         self.pending = pending
+        self.prefixes = ()
         self._urgent = dict.fromkeys(first) | self._urgent
         self.release([])
 
@@ -47,16 +50,18 @@ class Reservation:
 
     def covers(self, keys: set[bytes], prefixes: tuple[bytes, ...]) -> bool:
         """Return whether a pending key is one of these, or has one of the prefixes."""
+        if self.prefixes and any(name.startswith(self.prefixes) for name in (*keys, *prefixes)):
+            return True
         if not self.pending.keys().isdisjoint(keys):
             return True
         return bool(prefixes) and any(key.startswith(prefixes) for key in self.pending)
 
     async def wait(self, keys: set[bytes], prefixes: tuple[bytes, ...]) -> None:
         """Wait until none of these keys and prefixes is reserved."""
-        if urgent := self.pending.keys() & keys:
-            self._urgent |= dict.fromkeys(urgent)
-            self.is_in_order = False
         while self.covers(keys, prefixes):
+            if urgent := self.pending.keys() & keys:
+                self._urgent |= dict.fromkeys(urgent)
+                self.is_in_order = False
             await self._has_changed.wait()
 
 
@@ -64,9 +69,18 @@ class Reservations(dict[Deadline, Reservation]):
     """The reservations of a gateway, oldest first. A deadline identifies its command."""
 
     @contextlib.contextmanager
-    def reserve(self, pending: dict[bytes, Any], owner: Deadline) -> Iterator[Reservation]:
-        """Reserve keys for a command. Its own writes wait only for earlier reservations."""
-        reservation = self[owner] = Reservation(pending)
+    def reserve(
+        self, pending: dict[bytes, Any], owner: Deadline, prefixes: tuple[bytes, ...] = ()
+    ) -> Iterator[Reservation]:
+        """Reserve keys for a command. Its own writes wait only for earlier reservations.
+
+        A command that has a reservation keeps its place, and only adds the ``prefixes``.
+        """
+        if reservation := self.get(owner):
+            reservation.prefixes += prefixes
+            yield reservation
+            return
+        reservation = self[owner] = Reservation(pending, prefixes)
         try:
             yield reservation
         finally:
@@ -80,7 +94,14 @@ class Reservations(dict[Deadline, Reservation]):
             if other is owner:
                 break
             earlier.append(reservation)
-        if not (earlier and has_writes(operations)):
-            return []
-        keys, prefixes = {*keys_of(operations)}, prefixes_of(operations)
-        return [reservation for reservation in earlier if reservation.covers(keys, prefixes)]
+        return covering(earlier, operations)
+
+
+def covering(reservations: list[Reservation], operations: list[Fields]) -> list[Reservation]:
+    """Return the reservations that delay operations. Reads and ``WATCH`` never wait."""
+    if not (reservations and has_writes(operations)):
+        return []
+    if all(operation["op"] in ("mark", "group") for operation in flattened(operations)):
+        return []
+    keys, prefixes = {*keys_of(operations)}, prefixes_of(operations)
+    return [reservation for reservation in reservations if reservation.covers(keys, prefixes)]

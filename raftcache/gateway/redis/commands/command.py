@@ -24,8 +24,8 @@ class Execution(enum.Enum):
 
     SHARED_REQUEST = enum.auto()
     """Its plan is small, and shares a request with other commands."""
-    ONE_REQUEST = enum.auto()
-    """Its plan may be large, but is never chunked."""
+    ALL_KEYS_WRITE = enum.auto()
+    """It writes all of its keys or none, so it is never chunked by key."""
     KEY_WRITE = enum.auto()
     KEY_READ = enum.auto()
     VALUE_READ = enum.auto()
@@ -33,7 +33,7 @@ class Execution(enum.Enum):
     ELEMENT_WRITE = enum.auto()
     ELEMENT_READ = enum.auto()
     POP = enum.auto()
-    """It works on a collection, and is chunked by element if necessary."""
+    """It works on a collection, and is atomic with any number of elements."""
     KEY_LISTING = enum.auto()
     KEY_SCAN = enum.auto()
     ELEMENT_SCAN = enum.auto()

@@ -10,14 +10,26 @@ from typing import Final
 
 from ....client.raw import Fields
 from ....errors import TooLarge
-from ....operations import WRITE_OPS
-from ....store.collections.actions import Pop, PopRandom
+from ....limits import RANGE_LIMIT_MAX
+from ....operations import REDIS_PREFIXES, WRITE_OPS
+from ....store.collections.actions import (
+    ELEMENTS_MAX,
+    AddEntry,
+    Pop,
+    PopRandom,
+    Push,
+    Put,
+    RemoveRange,
+)
+from ....store.collections.work import action_work
+from ..limits import SHORT_ARGUMENT_BYTES
 
 SMALL_OPERATIONS: Final = 100
 """A plan with more operations gets requests of its own."""
 
 _WRITING: Final = WRITE_OPS | {"batch", "txn"}
 """The gateway describes a batch or a txn only for a chunked flush."""
+_DATABASES: Final = {prefix: number for number, prefix in enumerate(REDIS_PREFIXES)}
 _IS_OK: Final = itemgetter("ok")
 
 
@@ -56,6 +68,8 @@ def returns_string(operation: Fields) -> bool:
 def uses_request_budget(operation: Fields) -> bool:
     """Return whether an operation counts against what one request may return or delete."""
     is_bulk = operation["op"] in ("range", "delete_range", "collection_read")
+    if type(operation.get("action")) is RemoveRange:
+        is_bulk = operation["type"] == "zset"
     return is_bulk or returns_string(operation) or is_pop(operation)
 
 
@@ -70,6 +84,28 @@ def keys_of(operations: Iterable[Fields]) -> Iterator[bytes]:
 def prefixes_of(operations: list[Fields]) -> tuple[bytes, ...]:
     """Return the prefixes of the ranges that operations list or delete."""
     return tuple({part["prefix"] for part in flattened(operations) if "prefix" in part})
+
+
+def databases_of(operations: list[Fields]) -> set[int]:
+    """Return the databases of the keys and ranges in operations or conditions."""
+    names = (*keys_of(operations), *prefixes_of(operations))
+    prefixes = {name[: name.find(b"/", len(b"redis/")) + 1] for name in names}
+    return {_DATABASES[prefix] for prefix in prefixes & _DATABASES.keys()}
+
+
+def stored_keys(operations: list[Fields]) -> list[bytes]:
+    """Return keys that operations write whatever their values are."""
+    return [
+        operation["key"]
+        for operation in operations
+        if operation["op"] in ("set", "incr") or _always_stores(operation.get("action"))
+    ]
+
+
+def _always_stores(action: object) -> bool:
+    if isinstance(action, Put):
+        return bool(action.values) and not action.only_new
+    return isinstance(action, Push | AddEntry) and not action.if_exists
 
 
 def first_uses(operations: list[Fields]) -> dict[bytes, str]:
@@ -93,8 +129,38 @@ def count_operations(operations: Sequence[Fields]) -> int:
     """Count operations and conditions, as the limit of a request does."""
     groups = [operation for operation in operations if operation["op"] == "group"]
     return len(operations) + sum(
-        count_operations(group["do"]) + len(group["compare"]) for group in groups
+        count_operations(group["do"]) + len(group.get("compare", ())) for group in groups
     )
+
+
+def work_of(operation: Fields) -> int:
+    """Estimate the work of an operation at a node, in writes of short strings."""
+    if "do" in operation:
+        return len(operation.get("compare", ())) + sum(map(work_of, operation["do"]))
+    return action_work(operation.get("type"), operation["action"]) if "action" in operation else 1
+
+
+def names_too_many_elements(operation: Fields) -> bool:
+    """Return whether the nodes would refuse an operation for the number of its elements."""
+    action = operation.get("action")
+    return len(getattr(action, "members", ()) or getattr(action, "elements", ())) > ELEMENTS_MAX
+
+
+def needs_large_transaction(operations: list[Fields], results: list[Fields]) -> bool:
+    """Return whether operations have exceeded a limit of their request, and changed nothing."""
+    if has_writes(operations):
+        return len(results) == 1 and is_truncated(results)
+    if len(results) == 1 and results[0].get("succeeded"):
+        operations, results = operations[0]["do"], results[0]["results"]
+    return is_truncated(results) or any(
+        result.get("more") and operation.get("limit") == RANGE_LIMIT_MAX
+        for operation, result in zip(operations, results, strict=True)
+    )
+
+
+def carried_bytes(arguments: Iterable[bytes]) -> int:
+    """Return what arguments count for the size of a transaction. Names and numbers are free."""
+    return sum([size for size in map(len, arguments) if size > SHORT_ARGUMENT_BYTES])
 
 
 def bytes_of(operations: list[Fields]) -> int:

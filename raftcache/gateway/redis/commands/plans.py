@@ -5,7 +5,7 @@ and a script. Operations and results are the maps of docs/reference/protocol.md.
 """
 
 import re
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
@@ -37,7 +37,7 @@ class Plan(msgspec.Struct, frozen=True):
     expected: Mapping[str, str] | None = None
     """The error texts for error codes of the store."""
     fallback: Callable[[], Coroutine[Any, Any, Reply]] | None = None
-    """Executes a read in chunks, if its values exceed the size limit of one reply."""
+    """Executes the command in several requests, if it has exceeded the limits of one."""
     any_type: bool = False
     """Whether ``reply`` also gets the failures of operations whose keys have another type."""
     returns_old_value: bool = False
@@ -107,11 +107,15 @@ def transaction(conditions: list[Fields], plans: list[Plan]) -> Plan:
     def reply(results: Results) -> Reply:
         if not results[0]["succeeded"]:
             return NULL_ARRAY
-        rest = iter(results[0]["results"])
-        return [plan.answer([*islice(rest, len(plan.operations))]) for plan in plans]
+        return answers_of(plans, iter(results[0]["results"]))
 
     operations = [operation for plan in plans for operation in plan.operations]
     return Plan([{"op": "group", "compare": conditions, "do": operations}], reply)
+
+
+def answers_of(plans: list[Plan], results: Iterator[Fields]) -> list[Reply]:
+    """Return the replies of consecutive plans, which take their results from an iterator."""
+    return [plan.answer([*islice(results, len(plan.operations))]) for plan in plans]
 
 
 def name_of(arguments: Arguments) -> str:

@@ -63,7 +63,7 @@ _TABLE: Final = (
     Command("incrbyfloat", 3, WRITE, *ONE_KEY, strings.incrbyfloat),
     Command("mget", -2, READ, *ALL_KEYS, strings.mget, Execution.VALUE_READ),
     Command("mset", -3, WRITE, *_PAIRS, strings.mset, Execution.KEY_WRITE),
-    Command("msetnx", -3, WRITE, *_PAIRS, strings.msetnx, Execution.ONE_REQUEST),
+    Command("msetnx", -3, WRITE, *_PAIRS, strings.msetnx, Execution.ALL_KEYS_WRITE),
     Command("psetex", 4, WRITE, *ONE_KEY, partial(strings.setex, b"PX")),
     Command("set", -3, WRITE, *ONE_KEY, strings.set_),
     Command("setex", 4, WRITE, *ONE_KEY, partial(strings.setex, b"EX")),

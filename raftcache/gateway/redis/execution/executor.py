@@ -7,7 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ....errors import RequestError
-from ..chunking import element_reads, element_writes, key_chunks, key_listing, key_reads, key_writes
+from ..chunking import atomic, element_reads, key_chunks, key_listing, key_reads, key_writes
 from ..cluster.backend import Backend
 from ..cluster.deadline import Deadline
 from ..commands.command import Execution
@@ -27,8 +27,7 @@ _WITH_FALLBACK: Final = frozenset({Execution.ELEMENT_READ, Execution.VALUE_READ}
 _CHUNKED: Final[Mapping[Execution, Callable[[Backend, Plan, Deadline], Waiting]]] = {
     Execution.KEY_WRITE: key_writes.write_keys,
     Execution.KEY_READ: key_reads.read_keys,
-    Execution.VALUE_READ: key_reads.read_values,
-    Execution.ELEMENT_WRITE: element_writes.run,
+    Execution.VALUE_READ: key_reads.read_keys,
     Execution.ELEMENT_READ: element_reads.run,
 }
 
@@ -38,7 +37,7 @@ def work_of(
 ) -> Plan | Waiting:
     """Return a plan that can share a request with other commands, or else a coroutine."""
     database = client.session.database
-    if execution in _ON_ELEMENTS and element_writes.is_small(plan, database, arguments):
+    if execution in _ON_ELEMENTS and atomic.is_small_write(plan, database, arguments):
         return plan
     if key_chunks.is_small(plan):
         return plan
@@ -70,8 +69,8 @@ async def _run(
     if execution in _CHUNKED:
         return await _CHUNKED[execution](backend, plan, deadline)
     match execution:
-        case Execution.POP:
-            return await gateway.waiters.pop_many(client.link, plan, deadline)
+        case Execution.POP | Execution.ELEMENT_WRITE | Execution.ALL_KEYS_WRITE if plan.operations:
+            return await atomic.run(backend, plan, deadline, client.link.caller)
         case Execution.FLUSH:
             return await flush.run(gateway, plan, deadline)
         case Execution.KEY_LISTING:

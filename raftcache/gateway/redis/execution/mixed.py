@@ -13,9 +13,9 @@ import msgspec
 from ....client.raw import Fields, error_of
 from ....errors import RequestError, Unreachable
 from ....store.collections.actions import Count, LookUp, Sample
-from ..cluster.backend import OPERATIONS_MAX, Backend, Lane
+from ..cluster.backend import OPERATIONS_MAX, Backend, lane_of
 from ..cluster.batches import PARTIAL_REFUSALS, Outcome
-from ..cluster.command_queue import BYTES_MAX
+from ..cluster.command_queue import BYTES_MAX, Lane
 from ..cluster.deadline import Deadline
 from ..commands.effects import flattened, is_pop, returns_string
 from ..commands.plans import Plan
@@ -41,6 +41,8 @@ def candidates(steps: Iterable[object]) -> list[Plan]:
     for step in steps:
         if not isinstance(step, Plan):
             break
+        if step.fallback and step.writes and lane_of(step.operations) is Lane.ALONE:
+            break  # It may have to run again as a large transaction, before the next writes.
         operations = [*flattened(step.operations)]
         count += len(operations)
         if count > OPERATIONS_MAX or not all("key" in op or "do" in op for op in operations):

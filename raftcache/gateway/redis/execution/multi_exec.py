@@ -1,23 +1,31 @@
-"""Executes ``EXEC``: in one request, in a Lua process if it has scripts, or else in chunks."""
+"""Executes ``EXEC``: atomically up to the limits of a transaction, and beyond them key by key."""
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final
+from itertools import chain
+from typing import Any, Final
 
 from ....errors import RequestError, TooLarge
-from ..chunking import element_writes
-from ..chunking.key_reads import SplitReads, reads_keys
+from ....store.collections.work import CHUNK_WORK
+from ..chunking import atomic
+from ..chunking.key_reads import SplitReads
 from ..chunking.key_writes import SplitTransaction
+from ..chunking.large_transactions import fits_one_request
+from ..chunking.turns import in_turns
 from ..cluster.backend import OPERATIONS_MAX
 from ..cluster.reservations import Reservation
 from ..commands.databases import Database
-from ..commands.effects import SMALL_OPERATIONS, count_operations, is_truncated
+from ..commands.effects import SMALL_OPERATIONS, carried_bytes, count_operations, keys_of, work_of
 from ..commands.error_replies import reply_of
-from ..commands.plans import Plan, condition, constant, numbered, transaction
+from ..commands.plans import Plan, answers_of, condition, constant, numbered, transaction
 from ..commands.waits import Wait
-from ..limits import SPLIT_BYTES_MAX, TRANSACTION_BYTES_MAX
+from ..limits import (
+    LARGE_COMMAND_BYTES,
+    SPLIT_BYTES_MAX,
+    TRANSACTION_BYTES_MAX,
+    TRANSACTION_COMMANDS_MAX,
+)
 from ..resp.replies import NULL_ARRAY, OK, LimitError, Reply, ReplyError
 from ..scripts.commands import ScriptCommand
 from .server.handlers import ServerPlan, script_command
@@ -52,105 +60,126 @@ class _Exec:
         self._queue = session.queue
         self._size = session.queue_bytes
         self._watch_tokens = session.watch_tokens
+        self._conditions = [
+            condition(key, "mark", token) for key, token in session.watch_tokens.items()
+        ]
+        self._has_scripts = self._writes = False
         self._may_split = session.may_split and not session.watch_tokens
         self._first_database = self._last_database = session.database
 
     def begin(self) -> Plan | Waiting:
-        """Choose the way of execution."""
+        """Return a plan if the transaction can share a request, and otherwise a coroutine."""
         client = self._client
-        if self._size > TRANSACTION_BYTES_MAX + self._backend.value_bytes:
-            return self._finish(self._split)
-        steps, self._last_database = _steps_of(self._queue, self._first_database, client)
-        conditions = [condition(key, "mark", token) for key, token in self._watch_tokens.items()]
-        plans = [step for step in steps if isinstance(step, Plan)]
-        element_writes.check_atomic(plans)
-        if len(plans) < len(steps):
+        rows = [step[0] for step in self._queue if not isinstance(step, Plan)]
+        self._has_scripts = any(row.is_for_scripts for row in rows)
+        self._writes = any(row.writes for row in rows)
+        if self._writes or self._has_scripts:
             client.link.protect_reply()
-            scripts = client.gateway.scripts
-            return self._finish(lambda: scripts.run_all(steps, conditions, client.deadline))
-        plan = transaction(conditions, plans)
-        if plan.writes:
-            client.link.protect_reply()
-        wait = client.gateway.waiters.needs_earlier_pops(self._watch_tokens) if conditions else None
-        if self._may_split and all(map(reads_keys, plans)):
-            if self._is_small(plan):
-                return Plan(plan.operations, plan.reply, fallback=self._read_in_chunks)
-            return self._finish(partial(self._read, plan))
-        if wait is None and self._is_small(plan) and ServerPlan not in map(type, plans):
+        tokens = self._watch_tokens
+        wait = client.gateway.waiters.needs_earlier_pops(tokens) if tokens else None
+        if wait is None and (plan := self._small_plan()) is not None:
             return plan
-        return self._finish(partial(self._execute, plan, wait))
+        return self._run(wait)
 
-    def _is_small(self, plan: Plan) -> bool:
-        """Return whether the transaction fits into a request, and selects no other database."""
+    def _small_plan(self) -> Plan | None:
+        """Return the plan if it fits into a request, and selects no other database."""
         # `limits.request` is never less than this.
         request_bytes = max(self._backend.value_bytes, _REQUEST_BYTES_MIN)
-        return (
-            self._size <= request_bytes
-            and self._last_database is self._first_database
-            and count_operations(plan.operations) <= SMALL_OPERATIONS
-        )
+        if self._has_scripts or self._size > request_bytes or len(self._queue) > SMALL_OPERATIONS:
+            return None
+        steps, database = _steps_of(self._queue, self._first_database, self._client)
+        plans: list[Any] = steps
+        plan = transaction(self._conditions, plans)
+        [group] = plan.operations
+        if (
+            database is not self._first_database
+            or ServerPlan in map(type, plans)
+            or count_operations(plan.operations) > SMALL_OPERATIONS
+            or (self._size > _REQUEST_BYTES_MIN and work_of(group) > CHUNK_WORK)
+        ):
+            return None
+        return Plan(plan.operations, plan.reply, fallback=partial(self._run, is_large=True))
 
-    async def _finish(self, run: Callable[[], Awaitable[Reply]]) -> Reply:
+    async def _run(self, wait: Wait | None = None, *, is_large: bool = False) -> Reply:
         """Execute the transaction. Its ``SELECT`` takes effect only if it runs."""
-        reply = await run()
+        client, backend = self._client, self._backend
+        if wait is not None:
+            await backend.quorum.retry(wait, client.deadline)
+        is_counted = self._size > LARGE_COMMAND_BYTES
+        with client.gateway.running_memory.reserve(self._size if is_counted else 0):
+            try:
+                if self._has_scripts:
+                    steps = await self._plan_all()
+                    scripts = client.gateway.scripts
+                    reply = await scripts.run_all(steps, self._conditions, client.deadline)
+                else:
+                    reply = await self._execute_or_split(is_large=is_large)
+            except RequestError as error:
+                return reply_of(error, writes=self._writes)
         if isinstance(reply, list):
-            self._client.session.database = self._last_database
+            client.session.database = self._last_database
         return reply
 
-    async def _read(self, plan: Plan) -> Reply:
-        """Read in one request if the results fit into its reply, and otherwise in chunks."""
-        try:
-            results = await self._backend.execute_large(plan.operations, self._client.deadline)
-            if not is_truncated(results[0].get("results", results)):
-                return plan.answer(results)
-            del results  # They would take memory during the wait.
-        except TooLarge:
-            pass
-        except RequestError as error:
-            return reply_of(error, writes=False)
-        return await self._read_in_chunks()
-
-    async def _execute(self, plan: Plan, wait: Wait | None) -> Reply:
-        """Execute the transaction in one request. If it is too large for that, try to split it."""
-        backend, deadline = self._backend, self._client.deadline
-        if wait is not None:
-            await backend.quorum.retry(wait, deadline)
-        keys = _written_keys(self._queue, self._first_database) if self._may_split else {}
-        with backend.reservations.reserve(keys, deadline) as reservation:
+    async def _execute_or_split(self, *, is_large: bool) -> Reply:
+        prefixes = _selected_prefixes(self._queue, self._first_database) if self._writes else ()
+        with self._backend.reservations.reserve({}, self._client.deadline, prefixes) as reservation:
             try:
-                return plan.answer(await backend.execute_large(plan.operations, deadline))
-            except TooLarge as error:
+                return await self._execute(reservation, is_large=is_large)
+            except (TooLarge, *atomic.NO_TRANSACTIONS) as error:
                 reason = str(error)
-            except RequestError as error:
-                return reply_of(error, writes=plan.writes)
             if not self._may_split:
                 return ReplyError(f"ERR {reason}. {WHEN_SPLIT}")
-            return await self._write_in_chunks(reason, reservation)
-
-    async def _split(self) -> Reply:
-        """Execute a transaction that is certainly too large for one request."""
-        reason = transaction_exceeds(TRANSACTION_BYTES_MAX)
-        if not (keys := _written_keys(self._queue, self._first_database)):
+            if self._writes:
+                return await self._write_in_chunks(reason, reservation)
             return await self._read_in_chunks(reason)
-        with self._backend.reservations.reserve(keys, self._client.deadline) as reservation:
-            return await self._write_in_chunks(reason, reservation)
+
+    async def _execute(self, reservation: Reservation, *, is_large: bool) -> Reply:
+        """Execute the transaction atomically."""
+        plans: list[Any] = await self._plan_all()
+        whole = transaction(self._conditions, plans)
+        operations = whole.operations
+        if self._writes and not is_large and fits_one_request(operations):
+            reservation.replace(dict.fromkeys(keys_of(operations)))  # Other keys need not wait.
+        execute = atomic.execute_large if is_large else atomic.execute
+        client = self._client
+        [group] = await execute(self._backend, operations, client.deadline, client.link.caller)
+        if not group.get("succeeded"):
+            return whole.answer([group])
+        results = iter(group["results"])
+        replies: list[Reply] = []
+        async for some in in_turns(plans):
+            replies += answers_of(some, results)
+        return replies
+
+    async def _plan_all(self) -> list[Plan | ScriptCommand]:
+        """Return the steps of all commands.
+
+        Raises:
+            TooLarge: The transaction exceeds the limits of an atomic transaction.
+        """
+        if len(self._queue) > TRANSACTION_COMMANDS_MAX:
+            raise TooLarge(transaction_exceeds(f"{TRANSACTION_COMMANDS_MAX} commands"))
+        if self._size > TRANSACTION_BYTES_MAX:
+            commands = (step[1] for step in self._queue if not isinstance(step, Plan))
+            if carried_bytes(chain.from_iterable(commands)) > TRANSACTION_BYTES_MAX:
+                raise TooLarge(transaction_exceeds(f"{TRANSACTION_BYTES_MAX >> 20} MiB"))
+        steps: list[Plan | ScriptCommand] = []
+        async for some in in_turns(self._queue):
+            more, self._last_database = _steps_of(some, self._last_database, self._client)
+            steps += more
+        return steps
 
     async def _write_in_chunks(self, reason: str, reservation: Reservation) -> Reply:
         split = SplitTransaction()
-        with self._client.gateway.running_memory.reserve(self._size):
-            await self._collect(split, reason)
-            return await split.run(self._backend, reservation, self._client.deadline)
+        await self._collect(split, reason)
+        return await split.run(self._backend, reservation, self._client.deadline)
 
-    async def _read_in_chunks(self, reason: str = "") -> Reply:
+    async def _read_in_chunks(self, reason: str) -> Reply:
         deadline = self._client.deadline
         reads = SplitReads(SPLIT_BYTES_MAX)
-        with self._client.gateway.running_memory.reserve(self._size):
-            await self._collect(reads, reason)
-            try:
-                async with self._backend.large_read(deadline):
-                    return await reads.run(self._backend, deadline)
-            except RequestError as error:
-                return reply_of(error, writes=False)
+        await self._collect(reads, reason)
+        async with self._backend.large_read(deadline):
+            return await reads.run(self._backend, deadline)
 
     async def _collect(self, split: SplitTransaction | SplitReads, reason: str) -> None:
         """Move the queued commands to ``split``. ``reason`` names the limit that they exceed.
@@ -170,20 +199,14 @@ class _Exec:
         self._client.gateway.counters.split_transactions += 1
 
 
-def _written_keys(queue: QueuedSteps, database: Database) -> dict[bytes, None]:
-    """Return the keys that the writes of a transaction name. Making its plans takes much longer."""
-    keys: dict[bytes, None] = {}
+def _selected_prefixes(queue: QueuedSteps, first: Database) -> tuple[bytes, ...]:
+    """Return the prefixes of the databases of a transaction. Making its plans takes much longer."""
+    prefixes = {first.prefix}
     for step in queue:
-        if isinstance(step, Plan):
-            continue
-        command, arguments = step
-        if command.name == "select":
+        if not isinstance(step, Plan) and step[0].name == "select":
             with contextlib.suppress(ReplyError):
-                database = numbered(database, arguments[1])
-        elif command.first_key and command.writes:
-            with contextlib.suppress(ReplyError):
-                keys.update((database.prefix + name, None) for name in command.keys_in(arguments))
-    return keys
+                prefixes.add(numbered(first, step[1][1]).prefix)
+    return (*prefixes,)
 
 
 def _steps_of(

@@ -17,10 +17,11 @@ import msgspec
 from ....client.raw import Fields
 from ....errors import RequestError, TooLarge, Unreachable
 from ....limits import BATCH_OPS_MAX
-from ..cluster.backend import COMMON_LANES, OPERATIONS_MAX, Lane, lane_of
+from ..cluster.backend import COMMON_LANES, OPERATIONS_MAX, lane_of
 from ..cluster.batches import PARTIAL_REFUSALS, Outcome, count_executed
+from ..cluster.command_queue import Lane
 from ..cluster.deadline import Callers, Deadline
-from ..commands.effects import is_truncated
+from ..commands.effects import is_truncated, needs_large_transaction
 from ..commands.error_replies import reply_of
 from ..commands.plans import Plan
 from ..limits import SCRIPTS_PER_COMMIT_MAX
@@ -217,7 +218,7 @@ class Pipeline:
         first = plans[0]
         if isinstance(outcome, PARTIAL_REFUSALS) and len(plans) > 1:
             self._singly = len(plans)
-        elif first.fallback and _exceeded_size_limit(first, outcome):
+        elif first.fallback and _may_fall_back(plans) and _exceeded_size_limit(first, outcome):
             self._backend.start(self._await(first.fallback()))
             return
         elif isinstance(outcome, RequestError):
@@ -303,11 +304,15 @@ def _can_join(operations: list[Fields], lane: Lane) -> bool:
     return is_single and lane_of(operations) in (Lane.POPS, Lane.WRITES)
 
 
+def _may_fall_back(plans: list[Plan]) -> bool:
+    """Return whether the first plan can run again: no later write has shared its request."""
+    return not any(plan.writes for plan in plans[1:])
+
+
 def _exceeded_size_limit(plan: Plan, outcome: Outcome) -> bool:
     """Return whether the first plan of a request was too large for it, or for its reply."""
     if isinstance(outcome, list):
-        results = outcome[: len(plan.operations)]
-        return is_truncated(results[0].get("results", results))
+        return needs_large_transaction(plan.operations, outcome[: len(plan.operations)])
     return isinstance(outcome, TooLarge)
 
 

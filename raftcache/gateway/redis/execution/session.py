@@ -5,7 +5,7 @@ from typing import Final, TypeAlias
 from ..commands.command import Command
 from ..commands.databases import Database
 from ..commands.plans import Arguments, Plan
-from ..limits import SPLIT_BYTES_MAX, TRANSACTION_BYTES_MAX
+from ..limits import SPLIT_BYTES_MAX
 from ..resp.replies import ReplyError
 from .running_memory import command_bytes
 
@@ -76,13 +76,9 @@ class Session:
         if isinstance(step, Command) and step.last_key < 0:
             further_keys = (len(arguments) - 2) // step.step
         self.queue_bytes += command_bytes(arguments, further_keys)
-        if self.may_split and not self.watch_tokens:
-            if self.queue_bytes > SPLIT_BYTES_MAX:
-                self.abort()
-                raise ReplyError(f"ERR {transaction_exceeds(SPLIT_BYTES_MAX)}")
-        elif self.queue_bytes > TRANSACTION_BYTES_MAX + self.database.context.value_bytes:
+        if self.queue_bytes > SPLIT_BYTES_MAX:
             self.abort()
-            raise ReplyError(f"ERR {transaction_exceeds(TRANSACTION_BYTES_MAX)}. {WHEN_SPLIT}")
+            raise ReplyError(f"ERR {transaction_exceeds(f'{SPLIT_BYTES_MAX >> 20} MiB of memory')}")
 
 
 def discarded(error: ReplyError) -> ReplyError:
@@ -91,9 +87,9 @@ def discarded(error: ReplyError) -> ReplyError:
     return ReplyError(b"EXECABORT Transaction discarded because of: " + reason)
 
 
-def transaction_exceeds(size: int) -> str:
-    """Return the message for a transaction that exceeds a limit in bytes."""
+def transaction_exceeds(limit: str) -> str:
+    """Return the message for a transaction that exceeds a limit."""
     return (
-        f"the transaction exceeds {size >> 20} MiB: nothing was done; send fewer commands in each,"
+        f"the transaction exceeds {limit}: nothing was done; send fewer commands in each,"
         " or a pipeline without MULTI"
     )

@@ -1,0 +1,197 @@
+"""Divides an operation that exceeds one chunk of a large transaction, and joins the results."""
+
+from collections.abc import Iterator
+from typing import Any, Final, Protocol
+
+from msgspec.structs import replace
+
+from ....client.raw import Fields, error_of
+from ....limits import BATCH_OPS_MAX
+from ....store.collections.actions import (
+    Count,
+    Pop,
+    PopRandom,
+    Push,
+    Put,
+    PutScores,
+    Ranks,
+    Remove,
+    RemoveRange,
+)
+from ....store.collections.work import elements_per_chunk
+from ..commands.collections.plans import seed
+from ..commands.databases import end_of
+from ..commands.effects import is_truncated
+from ..commands.listing import page
+from ..commands.plans import Results
+from .element_reads import Collected, Reader, check_size
+
+_LISTS: Final = ("elements", "members", "values", "scores")
+_LISTED_KEY_BYTES: Final = 400
+"""The memory of a listed key besides its name."""
+_ELEMENT_BYTES: Final = 20
+_CONDITION_BYTES: Final = 48
+"""What a request needs for an element and for a condition, besides their own bytes."""
+
+
+class Transaction(Protocol):
+    """Executes the pieces of an operation. Nobody else changes their keys in between."""
+
+    chunk_bytes: int
+
+    async def execute_one(self, operation: Fields) -> Fields:
+        """Return the result of an operation in a request of its own."""
+
+    async def execute_all(self, operations: list[Fields]) -> Results:
+        """Return the results of any operations."""
+
+
+async def execute_divided(transaction: Transaction, operation: Fields) -> Fields:
+    """Return the result that an operation would have without the limits of a request."""
+    divide = _DIVIDERS.get(type(operation.get("action"))) or _DIVIDERS.get(operation["op"])
+    if divide is None or "target" in operation:
+        return await transaction.execute_one(operation)
+    result: Fields = await divide(transaction, operation)
+    return result
+
+
+async def _execute_group(transaction: Transaction, group: Fields) -> Fields:
+    conditions = group.get("compare", [])
+    sizes = [_CONDITION_BYTES + len(condition["key"]) for condition in conditions]
+    for piece in _pieces(sizes, BATCH_OPS_MAX, transaction.chunk_bytes):
+        result = await transaction.execute_one(group | {"compare": conditions[piece], "do": []})
+        if not result.get("succeeded"):
+            return result
+    return {"ok": True, "succeeded": True, "results": await transaction.execute_all(group["do"])}
+
+
+async def _write_elements(transaction: Transaction, operation: Fields) -> Fields:
+    action = operation["action"]
+    lists = {name: items for name in _LISTS if (items := getattr(action, name, None))}
+    lengths = [map(len, items) for name, items in lists.items() if name != "scores"]
+    sizes = [_ELEMENT_BYTES + size for size in map(sum, zip(*lengths, strict=True))]
+    sums = {"count": 0, "updated": 0}
+    for piece in _pieces(sizes, elements_per_chunk(operation["type"]), transaction.chunk_bytes):
+        smaller = replace(action, **{name: items[piece] for name, items in lists.items()})
+        result = await transaction.execute_one(operation | {"action": smaller})
+        if not result["ok"]:
+            return result
+        sums = {name: earlier + result[name] for name, earlier in sums.items()}
+    return result | sums
+
+
+def _pieces(sizes: list[int], count_max: int, bytes_max: int) -> Iterator[slice]:
+    """Divide items with these sizes. A piece with several items is within both limits."""
+    start = used = 0
+    for position, size in enumerate(sizes):
+        used += size
+        if position > start and (used > bytes_max or position - start >= count_max):
+            yield slice(start, position)
+            start, used = position, size
+    if sizes:
+        yield slice(start, None)
+
+
+async def _remove_range(transaction: Transaction, operation: Fields) -> Fields:
+    action = operation["action"]
+    removed = 0
+    while True:
+        action = replace(action, limit=elements_per_chunk(operation["type"]))
+        result = await transaction.execute_one(operation | {"action": action})
+        removed += result.get("count", 0)
+        if not result.get("more"):
+            return result | {"count": removed}
+        action = remaining_removal(action, result["count"])
+
+
+def remaining_removal(action: RemoveRange, count: int) -> RemoveRange:
+    """Return the action for the selected elements that are left after the first ``count``."""
+    ranks = action.selection
+    if not isinstance(ranks, Ranks):
+        return action
+    first = ranks.first + count if ranks.first < 0 else ranks.first
+    last = ranks.last if ranks.last < 0 else ranks.last - count
+    return replace(action, selection=Ranks(first, last))
+
+
+async def _pop(transaction: Transaction, operation: Fields) -> Fields:
+    action = operation["action"]
+    popped = Collected()
+    removed = 0
+    count_max = elements_per_chunk(operation["type"])
+    while True:
+        smaller = replace(action, count=min(action.count - removed, count_max))
+        if isinstance(action, PopRandom):
+            smaller = replace(smaller, seed=seed())
+        result = await transaction.execute_one(operation | {"action": smaller})
+        if is_truncated([result]) and smaller.count > 1:
+            count_max = max(1, smaller.count // 4)
+            continue
+        if not result["ok"]:
+            return result
+        earlier_bytes = popped.size
+        popped.add(result)
+        check_size(popped.size)
+        removed += result["count"]
+        if removed == action.count or not result["length"]:
+            return popped.result | {"count": removed}
+        if popped.size - earlier_bytes < transaction.chunk_bytes:
+            count_max = min(2 * count_max, elements_per_chunk(operation["type"]))
+
+
+async def _read_elements(transaction: Transaction, operation: Fields) -> Fields:
+    counted = await transaction.execute_one(operation | {"action": Count()})
+    if not counted["ok"]:
+        return counted
+
+    async def request(read: Fields) -> Fields:
+        return _succeeded(await transaction.execute_one(read))
+
+    return await Reader(request, operation, 0, transaction.chunk_bytes).read(operation["action"])
+
+
+async def _list_keys(transaction: Transaction, operation: Fields) -> Fields:
+    """List all keys, which is what the largest page asks for."""
+    items: list[Fields] = []
+    size = 0
+    operation = operation | {"limit": BATCH_OPS_MAX}
+    while True:
+        result = _succeeded(await transaction.execute_one(operation))
+        items += result["items"]
+        size += sum([_LISTED_KEY_BYTES + len(item["key"]) for item in result["items"]])
+        check_size(size)
+        if not result["more"]:
+            return result | {"items": items, "count": len(items)}
+        operation = operation | {"after": items[-1]["key"]}
+
+
+async def _delete_range(transaction: Transaction, operation: Fields) -> Fields:
+    options = {name: value for name, value in operation.items() if name != "prefix"}
+    prefix = start = operation["prefix"]
+    deleted = 0
+    while True:
+        listed = _succeeded(await transaction.execute_one(page(prefix, BATCH_OPS_MAX, start)))
+        end = listed["items"][-1]["key"] if listed["more"] else end_of(prefix)
+        result = _succeeded(await transaction.execute_one(options | {"start": start, "end": end}))
+        deleted += result["deleted"]
+        if not listed["more"]:
+            return result | {"deleted": deleted}
+        start = end
+
+
+def _succeeded(result: Fields) -> Fields:
+    if not result["ok"]:
+        raise error_of(result)
+    return result
+
+
+_DIVIDERS: Final[dict[object, Any]] = {
+    "group": _execute_group,
+    "collection_read": _read_elements,
+    "range": _list_keys,
+    "delete_range": _delete_range,
+    RemoveRange: _remove_range,
+    **dict.fromkeys((Pop, PopRandom), _pop),
+    **dict.fromkeys((Push, Put, PutScores, Remove), _write_elements),
+}
+"""By the type of the action, or by the name of the operation."""

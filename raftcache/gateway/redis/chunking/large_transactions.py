@@ -1,0 +1,301 @@
+"""Runs a transaction that spans several requests (``store.apply.large_transactions``).
+
+Nothing takes effect before the commit. So any earlier failure has changed nothing, and a
+transaction that the store has aborted can simply run again.
+"""
+
+import asyncio
+import contextlib
+import secrets
+from collections.abc import Awaitable, Callable, Collection
+from functools import partial
+from time import monotonic
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from ....client.raw import Fields, error_of
+from ....errors import (
+    BadRequest,
+    Conflict,
+    InternalError,
+    Overloaded,
+    RequestError,
+    SessionExpired,
+    StaleSeq,
+    TooLarge,
+    Unreachable,
+    Unsupported,
+)
+from ....limits import (
+    BATCH_OPS_MAX,
+    GROUP_OPS_MAX,
+    RANGE_LIMIT_MAX,
+    SESSION_NUMBER_MAX,
+    TRANSACTION_IDLE_MS,
+    TRANSACTION_MS_MAX,
+)
+from ....store.collections.work import CHUNK_WORK
+from ..cluster.backend import TRANSACTION_OP, Backend
+from ..cluster.database_locks import OWNER_PAUSE_SECONDS, POLL_SECONDS
+from ..cluster.deadline import Caller, Deadline
+from ..commands.databases import PREFIXES, unix_ms
+from ..commands.effects import (
+    SMALL_OPERATIONS,
+    count_operations,
+    flattened,
+    has_writes,
+    is_truncated,
+    returns_string,
+    work_of,
+)
+from ..commands.plans import Results
+from ..limits import MIB, TRANSACTION_REPLY_BYTES_MAX
+from .element_reads import check_size, elements_bytes, payload_bytes
+from .large_operations import execute_divided
+
+REQUEST_WORK_MAX: Final = 4 * CHUNK_WORK
+"""Operations with more work do not share a single log entry."""
+CHUNK_BYTES_MAX: Final = MIB
+READ_BYTES_MAX: Final = 4 * MIB
+RENEWAL_SECONDS: Final = TRANSACTION_IDLE_MS / 5_000
+ATTEMPTS_MAX: Final = 5
+COMMIT_TIMEOUTS: Final = 4
+"""A commit of many keys takes seconds, so it has this many times the timeout of a command."""
+
+_NEEDS_UPGRADE: Final = (
+    "this is too large for one request, and a large transaction needs command version 8 on every"
+    " node: nothing was changed; start or upgrade all nodes"
+)
+_OMITTED: Final = {"ok": False, "error": TooLarge.code, "message": "reply is full", "applied": "no"}
+_encode: Final = msgspec.msgpack.Encoder().encode
+_T = TypeVar("_T")
+
+
+def fits_one_request(operations: list[Fields]) -> bool:
+    """Return whether operations are few and cheap enough for a single log entry."""
+    count = count_operations(operations) - (len(operations) == 1)
+    return count <= GROUP_OPS_MAX and sum(map(work_of, operations)) <= REQUEST_WORK_MAX
+
+
+async def run(
+    backend: Backend,
+    databases: Collection[int],
+    deadline: Deadline,
+    body: Callable[["LargeTransaction"], Awaitable[_T]],
+    *,
+    writes: bool,
+) -> _T:
+    """Await ``body`` in a transaction, commit, and return its result. It may run several times.
+
+    Raises:
+        RequestError: The transaction has failed. Only a commit can have an unknown outcome.
+    """
+    prefixes = tuple([PREFIXES[database] for database in databases]) if writes else ()
+    with backend.reservations.reserve({}, deadline, prefixes):
+        flushes = [{"op": "delete_range", "prefix": prefix} for prefix in prefixes]
+        await backend.wait_until_writable(flushes, deadline)
+        for _ in range(ATTEMPTS_MAX):
+            with contextlib.suppress(Conflict):
+                return await LargeTransaction(backend, databases, deadline, writes=writes).run(body)
+    raise Overloaded(f"the transaction was aborted {ATTEMPTS_MAX} times", applied="no")
+
+
+class LargeTransaction:
+    """One attempt. Its methods raise ``Conflict`` if the store has aborted it."""
+
+    def __init__(
+        self, backend: Backend, databases: Collection[int], deadline: Deadline, *, writes: bool
+    ) -> None:
+        self.unix_ms = 0
+        """The time of its begin, at which its clock stands still."""
+        self.reply_bytes_max = TRANSACTION_REPLY_BYTES_MAX
+        self.recipient: Caller | None = None
+        """The client that gets removed data. Nothing is committed after it has left, and a commit
+        waits through an outage while it stays."""
+        self.chunk_bytes = min(CHUNK_BYTES_MAX, backend.value_bytes)
+        self._backend = backend
+        self._databases = databases
+        self._deadline = deadline
+        self._writes = writes
+        self._fields: Fields = {"transaction": secrets.randbelow(SESSION_NUMBER_MAX)}
+        self._count_max = BATCH_OPS_MAX
+        """How many operations the next chunk offers. The store may execute fewer."""
+        self._reply_bytes = self._reply_memory = 0
+
+    async def run(self, body: Callable[["LargeTransaction"], Awaitable[_T]]) -> _T:
+        """Begin, await ``body``, and commit."""
+        with contextlib.ExitStack() as cleanup:
+            abort = cleanup.enter_context(contextlib.ExitStack())
+            abort.callback(lambda: self._backend.start(self._send_in_background("abort")))
+            await self._begin()
+            cleanup.callback(self._backend.start(self._keep_renewing()).cancel)
+            result = await self._within_time_limit(body)
+            if self._writes:
+                await self._commit()
+                abort.pop_all()
+            return result
+
+    async def _begin(self) -> None:
+        locks = self._backend.locks
+        fields: Fields = {"databases": [*self._databases], "read_only": not self._writes}
+        while True:
+            await locks.await_turn(self._databases if self._writes else ())
+            try:
+                if (await self._step("begin", **fields))["succeeded"]:
+                    break
+            except (Unsupported, BadRequest) as error:
+                raise Unsupported(_NEEDS_UPGRADE, applied="no") from error
+            await asyncio.sleep(POLL_SECONDS)
+            await locks.refresh()
+        self.unix_ms = unix_ms()
+
+    async def _within_time_limit(self, body: Callable[["LargeTransaction"], Awaitable[_T]]) -> _T:
+        """Do not repeat a transaction that the store has aborted for its duration."""
+        began = monotonic()
+        try:
+            return await body(self)
+        except Conflict:
+            is_too_long = (monotonic() - began) * 1_000 > TRANSACTION_MS_MAX - TRANSACTION_IDLE_MS
+            if is_too_long and not self._backend.quorum.has_failed_since(began):
+                reason = f"a transaction may take {TRANSACTION_MS_MAX // 1_000} s"
+                raise TooLarge(f"{reason}: nothing was changed; do less at once") from None
+            raise
+
+    async def _commit(self) -> None:
+        callers = self._deadline.callers
+        if self.recipient is not None:
+            if self.recipient.departure.done():
+                raise Unreachable("the client has closed its connection before the commit")
+            callers = (self.recipient,)
+        deadline = Deadline(COMMIT_TIMEOUTS * self._deadline.seconds, callers)
+        reply = await self._send({"step": "commit"}, deadline, writes=True)
+        pause_seconds = OWNER_PAUSE_SECONDS if reply["has_waiters"] else 0
+        self._backend.locks.note_unlocked(self._databases, pause_seconds)
+
+    async def _keep_renewing(self) -> None:
+        while True:
+            await asyncio.sleep(RENEWAL_SECONDS)
+            await self._send_in_background("renew")
+
+    async def _send_in_background(self, step: str) -> None:
+        with contextlib.suppress(RequestError):  # The transaction then times out.
+            await self._send({"step": step}, self._backend.new_deadline(), writes=True)
+
+    async def read(self, operations: list[Fields]) -> Results:
+        """Return the results of reads. The reply may be truncated after the first key."""
+        reads = [*map(_as_page, operations)]
+        results: Results = []
+        size = 0
+        while rest := reads[len(results) :]:
+            if size >= READ_BYTES_MAX and rest[0].get("key") != reads[0].get("key"):
+                return results + [_OMITTED] * len(rest)
+            more = await self._execute_chunk(self._next_chunk(rest, 0) or rest[:1])
+            size += len(_encode(more))
+            results += more
+        return results
+
+    async def execute(self, operations: list[Fields]) -> Results:
+        """Execute any operations in order, and return their results.
+
+        Raises:
+            TooLarge: The transaction has exceeded a limit.
+        """
+        if self._writes and (callers := self._deadline.callers):
+            self._fields["job_write"] = self._backend.job_writes.kind_of_many(callers, operations)
+        return await self.execute_all(operations)
+
+    async def execute_all(self, operations: list[Fields]) -> Results:
+        """Like :meth:`execute`, for operations whose kind of write is known."""
+        results: Results = []
+        while len(results) < len(operations):
+            if chunk := self._next_chunk(operations, len(results)):
+                done = await self._execute_chunk(chunk)
+                is_complete = not is_truncated(done[-1:])
+                results += map(self._counted, done if is_complete else done[:-1])
+                if is_complete:
+                    continue
+            result = await execute_divided(self, operations[len(results)])
+            if is_truncated([result]):
+                raise error_of(result)
+            results.append(result if "results" in result else self._counted(result))
+        return results
+
+    async def execute_one(self, operation: Fields) -> Fields:
+        """Return the result of an operation in a request of its own."""
+        [result] = await self._execute_chunk([operation])
+        return result
+
+    def _next_chunk(self, operations: list[Fields], start: int) -> list[Fields]:
+        """Return the operations that fit in a chunk. It is empty if the first must be divided."""
+        chunk: list[Fields] = []
+        size = work = 0
+        for operation in operations[start : start + self._count_max]:
+            if _may_need_division(operation) or (work := work + work_of(operation)) > CHUNK_WORK:
+                break
+            if (size := size + len(_encode(operation))) > self.chunk_bytes:
+                break
+            chunk.append(operation)
+        return chunk
+
+    async def _execute_chunk(self, chunk: list[Fields]) -> Results:
+        operations = [*map(self._at_own_time, chunk)]
+        reply = await self._step("execute", writes=has_writes(chunk), do=operations)
+        results: Results = reply["results"]
+        if not reply["succeeded"]:
+            raise error_of(results[0])
+        executed = self._count_max if len(results) == len(chunk) else len(results)
+        self._count_max = min(BATCH_OPS_MAX, 2 * executed)
+        return results
+
+    def _at_own_time(self, operation: Fields) -> Fields:
+        """Count a deadline in Unix time from the begin of the transaction."""
+        if "do" in operation:
+            return operation | {"do": [*map(self._at_own_time, operation["do"])]}
+        if "unix_ms" in operation:
+            return operation | {"ttl_ms": operation["unix_ms"] - self.unix_ms}
+        return operation
+
+    def _counted(self, result: Fields) -> Fields:
+        self._reply_bytes += payload_bytes(result)
+        self._reply_memory += elements_bytes(result)
+        if self._reply_bytes > self.reply_bytes_max:
+            reason = f"the reply would exceed {self.reply_bytes_max >> 20} MiB"
+            raise TooLarge(f"{reason}: nothing was changed; read less at once")
+        check_size(self._reply_memory)
+        return result
+
+    async def _step(self, step: str, *, writes: bool = True, **fields: Any) -> Fields:
+        """Send a step before the commit. Whatever its outcome is, no key has changed."""
+        try:
+            return await self._send({"step": step, **fields}, self._deadline, writes=writes)
+        except (SessionExpired, StaleSeq) as error:
+            raise Conflict(str(error)) from error
+        except RequestError as error:
+            if error.applied == "no":
+                raise
+            kind = InternalError if isinstance(error, InternalError) else Unreachable
+            raise kind(
+                f"a step before the commit has failed: {error.code}", applied="no"
+            ) from error
+
+    async def _send(self, fields: Fields, deadline: Deadline, *, writes: bool) -> Fields:
+        backend = self._backend
+        send = partial(backend.send, TRANSACTION_OP, self._fields | fields, deadline, writes=writes)
+        deadline.begin_request()
+        return await backend.quorum.retry(send, deadline, writes=writes)
+
+
+def _may_need_division(operation: Fields) -> bool:
+    """Return whether a group is more than a small command. The store can't interrupt a group."""
+    parts = operation.get("do", ())
+    if not parts or len(parts) > SMALL_OPERATIONS:
+        return bool(parts)
+    inner = [*flattened(parts)]
+    is_bulk = any("prefix" in part or "action" in part for part in inner)
+    return is_bulk or sum(map(returns_string, inner)) > 1
+
+
+def _as_page(read: Fields) -> Fields:
+    """In a transaction, the largest page of a range would ask for all keys."""
+    return read | {"limit": RANGE_LIMIT_MAX - 1} if read.get("limit") == RANGE_LIMIT_MAX else read

@@ -1,0 +1,85 @@
+"""Knows the databases that large transactions have locked, so that writes wait at the gateway.
+
+The nodes refuse a request that writes to a locked database. The gateway then polls the locks until
+they have ended. Meanwhile it keeps the affected commands out of its requests, so the commands of
+other databases go on. Waiting for a lock is no outage, and does not count against a deadline.
+"""
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Collection, Coroutine
+from time import monotonic
+from typing import Any, Final
+
+from ....client.raw import Fields
+from ....errors import Overloaded, RequestError
+from ..commands.databases import PREFIXES
+from ..commands.effects import flattened
+from .reservations import Reservation, covering
+
+POLL_SECONDS: Final = 0.025
+PAUSE_SECONDS: Final = 3 * POLL_SECONDS
+"""The pause between two locks of a database, in which the waiting writes of all gateways run."""
+OWNER_PAUSE_SECONDS: Final = 2 * PAUSE_SECONDS
+"""The owner of the last lock pauses longer, so that the transactions of gateways take turns."""
+
+
+class LockedError(Overloaded):
+    """A request was refused because of a lock, and has certainly changed nothing."""
+
+
+class DatabaseLocks(dict[int, Reservation]):
+    """The locks by database, each as a reservation of all keys. ``ask`` lists the locks."""
+
+    def __init__(
+        self,
+        ask: Callable[[], Awaitable[list[int]]],
+        start: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
+    ) -> None:
+        self._ask = ask
+        self._start = start
+        self._polling: asyncio.Task[None] | None = None
+        self._has_polled = asyncio.Event()
+        self._paused_until = [-math.inf] * len(PREFIXES)
+
+    def blocking(self, operations: list[Fields]) -> list[Reservation]:
+        """Return the locks that operations have to wait for."""
+        if self and any("give_back" in operation for operation in flattened(operations)):
+            return [*self.values()]  # Only the store knows the database of a requeued element.
+        return covering([*self.values()], operations)
+
+    async def refresh(self) -> None:
+        """Learn the present locks after a refusal."""
+        if self._polling is None or self._polling.done():
+            self._polling = self._start(self._poll())
+        await self._has_polled.wait()
+
+    async def await_turn(self, databases: Collection[int]) -> None:
+        """Wait until this gateway may try to lock these databases."""
+        for database in databases:
+            if lock := self.get(database):
+                await lock.wait(set(), lock.prefixes)
+        for database in databases:
+            await asyncio.sleep(max(0, self._paused_until[database] - monotonic()))
+
+    def note_unlocked(self, databases: Collection[int], pause_seconds: float) -> None:
+        """Let the commands go on that wait for these databases."""
+        for database in databases:
+            self._paused_until[database] = monotonic() + pause_seconds
+            if lock := self.pop(database, None):
+                lock.replace({})
+
+    async def _poll(self) -> None:
+        while True:
+            try:
+                locked = await self._ask()
+            except RequestError:  # The waiting commands now follow their rules for an outage.
+                locked = []
+            self.note_unlocked(self.keys() - locked, PAUSE_SECONDS)
+            for database in locked:
+                self.setdefault(database, Reservation({}, (PREFIXES[database],)))
+            self._has_polled.set()
+            self._has_polled = asyncio.Event()
+            if not self:
+                return
+            await asyncio.sleep(POLL_SECONDS)

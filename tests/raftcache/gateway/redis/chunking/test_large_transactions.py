@@ -1,0 +1,139 @@
+"""Transactions that span several requests: their results, their locks, and faults between steps."""
+
+import pytest
+
+from tests.support.redis_cluster import JOBS, OK, has_reply, read, run, send
+from tests.support.redis_gateway import command
+from tests.support.waiting import wait_until
+
+MEMBERS = 3_000
+"""A ``ZADD`` of this many members has too much work for one request."""
+
+
+def is_step(name):
+    return lambda request: request.get("step") == name
+
+
+def large_zadd(count=MEMBERS):
+    return command("ZADD", "z", *(part for n in range(count) for part in (n, n)))
+
+
+def send_large(wire, *commands):
+    """Send a large transaction without ``EXEC``'s reply being read."""
+    wire.send(b"".join([command("MULTI"), large_zadd(), *(command(*c.split()) for c in commands)]))
+    read(wire, 2 + len(commands))
+    send(wire, "EXEC")
+
+
+def open_transactions(cluster):
+    return cluster.store.keyspace.transactions
+
+
+def lock_from_elsewhere(cluster, database):
+    cluster.store.ask("redis_transaction", step="begin", transaction=1, databases=[database])
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+def test_only_writes_to_the_same_database_wait_for_the_commit(cluster, database):
+    owner, writer, reader = (cluster.connect(database) for _ in range(3))
+    cluster.delay(is_step("commit"))
+    send_large(owner, "SET k early")
+    cluster.await_delayed()
+    send(writer, "SET k late")
+
+    assert run(reader, "ZCARD z; WATCH k; PUBLISH c m") == [b":0\r\n", OK, b":0\r\n"]
+    assert cluster.connect(1).ask("SET", "k", "v") == OK
+    assert not has_reply(writer)
+    cluster.recover()
+
+    assert (owner.read(), writer.read()) == (b"*2\r\n:3000\r\n+OK\r\n", OK)
+    assert reader.ask("GET", "k") == b"$4\r\nlate\r\n"
+
+
+@pytest.mark.parametrize("write", ["INCR n", "RPUSH l a", "ZADD z 1 a", "MSETNX a 1", "SETNX a 1"])
+def test_write_waits_for_the_lock_of_another_gateway_and_is_applied_once(cluster, write):
+    lock_from_elsewhere(cluster, 0)
+    send(cluster.wire, write)
+    cluster.await_answered(is_step("locks"))
+
+    assert cluster.connect(1).ask("SET", "k", "v") == OK
+    assert not has_reply(cluster.wire)
+    cluster.store.ask("redis_transaction", step="abort", transaction=1)
+
+    assert cluster.wire.read() == b":1\r\n"
+
+
+def test_transaction_that_the_store_has_aborted_runs_again(cluster):
+    cluster.delay(is_step("commit"))
+    send_large(cluster.wire, "INCR n")
+    cluster.await_delayed()
+    [number] = open_transactions(cluster)
+    cluster.store.ask("redis_transaction", step="abort", transaction=number)
+    cluster.recover()
+
+    assert cluster.wire.read() == b"*2\r\n:3000\r\n:1\r\n"
+
+
+@pytest.mark.parametrize("step", ["begin", "execute", "commit"])
+def test_step_whose_reply_is_lost_is_applied_once(cluster, step):
+    seen = set()
+
+    def lose_first_reply(_node, request):
+        is_first = is_step(step)(request) and request["seq"] not in seen
+        seen.add(request.get("seq"))
+        return is_first
+
+    cluster.store.trouble = lose_first_reply
+    send_large(cluster.wire, "INCR n")
+
+    assert cluster.wire.read() == b"*2\r\n:3000\r\n:1\r\n"
+
+
+@pytest.mark.parametrize("step", ["execute", "commit"])
+def test_full_cache_aborts_the_transaction(cluster, step):
+    cluster.refuse(is_step(step), "over_quota")
+    send_large(cluster.wire)
+
+    assert cluster.wire.read().startswith(b"-OOM")
+    wait_until(lambda: not open_transactions(cluster))
+    assert cluster.names == []
+
+
+def test_old_nodes_get_one_request_if_possible_and_otherwise_the_error_names_the_upgrade(cluster):
+    cluster.refuse(is_step("begin"), "unsupported")
+    cluster.wire.send(large_zadd(10_001) + large_zadd(10_000))
+
+    assert b"needs command version 8 on every node" in cluster.wire.read()
+    assert cluster.wire.read() == b":10000\r\n"
+
+
+@pytest.mark.parametrize(
+    ("removal", "reply", "left"),
+    [
+        ("ZREMRANGEBYSCORE z 1 +inf", b":10999\r\n", 1),
+        ("ZREMRANGEBYRANK z -10998 -2", b":10997\r\n", 3),
+        ("ZPOPMIN z 10500", b"*21000\r\n$1\r\n0\r\n", 500),
+        ("BZMPOP 1 2 none z MAX COUNT 20000", b"*2\r\n$1\r\nz\r\n*11000\r\n", 0),
+    ],
+)
+@pytest.mark.parametrize("in_multi", [False, True])
+def test_large_removal_takes_one_revision(cluster, removal, reply, left, in_multi):
+    cluster.wire.send(large_zadd(11_000))
+    cluster.wire.read()
+    before = cluster.store.ask("ping")["store_rev"]
+
+    replies = run(cluster.wire, f"MULTI; {removal}; EXEC" if in_multi else removal)
+
+    assert replies[-1].startswith(b"*1\r\n" * in_multi + reply)
+    assert cluster.wire.ask("ZCARD", "z") == b":%d\r\n" % left
+    assert cluster.store.ask("ping")["store_rev"] == before + 1
+
+
+def test_transaction_lists_and_flushes_more_keys_than_one_request(cluster):
+    assert cluster.wire.ask("MSET", *(n // 2 for n in range(22_000))) == OK
+
+    reply = run(cluster.wire, "MULTI; DEL 1 2; SET new v; KEYS *; FLUSHDB; DBSIZE; EXEC")[-1]
+
+    assert reply.startswith(b"*5\r\n:2\r\n+OK\r\n*10999\r\n")
+    assert reply.endswith(b"new\r\n+OK\r\n:0\r\n")
+    assert cluster.names == []
