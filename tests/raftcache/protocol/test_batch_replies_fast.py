@@ -1,4 +1,4 @@
-"""The fast path for batch replies gives the same bytes as the general path."""
+"""The fast path for batch and group replies gives the same bytes as the general path."""
 
 from typing import Any
 
@@ -10,7 +10,16 @@ from raftcache.protocol.replies import _FIELDS, ReplyHeader, _encode, encode_rep
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
 from raftcache.status import Leader
-from raftcache.store.model.results import BatchResult, DeleteResult, Failure, GetResult, SetResult
+from raftcache.store.collections.outcome import Outcome
+from raftcache.store.model.results import (
+    BatchResult,
+    CollectionResult,
+    DeleteResult,
+    Failure,
+    GetResult,
+    SetResult,
+    TxnResult,
+)
 
 HEADER = ReplyHeader("n1", 3, Leader("n2", "tcp://127.0.0.1:7402"), 7)
 ASKED = decode_request(msgspec.msgpack.encode({"op": "ping", "id": "x"}), Limits())
@@ -37,6 +46,16 @@ def test_fast_batch_reply_equals_the_general_encoding(results: list[Any]) -> Non
     result = BatchResult(results)
 
     general = _encode(ASKED, HEADER, _FIELDS[BatchResult](result), ok=True)
+
+    assert encode_reply(ASKED, HEADER, result) == general
+
+
+def test_fast_group_reply_equals_the_general_encoding() -> None:
+    outcome = Outcome(1, "zset", 2, [b"m"], [None], [0.5], [3], 4, True, "overflow", b"id", [[]])
+    results = [CollectionResult(outcome, 5, 6), GetResult(), Failure("conflict", "no")]
+    result = TxnResult(True, [*results, TxnResult(True, results), TxnResult(False, [])])
+
+    general = _encode(ASKED, HEADER, _FIELDS[TxnResult](result), ok=True)
 
     assert encode_reply(ASKED, HEADER, result) == general
 
