@@ -7,7 +7,7 @@ from ...limits import INT64_MAX, INT64_MIN
 from .. import long_double
 from .actions import Increment, Put
 from .outcome import Outcome, Unmet
-from .sorted_tree import look_up, updated
+from .sorted_tree import look_up, updated, value_of, with_value
 from .values import Collection
 
 _INTEGER: Final = re.compile(rb"0|-?[1-9][0-9]{0,18}")
@@ -32,13 +32,13 @@ def put(collection: Collection, action: Put) -> tuple[Collection, Outcome]:
 
 def increment(collection: Collection, action: Increment) -> tuple[Collection, Outcome]:
     """Add to the number in a field; a missing field counts as 0."""
-    found = [value for _, _, value in look_up(collection.root, [action.member])]
-    total = _sum(found[0] if found else b"0", action.by)
+    old = value_of(collection.root, action.member)
+    total = _sum(b"0" if old is None else old, action.by)
     if not isinstance(total, bytes):
         return collection, collection.outcome(unmet=total)
-    root = updated(collection.root, [action.member], lambda _member, _old: total)
+    root, _ = with_value(collection.root, action.member, total)
     after = Collection(collection.type, root)
-    return after, after.outcome(1 - len(found), values=[total])
+    return after, after.outcome(int(old is None), values=[total])
 
 
 def sum_bytes_max(collection: Collection | None, member: bytes, by: bytes) -> int:

@@ -21,7 +21,7 @@ PAGE_BYTES_MAX = 4096
 PAGE_BYTES: Final = 240
 """The memory of a page besides its data and its first key, with its share of the branches."""
 
-_SEPARATOR: Final = b"\xff"
+SEPARATOR: Final = b"\xff"
 """It occurs in no UTF-8 text, and no MessagePack array begins with it."""
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(list[bytes]).decode
@@ -50,7 +50,7 @@ class Gap(msgspec.Struct, frozen=True, gc=False):
 
 def items_of(data: bytes) -> list[bytes]:
     """Return the items in the data of a page."""
-    return data[1:].split(_SEPARATOR) if data.startswith(_SEPARATOR) else _decode(data)
+    return data[1:].split(SEPARATOR) if data.startswith(SEPARATOR) else _decode(data)
 
 
 def page_from(data: bytes, width: Width) -> Page:
@@ -90,7 +90,7 @@ def pages_filled_from_the_end(elements: list[bytes]) -> list[Page]:
 
 
 def _joined(items: list[bytes]) -> bytes:
-    return _SEPARATOR.join([b"", *items])
+    return SEPARATOR.join([b"", *items])
 
 
 def _joined_if_fitting(items: list[bytes]) -> bytes | None:
@@ -120,12 +120,16 @@ def _divided(items: list[bytes], width: Width, *, fill: bool) -> list[list[bytes
 def _packed(items: list[bytes], joined: bytes, width: Width) -> Page:
     """Encode items: each after a separator, or as a MessagePack array if one contains it."""
     data = joined
-    if data.count(_SEPARATOR) != len(items):
+    if data.count(SEPARATOR) != len(items):
         data = bytes(memoryview(_encode(items)))  # The encoder keeps spare room in its result.
     report_progress()
     return _page(data, items, width)
 
 
 def _page(data: bytes, items: list[bytes], width: Width) -> Page:
-    first = items[0] if width > 1 else b""
-    return Page(len(items) // width, len(data) + len(first) + PAGE_BYTES, crc32(data), first, data)
+    return make_page(data, len(items) // width, items[0] if width > 1 else b"")
+
+
+def make_page(data: bytes, count: int, first: bytes) -> Page:
+    """Return the page with this data, whose number of elements and first key are known."""
+    return Page(count, len(data) + len(first) + PAGE_BYTES, crc32(data), first, data)

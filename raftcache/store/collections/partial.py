@@ -13,7 +13,7 @@ from ...common.progress import report_progress
 from .actions import ReadPages, Wanted
 from .outcome import Leaf, Outcome
 from .pages import Gap, Page, Width, page_from
-from .tree import Node, leaf_at_key, leaf_at_rank, leaves_of
+from .tree import Node, first_rank, leaf_at_key, leaf_at_rank, leaves_of
 from .values import Collection, from_pages, width_of
 
 
@@ -43,7 +43,8 @@ def _wanted(trees: Sequence[Node], wanted: list[Wanted]) -> Iterator[tuple[int, 
         rank = pages.start
         stop = min(pages.stop, root.count)
         if pages.key is not None and rank < stop:
-            rank = min(max(leaf_at_key(root, pages.key)[2], rank), stop - 1)
+            path, _ = leaf_at_key(root, pages.key)
+            rank = min(max(first_rank(path), rank), stop - 1)
             stop = rank + 1
         while rank < stop:
             _, page, start = leaf_at_rank(root, rank)

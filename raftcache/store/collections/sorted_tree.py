@@ -5,9 +5,10 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TypeAlias
 
 from ...common.progress import report_progress, with_progress
+from . import splices
 from .actions import Wanted
-from .pages import Gap, items_of, pages_with
-from .tree import GapError, Node, Path, key_after, leaf_at_key, replaced
+from .pages import Gap, Page, items_of, pages_with
+from .tree import GapError, Node, Path, first_rank, key_after, leaf_at_key, replaced, with_page
 
 Decide: TypeAlias = Callable[[bytes, bytes | None], bytes | None]
 """Gets a key and its value, and returns its next value. None stands for a missing key."""
@@ -15,8 +16,8 @@ Decide: TypeAlias = Callable[[bytes, bytes | None], bytes | None]
 
 def rank_of(root: Node, key: bytes) -> int:
     """Return the number of keys before ``key``."""
-    _, items, start = _page_for(root, [key], 0)
-    return start + bisect_left(items[::2], key)
+    path, items = _page_for(root, [key], 0)
+    return first_rank(path) + bisect_left(items[::2], key)
 
 
 def look_up(root: Node | None, keys: Sequence[bytes]) -> Iterator[tuple[bytes, int, bytes]]:
@@ -24,7 +25,8 @@ def look_up(root: Node | None, keys: Sequence[bytes]) -> Iterator[tuple[bytes, i
     keys = sorted(keys)
     position = 0
     while root is not None and position < len(keys):
-        path, items, start = _page_for(root, keys, position)
+        path, items = _page_for(root, keys, position)
+        start = first_rank(path)
         end = _end_of_page(keys, position, key_after(path))
         present = items[::2]
         for key in with_progress(keys[position:end]):
@@ -35,6 +37,66 @@ def look_up(root: Node | None, keys: Sequence[bytes]) -> Iterator[tuple[bytes, i
         report_progress()
 
 
+def value_of(root: Node | None, key: bytes) -> bytes | None:
+    """Return the value of one key, or None if the key is missing."""
+    if root is None:
+        return None
+    _, leaf = leaf_at_key(root, key)
+    if type(leaf) is Page and splices.can_splice(leaf, key):
+        found = splices.find(leaf, key)
+        return None if found is None else found[2]
+    _, items = _page_for(root, [key], 0)
+    return _search(items, key)[1]
+
+
+def with_value(
+    root: Node | None, key: bytes, value: bytes | None
+) -> tuple[Node | None, bytes | None]:
+    """Return the same tree as :func:`updated` for one key, and the old value of the key."""
+    if root is not None:
+        path, leaf = leaf_at_key(root, key)
+        if type(leaf) is Page and splices.can_splice(leaf, key):
+            page, old = splices.with_value(leaf, key, value)
+            if page is not None:
+                return root if page is leaf else with_page(path, page), old
+    path, items = ([], []) if root is None else _page_for(root, [key], 0)
+    position, old = _search(items, key)
+    if value == old:
+        return root, old
+    is_append = position == len(items) and key_after(path) is None
+    end = position if old is None else position + 2
+    items[position:end] = () if value is None else (key, value)
+    return replaced(path, pages_with(items, 2, fill=is_append)), old
+
+
+def with_key_replaced(root: Node | None, old_key: bytes, key: bytes, value: bytes) -> Node | None:
+    """Return the same tree as :func:`updated`, without an existing key and with a new key."""
+    assert root is not None, "the old key exists"
+    path, old_leaf = leaf_at_key(root, old_key)
+    _, leaf = leaf_at_key(root, key)
+    if type(leaf) is Page and leaf is old_leaf:
+        items = items_of(leaf.data)
+        position = 2 * bisect_left(items[::2], old_key)
+        del items[position : position + 2]
+        position = 2 * bisect_left(items[::2], key)
+        items[position:position] = key, value
+        return replaced(path, pages_with(items, 2))
+    values = {old_key: None, key: value}
+    if type(old_leaf) is Gap or type(leaf) is Gap:  # This asks for both pages at once.
+        return updated(root, sorted(values), lambda changed, _old: values[changed])
+    for changed in sorted(values):
+        root, _ = with_value(root, changed, values[changed])
+    return root
+
+
+def _search(items: list[bytes], key: bytes) -> tuple[int, bytes | None]:
+    """Return the position where a key belongs among the items of a page, and its value or None."""
+    report_progress()
+    position = 2 * bisect_left(items[::2], key)
+    exists = position < len(items) and items[position] == key
+    return position, items[position + 1] if exists else None
+
+
 def updated(root: Node | None, keys: Sequence[bytes], decide: Decide) -> Node | None:
     """Return the tree with the values that ``decide`` gives to distinct, sorted keys.
 
@@ -42,7 +104,7 @@ def updated(root: Node | None, keys: Sequence[bytes], decide: Decide) -> Node | 
     """
     position = 0
     while position < len(keys):
-        path, items, _ = ([], [], 0) if root is None else _page_for(root, keys, position)
+        path, items = ([], []) if root is None else _page_for(root, keys, position)
         next_key = key_after(path)
         end = _end_of_page(keys, position, next_key)
         is_append = next_key is None and (not items or items[-2] < keys[position])
@@ -74,15 +136,15 @@ def _end_of_page(keys: Sequence[bytes], position: int, next_key: bytes | None) -
     return len(keys) if next_key is None else bisect_left(keys, next_key, position)
 
 
-def _page_for(root: Node, keys: Sequence[bytes], position: int) -> tuple[Path, list[bytes], int]:
-    """Return the path, the items and the first rank of the page for ``keys[position]``.
+def _page_for(root: Node, keys: Sequence[bytes], position: int) -> tuple[Path, list[bytes]]:
+    """Return the path and the items of the page for ``keys[position]``.
 
     Raises:
         GapError: The page is missing. The pages for all later keys are wanted with it.
     """
-    path, leaf, start = leaf_at_key(root, keys[position])
+    path, leaf = leaf_at_key(root, keys[position])
     if not isinstance(leaf, Gap):
-        return path, items_of(leaf.data), start
+        return path, items_of(leaf.data)
     leaves = [(key, leaf_at_key(root, key)[1]) for key in keys[position:]]
     raise GapError(
         [

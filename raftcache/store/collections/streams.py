@@ -6,7 +6,7 @@ from typing import Final
 from .actions import AddEntry
 from .outcome import Outcome, Unmet
 from .removals import remove_range
-from .sorted_tree import updated
+from .sorted_tree import with_value
 from .values import Collection
 
 ID_PART_MAX: Final = 2**64 - 1
@@ -23,7 +23,7 @@ def add_entry(collection: Collection, action: AddEntry) -> tuple[Collection, Out
     entry_id = _next_id(collection.last_id or pack_id(0, 0), action)
     if not isinstance(entry_id, bytes):
         return collection, collection.outcome(unmet=entry_id)
-    root = updated(collection.root, [entry_id], lambda _id, _old: action.value)
+    root, _ = with_value(collection.root, entry_id, action.value)
     after = Collection(collection.type, root, None, entry_id)
     if action.trim is not None:
         after, _ = remove_range(after, action.trim)

@@ -68,16 +68,22 @@ def leaf_at_rank(node: Node, rank: int) -> tuple[Path, Page | Gap, int]:
     return path, node, start
 
 
-def leaf_at_key(node: Node, key: bytes) -> tuple[Path, Page | Gap, int]:
-    """Return the same as :func:`leaf_at_rank`, for the leaf where a key belongs."""
+def leaf_at_key(node: Node, key: bytes) -> tuple[Path, Page | Gap]:
+    """Return the path to the leaf where a key belongs, and the leaf."""
     path = []
-    start = 0
     while isinstance(node, Branch):
         index = bisect_right(node.firsts, key, 1) - 1
         path.append((node, index))
-        start += sum(node.counts[:index])
         node = node.children[index]
-    return path, node, start
+    return path, node
+
+
+def first_rank(path: Path) -> int:
+    """Return the rank of the first element of a path's leaf."""
+    rank = 0
+    for node, index in path:
+        rank += sum(node.counts[:index])
+    return rank
 
 
 def page_at_rank(root: Node, rank: int) -> tuple[Path, Page, int]:
@@ -99,9 +105,19 @@ def key_after(path: Path) -> bytes | None:
 def replaced(path: Path, nodes: Sequence[Node]) -> Node | None:
     """Return the tree with these leaves in place of the one that a path leads to."""
     for branch, index in reversed(path):
-        children = (*branch.children[:index], *nodes, *branch.children[index + 1 :])
-        nodes = (_with_child(branch, index, children),) if len(nodes) == 1 else _branches(children)
+        if len(nodes) == 1:
+            nodes = (_with_child(branch, index, nodes[0]),)
+        else:
+            nodes = _branches((*branch.children[:index], *nodes, *branch.children[index + 1 :]))
     return tree_of(nodes)
+
+
+def with_page(path: Path, page: Page) -> Node:
+    """Return the same as :func:`replaced`, for exactly one page."""
+    node: Node = page
+    for branch, index in reversed(path):
+        node = _with_child(branch, index, node)
+    return node
 
 
 def tree_of(nodes: Sequence[Node]) -> Node | None:
@@ -225,10 +241,16 @@ def _without(node: Node, start: int, stop: int, width: Width) -> Sequence[Node]:
     return _branches(children)
 
 
-def _with_child(branch: Branch, index: int, children: tuple[Node, ...]) -> Branch:
+def _with_child(branch: Branch, index: int, new: Node) -> Branch:
     """Return a branch in which one child has changed, without visiting the others."""
-    old = branch.children[index]
-    new = children[index]
+    children = [*branch.children]
+    old = children[index]
+    children[index] = new
+    counts = branch.counts
+    if new.count != old.count:
+        new_counts = [*counts]
+        new_counts[index] = new.count
+        counts = tuple(new_counts)
     firsts = branch.firsts
     if new.first != old.first:
         firsts = (*firsts[:index], new.first, *firsts[index + 1 :])
@@ -237,8 +259,8 @@ def _with_child(branch: Branch, index: int, children: tuple[Node, ...]) -> Branc
         branch.size - old.size + new.size,
         branch.digest - old.digest + new.digest,
         firsts[0],
-        children,
-        (*branch.counts[:index], new.count, *branch.counts[index + 1 :]),
+        tuple(children),
+        counts,
         firsts,
     )
 

@@ -9,17 +9,13 @@ COLLECTION_BUGS = (
     bug(
         "keeps the old count of a child in its branch",
         "a branch knows the number of elements of each child",
-        Edit(
-            _WITH_CHILD,
-            "(*branch.counts[:index], new.count, *branch.counts[index + 1 :])",
-            "branch.counts",
-        ),
+        Edit(_WITH_CHILD, "tuple(new_counts)", "branch.counts"),
     ),
     bug(
         "counts the pages before a key instead of their elements",
         "the rank of a member is the number of those before it",
         Edit(
-            f"{_PACKAGE}.tree:leaf_at_key",
+            f"{_PACKAGE}.tree:first_rank",
             "sum(node.counts[:index])",
             "index",
         ),

@@ -1,0 +1,95 @@
+"""Reads or changes one element directly in the data of a page, without packing the page again.
+
+This works on pages whose items are joined by separators. A new page is the same, bit for bit, as
+the page that ``pages`` builds from the items. A function that returns None in place of a page
+leaves the change to ``pages``, because the page must be divided or needs the other encoding.
+"""
+
+from bisect import bisect_left
+from typing import Final
+
+from . import pages
+from .pages import SEPARATOR, Page, Width, items_of, make_page
+
+_SEPARATOR_BYTE: Final = SEPARATOR[0]
+
+
+def can_splice(page: Page, item: bytes = b"") -> bool:
+    """Return whether the other functions can handle this page, and a key or element for it.
+
+    A page with one element is excluded, because it may be very large or become empty.
+    """
+    return page.count > 1 and page.data[0] == _SEPARATOR_BYTE and _SEPARATOR_BYTE not in item
+
+
+def find(page: Page, key: bytes) -> tuple[int, int, bytes] | None:
+    """Return the start and end offsets of the element with this key, and its value."""
+    data = page.data
+    pattern = SEPARATOR + key + SEPARATOR
+    start = data.find(pattern)
+    while start > 0 and data.count(SEPARATOR, 0, start) % 2:  # A value that equals the key.
+        start = data.find(pattern, start + 1)
+    if start < 0:
+        return None
+    value_start = start + len(pattern)
+    end = data.find(SEPARATOR, value_start)
+    if end < 0:
+        end = len(data)
+    return start, end, data[value_start:end]
+
+
+def with_value(page: Page, key: bytes, value: bytes | None) -> tuple[Page | None, bytes | None]:
+    """Return a sorted page in which a key has this value (None: removed), and the old value."""
+    data = page.data
+    found = find(page, key)
+    old = None if found is None else found[2]
+    if value == old:
+        return page, old
+    if value is not None and _SEPARATOR_BYTE in value:
+        return None, old
+    if found is None:
+        start = end = _insertion_offset(data, key)
+    else:
+        start, end, _ = found
+    if value is None:
+        data = data[:start] + data[end:]
+        count = page.count - 1
+    else:
+        data = b"".join((data[:start], SEPARATOR, key, SEPARATOR, value, data[end:]))
+        count = page.count + (found is None)
+    first = page.first if start else data[1 : data.index(SEPARATOR, 1)]
+    return _page_if_fitting(data, count, first, 2), old
+
+
+def pushed(page: Page, element: bytes, *, left: bool) -> Page | None:
+    """Return a page of a list with another element at one end."""
+    added = SEPARATOR + element
+    data = added + page.data if left else page.data + added
+    return _page_if_fitting(data, page.count + 1, b"", 1)
+
+
+def popped(page: Page, *, last: bool) -> tuple[Page, bytes]:
+    """Return a page of a list without its first or last element, and that element."""
+    if last:
+        data, _, element = page.data.rpartition(SEPARATOR)
+    else:
+        end = page.data.index(SEPARATOR, 1)
+        element, data = page.data[1:end], page.data[end:]
+    return make_page(data, page.count - 1, b""), element
+
+
+def _insertion_offset(data: bytes, key: bytes) -> int:
+    """Return the offset at which a missing key belongs."""
+    _, last_key, _ = data.rsplit(SEPARATOR, 2)
+    if last_key < key:
+        return len(data)
+    items = items_of(data)
+    position = 2 * bisect_left(items[::2], key)
+    return position + len(b"".join(items[:position]))
+
+
+def _page_if_fitting(data: bytes, count: int, first: bytes, width: Width) -> Page | None:
+    item_count = count * width
+    if item_count > pages.PAGE_ITEMS_MAX or len(data) - item_count > pages.PAGE_BYTES_MAX:
+        return None
+    return make_page(data, count, first)
