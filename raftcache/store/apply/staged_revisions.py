@@ -1,9 +1,11 @@
 """Stages the changes of a group, so that they can be discarded if it exceeds a limit.
 
+Staging also saves work if a group changes a key repeatedly, because only its last record is stored.
 Unlike the changes of a ``txn``, each change keeps a revision of its own. After a commit, the
 records, the history and the events of watches are the same as if nothing had been staged.
 """
 
+from ...common.progress import with_progress
 from ..model.records import DELETE, SET, Change, Record, Value, summarized
 from ..state.keyspace import Keyspace
 from .context import StagedChanges
@@ -15,6 +17,8 @@ class StagedRevisions(StagedChanges):
     def __init__(self, keyspace: Keyspace) -> None:
         super().__init__(keyspace)
         self._changes: list[Change] = []
+        self._touched: list[tuple[bytes, Record]] = []
+        """The records that got a new deadline before the first change of their key."""
 
     @property
     def store_rev(self) -> int:
@@ -53,9 +57,15 @@ class StagedRevisions(StagedChanges):
     def _add_change(self, key: bytes, before: Record | None, kind: int) -> None:
         if key in self._kinds:  # Intermediate trees of a collection would fill the memory.
             before = before and summarized(before)
-        elif key in self.records:  # A snapshot in progress needs the original deadline.
-            before = self._keyspace.get(key)
+        elif before is not None and key in self.records:
+            self._touched.append((key, before))
         self._changes.append(Change(self._rev, key, before, kind))
 
     def _commit_values(self) -> None:
-        self._keyspace.place_all({key: self.records[key] for key in self._kinds}, self._changes)
+        keyspace = self._keyspace
+        # The history has the new deadline, but a snapshot in progress needs the original record.
+        for key, touched in with_progress(self._touched):
+            original = keyspace.get(key)
+            assert original is not None, "a key that gets a deadline exists"
+            keyspace.touch(key, original, touched.deadline_ms, touched.ttl_ms)
+        keyspace.place_all({key: self.records[key] for key in self._kinds}, self._changes)

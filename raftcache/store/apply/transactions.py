@@ -4,7 +4,7 @@ A transaction works on :class:`StagedChanges`, which are committed only if every
 chosen branch has succeeded. All its changes share one revision.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from itertools import islice
 from operator import eq, gt, lt, ne
 from typing import Any, Final
@@ -46,6 +46,7 @@ from .list_searches import (
     compared_elements,
     search_too_much,
 )
+from .repeated_writes import REPEATS_MIN, split_for_staging
 from .staged_revisions import StagedRevisions
 from .unacknowledged_pops import drop_unacknowledged
 from .undoable_changes import UndoableChanges
@@ -80,7 +81,28 @@ def execute_group(context: ExecutionContext, command: Group) -> SingleResult:
         return refusal
     if read_too_much(context, command.ops):
         return READS_TOO_LARGE
-    return TxnResult(True, [_execute_step(context, op) for op in with_progress(command.ops)])
+    if len(command.ops) <= REPEATS_MIN or context.view is not context.keyspace:
+        return TxnResult(True, _execute_steps(context, command.ops))
+    results: list[SingleResult] = []
+    for ops, is_staged in split_for_staging(command.ops):
+        results += _execute_staged(context, ops) if is_staged else _execute_steps(context, ops)
+        report_progress()
+    return TxnResult(True, results)
+
+
+def _execute_steps(context: ExecutionContext, ops: Sequence[Any]) -> list[SingleResult]:
+    return [_execute_step(context, op) for op in with_progress(ops)]
+
+
+def _execute_staged(context: ExecutionContext, ops: Sequence[Any]) -> list[SingleResult]:
+    """Execute operations on single keys, and store only the last record of each key."""
+    staged = context.view = StagedRevisions(context.keyspace)
+    try:
+        results = [context.handlers[type(op)](context, op) for op in with_progress(ops)]
+    finally:
+        context.view = context.keyspace
+    staged.commit()
+    return results
 
 
 def _refusal_of_group(context: ExecutionContext, group: Group) -> SingleResult | None:

@@ -20,6 +20,7 @@ from itertools import accumulate, islice
 from typing import Any, Final, Protocol, TypeGuard
 
 from ...common.progress import report_progress, with_progress
+from ..collections.values import Collection
 from ..model.commands import Set, SetExpiring
 from ..model.records import (
     DELETE,
@@ -407,7 +408,7 @@ class Keyspace:
         if before is not None:
             if self.observer is not None:
                 self.observer.on_change(key, before)
-            if type(before.value) is not bytes:
+            if type(before.value) is Collection:
                 before = self._release(key, before)
         if self.on_keys_changed is not None:
             self.on_keys_changed([key])
