@@ -81,7 +81,9 @@ def execute_group(context: ExecutionContext, command: Group) -> SingleResult:
         return refusal
     if read_too_much(context, command.ops):
         return READS_TOO_LARGE
-    if len(command.ops) <= REPEATS_MIN or context.view is not context.keyspace:
+    keyspace = context.keyspace
+    # Large transactions observe the order of changes and new deadlines, which staging alters.
+    if len(command.ops) <= REPEATS_MIN or context.view is not keyspace or keyspace.transactions:
         return TxnResult(True, _execute_steps(context, command.ops))
     results: list[SingleResult] = []
     for ops, is_staged in split_for_staging(command.ops):

@@ -3,6 +3,7 @@
 from typing import Any
 
 import msgspec
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -13,6 +14,7 @@ from raftcache.status import Leader
 from raftcache.store.collections.outcome import Outcome
 from raftcache.store.model.results import (
     BatchResult,
+    ChunkResult,
     CollectionResult,
     DeleteResult,
     Failure,
@@ -50,12 +52,13 @@ def test_fast_batch_reply_equals_the_general_encoding(results: list[Any]) -> Non
     assert encode_reply(ASKED, HEADER, result) == general
 
 
-def test_fast_group_reply_equals_the_general_encoding() -> None:
+@pytest.mark.parametrize("kind", [TxnResult, ChunkResult])
+def test_fast_group_reply_equals_the_general_encoding(kind: type[TxnResult]) -> None:
     outcome = Outcome(1, "zset", 2, [b"m"], [None], [0.5], [3], 4, True, "overflow", b"id", [[]])
     results = [CollectionResult(outcome, 5, 6), GetResult(), Failure("conflict", "no")]
-    result = TxnResult(True, [*results, TxnResult(True, results), TxnResult(False, [])])
+    result = kind(True, [*results, TxnResult(True, results), TxnResult(False, [])])
 
-    general = _encode(ASKED, HEADER, _FIELDS[TxnResult](result), ok=True)
+    general = _encode(ASKED, HEADER, _FIELDS[kind](result), ok=True)
 
     assert encode_reply(ASKED, HEADER, result) == general
 
