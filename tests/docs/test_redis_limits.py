@@ -101,9 +101,9 @@ ROWS = {
 PHRASES = {
     "is interrupted or reaches {}": [limits.ELEMENT_REPLY_BYTES_MAX],
     "read {} of pages in up to {} keys": [limits.SCRIPT_DATA_BYTES_MAX, limits.SCRIPT_KEYS_MAX],
-    "the keys that it names, up to {}": [limits.SPLIT_BYTES_MAX],
+    "the keys that it names, up to {}": [limits.QUEUED_BYTES_MAX],
     "A transaction may have {}, counting {} bytes": [
-        limits.SPLIT_BYTES_MAX,
+        limits.QUEUED_BYTES_MAX,
         limits.ARGUMENT_OVERHEAD_BYTES,
     ],
     "{} for each further key": [2 * limits.ARGUMENT_OVERHEAD_BYTES],

@@ -18,12 +18,10 @@ PATTERN_BYTES_MAX: Final = 4_096
 """The length of a pattern."""
 CHANNEL_BYTES_MAX: Final = KEY_BYTES_MAX - len(CHANNELS_PREFIX)
 """The length of the name of a channel."""
-KEY_REPLY_BYTES_MAX: Final = 64 * MIB
-"""The values that ``MGET`` returns, or the keys that ``KEYS`` returns."""
 ELEMENT_REPLY_BYTES_MAX: Final = 256 * MIB
 """The elements of collections that one command reads or pops."""
 ELEMENT_OVERHEAD_BYTES: Final = 48
-"""What each listed key, member, value or score counts for these limits besides its length."""
+"""What each listed key, member, value or score counts for a reply besides its length."""
 LARGE_READS_MAX: Final = 2
 """How many commands can collect a reply from several chunks at the same time."""
 SHARED_COMMIT_READ_BYTES_MAX: Final = 32 * KIB
@@ -39,15 +37,15 @@ TRANSACTION_BYTES_MAX: Final = 64 * MIB
 SHORT_ARGUMENT_BYTES: Final = 64
 """An argument of at most this length does not count for that limit."""
 TRANSACTION_REPLY_BYTES_MAX: Final = 64 * MIB
-"""The strings and elements that an atomic transaction returns."""
-SPLIT_BYTES_MAX: Final = 192 * MIB
-"""The memory of the queued commands of any transaction, and the values that a split one reads."""
+"""The keys, strings and elements that an atomic transaction, ``MGET`` or ``KEYS`` returns."""
+QUEUED_BYTES_MAX: Final = 192 * MIB
+"""The memory of the commands after ``MULTI``. A split transaction may read as many bytes."""
 WATCHED_KEYS_MAX: Final = GROUP_OPS_MAX // 2
 """The keys that one connection watches."""
 RUNNING_BYTES_MAX: Final = 256 * MIB
-"""All split transactions and large commands that a gateway executes at one time."""
+"""All large commands and transactions that a gateway executes at one time."""
 LARGE_COMMAND_BYTES: Final = 16 * MIB
-"""A command counts for that limit above this size, besides one value of the maximum size."""
+"""A transaction counts for that limit above this size. A command may have one value more."""
 
 # Scripts
 

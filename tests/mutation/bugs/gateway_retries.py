@@ -88,7 +88,7 @@ GATEWAY_RETRY_BUGS = (
         "applies the whole limit of a read to each of its chunks",
         "a read in chunks returns what a single reply would",
         in_gateway(
-            "chunking.element_reads:_Reader._slice",
+            "chunking.element_reads:Reader._slice",
             "action.limit - count",
             "action.limit",
         ),

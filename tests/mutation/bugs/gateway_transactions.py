@@ -21,7 +21,7 @@ GATEWAY_TRANSACTION_BUGS = (
     bug(
         "selects the database of a transaction that did not run",
         "a discarded transaction has no effect",
-        in_gateway("execution.multi_exec:_Exec._finish", "isinstance(reply, list)", "True"),
+        in_gateway("execution.multi_exec:_Exec._run", "isinstance(reply, list)", "True"),
     ),
     bug(
         "ignores WATCH if a script writes a single string",

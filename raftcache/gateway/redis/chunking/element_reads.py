@@ -39,24 +39,29 @@ ATTEMPTS: Final = 3
 """How often a read begins, if the leader loses its tree."""
 
 _COLUMNS: Final = ("members", "values", "scores", "numbers")
+_LISTED_KEY_BYTES: Final = 400
+"""The memory of a listed key besides its name."""
 _PAUSE_SECONDS: Final = 0.05
 _PAUSES_MAX: Final = 80
 
 
 def elements_bytes(result: Fields) -> int:
-    """Return an estimate of the memory that the elements in a result use."""
+    """Return an estimate of the memory that the elements or keys in a result use."""
     if "results" in result:
         return sum(map(elements_bytes, result["results"]))
     count = sum([len(result.get(name) or ()) for name in _COLUMNS])
-    return ELEMENT_OVERHEAD_BYTES * count + payload_bytes(result)
+    listed_bytes = _LISTED_KEY_BYTES * len(result.get("items", ()))
+    return ELEMENT_OVERHEAD_BYTES * count + listed_bytes + payload_bytes(result)
 
 
 def payload_bytes(result: Fields) -> int:
-    """Return the length of the strings and elements in a result."""
+    """Return the length of the strings, elements and listed keys in a result."""
     if "results" in result:
         return sum(map(payload_bytes, result["results"]))
     if type(string := result.get("value") or result.get("prev")) is bytes:
         return len(string)
+    if "items" in result:
+        return sum([len(item["key"]) for item in result["items"]])
     texts = chain(result.get("members") or (), filter(None, result.get("values") or ()))
     return sum(map(len, texts))
 

@@ -1,7 +1,7 @@
 """The loop that executes independent operations on many keys, in chunks.
 
-``MSET``, ``DEL``, ``MGET``, ``EXISTS`` and split transactions all use it. The operations on one key
-always share a request, so a chunked command is atomic for each key. Each chunk has a full timeout.
+It serves the commands and transactions that can't be atomic. The operations on one key always share
+a request, so a chunked command is atomic for each key. Each chunk has a full timeout.
 """
 
 import math
@@ -10,12 +10,11 @@ from typing import Final
 
 from ....client.raw import Fields
 from ....errors import TooLarge
-from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX
-from ..cluster.backend import OPERATIONS_MAX, Backend
+from ..cluster.backend import Backend
 from ..cluster.deadline import Deadline
 from ..cluster.reservations import Reservation
 from ..commands.databases import unix_ms
-from ..commands.effects import SMALL_OPERATIONS, bytes_of, has_writes, is_truncated, only_sets
+from ..commands.effects import SMALL_OPERATIONS, bytes_of, has_writes, is_truncated
 from ..commands.plans import Plan, Results
 
 _SMALL_VALUE_BYTES: Final = 16 * 1024
@@ -28,14 +27,6 @@ def is_small(plan: Plan) -> bool:
         and len(operation.get("value", b"")) <= _SMALL_VALUE_BYTES
         for operation in plan.operations
     )
-
-
-def chunk_size_for(operations: list[Fields]) -> int:
-    """Return the size of the chunks of one command. It gets a single chunk whenever possible."""
-    if len(operations) <= GROUP_OPS_MAX:
-        return GROUP_OPS_MAX
-    # It can't be atomic, and small chunks delay other clients less.
-    return OPERATIONS_MAX if only_sets(operations) else BATCH_OPS_MAX
 
 
 class KeyChunks:

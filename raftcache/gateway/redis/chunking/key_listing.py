@@ -12,7 +12,7 @@ from ..commands.error_replies import check_reply_size
 from ..commands.listing import names_in
 from ..commands.patterns import Pattern
 from ..commands.plans import Plan
-from ..limits import ELEMENT_OVERHEAD_BYTES, KEY_REPLY_BYTES_MAX
+from ..limits import ELEMENT_OVERHEAD_BYTES, TRANSACTION_REPLY_BYTES_MAX
 from ..resp.replies import Reply
 
 
@@ -59,7 +59,7 @@ async def _all_keys(
         names = [*filter(pattern.matches, names_in(database, result))]
         found += names
         size += sum(map(len, names)) + ELEMENT_OVERHEAD_BYTES * len(names)
-        check_reply_size(size, KEY_REPLY_BYTES_MAX, "use SCAN")
+        check_reply_size(size, TRANSACTION_REPLY_BYTES_MAX, "use SCAN")
         if not result["more"]:
             return found
         operation["after"] = result["items"][-1]["key"]

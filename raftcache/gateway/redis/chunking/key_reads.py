@@ -1,4 +1,4 @@
-"""Reads many keys in chunks: ``MGET``, ``TOUCH``, ``EXISTS`` and split transactions."""
+"""Reads many keys: ``MGET``, ``TOUCH``, ``EXISTS`` and split transactions."""
 
 import asyncio
 import contextlib
@@ -16,17 +16,16 @@ from ..cluster.reservations import Reservation
 from ..commands.effects import is_truncated
 from ..commands.error_replies import check_reply_size
 from ..commands.plans import Plan
-from ..limits import KEY_REPLY_BYTES_MAX, TRANSACTION_COMMANDS_MAX
+from ..limits import TRANSACTION_REPLY_BYTES_MAX
 from ..resp.replies import Reply
 from . import atomic
 from .element_reads import elements_bytes, result_of
-from .key_chunks import KeyChunks, chunk_size_for
+from .key_chunks import KeyChunks
 
-_FEWER_KEYS: Final = "ask for fewer keys"
 _READS: Final = ("get", "stat", "collection_read")
 
 
-def reads_keys(plan: Plan) -> bool:
+def _reads_keys(plan: Plan) -> bool:
     """Return whether a plan does nothing but read the keys that it names."""
     return all(_read_in(operation)["op"] in _READS for operation in plan.operations)
 
@@ -45,30 +44,12 @@ def _name_of(operation: Fields) -> str | bytes:
 
 async def read_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
     """Execute ``MGET``, ``TOUCH`` or ``EXISTS``: atomically if possible, and else in chunks."""
-    if len(plan.operations) <= TRANSACTION_COMMANDS_MAX:
-        with contextlib.suppress(*atomic.NO_TRANSACTIONS):
-            return plan.answer(await atomic.execute(backend, plan.operations, deadline))
-    async with backend.large_read(deadline):
-        return await _read_in_chunks(backend, plan, deadline)
-
-
-async def _read_in_chunks(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
-    pending = {read["key"]: (read,) for read in plan.operations}
-    chunks = KeyChunks(backend, deadline, Reservation(pending), chunk_size_for(plan.operations))
-    found: dict[bytes, Fields] = {}
-    size = 0
-    while done := await chunks.execute_next():
-        found.update({key: result for key, [result] in done.items()})
-        size += _value_bytes(map(found.__getitem__, done))
-        check_reply_size(size, KEY_REPLY_BYTES_MAX, _FEWER_KEYS)
-    results = [found[read["key"]] for read in plan.operations]
-    if len(results) > len(found):  # A value is in the reply several times.
-        check_reply_size(_value_bytes(results), KEY_REPLY_BYTES_MAX, _FEWER_KEYS)
-    return plan.answer(results)
-
-
-def _value_bytes(results: Iterable[Fields]) -> int:
-    return sum([len(result.get("value") or b"") for result in results])
+    with contextlib.suppress(*atomic.NO_TRANSACTIONS):
+        return plan.answer(await atomic.execute(backend, plan.operations, deadline))
+    reads = SplitReads(TRANSACTION_REPLY_BYTES_MAX)
+    await reads.add(plan)
+    [reply] = await reads.run(backend, deadline)
+    return reply
 
 
 class SplitReads:
@@ -82,7 +63,7 @@ class SplitReads:
 
     async def add(self, plan: Plan) -> bool:
         """Add the next command; return False if it must not be chunked."""
-        if not reads_keys(plan):
+        if not _reads_keys(plan):
             return False
         self._plans.append(plan)
         for number, read in enumerate(plan.operations, 1):
@@ -97,7 +78,8 @@ class SplitReads:
         Raises:
             RequestError: A chunk has failed.
         """
-        await self._read_all(backend, deadline)
+        async with backend.large_read(deadline):
+            await self._read_all(backend, deadline)
         replies = []
         size = 0  # A value may be in the reply many times.
         for plan in self._plans:
@@ -128,5 +110,5 @@ class SplitReads:
         """Return a size with the values of these results added, unless that is too much."""
         for result in results:
             size += elements_bytes(result)
-        check_reply_size(size, self._bytes_max, "read fewer keys in each transaction")
+        check_reply_size(size, self._bytes_max, "read fewer keys at once")
         return size

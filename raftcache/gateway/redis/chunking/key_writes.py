@@ -16,46 +16,51 @@ from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX, TTL_MS_MAX
 from ..cluster.backend import OPERATIONS_MAX, Backend
 from ..cluster.deadline import Deadline
 from ..cluster.reservations import Reservation
-from ..commands.effects import bytes_of, carried_bytes
+from ..commands.effects import bytes_of, keys_of, only_sets
 from ..commands.error_replies import partly_done, reply_of
 from ..commands.plans import Plan, Results
-from ..limits import TRANSACTION_BYTES_MAX
 from ..resp.replies import OK, Reply
 from . import atomic
-from .key_chunks import KeyChunks, chunk_size_for
-
-CHUNK_BYTES: Final = 1024 * 1024
-"""A chunk with several keys has at most this many bytes, and ``OPERATIONS_MAX`` operations."""
-
+from .key_chunks import KeyChunks
+from .large_transactions import CHUNK_BYTES_MAX
 
 _NO_EFFECT: Final = {"ok": True, "deleted": False, "changed": False}
 
 
+async def write_all_or_none(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+    """Execute ``MSETNX``, which is never chunked by key."""
+    with backend.reservations.reserve(dict.fromkeys(keys_of(plan.operations)), deadline):
+        return plan.answer(await atomic.execute(backend, plan.operations, deadline))
+
+
 async def write_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
     """Execute ``MSET`` or ``DEL``. For a key that is repeated, the last operation is enough."""
-    last = {operation["key"]: operation for operation in plan.operations}
-    pending = {key: (operation,) for key, operation in last.items()}
-    results: dict[bytes, Fields] = {}
+    pending = {operation["key"]: (operation,) for operation in plan.operations}
+    plan = Plan([operation for [operation] in pending.values()], plan.reply)
     with backend.reservations.reserve(pending, deadline) as reservation:
-        whole = Plan([*last.values()], plan.reply)
-        if (
-            carried_bytes(write.get("value", b"") for write in last.values())
-            <= TRANSACTION_BYTES_MAX
-        ):
-            with contextlib.suppress(TooLarge, *atomic.NO_TRANSACTIONS):
-                return whole.answer(await atomic.execute(backend, whole.operations, deadline))
-        reservation.replace(pending)
-        chunks = KeyChunks(backend, deadline, reservation, chunk_size_for(whole.operations))
-        try:
-            while done := await chunks.execute_next():
-                results.update({key: result for key, [result] in done.items()})
-        except RequestError as error:
-            count = chunks.done_count + (0 if error.applied == "no" else chunks.sent_count)
-            if not 0 < count < len(last):
-                raise
-            what = f"the first {count} keys" if reservation.is_in_order else "some keys"
-            raise partly_done(what, error) from error
-    return whole.answer([results[key] for key in last])
+        with contextlib.suppress(TooLarge, *atomic.NO_TRANSACTIONS):
+            return plan.answer(await atomic.execute(backend, plan.operations, deadline))
+        reservation.replace(pending)  # The attempt has reserved the whole database.
+        return plan.answer(await _write_in_chunks(backend, plan.operations, reservation, deadline))
+
+
+async def _write_in_chunks(
+    backend: Backend, operations: list[Fields], reservation: Reservation, deadline: Deadline
+) -> Results:
+    # Nodes need half as long for a batch of `set`, which has at most this size.
+    operations_max = OPERATIONS_MAX if only_sets(operations) else BATCH_OPS_MAX
+    chunks = KeyChunks(backend, deadline, reservation, operations_max, CHUNK_BYTES_MAX)
+    results: dict[bytes, Results] = {}
+    try:
+        while done := await chunks.execute_next():
+            results |= done
+    except RequestError as error:
+        count = chunks.done_count + (0 if error.applied == "no" else chunks.sent_count)
+        if not 0 < count < len(operations):
+            raise
+        what = f"the first {count} keys" if reservation.is_in_order else "some keys"
+        raise partly_done(what, error) from error
+    return [results[operation["key"]][0] for operation in operations]
 
 
 class SplitTransaction:
@@ -96,7 +101,7 @@ class SplitTransaction:
         # If a key has too much for any request, that should show before anything is written.
         repeated = (key for key, operations in keys.items() if len(operations) > 1)
         reservation.replace(keys, heapq.nlargest(1, repeated, lambda key: bytes_of(keys[key])))
-        chunks = KeyChunks(backend, deadline, reservation, OPERATIONS_MAX, CHUNK_BYTES)
+        chunks = KeyChunks(backend, deadline, reservation, OPERATIONS_MAX, CHUNK_BYTES_MAX)
         try:
             while done := await chunks.execute_next():
                 for key, results in done.items():

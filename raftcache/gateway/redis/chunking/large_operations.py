@@ -6,7 +6,7 @@ from typing import Any, Final, Protocol
 from msgspec.structs import replace
 
 from ....client.raw import Fields, error_of
-from ....limits import BATCH_OPS_MAX
+from ....limits import BATCH_OPS_MAX, RANGE_LIMIT_MAX
 from ....store.collections.actions import (
     Count,
     Pop,
@@ -24,11 +24,9 @@ from ..commands.databases import end_of
 from ..commands.effects import is_truncated
 from ..commands.listing import page
 from ..commands.plans import Results
-from .element_reads import Collected, Reader, check_size
+from .element_reads import Collected, Reader, check_size, elements_bytes
 
 _LISTS: Final = ("elements", "members", "values", "scores")
-_LISTED_KEY_BYTES: Final = 400
-"""The memory of a listed key besides its name."""
 _ELEMENT_BYTES: Final = 20
 _CONDITION_BYTES: Final = 48
 """What a request needs for an element and for a condition, besides their own bytes."""
@@ -93,6 +91,8 @@ def _pieces(sizes: list[int], count_max: int, bytes_max: int) -> Iterator[slice]
 
 
 async def _remove_range(transaction: Transaction, operation: Fields) -> Fields:
+    if operation["type"] != "zset":  # Trimming a stream takes little work, and has its own limit.
+        return await transaction.execute_one(operation)
     action = operation["action"]
     removed = 0
     while True:
@@ -151,14 +151,16 @@ async def _read_elements(transaction: Transaction, operation: Fields) -> Fields:
 
 
 async def _list_keys(transaction: Transaction, operation: Fields) -> Fields:
-    """List all keys, which is what the largest page asks for."""
+    """List keys. The largest page asks for all keys."""
+    if operation.get("limit") != RANGE_LIMIT_MAX:
+        return await transaction.execute_one(operation)
     items: list[Fields] = []
     size = 0
     operation = operation | {"limit": BATCH_OPS_MAX}
     while True:
         result = _succeeded(await transaction.execute_one(operation))
         items += result["items"]
-        size += sum([_LISTED_KEY_BYTES + len(item["key"]) for item in result["items"]])
+        size += elements_bytes(result)
         check_size(size)
         if not result["more"]:
             return result | {"items": items, "count": len(items)}

@@ -32,7 +32,6 @@ class Execution(enum.Enum):
     """It has an independent operation for each key, and is chunked by key if necessary."""
     ELEMENT_WRITE = enum.auto()
     ELEMENT_READ = enum.auto()
-    POP = enum.auto()
     """It works on a collection, and is atomic with any number of elements."""
     KEY_LISTING = enum.auto()
     KEY_SCAN = enum.auto()

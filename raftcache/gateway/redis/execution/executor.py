@@ -7,7 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ....errors import RequestError
-from ..chunking import atomic, element_reads, key_chunks, key_listing, key_reads, key_writes
+from ..chunking import element_reads, element_writes, key_chunks, key_listing, key_reads, key_writes
 from ..cluster.backend import Backend
 from ..cluster.deadline import Deadline
 from ..commands.command import Execution
@@ -21,10 +21,11 @@ from . import flush
 from .running_memory import command_bytes
 from .state import ClientState, Waiting
 
-_ON_ELEMENTS: Final = frozenset({Execution.ELEMENT_WRITE, Execution.POP})
+_ELEMENT_WRITE: Final = Execution.ELEMENT_WRITE  # Members of an enum are slow to look up.
 _WITH_FALLBACK: Final = frozenset({Execution.ELEMENT_READ, Execution.VALUE_READ})
 """These reads first try to share a request."""
 _CHUNKED: Final[Mapping[Execution, Callable[[Backend, Plan, Deadline], Waiting]]] = {
+    Execution.ALL_KEYS_WRITE: key_writes.write_all_or_none,
     Execution.KEY_WRITE: key_writes.write_keys,
     Execution.KEY_READ: key_reads.read_keys,
     Execution.VALUE_READ: key_reads.read_keys,
@@ -37,7 +38,7 @@ def work_of(
 ) -> Plan | Waiting:
     """Return a plan that can share a request with other commands, or else a coroutine."""
     database = client.session.database
-    if execution in _ON_ELEMENTS and atomic.is_small_write(plan, database, arguments):
+    if execution is _ELEMENT_WRITE and element_writes.is_small(plan, database, arguments):
         return plan
     if key_chunks.is_small(plan):
         return plan
@@ -69,8 +70,8 @@ async def _run(
     if execution in _CHUNKED:
         return await _CHUNKED[execution](backend, plan, deadline)
     match execution:
-        case Execution.POP | Execution.ELEMENT_WRITE | Execution.ALL_KEYS_WRITE if plan.operations:
-            return await atomic.run(backend, plan, deadline, client.link.caller)
+        case Execution.ELEMENT_WRITE if plan.operations:
+            return await element_writes.run(backend, plan, deadline, client.link.caller)
         case Execution.FLUSH:
             return await flush.run(gateway, plan, deadline)
         case Execution.KEY_LISTING:

@@ -12,8 +12,7 @@ from ..chunking import atomic
 from ..chunking.key_reads import SplitReads
 from ..chunking.key_writes import SplitTransaction
 from ..chunking.large_transactions import fits_one_request
-from ..chunking.turns import in_turns
-from ..cluster.backend import OPERATIONS_MAX
+from ..chunking.turns import ITEMS_PER_TURN, in_turns
 from ..cluster.reservations import Reservation
 from ..commands.databases import Database
 from ..commands.effects import SMALL_OPERATIONS, carried_bytes, count_operations, keys_of, work_of
@@ -22,17 +21,23 @@ from ..commands.plans import Plan, answers_of, condition, constant, numbered, tr
 from ..commands.waits import Wait
 from ..limits import (
     LARGE_COMMAND_BYTES,
-    SPLIT_BYTES_MAX,
+    QUEUED_BYTES_MAX,
     TRANSACTION_BYTES_MAX,
     TRANSACTION_COMMANDS_MAX,
 )
 from ..resp.replies import NULL_ARRAY, OK, LimitError, Reply, ReplyError
 from ..scripts.commands import ScriptCommand
 from .server.handlers import ServerPlan, script_command
-from .session import WHEN_SPLIT, QueuedSteps, discarded, transaction_exceeds
+from .session import QueuedSteps, discarded, transaction_exceeds
 from .state import ClientState, Waiting
 
 _REQUEST_BYTES_MIN: Final = 4_096
+_SEARCHES: Final = frozenset({"linsert", "lrem"})
+"""Several such commands may exceed what one request can search, however short they are."""
+_WHEN_SPLIT: Final = (
+    "With the setting `gateway.large_transactions: split`, a transaction without WATCH can run key"
+    " by key if it only reads keys, or only sets, deletes and expires keys without conditions"
+)
 
 
 def begin_exec(client: ClientState) -> Plan | Waiting:
@@ -64,15 +69,17 @@ class _Exec:
             condition(key, "mark", token) for key, token in session.watch_tokens.items()
         ]
         self._has_scripts = self._writes = False
+        self._search_count = 0
+        for row in [step[0] for step in self._queue if not isinstance(step, Plan)]:
+            self._has_scripts = self._has_scripts or row.is_for_scripts
+            self._writes = self._writes or row.writes
+            self._search_count += row.name in _SEARCHES
         self._may_split = session.may_split and not session.watch_tokens
         self._first_database = self._last_database = session.database
 
     def begin(self) -> Plan | Waiting:
         """Return a plan if the transaction can share a request, and otherwise a coroutine."""
         client = self._client
-        rows = [step[0] for step in self._queue if not isinstance(step, Plan)]
-        self._has_scripts = any(row.is_for_scripts for row in rows)
-        self._writes = any(row.writes for row in rows)
         if self._writes or self._has_scripts:
             client.link.protect_reply()
         tokens = self._watch_tokens
@@ -93,6 +100,7 @@ class _Exec:
         [group] = plan.operations
         if (
             database is not self._first_database
+            or self._search_count > 1
             or ServerPlan in map(type, plans)
             or count_operations(plan.operations) > SMALL_OPERATIONS
             or (self._size > _REQUEST_BYTES_MIN and work_of(group) > CHUNK_WORK)
@@ -113,7 +121,7 @@ class _Exec:
                     scripts = client.gateway.scripts
                     reply = await scripts.run_all(steps, self._conditions, client.deadline)
                 else:
-                    reply = await self._execute_or_split(is_large=is_large)
+                    reply = await self._execute_or_split(is_large=is_large or is_counted)
             except RequestError as error:
                 return reply_of(error, writes=self._writes)
         if isinstance(reply, list):
@@ -126,12 +134,9 @@ class _Exec:
             try:
                 return await self._execute(reservation, is_large=is_large)
             except (TooLarge, *atomic.NO_TRANSACTIONS) as error:
-                reason = str(error)
-            if not self._may_split:
-                return ReplyError(f"ERR {reason}. {WHEN_SPLIT}")
-            if self._writes:
-                return await self._write_in_chunks(reason, reservation)
-            return await self._read_in_chunks(reason)
+                refusal = ReplyError(f"ERR {error}. {_WHEN_SPLIT}")
+            reply = await self._split(reservation) if self._may_split else None
+        return refusal if reply is None else reply
 
     async def _execute(self, reservation: Reservation, *, is_large: bool) -> Reply:
         """Execute the transaction atomically."""
@@ -140,9 +145,10 @@ class _Exec:
         operations = whole.operations
         if self._writes and not is_large and fits_one_request(operations):
             reservation.replace(dict.fromkeys(keys_of(operations)))  # Other keys need not wait.
-        execute = atomic.execute_large if is_large else atomic.execute
-        client = self._client
-        [group] = await execute(self._backend, operations, client.deadline, client.link.caller)
+        deadline, caller = self._client.deadline, self._client.link.caller
+        [group] = await atomic.execute(
+            self._backend, operations, deadline, caller, is_large=is_large
+        )
         if not group.get("succeeded"):
             return whole.answer([group])
         results = iter(group["results"])
@@ -169,34 +175,29 @@ class _Exec:
             steps += more
         return steps
 
-    async def _write_in_chunks(self, reason: str, reservation: Reservation) -> Reply:
-        split = SplitTransaction()
-        await self._collect(split, reason)
-        return await split.run(self._backend, reservation, self._client.deadline)
+    async def _split(self, reservation: Reservation) -> Reply | None:
+        """Execute the transaction key by key. Return None if a command does not allow that."""
+        backend, deadline = self._backend, self._client.deadline
+        if self._writes:
+            if await self._collect(writes := SplitTransaction()):
+                return await writes.run(backend, reservation, deadline)
+        elif await self._collect(reads := SplitReads(QUEUED_BYTES_MAX)):
+            return await reads.run(backend, deadline)
+        return None
 
-    async def _read_in_chunks(self, reason: str) -> Reply:
-        deadline = self._client.deadline
-        reads = SplitReads(SPLIT_BYTES_MAX)
-        await self._collect(reads, reason)
-        async with self._backend.large_read(deadline):
-            return await reads.run(self._backend, deadline)
-
-    async def _collect(self, split: SplitTransaction | SplitReads, reason: str) -> None:
-        """Move the queued commands to ``split``. ``reason`` names the limit that they exceed.
-
-        Raises:
-            ReplyError: A command must not be chunked.
-        """
+    async def _collect(self, split: SplitTransaction | SplitReads) -> bool:
+        """Move the queued commands to ``split``, and return whether it has accepted all."""
         queue, database = self._queue, self._first_database
         while queue:
-            steps, database = _steps_of(queue[:OPERATIONS_MAX], database, self._client)
-            del queue[:OPERATIONS_MAX]
+            steps, database = _steps_of(queue[:ITEMS_PER_TURN], database, self._client)
+            del queue[:ITEMS_PER_TURN]
             for step in steps:
                 if not (isinstance(step, Plan) and await split.add(step)):
-                    raise ReplyError(f"ERR {reason}. {WHEN_SPLIT}")
+                    return False
             await asyncio.sleep(0)  # Other connections have their turn.
         self._last_database = database
         self._client.gateway.counters.split_transactions += 1
+        return True
 
 
 def _selected_prefixes(queue: QueuedSteps, first: Database) -> tuple[bytes, ...]:

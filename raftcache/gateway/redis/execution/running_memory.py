@@ -1,4 +1,4 @@
-"""Limits the memory of large commands and split transactions, which outlive their connections."""
+"""Limits the memory of large commands and transactions, which outlive their connections."""
 
 import contextlib
 from collections.abc import Iterator, Sequence

@@ -1,19 +1,13 @@
 """The selected database, the watched keys and the queued transaction of one connection."""
 
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 from ..commands.command import Command
 from ..commands.databases import Database
 from ..commands.plans import Arguments, Plan
-from ..limits import SPLIT_BYTES_MAX
+from ..limits import QUEUED_BYTES_MAX
 from ..resp.replies import ReplyError
 from .running_memory import command_bytes
-
-WHEN_SPLIT: Final = (
-    "With the setting `gateway.large_transactions: split`, a transaction runs in parts if it has no"
-    " WATCH, and only reads of keys, or only sets, deletes and expiries without conditions, of"
-    " which those for each key fit into one request"
-)
 
 QueuedSteps: TypeAlias = list[tuple[Command, Arguments] | Plan]
 
@@ -76,9 +70,11 @@ class Session:
         if isinstance(step, Command) and step.last_key < 0:
             further_keys = (len(arguments) - 2) // step.step
         self.queue_bytes += command_bytes(arguments, further_keys)
-        if self.queue_bytes > SPLIT_BYTES_MAX:
+        if self.queue_bytes > QUEUED_BYTES_MAX:
             self.abort()
-            raise ReplyError(f"ERR {transaction_exceeds(f'{SPLIT_BYTES_MAX >> 20} MiB of memory')}")
+            raise ReplyError(
+                f"ERR {transaction_exceeds(f'{QUEUED_BYTES_MAX >> 20} MiB of memory')}"
+            )
 
 
 def discarded(error: ReplyError) -> ReplyError:

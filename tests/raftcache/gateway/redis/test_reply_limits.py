@@ -7,8 +7,7 @@ import pytest
 
 from raftcache.errors import OutcomeUnknown, Overloaded
 from raftcache.gateway.redis import server
-from raftcache.gateway.redis.blocking import chunked_pops
-from raftcache.gateway.redis.chunking import element_reads
+from raftcache.gateway.redis.chunking import atomic, element_reads
 from raftcache.gateway.redis.connections.connection import Connection
 from raftcache.gateway.redis.resp.replies import ReplyError
 from raftcache.store.collections.actions import ELEMENTS_MAX
@@ -36,41 +35,38 @@ def fill(wire, length_command):
     wire.ask({"LLEN": "RPUSH", "ZCARD": "ZADD", "SCARD": "SADD"}[length_command], "k", *items)
 
 
-@pytest.mark.parametrize(
-    ("pop", "error"),
-    [
-        (pop, error)
-        for pop in POPS
-        for error in (Overloaded, OutcomeUnknown)
-        if not pop.startswith("SPOP")  # It waits for the outcome of its chunk.
-    ],
-)
-def test_an_interrupted_pop_returns_its_chunks_and_leaves_the_rest(wire, monkeypatch, pop, error):
+@pytest.mark.parametrize("error", [Overloaded, OutcomeUnknown])
+@pytest.mark.parametrize("pop", POPS)
+def test_an_interrupted_pop_removes_nothing(wire, monkeypatch, pop, error):
     fill(wire, POPS[pop])
-    pops = []
+    staged = []
 
     async def fail_the_second_chunk(request):
-        if "Pop(count=10000" in str(request.fields):
-            pops.append(request)
-            if len(pops) == 2:
-                if error is OutcomeUnknown:
-                    await request.send()
-                raise error("a fault")
-        return await request.send()
+        if request.fields.get("step") != "execute":
+            return await request.send()
+        if staged:
+            if error is OutcomeUnknown:
+                await request.send()
+            raise error("a fault")
+        reply = await request.send()
+        staged.extend(result for result in reply["results"] if result["ok"])
+        return reply
 
     intercept_requests(monkeypatch, fail_the_second_chunk)
 
-    assert wire.ask(*pop.split()).count(b"item") == ELEMENTS_MAX
-    wait_until(lambda: wire.ask(POPS[pop], "k") == b":5\r\n")
+    assert wire.ask(*pop.split()).startswith(b"-UNAVAILABLE")
+    assert wire.ask(POPS[pop], "k") == b":%d\r\n" % COUNT
 
 
 @pytest.mark.parametrize("pop", POPS)
-def test_a_pop_that_reaches_the_limit_of_a_reply_returns_its_chunks(wire, monkeypatch, pop):
+def test_a_pop_beyond_the_limit_of_a_reply_removes_nothing(wire, monkeypatch, pop):
     fill(wire, POPS[pop])
-    monkeypatch.setattr(chunked_pops, "ELEMENT_REPLY_BYTES_MAX", 1)
+    size = sum(len(f"item{number}") for number in range(COUNT))
 
-    assert wire.ask(*pop.split()).count(b"item") == ELEMENTS_MAX
-    assert wire.ask(POPS[pop], "k") == b":5\r\n"
+    monkeypatch.setattr(atomic, "ELEMENT_REPLY_BYTES_MAX", size - 1)
+    assert wire.ask(*pop.split()).startswith(b"-ERR the reply would exceed")
+    monkeypatch.setattr(atomic, "ELEMENT_REPLY_BYTES_MAX", size)
+    assert wire.ask(*pop.split()).count(b"item") == COUNT
 
 
 @pytest.mark.parametrize(

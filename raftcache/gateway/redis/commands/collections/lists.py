@@ -178,8 +178,8 @@ ROWS: Final = (
     Command("linsert", 5, WRITE, *ONE_KEY, linsert),
     Command("llen", 2, READ, *ONE_KEY, partial(size, "list")),
     Command("lmove", 5, WRITE, *TWO_KEYS, lmove),
-    Command("lmpop", -4, WRITE, *NO_KEYS, lmpop, Execution.POP, key_count_at=1),
-    Command("lpop", -2, WRITE, *ONE_KEY, partial(pop, last=False), Execution.POP),
+    Command("lmpop", -4, WRITE, *NO_KEYS, lmpop, Execution.ELEMENT_WRITE, key_count_at=1),
+    Command("lpop", -2, WRITE, *ONE_KEY, partial(pop, last=False), Execution.ELEMENT_WRITE),
     Command("lpos", -3, READ, *ONE_KEY, lpos, Execution.ELEMENT_READ),
     Command("lpush", -3, WRITE, *ONE_KEY, _PUSH_LEFT, Execution.ELEMENT_WRITE),
     Command(
@@ -189,7 +189,7 @@ ROWS: Final = (
     Command("lrem", 4, WRITE, *ONE_KEY, lrem),
     Command("lset", 4, WRITE, *ONE_KEY, lset),
     Command("ltrim", 4, WRITE, *ONE_KEY, ltrim),
-    Command("rpop", -2, WRITE, *ONE_KEY, partial(pop, last=True), Execution.POP),
+    Command("rpop", -2, WRITE, *ONE_KEY, partial(pop, last=True), Execution.ELEMENT_WRITE),
     Command("rpoplpush", 3, WRITE, *TWO_KEYS, rpoplpush),
     Command("rpush", -3, WRITE, *ONE_KEY, _PUSH_RIGHT, Execution.ELEMENT_WRITE),
     Command(

@@ -90,7 +90,7 @@ ROWS: Final = (
     Command("smembers", 2, READ, *ONE_KEY, smembers, Execution.ELEMENT_READ),
     Command("smismember", -3, READ, *ONE_KEY, smismember, Execution.ELEMENT_READ),
     Command("smove", 4, WRITE, *TWO_KEYS, smove),
-    Command("spop", -2, WRITE, *ONE_KEY, spop, Execution.POP),
+    Command("spop", -2, WRITE, *ONE_KEY, spop, Execution.ELEMENT_WRITE),
     Command("srandmember", -2, READ, *ONE_KEY, srandmember, Execution.ELEMENT_READ),
     Command("srem", -3, WRITE, *ONE_KEY, srem, Execution.ELEMENT_WRITE),
     scan_row("sscan", "set"),

@@ -6,7 +6,7 @@ import pytest
 import redis
 
 from raftcache.errors import Compacted, NoLeader
-from raftcache.gateway.redis.chunking import element_reads
+from raftcache.gateway.redis.chunking import element_reads, large_transactions
 from raftcache.limits import KEY_BYTES_MAX
 from raftcache.store.apply import list_searches
 from raftcache.store.collections.actions import ELEMENTS_MAX
@@ -56,18 +56,20 @@ def fail_at(requests, position, error):
     requests.before = before
 
 
-@pytest.mark.parametrize(("count", "is_atomic"), [(ELEMENTS_MAX, True), (ELEMENTS_MAX + 1, False)])
-def test_a_write_is_one_request_up_to_the_limit(r, requests, count, is_atomic):
-    assert r.rpush("list", *NAMES[:count]) == count
-    assert r.lpop("list", count) == NAMES[:count]
-    assert r.hset("hash", mapping=dict.fromkeys(NAMES[:count], 1)) == count
-    assert r.hdel("hash", *NAMES[:count]) == count
+@pytest.mark.parametrize("count", [ELEMENTS_MAX, ELEMENTS_MAX + 1])
+def test_a_write_takes_one_revision_within_and_beyond_the_limit_of_a_request(cluster, count):
+    before = cluster.store.rev
+    with redis.Redis("127.0.0.1", cluster.gateway.redis_port, socket_timeout=BOUND_S) as r:
+        assert r.rpush("list", *NAMES[:count]) == count
+        assert r.lpop("list", count) == NAMES[:count]
+        assert r.hset("hash", mapping=dict.fromkeys(NAMES[:count], 1)) == count
+        assert r.hdel("hash", *NAMES[:count]) == count
 
-    assert (len(requests) == 4) == is_atomic
-    assert r.dbsize() == 0
+    assert cluster.store.rev == before + 4
+    assert cluster.names == []
 
 
-def test_a_list_is_written_and_popped_in_parts(r):
+def test_a_list_is_written_and_popped_in_chunks(r):
     assert r.lpushx("list", *NAMES) == 0
     assert r.lpush("list", *NAMES) == MANY
     assert r.rpushx("list", *NAMES) == 2 * MANY
@@ -82,7 +84,7 @@ def test_a_list_is_written_and_popped_in_parts(r):
     assert r.lmpop(2, "none", "list", direction="LEFT", count=10**9) is None
 
 
-def test_a_hash_is_written_and_read_in_parts(r):
+def test_a_hash_is_written_and_read_in_chunks(r):
     r.hset("hash", NAMES[-1], "old")
 
     assert r.hset("hash", mapping={name: name for name in NAMES}) == MANY - 1
@@ -93,7 +95,7 @@ def test_a_hash_is_written_and_read_in_parts(r):
 
 
 @pytest.mark.parametrize("count", [ELEMENTS_MAX + 1, MANY - 1, 10**9, -MANY - 1])
-def test_many_random_fields_are_read_in_parts(r, count):
+def test_many_random_fields_are_read_in_chunks(r, count):
     r.hset("hash", mapping={name: name for name in NAMES})
 
     found = r.hrandfield("hash", count)
@@ -150,43 +152,40 @@ def test_a_reply_has_a_maximum_size(r, monkeypatch):
         r.hgetall("hash")
 
 
-@pytest.mark.parametrize(("position", "start"), [(1, b"-UNAVAILABLE"), (2, b"-UNCERTAIN")])
-def test_an_interrupted_write_says_whether_it_has_changed_anything(wire, requests, position, start):
+@pytest.mark.parametrize("position", [1, 2])
+def test_an_interrupted_write_changes_nothing(wire, requests, position):
     fail_at(requests, position, NoLeader("no leader"))
 
-    assert wire.ask("RPUSH", "list", *NAMES).startswith(start)
-    assert wire.ask("EXISTS", "list") == b":%d\r\n" % (position - 1)
+    assert wire.ask("RPUSH", "list", *NAMES).startswith(b"-UNAVAILABLE")
+    assert wire.ask("EXISTS", "list") == b":0\r\n"
 
 
-def test_an_interrupted_pop_returns_what_it_has_popped(r, requests):
-    r.rpush("list", *NAMES)
-    fail_at(requests, 3, NoLeader("no leader"))  # The first request tries to pop all at once.
-    assert r.lpop("list", MANY) == NAMES[:ELEMENTS_MAX]
+@pytest.mark.parametrize(
+    ("elements", "read"),
+    [(NAMES, ("LPOP", "k", MANY)), ([*LARGE.values()], ("LRANGE", "k", 0, -1))],
+    ids=["many", "large"],
+)
+def test_a_transaction_deletes_a_list_only_if_it_can_return_it(r, monkeypatch, elements, read):
+    r.rpush("k", *elements)
+    size = sum(map(len, elements))
 
-    assert r.lrange("list", 0, -1) == NAMES[ELEMENTS_MAX:]
+    monkeypatch.setattr(large_transactions, "TRANSACTION_REPLY_BYTES_MAX", size - 1)
+    with pytest.raises(redis.ResponseError, match="nothing was changed"):
+        r.pipeline().execute_command(*read).delete("k").execute()
+    monkeypatch.setattr(large_transactions, "TRANSACTION_REPLY_BYTES_MAX", size)
 
-
-def test_in_a_transaction_a_command_beyond_a_limit_fails_without_a_change(r):
-    r.rpush("many", *NAMES)
-    r.rpush("large", *LARGE.values())
-
-    for key in ("many", "large"):
-        with pytest.raises(redis.ResponseError, match="at most"):
-            r.pipeline().lpop(key, MANY).delete(key).execute()
-
-    assert [r.llen("many"), r.llen("large")] == [MANY, len(LARGE)]
-
-
-def test_a_transaction_deletes_no_collection_that_it_cannot_fill_again(r):
-    r.pipeline().delete("k").sadd("k", *NAMES[:ELEMENTS_MAX]).execute()
-
-    with pytest.raises(redis.ResponseError, match="Divide it"):
-        r.pipeline().delete("k").sadd("k", *NAMES[: ELEMENTS_MAX + 1]).execute()
-
-    assert r.scard("k") == ELEMENTS_MAX
+    assert r.pipeline().execute_command(*read).delete("k").execute()[0] == elements
+    assert r.dbsize() == 0
 
 
-def test_a_split_transaction_reads_many_and_large_collections(r, endpoints):
+def test_a_transaction_replaces_a_collection_that_exceeds_a_request(r):
+    r.sadd("k", "old")
+
+    assert r.pipeline().delete("k").sadd("k", *NAMES).scard("k").execute() == [1, MANY, MANY]
+
+
+def test_a_split_transaction_reads_many_and_large_collections(r, endpoints, monkeypatch):
+    monkeypatch.setattr(large_transactions, "TRANSACTION_REPLY_BYTES_MAX", MIB)
     r.hset("large", mapping=LARGE)
     r.rpush("list", "a", "b")
 
@@ -253,26 +252,23 @@ def test_a_scan_with_a_pattern_finds_the_fields_that_redis_finds(r, real_redis, 
 
 
 @pytest.mark.parametrize(("search", "reply"), [("LREM k 1 a", b":1"), ("LPOS k a", b":0")])
-def test_too_many_searches_fail_in_a_transaction_and_work_in_a_pipeline(monkeypatch, search, reply):
+def test_more_searches_than_a_request_allows_work(monkeypatch, search, reply):
     monkeypatch.setattr(list_searches, "SEARCHED_BYTES_MAX", 1)
     searches = [search.split()] * 5
     with MemoryNode() as node, RedisGateway([node.endpoint]) as gateway, gateway.wire() as wire:
-        wire.ask("RPUSH", "k", *"aaaaab")
+        push = ["RPUSH", "k", *"a" * 10]
+        transaction = [["MULTI"], ["INCR", "n"], *searches, ["EXEC"]]
 
-        *_, refusal = wire.ask_all([["MULTI"], ["LPOP", "k"], *searches, ["EXEC"]])
+        *_, executed, later = wire.ask_all([push, *transaction, ["INCR", "n"]])
 
-        assert refusal.startswith(b"-ERR")
-        assert b"send fewer searches" in refusal
-        assert wire.ask("LLEN", "k") == b":6\r\n"
+        assert (executed, later) == (b"*6\r\n:1\r\n" + (reply + b"\r\n") * 5, b":2\r\n")
         assert wire.ask_all(searches) == [reply + b"\r\n"] * 5
 
 
-def test_a_list_too_large_to_return_survives_a_transaction_and_drains_in_a_pipeline(r):
+def test_a_list_that_exceeds_one_reply_drains_in_a_pipeline(r):
     for value in LARGE.values():
         r.rpush("k", value)
 
-    with pytest.raises(redis.ResponseError, match="nothing was changed"):
-        r.pipeline().lrange("k", 0, -1).delete("k").execute()
     drained = r.pipeline(transaction=False).set("a", 1).lrange("k", 0, -1).delete("k").execute()
 
     assert drained == [True, [*LARGE.values()], 1]

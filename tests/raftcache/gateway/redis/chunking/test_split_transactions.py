@@ -1,4 +1,4 @@
-"""Transactions that are too large for one request, with both values of the setting."""
+"""Transactions that are too large to be atomic, with both values of the setting."""
 
 import asyncio
 import random
@@ -7,8 +7,7 @@ import threading
 import pytest
 
 from raftcache import errors
-from raftcache.gateway.redis.chunking import key_writes
-from raftcache.gateway.redis.cluster import backend
+from raftcache.gateway.redis.chunking import atomic, key_writes, large_transactions
 from raftcache.gateway.redis.cluster.reservations import Reservation
 from raftcache.gateway.redis.connections import connection, delayed_replies
 from raftcache.gateway.redis.execution import executor, multi_exec, running_memory, session
@@ -37,6 +36,15 @@ def transact(wire, commands):
 
 def split_count(gateway):
     return gateway._gateway._redis.metrics()["split_transactions"]
+
+
+@pytest.fixture(autouse=True)
+def low_limits(monkeypatch):
+    """Let a transaction be atomic only up to about the size of a request."""
+    monkeypatch.setattr(atomic, "TRANSACTION_KEYS_MAX", len(NAMES) - 1)
+    monkeypatch.setattr(multi_exec, "TRANSACTION_BYTES_MAX", 4 * MIB)
+    monkeypatch.setattr(multi_exec, "TRANSACTION_COMMANDS_MAX", GROUP_OPS_MAX)
+    monkeypatch.setattr(large_transactions, "TRANSACTION_REPLY_BYTES_MAX", 4 * MIB)
 
 
 @pytest.fixture(scope="module")
@@ -86,7 +94,7 @@ def random_write(chance):
 def test_the_replies_and_the_keys_are_those_of_redis(
     splitting, batch, real_redis, monkeypatch, seed
 ):
-    monkeypatch.setattr(backend, "GROUP_OPS_MAX", 200)
+    monkeypatch.setattr(multi_exec, "TRANSACTION_COMMANDS_MAX", 200)
     monkeypatch.setattr(key_writes, "OPERATIONS_MAX", 20)
     chance, before = random.Random(seed), split_count(splitting)
     commands = [random_write(chance) for _ in range(600)]
@@ -105,7 +113,7 @@ def test_the_replies_and_the_keys_are_those_of_redis(
     assert split_count(splitting) == before + 1
 
 
-@pytest.mark.parametrize("commands", [SET_MANY, pages(5), pages(10)], ids=["keys", "5MiB", "10MiB"])
+@pytest.mark.parametrize("commands", [SET_MANY, pages(5)], ids=["keys", "bytes"])
 def test_the_default_refuses_and_names_the_setting_which_helps(wire, batch, commands):
     replies = wire.ask_all([["MULTI"], *commands, ["EXEC"], ["DBSIZE"]])
 
@@ -120,12 +128,11 @@ def test_the_default_refuses_and_names_the_setting_which_helps(wire, batch, comm
 def test_a_transaction_that_fits_is_not_split(splitting, batch):
     before = split_count(splitting)
 
-    assert transact(batch, pages(3)) == b"*3\r\n" + OK * 3
-    assert transact(batch, [["DEL", *NAMES[1:] * 2]]) == b"*1\r\n:0\r\n"
+    assert transact(batch, pages(4)) == b"*4\r\n" + OK * 4
+    assert transact(batch, [["DEL", *NAMES * 2]]) == b"*1\r\n:0\r\n"
     assert split_count(splitting) == before
 
 
-@pytest.mark.parametrize("count", [5, 10])
 @pytest.mark.parametrize(
     "last",
     [
@@ -133,14 +140,13 @@ def test_a_transaction_that_fits_is_not_split(splitting, batch):
         *("EXPIRE a 1 XX", "GETDEL a", "RENAME a b", "FLUSHDB", "EVAL return 0", "DBSIZE"),
     ],
 )
-def test_any_other_command_keeps_a_transaction_from_being_split(batch, last, count):
-    assert transact(batch, [*pages(count), last.split()]).startswith(b"-ERR ")
+def test_any_other_command_keeps_a_transaction_from_being_split(batch, last):
+    assert transact(batch, [*pages(5), last.split()]).startswith(b"-ERR ")
     assert batch.ask("DBSIZE") == b":0\r\n"
 
 
-@pytest.mark.parametrize("count", [5, 10])
-def test_a_transaction_with_watch_is_not_split(batch, count):
-    replies = batch.ask_all([["WATCH", "a"], ["MULTI"], *pages(count), ["EXEC"], ["DBSIZE"]])
+def test_a_transaction_with_watch_is_not_split(batch):
+    replies = batch.ask_all([["WATCH", "a"], ["MULTI"], *pages(5), ["EXEC"], ["DBSIZE"]])
 
     assert any(SETTING in reply for reply in replies)
     assert replies[-1] == b":0\r\n"
@@ -150,14 +156,14 @@ def test_a_transaction_with_watch_is_not_split(batch, count):
     "same", [[["SET", "a", bytes(MIB)]] * 5, [["DEL", *["a"] * (GROUP_OPS_MAX + 1)]]]
 )
 def test_exec_is_refused_if_one_key_has_too_much_for_a_request(batch, same):
-    assert transact(batch, [*pages(2), *same]).startswith(b"-ERR ")
+    assert transact(batch, [*pages(5), *same]).startswith(b"-ERR ")
     assert batch.ask("DBSIZE") == b":0\r\n"
 
 
 def test_keys_are_written_only_by_an_exec_within_the_limit(batch, wire, monkeypatch):
     batch.ask_all([["MULTI"], *pages(10)])
     assert wire.ask("DBSIZE") == b":0\r\n"
-    monkeypatch.setattr(session, "SPLIT_BYTES_MAX", 10 * MIB)
+    monkeypatch.setattr(session, "QUEUED_BYTES_MAX", 10 * MIB)
 
     assert batch.ask("SET", "a", 1).startswith(b"-ERR the transaction exceeds 10 MiB")
     assert batch.ask("EXEC").startswith(b"-EXECABORT")
@@ -190,7 +196,7 @@ def test_an_interruption_leaves_no_key_without_its_time_to_live(
 
 
 def test_parts_become_smaller_until_the_nodes_accept_them(batch, monkeypatch):
-    monkeypatch.setattr(key_writes, "CHUNK_BYTES", 100 * MIB)
+    monkeypatch.setattr(key_writes, "CHUNK_BYTES_MAX", 100 * MIB)
 
     assert transact(batch, pages(10)) == b"*10\r\n" + OK * 10
     assert batch.ask("DBSIZE") == b":10\r\n"
@@ -207,6 +213,7 @@ def test_a_transaction_goes_on_without_its_client_and_counts_for_the_limit_of_al
 
     intercept(hold)
     monkeypatch.setattr(running_memory, "RUNNING_BYTES_MAX", 15 * MIB)
+    monkeypatch.setattr(multi_exec, "LARGE_COMMAND_BYTES", MIB)
     with splitting.wire() as leaving:
         leaving.ask_all([["MULTI"], *pages(10)])
         leaving.send(command("EXEC"))
@@ -222,9 +229,10 @@ def test_a_transaction_goes_on_without_its_client_and_counts_for_the_limit_of_al
     assert batch.ask_all([mset] * 3) == [OK] * 3
 
 
+@pytest.mark.parametrize("is_split", [False, True])
 @pytest.mark.parametrize(("count", "sends"), [(1, 9), (3, 11)])
 def test_the_client_receives_something_while_the_parts_run(
-    batch, intercept, monkeypatch, count, sends
+    wire, batch, intercept, monkeypatch, count, sends, is_split
 ):
     """Its timeout begins anew with each reply, or with each byte."""
     sent, write = [], connection.Connection._write
@@ -240,10 +248,12 @@ def test_the_client_receives_something_while_the_parts_run(
     monkeypatch.setattr(connection.Connection, "_write", note)
     monkeypatch.setattr(delayed_replies, "REPLY_PAUSE_SECONDS", 0.001)
     monkeypatch.setattr(delayed_replies, "BYTE_PAUSE_SECONDS", 0.001)
-    monkeypatch.setattr(backend, "GROUP_OPS_MAX", 100)
+    monkeypatch.setattr(large_transactions, "REQUEST_WORK_MAX", 100)
+    monkeypatch.setattr(multi_exec, "TRANSACTION_COMMANDS_MAX", count - is_split)
     monkeypatch.setattr(key_writes, "OPERATIONS_MAX", 20)
+    client = batch if is_split else wire
 
-    replies = batch.ask_all([["MULTI"], *[["DEL", *NAMES[:101]]] * count, ["EXEC"]])
+    replies = client.ask_all([["MULTI"], *[["DEL", *NAMES[:101]]] * count, ["EXEC"]])
 
     assert replies == [OK, *[b"+QUEUED\r\n"] * count, b"*%d\r\n" % count + b":0\r\n" * count]
     assert sum(map(bool, sent)) == 1 + sends + 1
@@ -258,16 +268,19 @@ def test_the_client_receives_something_while_the_parts_run(
         "gateway": {"large_transactions": "split"},
     },
 )
-def test_a_cache_that_becomes_full_interrupts_a_transaction(raft_cluster):
-    names = [f"key:{number}" for number in range(12_000)]
-    write = ["MSET", *(part for name in names for part in (name, bytes(2_000)))]
+def test_a_cache_that_becomes_full_interrupts_only_a_split_transaction(raft_cluster):
+    names = [f"key:{number}" for number in range(700)]
+    write = ["MSET", *(part for name in names for part in (name, bytes(100_000)))]
     with Wire(int(raft_cluster.redis_url.rpartition(":")[2])) as wire:
+        assert transact(wire, pages(20)).startswith(b"-OOM ")
+        assert wire.ask_all([["DEL", "page:0"], ["DBSIZE"]]) == [b":0\r\n"] * 2
+
         reply = transact(wire, [write, *(["EXPIRE", name, 1_000] for name in names)])
 
         assert reply.startswith(b"-UNCERTAIN the command was interrupted")
         assert 0 < (written := int(wire.ask("DBSIZE")[1:])) < len(names)
         assert b"keys=%d,expires=%d," % (written, written) in wire.ask("INFO", "keyspace")
-        assert wire.ask("MSET", *write[-2_000:]).startswith(b"-OOM ")
+        assert wire.ask("MSET", *write[-40:]).startswith(b"-OOM ")
         assert wire.ask("DBSIZE") == b":%d\r\n" % written
         assert transact(wire, [["DEL", *names]]) == b"*1\r\n:%d\r\n" % written
 
@@ -289,11 +302,16 @@ LATER = {
 }
 
 
+@pytest.mark.parametrize("is_atomic", [False, True])
 @pytest.mark.parametrize(
     ("earlier", "later"),
     [*((name, "set") for name in IN_PARTS), *(("transaction", name) for name in [*LATER][1:])],
 )
-def test_parts_overwrite_no_later_write(splitting, batch, monkeypatch, earlier, later):
+def test_an_abandoned_write_overwrites_no_later_write(
+    splitting, batch, monkeypatch, earlier, later, is_atomic
+):
+    if is_atomic:
+        monkeypatch.undo()
     reservations = splitting._gateway._redis._state.backend.reservations
     has_begun, is_awaited, wait = threading.Event(), threading.Event(), Reservation.wait
 
@@ -346,7 +364,7 @@ def test_what_a_transaction_can_write_it_can_read(batch, count, size):
 
 
 def test_the_values_that_a_transaction_reads_in_parts_are_limited(batch, monkeypatch):
-    monkeypatch.setattr(multi_exec, "SPLIT_BYTES_MAX", 6 * MIB)
+    monkeypatch.setattr(multi_exec, "QUEUED_BYTES_MAX", 6 * MIB)
     batch.ask("SET", "a", bytes(MIB))
 
     assert transact(batch, [["GET", "a"]] * 6).startswith(b"*6\r\n")

@@ -144,10 +144,10 @@ def test_bulk_calls_and_other_writes_leave_each_other_sequence_numbers(bulk_call
     """A write that finds too few would wait until its timeout while others take the free ones."""
 
     def is_chunk(request):
-        return is_write(request) and "compare" not in request
+        return is_write(request) and "step" not in request
 
     with Cluster(large_transactions="split") as cluster:
-        cluster.refuse(lambda request: "compare" in request, "too_large")
+        cluster.refuse(lambda request: "step" in request, "unsupported")  # They run key by key.
         cluster.delay(is_chunk)
         reply_counts = {}
         for text in (bulk_call("a", count), bulk_call("b", count), mset("c", 100)):

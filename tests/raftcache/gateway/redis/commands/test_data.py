@@ -9,10 +9,17 @@ import redis
 
 from raftcache import Client, errors
 from raftcache.client.requests.wire_format import check_result_kept
-from raftcache.gateway.redis.chunking import key_reads
+from raftcache.gateway.redis.chunking import (
+    atomic,
+    element_reads,
+    key_reads,
+    key_writes,
+    large_transactions,
+)
 from raftcache.gateway.redis.cluster import backend
 from raftcache.gateway.redis.commands.effects import flattened
 from raftcache.gateway.redis.commands.table import COMMANDS
+from raftcache.gateway.redis.execution import session
 from raftcache.limits import GROUP_OPS_MAX, TTL_MS_MAX
 from tests.support.paths import ROOT
 from tests.support.redis_gateway import intercept_requests
@@ -33,6 +40,22 @@ def r(gateway, wire):
 def native(endpoints):
     with Client(endpoints, timeout=60, session_ttl=600) as client:
         yield client
+
+
+@pytest.fixture
+def key_by_key(monkeypatch):
+    """Let no large transaction begin, as during an upgrade."""
+
+    async def refuse(*_arguments, **_options):
+        raise errors.Unsupported("the nodes are too old")
+
+    monkeypatch.setattr(large_transactions, "run", refuse)
+
+
+@pytest.fixture(params=["atomic", "key by key"])
+def both_ways(request):
+    if request.param != "atomic":
+        request.getfixturevalue("key_by_key")
 
 
 def numbered(count, prefix=b"key:"):
@@ -97,7 +120,8 @@ def test_flushing_keeps_a_native_lock_inside_the_database(wire, native, count):
         assert database.lock("0").locked()
 
 
-def test_commands_for_more_keys_than_fit_into_a_request_run_in_parts(r):
+@pytest.mark.usefixtures("both_ways")
+def test_commands_work_with_more_keys_than_fit_into_a_request(r):
     values = numbered(GROUP_OPS_MAX + 1)
 
     assert r.mset(values)
@@ -108,6 +132,7 @@ def test_commands_for_more_keys_than_fit_into_a_request_run_in_parts(r):
     assert r.dbsize() == 0
 
 
+@pytest.mark.usefixtures("key_by_key")
 def test_a_read_in_parts_does_not_examine_all_keys_for_each_part(r, monkeypatch):
     examined, has_writes = [], backend.has_writes
     monkeypatch.setattr(
@@ -121,27 +146,31 @@ def test_a_read_in_parts_does_not_examine_all_keys_for_each_part(r, monkeypatch)
     assert len(keys) <= sum(examined) <= 3 * len(keys)
 
 
+@pytest.mark.usefixtures("both_ways")
 def test_mset_and_mget_exceed_the_size_of_a_request_and_a_reply(r, monkeypatch):
     values = {b"%d" % number: bytes([number]) * MIB for number in range(7)}
 
     assert r.mset(values)
     assert r.mget(values) == [*values.values()]
     assert r.touch(*values) == len(values)
-    monkeypatch.setattr(key_reads, "KEY_REPLY_BYTES_MAX", 2 * MIB)
-    with pytest.raises(redis.ResponseError, match="exceed 2 MiB: ask for fewer keys"):
+    for module in (key_reads, large_transactions):
+        monkeypatch.setattr(module, "TRANSACTION_REPLY_BYTES_MAX", 2 * MIB)
+    with pytest.raises(redis.ResponseError, match=r"exceed 2 MiB: .*read .* at once"):
         r.mget(values)
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("both_ways")
 def test_only_two_commands_at_a_time_collect_values_from_several_replies(r, monkeypatch):
-    check_size, collecting, counts = key_reads.check_reply_size, set(), []
+    check_size, collecting, counts = element_reads.check_reply_size, set(), []
 
     def record(size, *limit):
         (collecting.add if size < 9 * MIB else collecting.discard)(asyncio.current_task())
         counts.append(len(collecting))
         check_size(size, *limit)
 
-    monkeypatch.setattr(key_reads, "check_reply_size", record)
+    for module in (key_reads, element_reads):
+        monkeypatch.setattr(module, "check_reply_size", record)
     r.mset(dict.fromkeys(range(9), bytes(MIB)))
 
     with ThreadPoolExecutor(6) as pool:
@@ -164,41 +193,36 @@ def test_mset_of_many_keys_is_atomic_for_readers(r):
         writing.result()
 
 
-def test_a_transaction_is_atomic_up_to_its_limit_and_refused_beyond(wire):
-    def transaction(count):
-        pairs = [part for pair in numbered(count).items() for part in pair]
-        return wire.ask_all([["MULTI"], ["MSET", *pairs], ["EXEC"], ["DBSIZE"]])[2:]
+def test_msetnx_is_atomic_up_to_its_limit_and_refused_beyond(r, monkeypatch):
+    monkeypatch.setattr(atomic, "TRANSACTION_KEYS_MAX", 6_000)
+    with pytest.raises(redis.ResponseError, match="at most 6000 keys"):
+        r.msetnx(numbered(6_001))
+    r.set("key:05999", "old")
 
-    refusal, size = transaction(GROUP_OPS_MAX + 1)
-    assert b"at most 10000 can be atomic: nothing was done" in refusal
-    assert size == b":0\r\n"
-    assert transaction(GROUP_OPS_MAX) == [b"*1\r\n" + OK, b":10000\r\n"]
-
-
-def test_msetnx_is_atomic_up_to_its_limit_and_refused_beyond(r):
-    with pytest.raises(redis.ResponseError, match="nothing was done"):
-        r.msetnx(numbered(5_001))
-    assert r.msetnx(numbered(5_000))
+    assert not r.msetnx(numbered(6_000))
+    assert r.dbsize() == r.delete("key:05999") == 1
+    assert r.msetnx(numbered(6_000))
 
 
-def test_keys_and_flushdb_of_a_large_database_fail_inside_a_transaction(r, native):
+def test_keys_and_flushdb_of_a_large_database_work_inside_a_transaction(r, native, monkeypatch):
     native.set_many(numbered(10_001, b"redis/0/"))
+    names = [*numbered(10_001, b"")]
 
-    with pytest.raises(redis.ResponseError, match="send it by itself or use SCAN"):
-        r.pipeline().keys().execute()
-    with pytest.raises(redis.ResponseError, match="lists at most 10000 keys"):
-        r.pipeline().keys().incr("n").execute()
-    with pytest.raises(redis.ResponseError, match="deletes at most 10000"):
-        r.pipeline().flushdb().incr("n").execute()
+    assert r.pipeline().keys().execute() == [names]
+    assert r.pipeline().keys().incr("n").execute() == [names, 1]
+    monkeypatch.setattr(large_transactions, "TRANSACTION_REPLY_BYTES_MAX", 200_000)
+    with pytest.raises(redis.ResponseError, match="the reply would exceed"):
+        r.pipeline().keys().keys().execute()
+    assert r.pipeline().flushdb().incr("n").execute() == [True, 1]
+    assert r.dbsize() == 1
 
-    assert r.dbsize() == 10_001
 
-
-def test_a_queue_that_needs_too_much_memory_aborts_its_transaction(wire):
+def test_a_queue_that_needs_too_much_memory_aborts_its_transaction(wire, monkeypatch):
+    monkeypatch.setattr(session, "QUEUED_BYTES_MAX", 9 * MIB)
     replies = wire.ask_all([["MULTI"], *[["SET", "a", bytes(MIB)]] * 10, ["EXEC"], ["GET", "a"]])
 
     assert replies[1:9] == [QUEUED] * 8
-    assert replies[9].startswith(b"-ERR the transaction exceeds 8 MiB")
+    assert replies[9].startswith(b"-ERR the transaction exceeds 9 MiB")
     assert replies[11].startswith(b"-EXECABORT")
     assert replies[12] == b"$-1\r\n"
 
@@ -322,18 +346,14 @@ def test_other_data_types_are_refused_at_once_and_abort_a_transaction(wire, name
     assert replies[4].startswith(b"-EXECABORT")
 
 
-def test_many_appends_to_a_large_value_work_in_a_pipeline_and_are_refused_in_one_exec(r):
-    def appends(*, transaction):
-        pipeline = r.pipeline(transaction=transaction)
-        for _ in range(70):
-            pipeline.append("a", "x")
-        return pipeline.execute()
-
+@pytest.mark.parametrize("transaction", [False, True])
+def test_many_appends_may_rewrite_more_than_one_request(r, transaction):
     r.set("a", b"x" * (MIB - 70))
+    pipeline = r.pipeline(transaction=transaction)
+    for _ in range(70):
+        pipeline.append("a", "x")
 
-    with pytest.raises(redis.ResponseError, match="send fewer at once"):
-        appends(transaction=True)
-    assert appends(transaction=False) == [*range(MIB - 69, MIB + 1)]
+    assert pipeline.execute() == [*range(MIB - 69, MIB + 1)]
 
 
 def test_a_write_whose_saved_result_was_dropped_says_that_it_was_applied(wire, monkeypatch):
@@ -400,7 +420,12 @@ SPLIT, REFUSED = errors.TooLarge("large"), errors.NoLeader("no leader")
         ("WATCH", [errors.Timeout("late")], b"nothing was read", 400),
     ],
 )
-def test_a_command_in_parts_says_what_it_has_done(r, wire, fail, name, outcomes, reply, left):
+@pytest.mark.usefixtures("key_by_key")
+def test_a_command_in_parts_says_what_it_has_done(
+    r, wire, fail, monkeypatch, name, outcomes, reply, left
+):
+    monkeypatch.setattr(key_writes, "BATCH_OPS_MAX", 200)
+    monkeypatch.setattr(key_reads, "OPERATIONS_MAX", 200)
     r.mset(numbered(400))
     fail(outcomes)
 

@@ -1,0 +1,67 @@
+"""Executes a single command that changes a collection. It is atomic with any number of elements."""
+
+from typing import Final
+
+import msgspec
+
+from ....client.raw import Fields
+from ....errors import RequestError
+from ....store.collections.actions import Pop, PopRandom, RemoveRange
+from ..cluster.backend import Backend
+from ..cluster.command_queue import Lane
+from ..cluster.deadline import Caller, Deadline
+from ..commands.databases import Database
+from ..commands.effects import is_pop, is_truncated
+from ..commands.error_replies import partly_done
+from ..commands.plans import Arguments, Plan
+from ..resp.replies import Reply
+from . import atomic
+from .large_operations import remaining_removal
+
+SMALL_ELEMENTS: Final = 1_000
+"""A write with more elements waits for the earlier commands of its connection."""
+
+_POPPED_BYTES: Final = 15 * 1024 * 1024
+
+
+def is_small(plan: Plan, database: Database, arguments: Arguments) -> bool:
+    """Return whether one request certainly suffices for a write to a collection."""
+    if not plan.operations:
+        return True
+    action = plan.operations[0]["action"]
+    value_bytes = database.context.value_bytes
+    if type(action) is Pop or type(action) is PopRandom:
+        return action.count <= min(SMALL_ELEMENTS, max(1, _POPPED_BYTES // value_bytes))
+    if type(action) is RemoveRange or len(arguments) > SMALL_ELEMENTS:
+        return False
+    return 2 * sum(map(len, arguments)) <= value_bytes  # `limits.request` is never less.
+
+
+async def run(backend: Backend, plan: Plan, deadline: Deadline, caller: Caller) -> Reply:
+    """Execute a write that may exceed one request."""
+    [operation] = plan.operations
+    if isinstance(operation["action"], RemoveRange):
+        return plan.answer([await _remove_range(backend, operation, deadline)])
+    keys = {} if is_pop(operation) else {operation["key"]: None}
+    with backend.reservations.reserve(keys, deadline):
+        return plan.answer(await atomic.execute(backend, plan.operations, deadline, caller))
+
+
+async def _remove_range(backend: Backend, operation: Fields, deadline: Deadline) -> Fields:
+    """Remove members of a sorted set. The first attempt shares a request with other writes."""
+    # In a group, the nodes refuse to remove too many members, and do not remove only some.
+    attempt = [{"op": "group", "compare": [], "do": [operation]}]
+    size = len(msgspec.msgpack.encode(attempt))
+    results = await backend.results_of(attempt, Lane.WRITES, size, deadline)
+    if is_truncated(results):
+        results = await atomic.execute_large(backend, attempt, deadline)
+    result: Fields = results[0]["results"][0] if results[0]["ok"] else results[0]
+    if not result.get("more"):
+        return result
+    # Compatibility with 0.3.0: until all nodes are upgraded, the removal is truncated.
+    action = remaining_removal(operation["action"], result["count"])
+    try:
+        rest = await _remove_range(backend, operation | {"action": action}, deadline)
+    except RequestError as error:
+        raise partly_done("some elements", error) from error
+    return rest | {"count": result["count"] + rest.get("count", 0)}
