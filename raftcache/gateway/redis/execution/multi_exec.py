@@ -124,7 +124,8 @@ class _Exec:
                     reply = await self._execute_or_split(is_large=is_large or is_counted)
             except RequestError as error:
                 return reply_of(error, writes=self._writes)
-        if isinstance(reply, list):
+        # A later SELECT of the pipeline may have run, but only if the transaction has none.
+        if isinstance(reply, list) and self._last_database is not self._first_database:
             client.session.database = self._last_database
         return reply
 

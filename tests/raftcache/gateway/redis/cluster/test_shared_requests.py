@@ -3,6 +3,7 @@
 import pytest
 
 from raftcache.client.requests.sessions import WINDOW
+from raftcache.gateway.redis.chunking import atomic
 from raftcache.gateway.redis.cluster.command_queue import READS_IN_FLIGHT
 from raftcache.limits import BATCH_OPS_MAX, GROUP_OPS_MAX
 from tests.support.fake_node import refusal
@@ -140,14 +141,17 @@ def transaction(prefix, count):
 
 @pytest.mark.parametrize("bulk_call", [mset, transaction])
 @pytest.mark.parametrize("count", [BATCH_OPS_MAX // 2, BATCH_OPS_MAX, GROUP_OPS_MAX + 1])
-def test_bulk_calls_and_other_writes_leave_each_other_sequence_numbers(bulk_call, count):
+def test_bulk_calls_and_other_writes_leave_each_other_sequence_numbers(
+    monkeypatch, bulk_call, count
+):
     """A write that finds too few would wait until its timeout while others take the free ones."""
 
     def is_chunk(request):
-        return is_write(request) and "step" not in request
+        return is_write(request) and "compare" not in request
 
+    monkeypatch.setattr(atomic, "TRANSACTION_KEYS_MAX", GROUP_OPS_MAX)
     with Cluster(large_transactions="split") as cluster:
-        cluster.refuse(lambda request: "step" in request, "unsupported")  # They run key by key.
+        cluster.refuse(lambda request: "compare" in request, "too_large")
         cluster.delay(is_chunk)
         reply_counts = {}
         for text in (bulk_call("a", count), bulk_call("b", count), mset("c", 100)):

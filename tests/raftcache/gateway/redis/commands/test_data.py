@@ -169,9 +169,9 @@ def test_only_two_commands_at_a_time_collect_values_from_several_replies(r, monk
         counts.append(len(collecting))
         check_size(size, *limit)
 
+    r.mset(dict.fromkeys(range(9), bytes(MIB)))
     for module in (key_reads, element_reads):
         monkeypatch.setattr(module, "check_reply_size", record)
-    r.mset(dict.fromkeys(range(9), bytes(MIB)))
 
     with ThreadPoolExecutor(6) as pool:
         assert [*pool.map(lambda _: len(r.mget(range(9))), range(6))] == [9] * 6
