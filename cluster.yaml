@@ -86,9 +86,10 @@ gateway:
   # Address for clients of Redis. `auto` is base_port + 79. An address that other hosts can reach
   # needs `gateway.tls`.
   redis: auto
-  # What happens to a Redis transaction that is too large for one request. `refuse`: it fails.
-  # `split`: if it only sets, deletes and expires keys, without conditions or `WATCH`, it runs in
-  # parts and is atomic only for each key. The bulk calls of Django and other libraries need that.
+  # What happens to a Redis transaction that is too large to be atomic: above 200,000 commands,
+  # 100,000 changed keys or 64 MiB. `refuse`: it fails. `split`: if it only reads keys, or only
+  # sets, deletes and expires keys, without conditions or `WATCH`, it runs key by key. The largest
+  # bulk calls of Django and other libraries need that.
   large_transactions: split
   # What happens to an element of a blocking pop if its gateway dies just as it replies. `return`:
   # it goes back, and may be delivered twice. `drop`: it may be lost.

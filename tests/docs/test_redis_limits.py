@@ -14,9 +14,8 @@ from raftcache.gateway.redis import limits
 from raftcache.gateway.redis.commands.databases import PREFIXES
 from raftcache.gateway.settings import HTTP_CONNECTIONS_MAX, Settings
 from raftcache.settings import DEFAULTS
-from raftcache.store.apply.context import REWRITTEN_BYTES_MAX, StoreLimits
-from raftcache.store.apply.list_searches import COMPARED_ELEMENTS_MAX, SEARCHED_BYTES_MAX
-from raftcache.store.apply.result_limits import RESULT_BYTES_MAX
+from raftcache.store.apply.context import StoreLimits
+from raftcache.store.apply.transaction_view import WRITTEN_BYTES_MAX
 from raftcache.store.collections.actions import ELEMENTS_MAX
 from raftcache.store.state.watch_tokens import WATCH_TOKENS_MAX
 from tests.support.paths import ROOT
@@ -29,37 +28,23 @@ UNITS = {"": 1, "KiB": 2**10, "MiB": 2**20, "GiB": 2**30}
 STORE = StoreLimits()
 GATEWAY_DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(Settings)}
 TOKEN_SECONDS = GATEWAY_DEFAULTS["body_timeout_ms"] / 1_000
+TRANSACTION_MINUTES = protocol.TRANSACTION_MS_MAX / 60_000
 KEY_BYTES = [protocol.KEY_BYTES_MAX - len(prefix) for prefix in PREFIXES]
 
 ROWS = {
+    "commands": [limits.TRANSACTION_COMMANDS_MAX],
+    "changed keys": [protocol.TRANSACTION_KEYS_MAX],
+    "arguments": [
+        limits.TRANSACTION_BYTES_MAX,
+        limits.SHORT_ARGUMENT_BYTES,
+        limits.COMMAND_BYTES_MAX,
+    ],
+    "returned data": [limits.TRANSACTION_REPLY_BYTES_MAX, limits.ELEMENT_REPLY_BYTES_MAX],
+    "written strings": [WRITTEN_BYTES_MAX],
+    "duration": [TRANSACTION_MINUTES],
     "key": [KEY_BYTES[0], KEY_BYTES[-1], KEY_BYTES.index(KEY_BYTES[-1]), len(PREFIXES) - 1],
-    "value": [DEFAULTS.value_bytes],
-    "`DEL`, `UNLINK`, `MSET`, `EXISTS`": [protocol.GROUP_OPS_MAX, DEFAULTS.request_bytes],
-    "`MGET`, `TOUCH`": [STORE.reply_bytes, limits.KEY_REPLY_BYTES_MAX],
-    "`MSETNX`": [protocol.GROUP_OPS_MAX // 2],
-    "`EXEC`": [protocol.GROUP_OPS_MAX, limits.TRANSACTION_BYTES_MAX],
-    "values that one `EXEC` or script rewrites": [REWRITTEN_BYTES_MAX],
-    "values that one `EXEC` reads": [STORE.reply_bytes],
-    "time for which one `EXEC` without writes reads collections": [protocol.READ_MS_MAX / 1_000],
-    "`KEYS`": [limits.KEY_REPLY_BYTES_MAX],
-    "`KEYS` inside `MULTI`": [protocol.RANGE_LIMIT_MAX, STORE.page_bytes],
+    "value or element": [DEFAULTS.value_bytes],
     "pattern": [limits.PATTERN_BYTES_MAX],
-    "`WATCH`": [limits.WATCHED_KEYS_MAX],
-    "watched keys in the cluster": [WATCH_TOKENS_MAX],
-    # Collections
-    "elements that a command adds, names or pops, or removes from a sorted set": [
-        ELEMENTS_MAX,
-        RESULT_BYTES_MAX,
-    ],
-    "elements that a command reads": [
-        STORE.reply_bytes,
-        ELEMENTS_MAX,
-        limits.ELEMENT_REPLY_BYTES_MAX,
-        limits.ELEMENT_OVERHEAD_BYTES,
-        RESULT_BYTES_MAX,
-    ],
-    "lists that several `LINSERT`, `LPOS` or `LREM` search in one request": [SEARCHED_BYTES_MAX],
-    "elements that `LPOS` compares in a request that writes": [COMPARED_ELEMENTS_MAX],
     # Scripts
     "one run": [limits.SCRIPT_CPU_SECONDS, limits.SCRIPT_MEMORY_BYTES],
     "keys that it uses": [limits.SCRIPT_KEYS_MAX, limits.SCRIPT_DATA_BYTES_MAX],
@@ -81,6 +66,15 @@ ROWS = {
         limits.ARGUMENT_OVERHEAD_BYTES,
         limits.COMMAND_ARGUMENTS_MAX,
     ],
+    "commands after `MULTI`": [
+        limits.QUEUED_BYTES_MAX,
+        limits.ARGUMENT_OVERHEAD_BYTES,
+        2 * limits.ARGUMENT_OVERHEAD_BYTES,
+    ],
+    "running commands and transactions above 16 MiB, of all connections": [
+        limits.LARGE_COMMAND_BYTES,
+        limits.RUNNING_BYTES_MAX,
+    ],
     "inline command": [limits.LINE_BYTES_MAX],
     "replies that a client has not read": [limits.UNREAD_BYTES_MAX],
     "commands that wait for that reason": [
@@ -99,16 +93,15 @@ ROWS = {
 """All figures of each row in order, in bytes or seconds, by the first cell of the row."""
 
 PHRASES = {
-    "is interrupted or reaches {}": [limits.ELEMENT_REPLY_BYTES_MAX],
-    "read {} of pages in up to {} keys": [limits.SCRIPT_DATA_BYTES_MAX, limits.SCRIPT_KEYS_MAX],
+    "A connection can watch {} keys": [limits.WATCHED_KEYS_MAX],
+    "the {} most recently watched keys": [WATCH_TOKENS_MAX],
+    "A lock lasts for at most {} minutes": [TRANSACTION_MINUTES],
+    "abort its transaction after {} s": [protocol.TRANSACTION_IDLE_MS / 1_000],
     "the keys that it names, up to {}": [limits.QUEUED_BYTES_MAX],
-    "A transaction may have {}, counting {} bytes": [
-        limits.QUEUED_BYTES_MAX,
-        limits.ARGUMENT_OVERHEAD_BYTES,
+    "one reply may take {}, counting {} bytes": [
+        limits.ELEMENT_REPLY_BYTES_MAX,
+        limits.ELEMENT_OVERHEAD_BYTES,
     ],
-    "{} for each further key": [2 * limits.ARGUMENT_OVERHEAD_BYTES],
-    "large commands of a gateway may have {}": [limits.RUNNING_BYTES_MAX],
-    "A command is large above {}": [limits.LARGE_COMMAND_BYTES],
     "leaves {} unread": [limits.UNREAD_MESSAGES_BYTES_MAX],
     "and a channel {}": [limits.CHANNEL_BYTES_MAX],
     "until the commit, for at most {} s": [protocol.HOLD_MS_MAX / 1_000],

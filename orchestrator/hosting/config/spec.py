@@ -103,10 +103,10 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
         Literal["refuse", "split"],
         Setting(
             "gateway.large_transactions",
-            "What happens to a Redis transaction that is too large for one request. `refuse`: it "
-            "fails. `split`: if it only sets, deletes and expires keys, without conditions or "
-            "`WATCH`, it runs in parts and is atomic only for each key. The bulk calls of Django "
-            "and other libraries need that.",
+            "What happens to a Redis transaction that is too large to be atomic: above 200,000 "
+            "commands, 100,000 changed keys or 64 MiB. `refuse`: it fails. `split`: if it only "
+            "reads keys, or only sets, deletes and expires keys, without conditions or `WATCH`, it "
+            "runs key by key. The largest bulk calls of Django and other libraries need that.",
         ),
     ] = "refuse"
     unconfirmed_pops: Annotated[

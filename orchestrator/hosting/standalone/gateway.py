@@ -43,7 +43,7 @@ FLAGS: Final = {
     ),
     "large-transactions": (
         "MODE",
-        "`split` runs a large Redis transaction of plain writes in parts (default: refuse)",
+        "`split` runs plain Redis transactions beyond the limits key by key (default: refuse)",
     ),
     "unconfirmed-pops": (
         "MODE",

@@ -149,7 +149,7 @@ _REDIS: Final[Mapping[str, tuple[type[CounterMetricFamily | GaugeMetricFamily], 
     "split_transactions": (
         CounterMetricFamily,
         "raftcache_redis_split_transactions",
-        "Transactions that ran in parts, because they were too large for one request.",
+        "Transactions that ran key by key, because they were too large to be atomic.",
     ),
 }
 

@@ -1,7 +1,7 @@
 """Sends the ``QUEUED`` replies of a transaction slowly, so that its client does not time out.
 
 Many clients send ``MULTI``, all commands and ``EXEC`` at once, and have a timeout for each read
-from the socket. A chunked transaction can take longer than that timeout.
+from the socket. A large transaction can take longer than that timeout.
 """
 
 import asyncio
