@@ -11,6 +11,8 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Final
 
+from ...common.redis_databases import CHANNELS_PREFIX
+from ...store.apply.transaction_view import WRITTEN_BYTES_MAX
 from ...store.apply.watch_events import EventFeed
 from ...store.model.records import Change
 from ...store.model.results import Watch
@@ -22,9 +24,12 @@ IDLE_MS: Final = 3_600_000
 """How long a history is kept without a request."""
 CHANGE_BYTES: Final = 300
 """The memory of a change besides its key and previous value."""
+BURST_MS: Final = 30_000
+"""How long gateways have to read messages that one commit has published beyond the limits."""
 
 _Name = tuple[bytes, bool]
 """A key, and whether it is a prefix."""
+_CHANNELS: Final = (CHANNELS_PREFIX, True)
 _rev: Final = attrgetter("rev")
 
 
@@ -44,6 +49,7 @@ class WatchHistories:
     """The histories of the watched keys of one state machine.
 
     Together they take twice the bytes of the store's history, and the largest of their changes.
+    After a burst of messages, they have additional room for these messages for a while.
     """
 
     def __init__(self, feed: EventFeed) -> None:
@@ -52,6 +58,7 @@ class WatchHistories:
         """In the order of their last requests."""
         self._prefix_lengths: Counter[int] = Counter()
         self._largest_bytes = 0
+        self._burst_bytes = self._burst_until_ms = 0
         self.size_bytes = 0
 
     def __len__(self) -> int:
@@ -86,7 +93,7 @@ class WatchHistories:
             self._extend(name, [change for change in changes if change.rev > history.after_rev])
             self._limit_total()
 
-    def record(self, fresh: list[Change]) -> None:
+    def record(self, fresh: list[Change], now_ms: int) -> None:
         """Add new changes to the histories of their keys."""
         histories = self._histories
         found: defaultdict[_Name, list[Change]] = defaultdict(list)
@@ -98,12 +105,23 @@ class WatchHistories:
                 name = (change.key[:length], True)
                 if name in histories and len(change.key) >= length:
                     found[name].append(change)
+        if _CHANNELS in found:
+            self._make_room_for_burst(found[_CHANNELS], now_ms)
         for name, changes in found.items():
             self._extend(name, changes)
         self._limit_total()
 
+    def _make_room_for_burst(self, messages: list[Change], now_ms: int) -> None:
+        size = sum(map(_size, messages))
+        if size > self._feed.limits[1] // 2:
+            self._burst_bytes = min(self._burst_bytes + size, WRITTEN_BYTES_MAX)
+            self._burst_until_ms = now_ms + BURST_MS
+
     def expire(self, now_ms: int) -> None:
-        """Drop the histories that nobody has requested for a long time."""
+        """Drop old bursts, and the histories that nobody has requested for a long time."""
+        if self._burst_bytes and now_ms >= self._burst_until_ms:
+            self._burst_bytes = 0
+            self._limit_total()
         while self._histories:
             name, history = next(iter(self._histories.items()))
             if now_ms - history.requested_ms < IDLE_MS:
@@ -117,7 +135,8 @@ class WatchHistories:
         history.size_bytes += sum(sizes)
         self.size_bytes += sum(sizes)
         self._largest_bytes = max([self._largest_bytes, *sizes])
-        self._shorten(name, self._feed.limits[1] + self._largest_bytes)
+        burst_bytes = self._burst_bytes if name == _CHANNELS else 0
+        self._shorten(name, self._feed.limits[1] + self._largest_bytes + burst_bytes)
 
     def _shorten(self, name: _Name, bytes_max: int) -> None:
         """Drop the oldest revisions of a history that is too long."""
@@ -142,7 +161,7 @@ class WatchHistories:
         histories = self._histories
         if len(histories) > HISTORIES_MAX:
             self._drop(next(iter(histories)))
-        bytes_max = 2 * self._feed.limits[1] + self._largest_bytes
+        bytes_max = 2 * self._feed.limits[1] + self._largest_bytes + self._burst_bytes
         while self.size_bytes > bytes_max:
             for name in sorted(histories, key=lambda name: -histories[name].size_bytes):
                 self._shorten(name, histories[name].size_bytes // 2)

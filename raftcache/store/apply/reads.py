@@ -112,7 +112,9 @@ def get_range(context: ExecutionContext, query: Range, *, reverse: bool = False)
         return _too_large(context, "this range")
     span = Span(query.start, query.end)
     at_rev = view.store_rev if query.at_rev is None else query.at_rev
-    flush_rev = 0 if query.at_rev is None else context.keyspace.flushed.last_rev_in(span, at_rev)
+    flush_rev = 0
+    if query.at_rev is not None:
+        flush_rev = context.keyspace.flushed.last_rev_in(span, at_rev, is_query=context.is_query)
     if flush_rev or (
         at_rev < view.oldest_rev and not _is_unchanged_before_history(context, span, at_rev)
     ):

@@ -1,22 +1,46 @@
-"""Publishes the staged records of a large transaction at one revision, and then its messages."""
+"""Publishes the staged records of a large transaction at one revision, and then its messages.
 
-from ...common.progress import with_progress
-from ..model.records import EXPIRE, Record, make_record
+The changes of a *bulk commit* would replace the whole history, and would not fit in the reply to a
+watch. Like the deletions of a large flush, they are left out of the history. Watches of the changed
+keys get ``compacted``, and all other watches go on. The limits are part of command version 8.
+"""
+
+from bisect import bisect_left
+from typing import Final
+
+from ...common.progress import report_progress, with_progress
+from ...operations import HELD_PREFIX
+from ..model.records import EXPIRE, Record, RecordColumns, make_record
+from ..state.expiry import RUN_ENTRIES
 from ..state.keyspace import Keyspace
 from ..state.open_transactions import STAGED_REV, OpenTransaction
+from .message_batches import publish_in_batches, publish_message
+
+HISTORY_CHANGES_MAX: Final = 10_000
+HISTORY_BYTES_MAX: Final = 8 * 1024 * 1024
+"""A commit with more changes, or with more bytes of strings and messages, is a bulk commit."""
 
 
 def publish(keyspace: Keyspace, transaction: OpenTransaction) -> None:
     """Apply the changes of a transaction that is no longer open."""
     rev = keyspace.store_rev + 1
     keys = sorted(transaction.staged)
+    changes = len(keys) + 2 * len(transaction.messages)
+    is_bulk = changes > HISTORY_CHANGES_MAX or transaction.written_bytes > HISTORY_BYTES_MAX
     keyspace.watch_tokens.remove(keys)
     keyspace.open_revision()
+    if is_bulk:
+        end = bisect_left(keys, HELD_PREFIX)  # Unacknowledged pops sort after all databases.
+        _publish_in_bulk(keyspace, keys[:end], transaction.staged, rev)
+        del keys[:end]
     for key in with_progress(keys):
         _publish_record(keyspace, key, transaction.staged[key], rev)
     keyspace.close_revision()
-    for key, message in with_progress(transaction.messages):
-        keyspace.remove(key, keyspace.put(key, message.value, keyspace.get(key)))
+    if is_bulk:
+        publish_in_batches(keyspace, transaction.messages)
+    else:
+        for key, message in with_progress(transaction.messages):
+            publish_message(keyspace, key, message.value)
 
 
 def _publish_record(keyspace: Keyspace, key: bytes, record: Record | None, rev: int) -> None:
@@ -34,6 +58,44 @@ def _publish_record(keyspace: Keyspace, key: bytes, record: Record | None, rev: 
         revisions = rev, create_rev, record.key_version
         lifetime = record.deadline_ms, record.ttl_ms, record.session
         keyspace.place(key, make_record(record.value, revisions, *lifetime), before)
+
+
+def _publish_in_bulk(
+    keyspace: Keyspace, keys: list[bytes], staged: dict[bytes, Record | None], rev: int
+) -> None:
+    changed: list[bytes] = []
+    for start in range(0, len(keys), RUN_ENTRIES):
+        changed += _publish_slice(keyspace, keys[start : start + RUN_ENTRIES], staged, rev)
+        report_progress()
+    if changed:
+        keyspace.record_bulk_commit(changed)
+
+
+def _publish_slice(
+    keyspace: Keyspace, keys: list[bytes], staged: dict[bytes, Record | None], rev: int
+) -> list[bytes]:
+    """Like :func:`_publish_record` for sorted keys; return the keys that take the revision."""
+    existing = {*filter(keyspace.has, keys)}
+    stored: dict[bytes, Record] = {}
+    changed = []
+    for key in keys:
+        record = staged.pop(key)  # This frees the staged records in steps.
+        if record is None or _has_expired(keyspace, record):
+            if key in existing:
+                changed.append(key)
+        elif record.mod_rev != STAGED_REV and key in existing:
+            _publish_record(keyspace, key, record, rev)
+        else:
+            stored[key] = record
+            changed.append(key)
+    columns = RecordColumns.of([*stored.values()])
+    columns.mod_revs[:] = [rev] * len(stored)
+    columns.create_revs[:] = [
+        create_rev if create_rev < rev and key in existing else rev
+        for key, create_rev in zip(stored, columns.create_revs, strict=True)
+    ]
+    keyspace.replace_in_bulk([*filter(existing.__contains__, changed)], [*stored], columns)
+    return changed
 
 
 def _has_expired(keyspace: Keyspace, record: Record) -> bool:

@@ -15,9 +15,18 @@ from itertools import groupby
 from typing import Final
 
 from ...common.redis_databases import CHANNELS_PREFIX
-from ..model.records import LARGE_VALUE_BYTES, Change, Record, Span, prefix_end, summarized
+from ..model.records import (
+    LARGE_VALUE_BYTES,
+    MESSAGE_BATCH,
+    Change,
+    Record,
+    Span,
+    prefix_end,
+    summarized,
+)
 from ..model.results import Event, Failure, Watch, WatchResult
 from ..state.keyspace import Keyspace
+from .message_batches import changes_in_batch
 
 EVENTS_BYTES_MAX: Final = 1024 * 1024
 """The maximum size of a result; a larger revision gets a result of its own."""
@@ -25,6 +34,9 @@ EVENTS_BYTES_MAX: Final = 1024 * 1024
 MESSAGES_BYTES_MAX: Final = 8 * 1024 * 1024
 """The same for the watch of all channels. With one large message for each round trip, it would fall
 behind their publishers, and lose its subscribers."""
+
+EVENTS_MAX: Final = 20_000
+"""After this many events, a result takes no further revision. This bounds its time."""
 
 PREV_BYTES_MAX: Final = 4 * EVENTS_BYTES_MAX
 """If a single revision is larger than this without two large values, previous values are
@@ -100,7 +112,7 @@ class EventFeed:
         return bool(flushes) and flushes[-1].rev > rev
 
     def flush_failure(self, watch: Watch, from_rev: int) -> Failure | None:
-        """Return a failure if a watch would miss the deletions of a large flush."""
+        """Return a failure if a watch would miss the changes of a large flush or a bulk commit."""
         if not self.has_flushed_after(from_rev - 1):
             return None
         rev = self._keyspace.flushed.last_rev_in(span_of(watch), from_rev - 1)
@@ -174,12 +186,14 @@ def _cut(
     used = 0
     for rev, applied in groupby(found, key=_revision):
         group = list(applied)
+        if group[0][0].kind == MESSAGE_BATCH:
+            group = changes_in_batch(group[0][1])
         size = sum([_size(change, after, prev=prev) for change, after in group])
         omitted = prev and size > PREV_BYTES_MAX and size - _large_bytes(group) > PREV_BYTES_MAX
         with_prev = prev and not omitted
         if omitted:
             size = sum([_size(change, after, prev=False) for change, after in group])
-        if events and used + size > bytes_max:
+        if events and (used + size > bytes_max or len(events) >= EVENTS_MAX):
             return WatchResult(events, rev, prev, used)
         used += size
         last = len(group) - 1

@@ -34,6 +34,8 @@ SET: Final = 1
 DELETE: Final = 2
 EXPIRE: Final = 3
 EVICT: Final = 4
+MESSAGE_BATCH: Final = 5
+"""Like ``SET``, with several published messages as the value. Since version 8."""
 
 MASK: Final = 2**64 - 1
 """Digests have 64 bits."""
@@ -174,6 +176,14 @@ class RecordColumns(NamedTuple):
         revisions = zip(self.mod_revs, self.create_revs, self.key_versions, strict=True)
         return [*map(make_record, self.values, revisions, *self.lifetimes())]
 
+    def digests(self, keys: list[bytes]) -> list[int]:
+        """Return the digests of the records, which have these keys."""
+        if self.ttls_ms or self.sessions:
+            return [*map(record_digest, keys, self.records())]
+        values = [value if type(value) is bytes else _digested(value) for value in self.values]
+        revisions = self.mod_revs, self.create_revs, self.key_versions
+        return [*map(fields_digest, keys, values, *revisions, self.deadlines_ms or repeat(0))]
+
     def lifetimes(self) -> list[list[int]]:
         """Return the last three lists in their full length."""
         zeros = [0] * len(self.values)
@@ -263,11 +273,16 @@ def record_digest(key: bytes, record: Record) -> int:
     """Return the 64-bit digest of one record."""
     value: Any = record.value
     if type(value) is not bytes:
-        value = b"%s %d %d" % (value.type.encode(), value.length, value.digest)
+        value = _digested(value)
     digest = fields_digest(
         key, value, record.mod_rev, record.create_rev, record.key_version, record.deadline_ms
     )
     return _mix_lifetime(digest, record) if record.ttl_ms or record.session else digest
+
+
+def _digested(value: Collection) -> bytes:
+    """Return the string that stands for a collection in the digest of its record."""
+    return b"%s %d %d" % (value.type.encode(), value.length, value.digest)
 
 
 def digest_with_lifetime(digest: int, before: Record, after: Record) -> int:

@@ -171,6 +171,23 @@ class OrderedKeys(SortedList):  # type: ignore[misc]  # sortedcontainers has no 
             else:
                 self.remove(key)
 
+    def remove_sorted(self, keys: list[bytes]) -> None:
+        """Like :meth:`remove_all` for sorted keys. It is faster if many of them are neighbours."""
+        self._index.clear()
+        start = 0
+        while start < len(keys):
+            at = bisect_left(self._maxes, keys[start])
+            part = self._lists[at]
+            last = bisect_right(keys, part[-1], start) - 1
+            position = bisect_left(part, keys[start])
+            if part[position + last - start] == keys[last]:
+                del part[position : position + last - start]
+                self._len -= last - start
+                self.remove(keys[last])  # This joins the list with another if it is too short.
+            else:
+                self.remove_all(keys[start : last + 1])
+            start = last + 1
+
     def cut(self, span: Span) -> "OrderedKeys":
         """Remove and return the keys in ``span``. Only the keys near its ends are read."""
         lists = self._lists

@@ -4,6 +4,8 @@
   memory and the digest, and is in snapshots. The log decides when it is freed.
 - Whether a key is flushed follows from its name, its revision and its session, which only a write
   can change. So a snapshot needs no list of these keys.
+- A bulk commit is left out of the history too. It is recorded as a finished flush of the range from
+  its first to its last key.
 """
 
 from bisect import bisect_left
@@ -15,10 +17,13 @@ from ...common.lock_keys import DELAY_FOLDER
 from ...operations import PINNED_SUFFIX
 from ..model.records import RecordColumns, Span
 from .containers import OrderedKeys
+from .history import CHANGED_KEY_BYTES
 from .reply_cache import mixed
 
 FLUSHES_KEPT: Final = 64
 """How many large flushes are remembered. The history before an older one is compacted."""
+COMMITTED_KEYS_BYTES_MAX: Final = 16 * 1024 * 1024
+"""The memory for the keys of the last bulk commits. Of earlier commits, only the range is known."""
 
 
 def may_be_of_recipe(key: bytes) -> bool:
@@ -35,6 +40,14 @@ class LargeFlush:
     keeps_recipes: bool
     keys: OrderedKeys = field(default_factory=OrderedKeys)
     """Its keys that are not freed yet."""
+    committed: list[bytes] = field(default_factory=list)
+    """The sorted keys of a recent bulk commit. They are not replicated."""
+    committed_bytes: int = 0
+
+    def spares(self, span: Span) -> bool:
+        """Return whether this server knows that no key in ``span`` has changed."""
+        position = bisect_left(self.committed, span.start)
+        return position < len(self.committed) and self.committed[position] not in span
 
     def covers(self, key: bytes, mod_rev: int, session: int) -> bool:
         """Return whether this flush has removed a key that is in the table."""
@@ -65,6 +78,18 @@ class FlushedKeys:
         self.count += len(flush.keys)
         self.digest += _digest(flush)
 
+    def add_bulk_commit(self, keys: list[bytes], rev: int) -> None:
+        """Add a commit that has changed these sorted keys."""
+        commit = LargeFlush(Span(keys[0], keys[-1] + b"\0"), rev, keeps_recipes=False)
+        commit.committed = keys
+        commit.committed_bytes = CHANGED_KEY_BYTES * len(keys) + sum(map(len, keys))
+        self.add(commit, is_finished=True)
+        total = 0
+        for flush in reversed(self.flushes):
+            total += flush.committed_bytes
+            if total > COMMITTED_KEYS_BYTES_MAX:
+                flush.committed = []
+
     def forget_oldest(self) -> int:
         """Forget finished flushes if they are too many; return the revision of the last, or 0."""
         rev = 0
@@ -80,12 +105,15 @@ class FlushedKeys:
                 return flush
         return None
 
-    def last_rev_in(self, span: Span, after_rev: int) -> int:
-        """Return the revision of the last flush in ``span``; 0: none is after ``after_rev``."""
+    def last_rev_in(self, span: Span, after_rev: int, *, is_query: bool = True) -> int:
+        """Return the revision of the last flush in ``span``; 0: none is after ``after_rev``.
+
+        Only the result for a query may differ between servers.
+        """
         for flush in reversed(self.flushes):
             if flush.rev <= after_rev:
                 break
-            if flush.span.overlaps(span):
+            if flush.span.overlaps(span) and not (is_query and flush.spares(span)):
                 return flush.rev
         return 0
 

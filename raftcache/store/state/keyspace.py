@@ -11,18 +11,20 @@
   revision. The history is shortened by whole revisions, so no page and no watch sees a part of one.
 - A large flush (:meth:`Keyspace.flush`) leaves only one of its deletions in the history, so the
   earlier states of its range can't be read. Freeing its keys is no change, and takes no revision.
+  A bulk commit (:meth:`Keyspace.replace_in_bulk`) leaves such a gap in the history too.
 """
 
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge
-from itertools import accumulate, islice
+from itertools import accumulate, filterfalse, islice
 from typing import Any, Final, Protocol, TypeGuard
 
 from ...common.progress import report_progress, with_progress
 from ..collections.values import Collection
 from ..model.commands import Set, SetExpiring
 from ..model.records import (
+    COPIED_BYTES_MAX,
     DELETE,
     EPHEMERAL_KEY_BYTES,
     EXPIRE,
@@ -30,6 +32,7 @@ from ..model.records import (
     Change,
     LargeRecord,
     Record,
+    RecordColumns,
     Span,
     Value,
     make_record,
@@ -235,12 +238,12 @@ class Keyspace:
         created = [before is None for before in replaced.records]
         return [*map(SetResult, range(first_rev, self.store_rev + 1), created)]
 
-    def place(self, key: bytes, record: Record, before: Record | None) -> None:
+    def place(self, key: bytes, record: Record, before: Record | None, kind: int = SET) -> None:
         """Store a record of the next revision under ``key``, whose record is ``before``."""
         if before is None and self.flushed.unfinished:
             self._free_flushed_among([key])
         self.table.put(key, record)
-        self._record_change(record.mod_rev, key, before, SET)
+        self._record_change(record.mod_rev, key, before, kind)
 
     def place_all(self, records: dict[bytes, Record | None], changes: list[Change]) -> None:
         """Store the last record of each key (None: removed) after consecutive ``changes``."""
@@ -255,6 +258,30 @@ class Keyspace:
         for change in with_progress(changes):
             self._record_change(change.rev, change.key, change.before, change.kind)
         self.close_revision()
+
+    def replace_in_bulk(
+        self, removed: list[bytes], added: list[bytes], columns: RecordColumns
+    ) -> None:
+        """Call :meth:`RecordTable.replace_all` in the open revision, without adding to the history.
+
+        The caller drops the WATCH tokens, and calls :meth:`record_bulk_commit` at the end.
+        """
+        if self.flushed.unfinished:
+            self._free_flushed_among(added)
+        if self.transactions:
+            prefixes = self.transactions.prefixes
+            for key, kind in (dict.fromkeys(removed, DELETE) | dict.fromkeys(added, SET)).items():
+                if key.startswith(prefixes):
+                    self._tell_transactions(key, self.get(key), kind)
+        self._report(removed, self.table.replace_all(removed, added, columns))
+        if self.on_keys_changed is not None:
+            self.on_keys_changed([*filterfalse({*removed}.__contains__, added)])
+
+    def record_bulk_commit(self, keys: list[bytes]) -> None:
+        """Record that the history lacks the changes of these sorted keys in the open revision."""
+        self.flushed.add_bulk_commit(keys, self._open_rev)
+        self.record_undone_change(keys[0], DELETE)  # No revision is without a change.
+        self.forget(self.flushed.forget_oldest())
 
     def remove(self, key: bytes, before: Record, kind: int = DELETE) -> None:
         """Remove ``key``, whose record is ``before``, at the next revision."""
@@ -365,7 +392,7 @@ class Keyspace:
         """Tell the observers about replaced records; return whether some may be collections."""
         has_large = LargeRecord in map(type, replaced.records)
         for before in replaced.records if has_large else ():
-            if type(before) is LargeRecord:
+            if type(before) is LargeRecord and len(before.value) > COPIED_BYTES_MAX:
                 self.discarded.add(before.value)
         if self.observer is not None:
             for key, before in zip(keys, replaced.records, strict=True):

@@ -81,6 +81,11 @@ class OpenTransactions(dict[int, OpenTransaction]):
         return [database for transaction in writing for database in transaction.databases]
 
     @property
+    def prefixes(self) -> tuple[bytes, ...]:
+        """The prefixes of the databases of all transactions."""
+        return tuple({prefix for transaction in self.values() for prefix in transaction.prefixes})
+
+    @property
     def next_deadline_ms(self) -> int:
         """The first deadline of a transaction."""
         return min([transaction.deadline_ms for transaction in self.values()], default=NEVER)

@@ -5,8 +5,10 @@ time. So the keys that exist are counted in steps, and changes count as far as t
 """
 
 from collections.abc import Sequence
+from itertools import compress
+from operator import add
 
-from ..model.records import Span, prefix_end
+from ..model.records import RecordColumns, Span, prefix_end
 from .backlog import BacklogIndex
 
 
@@ -35,6 +37,26 @@ class ProtectedKeys:
         if key.startswith(self.job_prefixes):
             self.job_counts[timed] += sign
             self.job_payload += sign * size
+
+    def is_in_one_job_database(self, keys: Sequence[bytes]) -> bool:
+        """Return whether sorted keys are all in the same job database."""
+        return bool(keys) and any(
+            keys[0].startswith(start) and keys[-1].startswith(start) for start in self.job_prefixes
+        )
+
+    def add_jobs(self, keys: Sequence[bytes], columns: RecordColumns) -> None:
+        """Like :meth:`count`, for added records in a job database. It also updates the backlog."""
+        sizes = [*map(add, map(len, keys), map(len, columns.values))]
+        timed_sizes = [*compress(sizes, columns.deadlines_ms)]
+        for counts in (self.counts, self.job_counts):
+            counts[True] += len(timed_sizes)
+            counts[False] += len(sizes) - len(timed_sizes)
+        self.payloads[True] += sum(timed_sizes)
+        self.payloads[False] += sum(sizes) - sum(timed_sizes)
+        self.job_payload += sum(sizes)
+        for key, value in zip(keys, columns.values, strict=True):
+            if type(value) is not bytes:
+                self.backlog.count(key, value, 1)
 
     def advance(self, keys: Sequence[bytes], *, is_last: bool) -> None:
         """Let the first keys of the first uncounted range count from now on."""

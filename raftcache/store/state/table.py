@@ -324,7 +324,36 @@ class RecordTable:
         return replaced
 
     def load(self, keys: list[bytes], columns: RecordColumns, digests: Sequence[int]) -> None:
-        """Add records whose keys are sorted, distinct, and greater than all present ones.
+        """Add records whose keys are sorted, distinct, and greater than all present ones."""
+        self.ordered.append_sorted(self.flushed.load(keys, columns))
+        self._add_records(keys, columns, digests)
+        if self.jobs.changed:
+            self.jobs.update()
+
+    def replace_all(
+        self, removed: list[bytes], added: list[bytes], columns: RecordColumns
+    ) -> Replaced:
+        """Remove existing keys, and then add missing keys with these records. Both are sorted."""
+        replaced = self.remove_records(removed, has_entries=True)
+        self.ordered.remove_sorted(removed)
+        self.ordered.add_new(added)
+        self._add_records(added, columns, columns.digests(added))
+        self._count_added_protected(added, columns)
+        return replaced
+
+    def _count_added_protected(self, keys: list[bytes], columns: RecordColumns) -> None:
+        protected = self.protected
+        is_usual = not (protected.uncounted or columns.sessions or PINNED_SUFFIX in b"".join(keys))
+        if is_usual and protected.is_in_one_job_database(keys):
+            protected.add_jobs(keys, columns)
+        else:
+            found = [key for key in keys if key.startswith(protected.prefixes)]
+            self._count_all_protected(found, 1)
+
+    def _add_records(
+        self, keys: list[bytes], columns: RecordColumns, digests: Sequence[int]
+    ) -> None:
+        """Add the records of sorted keys. The caller updates the order and the protected keys.
 
         This is most of the time of a start, so there is no call of a method for a usual record.
         """
@@ -337,7 +366,6 @@ class RecordTable:
                 if type(value) is bytes and len(value) <= COPIED_BYTES_MAX
                 else LargeRecord(header, value)
             )
-        self.ordered.append_sorted(self.flushed.load(keys, columns))
         self.digest_sum += sum(digests)
         all_keys = b"".join(keys)
         self.payload_bytes += len(all_keys) + sum(map(len, values))
@@ -347,7 +375,6 @@ class RecordTable:
             for key, session in zip(keys, columns.lifetimes()[-1], strict=True):
                 if session or key.endswith(PINNED_SUFFIX):
                     self._count_unevictable(key, unpack(self.packed[key]))
-            self.jobs.update()
 
     def _load_deadlines(self, keys: list[bytes], values: list[bytes], times_ms: list[int]) -> None:
         if not all(times_ms):
