@@ -24,6 +24,12 @@ from ..state.keyspace import Keyspace
 
 ALL_OR_NOTHING_VERSION: Final = 8
 
+TOO_MANY_REMOVALS: Final = Failure(
+    "too_large",
+    f"the pops and range removals of one group may do the work of removing {ELEMENTS_MAX} members "
+    "of a sorted set: nothing was changed; remove fewer at once",
+)
+
 _UNSTAGED: Final = frozenset({Mark, Flush, SetWithOptions})
 _TO_INSPECT: Final = _UNSTAGED | {Group, CollectionPop}
 

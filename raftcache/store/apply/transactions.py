@@ -12,6 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from ...common.progress import report_progress, with_progress
+from ..collections.work import REMOVAL_WORK_MAX, REMOVALS, removal_work
 from ..model.commands import (
     Batch,
     CollectionRead,
@@ -28,6 +29,7 @@ from ..model.commands import (
 from ..model.records import Span
 from ..model.results import (
     BatchResult,
+    CollectionResult,
     DeleteRangeResult,
     Failure,
     MarkResult,
@@ -37,7 +39,7 @@ from ..model.results import (
 )
 from ..state.keyspace import Keyspace, are_plain
 from .context import ExecutionContext, Handler, StagedChanges
-from .group_limits import exceeded_limit, is_all_or_nothing
+from .group_limits import TOO_MANY_REMOVALS, exceeded_limit, is_all_or_nothing
 from .group_reads import READS_TOO_LARGE, read_too_much
 from .list_searches import (
     COMPARED_ELEMENTS_MAX,
@@ -201,6 +203,7 @@ def execute_within_limits(context: ExecutionContext, op: Any) -> SingleResult:
         return refusal
     results = []
     compared = 0
+    work = 0.0
     for part in with_progress(op.ops):
         result = execute_within_limits(context, part)
         if type(result) is Failure and result.error == "too_large":
@@ -209,6 +212,11 @@ def execute_within_limits(context: ExecutionContext, op: Any) -> SingleResult:
             compared += compared_elements(part, result)
             if compared > COMPARED_ELEMENTS_MAX:
                 return TOO_MANY_COMPARISONS
+        elif type(result) is CollectionResult:
+            action = getattr(part, "action", None)
+            work += removal_work(action, result.outcome) if type(action) in REMOVALS else 0
+            if work > REMOVAL_WORK_MAX:
+                return TOO_MANY_REMOVALS
         results.append(result)
     return TxnResult(True, results)
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from . import actions
 from .actions import READ_ACTIONS, CollectionType
+from .outcome import Outcome
 from .reads import select
 from .values import Collection
 
@@ -18,6 +19,10 @@ ACTION_WORK: Final = 2
 SEARCHED_BYTES_PER_WORK: Final = 2_048
 
 _ELEMENT_WORK: Final = {"list": 0.25, "hash": 2, "set": 2, "stream": 2, "zset": 4}
+REMOVALS: Final = frozenset({actions.Pop, actions.PopRandom, actions.RemoveRange})
+"""The actions whose work a client can't know in advance."""
+REMOVAL_WORK_MAX: Final = actions.ELEMENTS_MAX * _ELEMENT_WORK["zset"]
+"""Together, the removals of a nested group may do the work of the largest single removal."""
 _SEARCHES: Final = frozenset({actions.Find, actions.Insert, actions.RemoveEqual})
 
 
@@ -34,6 +39,14 @@ def action_work(kind: CollectionType | None, action: Any, found: Collection | No
     if kind is None or type(action) in READ_ACTIONS:
         return ACTION_WORK + count
     return ACTION_WORK + int(count * _ELEMENT_WORK[kind])
+
+
+def removal_work(action: Any, outcome: Outcome) -> float:
+    """Return the work that an action has done to remove members that it does not name."""
+    kind = outcome.collection_type
+    if type(action) is actions.RemoveRange:  # A whole sorted set is dropped at once.
+        return outcome.count * _ELEMENT_WORK[kind] if kind == "zset" and outcome.length else 0
+    return outcome.count * _ELEMENT_WORK[kind] if kind else 0
 
 
 def _element_count(action: Any, found: Collection | None) -> int:

@@ -1,5 +1,8 @@
 """Turns the operations of many commands into one request, and its reply into their results."""
 
+from bisect import bisect_right
+from collections.abc import Iterable
+from itertools import accumulate, chain, repeat
 from operator import itemgetter
 from typing import Final, TypeAlias
 
@@ -20,6 +23,10 @@ from ....limits import BATCH_OPS_MAX
 PARTIAL_REFUSALS: Final = (BadRequest, NoSpace, OverQuota, TooLarge, Unsupported)
 """Errors of a whole request that only some of its operations may have caused."""
 
+MEMBERS_MAX: Final = 2_500
+"""The members that the writes of several commands may change in one request. Each member may
+rewrite pages of its own, so the size of a request is no measure of its work."""
+
 Outcome: TypeAlias = list[Fields] | RequestError
 
 _READS_IN_BATCHES: Final = frozenset({"get"})
@@ -36,6 +43,23 @@ _RESULT_LOST: Final = {
 _NO_VALUE: Final = {"ok": True, "found": False, "value": None}
 _KEY: Final = itemgetter("key")
 _NAME: Final = itemgetter("op")
+
+
+def count_members(operations: list[Fields]) -> int:
+    """Count the members that operations name or pop. For speed, there is no loop in Python."""
+    actions = [*filter(None, map(dict.get, operations, repeat("action")))]
+    named = sum(map(len, map(getattr, actions, repeat("members"), repeat(()))))
+    popped = sum(map(getattr, actions, repeat("count"), repeat(0)))
+    nested = [*chain.from_iterable(filter(None, map(dict.get, operations, repeat("do"))))]
+    return named + popped + (count_members(nested) if nested else 0)
+
+
+def count_sharing(commands: Iterable[list[Fields]]) -> int:
+    """Return how many of the first commands can share a request by their work; at least one."""
+    parts = [*commands]
+    if count_members([*chain.from_iterable(parts)]) <= MEMBERS_MAX:
+        return len(parts)
+    return max(1, bisect_right([*accumulate(map(count_members, parts))], MEMBERS_MAX))
 
 
 def request_of(

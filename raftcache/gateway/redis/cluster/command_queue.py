@@ -36,6 +36,7 @@ LEFT_MS: Final = 500
 """Operations that have waited this long are not sent if their callers have left. A client may also
 close its side right after sending, and still read the replies."""
 
+_OPERATIONS: Final = attrgetter("operations")
 _NEEDS_REVISIONS: Final = attrgetter("needs_revisions")
 
 
@@ -166,6 +167,14 @@ class CommandQueue(RequestQueue[Entry]):
         if self._is_delaying and self._waiting_count < ENOUGH_OPERATIONS:
             return False
         return super()._may_send()
+
+    def _take(self, batch: list[Entry]) -> None:
+        super()._take(batch)
+        if self._writes and len(batch) > 1:
+            count = batches.count_sharing(map(_OPERATIONS, batch))
+            if count < len(batch):
+                self._put_back(batch[count:])
+                del batch[count:]
 
     def _drops(self, entry: Entry) -> bool:
         if not entry.deadline.callers or entry.deadline.waits_through_outage:

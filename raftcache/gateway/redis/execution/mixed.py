@@ -14,7 +14,7 @@ from ....client.raw import Fields, error_of
 from ....errors import RequestError, Unreachable
 from ....store.collections.actions import Count, LookUp, Sample
 from ..cluster.backend import OPERATIONS_MAX, Backend, lane_of
-from ..cluster.batches import PARTIAL_REFUSALS, Outcome
+from ..cluster.batches import PARTIAL_REFUSALS, Outcome, count_sharing
 from ..cluster.command_queue import BYTES_MAX, Lane
 from ..cluster.deadline import Deadline
 from ..commands.effects import flattened, is_pop, returns_string
@@ -48,7 +48,7 @@ def candidates(steps: Iterable[object]) -> list[Plan]:
         if count > OPERATIONS_MAX or not all("key" in op or "do" in op for op in operations):
             break
         plans.append(step)
-    return _up_to_last_write(plans)
+    return _up_to_last_write(plans[: count_sharing([plan.operations for plan in plans])])
 
 
 async def execute(

@@ -18,7 +18,7 @@ from ....client.raw import Fields
 from ....errors import RequestError, TooLarge, Unreachable
 from ....limits import BATCH_OPS_MAX
 from ..cluster.backend import COMMON_LANES, OPERATIONS_MAX, lane_of
-from ..cluster.batches import PARTIAL_REFUSALS, Outcome, count_executed
+from ..cluster.batches import PARTIAL_REFUSALS, Outcome, count_executed, count_sharing
 from ..cluster.command_queue import Lane
 from ..cluster.deadline import Callers, Deadline
 from ..commands.effects import is_truncated, needs_large_transaction
@@ -171,6 +171,9 @@ class Pipeline:
                 break
             plans.append(step)
             operations += own
+        if lane is not Lane.READS and len(plans) > 1:
+            del plans[count_sharing(map(_OPERATIONS, plans)) :]
+            operations = [*chain.from_iterable(map(_OPERATIONS, plans))]
         return plans, operations
 
     async def _send_mixed(self, plans: list[Plan]) -> None:

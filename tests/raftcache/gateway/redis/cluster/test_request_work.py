@@ -1,0 +1,67 @@
+"""Commands share a request only up to a bounded amount of work."""
+
+import pytest
+
+from raftcache.gateway.redis.cluster import batches
+from tests.support.redis_cluster import is_write, names_in, run, send
+
+WRITES = [
+    "ZADD k 1 a 2 b",
+    "ZREM k a b",
+    "HSET k a 1 b 2",
+    "SADD k a b",
+    "SPOP k 2",
+    "ZPOPMIN k 2",
+    "MULTI; SADD k a b; EXEC",
+]
+
+
+@pytest.fixture
+def four_members(monkeypatch):
+    monkeypatch.setattr(batches, "MEMBERS_MAX", 4)
+
+
+def commands_per_request(cluster):
+    return [names_in(request).count("k") for request in cluster.writes]
+
+
+@pytest.mark.usefixtures("four_members")
+@pytest.mark.parametrize("between", ["; ", "; GET other; "])
+def test_pipeline_is_divided_by_its_members(cluster, between):
+    for write in WRITES:
+        cluster.reset()
+
+        run(cluster.wire, between.join([write] * 5))
+
+        assert commands_per_request(cluster) == [2, 2, 1], write
+
+
+@pytest.mark.usefixtures("four_members")
+@pytest.mark.parametrize("write", ["ZADD k 1 a 2 b", "SPOP k 2"])
+def test_commands_of_many_connections_are_divided_by_their_members(cluster, write):
+    wires = [cluster.connect() for _ in range(5)]
+    cluster.delay(is_write)
+    send(cluster.wire, "SET first v")
+    cluster.await_delayed()
+    for wire in wires:
+        send(wire, write)
+    cluster.settle()
+
+    cluster.recover()
+
+    assert not any(wire.read().startswith(b"-") for wire in wires)
+    assert max(commands_per_request(cluster)) == 2
+
+
+@pytest.mark.parametrize(("popped", "is_large"), [(1, False), (2, True)])
+def test_short_transaction_with_large_removals_spans_several_entries(cluster, popped, is_large):
+    cluster.wire.ask("ZADD", "k", *(part for n in range(10_002) for part in (n, n)))
+    cluster.node.requests.clear()
+
+    replies = run(
+        cluster.wire, f"MULTI; ZREMRANGEBYRANK k 0 9998; ZPOPMIN k {popped}; EXEC; ZCARD k"
+    )
+
+    assert replies[-2].startswith(b"*2\r\n:9999\r\n*%d\r\n" % (2 * popped))
+    assert replies[-1] == b":%d\r\n" % (3 - popped)
+    assert any("step" in request for request in cluster.writes) == is_large
