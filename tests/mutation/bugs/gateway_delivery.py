@@ -15,8 +15,8 @@ GATEWAY_DELIVERY_BUGS = (
         "requeued elements return to their place",
         in_gateway(
             "blocking.unacknowledged:UnacknowledgedPops._resolve_all",
-            "sorted(self._due, reverse=True)",
-            "sorted(self._due)",
+            "sorted(ready, reverse=True)",
+            "sorted(ready)",
         ),
     ),
     bug(

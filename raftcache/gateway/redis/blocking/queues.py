@@ -29,6 +29,7 @@ class Waiter:
     """A command in the queues. ``changed`` is set whenever it has something to do."""
 
     command: Blocking
+    database: int
     deadline: Deadline
     arrival: float = field(default_factory=time.monotonic)
     changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -123,7 +124,8 @@ class Queues:
     async def serve(self, keys: Iterable[bytes], before: float) -> None:
         """Wait until no pop that has arrived ``before`` has elements to take for these keys.
 
-        If pops keep failing, the wait ends after a fraction of a command's time limit.
+        If pops keep failing, the wait ends after a fraction of a command's time limit. It does not
+        include pops that wait for a large transaction, because readers must not wait for a lock.
 
         Raises:
             RequestError: The keys could not be read.
@@ -143,14 +145,14 @@ class Queues:
                     await asyncio.wait_for(has_removed.wait(), RETRY_SECONDS)
 
     def _with_sources(self, keys: Iterable[bytes]) -> list[bytes]:
-        """Return the given keys that have waiters, and the sources of moves that lead to them."""
+        """Return the unlocked keys that have waiters, and the sources of moves to these keys."""
         reached = [*keys]
         known = {*reached}
         for key in reached:
             sources = self._sources.get(key, {}).keys() - known
             reached += sources
             known |= sources
-        return [key for key in known if key in self._by_key]
+        return [key for key in known if key in self._by_key and not self._backend.is_locked(key)]
 
     def _has_pop(self, key: bytes, stat: Fields, before: float) -> bool:
         return any(

@@ -15,6 +15,7 @@ from ....client.raw import Fields
 from ....errors import RequestError
 from ....operations import HELD_PREFIX
 from ..cluster.backend import Backend
+from ..cluster.database_locks import POLL_SECONDS, LockedError
 
 COLLECT_SECONDS: Final = 0.005
 """The batching delay of acknowledgements. The client's next command is usually sent first."""
@@ -33,8 +34,8 @@ class UnacknowledgedPops:
         self._drops = drops
         self._prefix = HELD_PREFIX + secrets.token_hex(8).encode() + b"/"
         self._last_number = 0
-        self._open: set[int] = set()
-        """The pops that may have elements in their ephemeral keys."""
+        self._open: dict[int, bytes] = {}
+        """The pops that may have elements in their ephemeral keys, with their source keys."""
         self._due: dict[int, bool] = {}
         """The pops to acknowledge (True) or to requeue (False)."""
         self._resolving: asyncio.Task[None] | None = None
@@ -48,15 +49,15 @@ class UnacknowledgedPops:
             RequestError: The pop has failed. Any elements that it has taken are requeued.
         """
         number = self._last_number = self._last_number + 1
-        self._open.add(number)
+        self._open[number] = pop["key"]
         try:
             result = await send({**pop, "hold": self._key(number), "drop": self._drops})
         except RequestError as error:
-            (self._open.discard if error.applied == "no" else self.undo)(number)
+            (self._open.pop if error.applied == "no" else self.undo)(number)
             raise
         if result.get("members"):
             return number, result
-        self._open.discard(number)
+        del self._open[number]
         return None, result
 
     def resolve(self, number: int, is_delivered: bool) -> None:  # noqa: FBT001 - a callback
@@ -68,7 +69,7 @@ class UnacknowledgedPops:
     def undo(self, number: int) -> None:
         """Requeue the elements of a pop with an unknown outcome, even if it is applied late."""
         self.resolve(number, is_delivered=False)
-        self._backend.start(self._undo_again(number))
+        self._backend.start(self._undo_again(number, self._open[number]))
 
     async def await_resolved(self) -> None:
         """Wait until all earlier pops are acknowledged or requeued, so the session can close."""
@@ -79,24 +80,33 @@ class UnacknowledgedPops:
     def _key(self, number: int) -> bytes:
         return b"%b%d" % (self._prefix, number)
 
-    async def _undo_again(self, number: int) -> None:
+    async def _undo_again(self, number: int, source: bytes) -> None:
         """The cluster refuses an abandoned write only when all earlier ones have ended too."""
         if self._resolving is not None:
             await asyncio.wait([self._resolving])
         await asyncio.sleep(2 * self._backend.seconds)
+        self._open[number] = source
         self.resolve(number, is_delivered=False)
 
     async def _resolve_all(self) -> None:
         try:
             await asyncio.sleep(COLLECT_SECONDS)
             while self._due:
+                ready = [*filter(self._is_ready, self._due)] if self._backend.locks else self._due
+                if not ready:
+                    await asyncio.sleep(POLL_SECONDS)
+                    continue
                 # The last element that was taken must return first.
-                numbers = sorted(self._due, reverse=True)[:ACKNOWLEDGEMENTS_MAX]
+                numbers = sorted(ready, reverse=True)[:ACKNOWLEDGEMENTS_MAX]
                 is_done = await self._send(numbers)
                 if len(self._due) < ACKNOWLEDGEMENTS_MAX or not is_done:
                     await asyncio.sleep(COLLECT_SECONDS if is_done else RETRY_SECONDS)
         finally:
             self._resolving = None
+
+    def _is_ready(self, number: int) -> bool:
+        """Return False for a requeue into a locked database. It must not delay the other pops."""
+        return self._due[number] or not self._backend.locks.has_key(self._open[number])
 
     async def _send(self, numbers: list[int]) -> bool:
         operations: list[Fields] = [
@@ -106,11 +116,23 @@ class UnacknowledgedPops:
             for number in numbers
         ]
         try:
-            results = await self._backend.execute(operations, self._backend.new_deadline())
+            results = await self._execute(operations)
+        except LockedError:
+            await self._backend.locks.refresh()
+            return False
         except RequestError:
             return False
         for number, result in zip(numbers, results, strict=True):
             if result["ok"]:
                 del self._due[number]
-                self._open.discard(number)
+                self._open.pop(number, None)
         return all(result["ok"] for result in results)
+
+    async def _execute(self, operations: list[Fields]) -> list[Fields]:
+        """Execute operations. A lock may refuse a requeue, so it shares no request with commands."""
+        deadline = self._backend.new_deadline()
+        if not any("give_back" in operation for operation in operations):
+            return await self._backend.execute(operations, deadline)
+        reply = await self._backend.send("group", {"do": operations}, deadline, writes=True)
+        results: list[Fields] = reply["results"]
+        return results

@@ -37,7 +37,7 @@ from ....limits import (
 )
 from ....store.collections.work import CHUNK_WORK
 from ..cluster.backend import TRANSACTION_OP, Backend
-from ..cluster.database_locks import OWNER_PAUSE_SECONDS, POLL_SECONDS
+from ..cluster.database_locks import POLL_SECONDS
 from ..cluster.deadline import Caller, Deadline
 from ..commands.databases import PREFIXES, unix_ms
 from ..commands.effects import (
@@ -127,7 +127,7 @@ class LargeTransaction:
         """Begin, await ``body``, and commit."""
         with contextlib.ExitStack() as cleanup:
             abort = cleanup.enter_context(contextlib.ExitStack())
-            abort.callback(lambda: self._backend.start(self._send_in_background("abort")))
+            abort.callback(self._abort)
             await self._begin()
             cleanup.callback(self._backend.start(self._keep_renewing()).cancel)
             result = await self._within_time_limit(body)
@@ -170,8 +170,12 @@ class LargeTransaction:
             callers = (self.recipient,)
         deadline = Deadline(COMMIT_TIMEOUTS * self._deadline.seconds, callers)
         reply = await self._send({"step": "commit"}, deadline, writes=True)
-        pause_seconds = OWNER_PAUSE_SECONDS if reply["has_waiters"] else 0
-        self._backend.locks.note_unlocked(self._databases, pause_seconds)
+        self._backend.locks.note_released(self._databases, has_waiters=reply["has_waiters"])
+
+    def _abort(self) -> None:
+        self._backend.start(self._send_in_background("abort"))
+        if self._writes:
+            self._backend.locks.note_released(self._databases, has_waiters=True)
 
     async def _keep_renewing(self) -> None:
         while True:

@@ -209,6 +209,11 @@ class Backend:
         """Return whether writes would wait for a reservation or for a known lock."""
         return bool(self._blocking(operations, deadline))
 
+    def is_locked(self, key: bytes) -> bool:
+        """Return whether a large transaction has locked or reserved the database of a key."""
+        holders = (*self.locks.values(), *self.reservations.values())
+        return bool(holders) and any(key.startswith(holder.prefixes) for holder in holders)
+
     async def wait_until_writable(self, operations: list[Fields], deadline: Deadline) -> None:
         """Wait for the reservations and the known locks that delay these writes.
 

@@ -14,7 +14,6 @@ from typing import Any, Final
 from ....client.raw import Fields
 from ....errors import Overloaded, RequestError
 from ..commands.databases import PREFIXES
-from ..commands.effects import flattened
 from .reservations import Reservation, covering
 
 POLL_SECONDS: Final = 0.025
@@ -22,6 +21,9 @@ PAUSE_SECONDS: Final = 3 * POLL_SECONDS
 """The pause between two locks of a database, in which the waiting writes of all gateways run."""
 OWNER_PAUSE_SECONDS: Final = 2 * PAUSE_SECONDS
 """The owner of the last lock pauses longer, so that the transactions of gateways take turns."""
+SERIES_SECONDS: Final = 1.0
+"""A gateway that polls may miss a pause, and the nodes do not know that it still waits. So a lock
+that follows a pause within this time is followed by a pause too."""
 
 
 class LockedError(Overloaded):
@@ -41,12 +43,15 @@ class DatabaseLocks(dict[int, Reservation]):
         self._polling: asyncio.Task[None] | None = None
         self._has_polled = asyncio.Event()
         self._paused_until = [-math.inf] * len(PREFIXES)
+        self._is_in_series = [False] * len(PREFIXES)
 
     def blocking(self, operations: list[Fields]) -> list[Reservation]:
         """Return the locks that operations have to wait for."""
-        if self and any("give_back" in operation for operation in flattened(operations)):
-            return [*self.values()]  # Only the store knows the database of a requeued element.
         return covering([*self.values()], operations)
+
+    def has_key(self, key: bytes) -> bool:
+        """Return whether a key is in a locked database."""
+        return any(key.startswith(lock.prefixes) for lock in self.values())
 
     async def refresh(self) -> None:
         """Learn the present locks after a refusal."""
@@ -61,8 +66,16 @@ class DatabaseLocks(dict[int, Reservation]):
                 await lock.wait(set(), lock.prefixes)
         for database in databases:
             await asyncio.sleep(max(0, self._paused_until[database] - monotonic()))
+            since_pause = monotonic() - self._paused_until[database]
+            self._is_in_series[database] = since_pause < SERIES_SECONDS
 
-    def note_unlocked(self, databases: Collection[int], pause_seconds: float) -> None:
+    def note_released(self, databases: Collection[int], *, has_waiters: bool) -> None:
+        """Record the end of this gateway's own lock, and pause if writes may wait for it."""
+        is_awaited = any(database in self or self._is_in_series[database] for database in databases)
+        if has_waiters or is_awaited:
+            self._note_unlocked(databases, OWNER_PAUSE_SECONDS)
+
+    def _note_unlocked(self, databases: Collection[int], pause_seconds: float) -> None:
         """Let the commands go on that wait for these databases."""
         for database in databases:
             self._paused_until[database] = monotonic() + pause_seconds
@@ -75,7 +88,7 @@ class DatabaseLocks(dict[int, Reservation]):
                 locked = await self._ask()
             except RequestError:  # The waiting commands now follow their rules for an outage.
                 locked = []
-            self.note_unlocked(self.keys() - locked, PAUSE_SECONDS)
+            self._note_unlocked(self.keys() - locked, PAUSE_SECONDS)
             for database in locked:
                 self.setdefault(database, Reservation({}, (PREFIXES[database],)))
             self._has_polled.set()

@@ -437,7 +437,7 @@ def test_the_end_of_a_gateways_session_follows_the_setting(
     monkeypatch.setattr(
         unacknowledged.UnacknowledgedPops,
         "resolve",
-        lambda self, number, _: self._open.discard(number),
+        lambda self, number, _: self._open.pop(number),
     )
     wire.ask("RPUSH", "b", 1, 2)
     with RedisGateway(endpoints, unconfirmed_pops=mode) as gateway, gateway.wire() as waiter:

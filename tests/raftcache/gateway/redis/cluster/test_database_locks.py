@@ -1,0 +1,113 @@
+"""Who waits for the lock of a large transaction, and who does not."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from raftcache.gateway.redis.blocking import waiters
+from raftcache.gateway.redis.cluster import database_locks
+from raftcache.operations import HELD_PREFIX
+from tests.support.redis_cluster import OK, Cluster, has_reply, mentions, run, send
+from tests.support.waiting import wait_until
+
+
+def lock(cluster, database=0):
+    cluster.store.ask("redis_transaction", step="begin", transaction=1, databases=[database])
+
+
+def unlock(cluster):
+    cluster.store.ask("redis_transaction", step="abort", transaction=1)
+
+
+def await_refusal(cluster):
+    cluster.await_answered(lambda request: request.get("step") == "locks")
+
+
+def popped(key):
+    return b"*2\r\n$1\r\n%b\r\n$1\r\na\r\n" % key
+
+
+def test_reader_does_not_wait_for_a_pop_that_waits_for_the_lock(cluster):
+    run(cluster.wire, "RPUSH q a")
+    lock(cluster)
+    send(cluster.wire, "BLPOP q 0")
+    await_refusal(cluster)
+    cluster.node.requests.clear()
+
+    assert cluster.connect().ask("LLEN", "q") == b":1\r\n"
+
+    assert "'stat'" not in repr([*filter(mentions("q"), cluster.node.requests)])
+    unlock(cluster)
+    assert cluster.wire.read() == popped(b"q")
+
+
+def test_waiting_pops_do_not_delay_the_pops_of_another_database(monkeypatch):
+    monkeypatch.setattr(waiters, "POPS_MAX", 1)
+    with Cluster() as cluster:
+        run(cluster.wire, "RPUSH q a")
+        lock(cluster)
+        send(cluster.wire, "BLPOP q 0")
+        await_refusal(cluster)
+
+        assert run(cluster.connect(1), "RPUSH r a; BLPOP r 0")[1] == popped(b"r")
+        unlock(cluster)
+
+
+def test_requeue_waits_for_the_lock_and_acknowledgements_do_not(cluster):
+    def unacknowledged():
+        return sum(key.startswith(HELD_PREFIX) for key in cluster.store.values)
+
+    def leave_and_lock(_node, request):
+        if "'hold'" in repr(request):
+            cluster.wire.close()
+            lock(cluster)
+        return False
+
+    other = cluster.connect(1)
+    run(cluster.wire, "RPUSH q a")
+    cluster.store.trouble = leave_and_lock
+    send(cluster.wire, "BLPOP q 0")
+    await_refusal(cluster)
+    cluster.recover()
+
+    assert run(other, "RPUSH r a; BLPOP r 0")[1] == popped(b"r")
+    wait_until(lambda: unacknowledged() == 1)
+    unlock(cluster)
+    wait_until(lambda: cluster.names == ["q"])
+
+
+def test_writer_of_a_cache_database_waits_beyond_its_deadline(cluster):
+    lock(cluster)
+    send(cluster.wire, "SET k v")
+    for _ in range(8):
+        await_refusal(cluster)
+        cluster.advance(10)
+        cluster.node.requests.clear()
+        await_refusal(cluster)
+        cluster.node.requests.clear()
+
+    assert not has_reply(cluster.wire)
+    unlock(cluster)
+    assert cluster.wire.read() == OK
+
+
+@pytest.mark.parametrize(("gap_seconds", "pauses"), [(0, 3), (2, 0)])
+def test_owner_keeps_pausing_in_a_series_of_locks_that_had_a_waiter(
+    monkeypatch, gap_seconds, pauses
+):
+    times = []
+
+    async def sleep(seconds):
+        times.append(seconds)
+
+    monkeypatch.setattr(database_locks, "monotonic", lambda: sum(times))
+    monkeypatch.setattr(database_locks, "asyncio", SimpleNamespace(sleep=sleep, Event=object))
+    locks = database_locks.DatabaseLocks(None, None)
+    locks.note_released([0], has_waiters=True)
+    times.append(gap_seconds)
+    for _ in range(3):
+        asyncio.run(locks.await_turn([0]))
+        locks.note_released([0], has_waiters=False)
+
+    assert sum(map(bool, times[1:])) == pauses
