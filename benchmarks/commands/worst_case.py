@@ -3,7 +3,14 @@
     benchmarks/run worst_case [--size 10000] [--only TEXT]
 
 Each operation is sent with its worst arguments: alone, and repeated in batches, transactions and
-groups. Another process keeps a processor busy meanwhile. The exit code is 1 after an election.
+groups. Another process keeps a processor busy meanwhile.
+
+Then Redis transactions and scripts run at each of their limits, beside other clients at two
+gateways (alone: --only Redis). The table has the longest wait of these clients, the most
+processor time of one server during a wait, and the peak memory of the largest process of each kind.
+A lower --size shrinks the transactions in proportion.
+
+The exit code is 1 after an election, or after an error of a client.
 """
 
 import argparse
@@ -21,6 +28,8 @@ from raftcache.limits import GROUP_OPS_MAX
 from ..options import UsageError
 from ..peers.cluster import running_cluster
 from ..worst_requests import Case, Fields, worst_cases
+from ..worst_requests.transaction_runs import HEADER, measure_transaction
+from ..worst_requests.transactions import Transaction, large_transactions
 
 TIMEOUT_MS: Final = 60_000
 RETRY_SECONDS: Final = 0.05
@@ -93,22 +102,53 @@ def main(given: argparse.Namespace) -> None:
     if not 1 < given.size <= GROUP_OPS_MAX:
         raise UsageError(f"--size must be from 2 to {GROUP_OPS_MAX}")
     cases = {f"{case.op}: {case.title}": case for case in worst_cases(given.size)}
+    cases = {title: case for title, case in cases.items() if given.only in title}
+    transactions = {
+        title: transaction
+        for title, transaction in large_transactions(given.size / GROUP_OPS_MAX).items()
+        if given.only in f"Redis {title}"
+    }
+    elections = report_requests(cases) if cases else 0
+    errors, more_elections = report_transactions(transactions) if transactions else (0, 0)
+    print(f"elections: {elections + more_elections}")
+    sys.exit(elections + more_elections + errors > 0)
+
+
+def report_transactions(transactions: Mapping[str, Transaction]) -> tuple[int, int]:
+    """Print a row for each transaction, and return the numbers of errors and elections."""
+    errors: list[str] = []
+    elections = 0
+    print(HEADER)
+    for title, transaction in transactions.items():
+        measured = measure_transaction(transaction)
+        print(f"| {title} | {' | '.join(measured.cells)} |", flush=True)
+        errors += [f"error during {title}: {error}" for error in measured.errors]
+        elections += measured.elections
+        if measured.elections:
+            print(f"election during {title}", flush=True)
+    print(*dict.fromkeys(errors), f"errors: {len(errors)}", sep="\n")
+    return len(errors), elections
+
+
+def report_requests(cases: Mapping[str, Case]) -> int:
+    """Print the slowest requests, and return the number of elections."""
     seconds = {}
     with running_cluster() as temporary, zmq.Context() as context:
         paths = temporary.cluster.paths
         nodes = Nodes(context, {name: paths.admin_endpoint(name) for name in temporary.endpoints})
         nodes.send({"op": "mark", "key": "0"})  # It waits for the newest version of commands.
         first = elections = nodes.elections()
-        multiprocessing.get_context("spawn").Process(target=keep_busy, daemon=True).start()
-        for title in [title for title in cases if given.only in title]:
-            seconds[title] = measure(nodes, cases[title])
+        busy = multiprocessing.get_context("spawn").Process(target=keep_busy, daemon=True)
+        busy.start()
+        for title, case in cases.items():
+            seconds[title] = measure(nodes, case)
             before, elections = elections, nodes.elections()
             if elections > before:
                 print(f"election during {title}", flush=True)
+        busy.kill()
         longest_ms = max(status["longest_turn_ms"] for status in nodes.statuses())
         context.destroy(linger=0)
     for title in sorted(seconds, key=seconds.__getitem__, reverse=True)[:SLOWEST_SHOWN]:
         print(f"{seconds[title] * 1_000:6.0f} ms  {title}")
     print(f"requests: {len(seconds)}\nlongest iteration: {longest_ms:.0f} ms")
-    print(f"elections: {elections - first}")
-    sys.exit(elections > first)
+    return elections - first

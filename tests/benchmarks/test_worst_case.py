@@ -1,5 +1,7 @@
 """The benchmark of the most expensive requests."""
 
+import re
+
 import pytest
 
 from .scripts import run_benchmark
@@ -14,3 +16,12 @@ def test_the_longest_iteration_and_the_elections_are_reported():
     assert [*results] == ["requests", "longest iteration", "elections"]
     assert results["requests"] == "28"
     assert done.returncode == (results["elections"] != "0")
+
+
+@pytest.mark.processes
+def test_the_longest_wait_and_the_peak_memory_of_a_transaction_are_reported():
+    title = "MULTI: 20,000 messages"
+    done = run_benchmark("worst_case", "--size", "2600", "--only", title, code=(0, 1))
+
+    assert re.search(rf"\| {title} \|( [\d.]+ s \|){{3}}( \d+ MiB \|){{3}}", done.stdout)
+    assert "errors: 0" in done.stdout
