@@ -6,6 +6,7 @@ sent the request itself. The blocking client has a module of the same name.
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final, TypeAlias
 
 from ...requests import wire_format
@@ -17,6 +18,7 @@ from ...requests.specs import RequestSpec
 from ...requests.wire_format import Fields
 from ..shared.session_manager import Numbered, SessionManager
 from ..shared.transport import DIRECT_WAIT_MS
+from .callbacks import Timer, when_done
 from .connection import Report
 from .transport import AsyncTransport, FirstRequest
 
@@ -54,6 +56,12 @@ class _Attempt(FirstRequest):
         if self.numbered is not None:
             self.numbered.numbers.settle()
 
+    def finish(self, outcome: Fields | BaseException) -> None:
+        """Release what an interrupted task may have left, and deliver the outcome of the call."""
+        self.release()
+        self.connection.forget(self.id)
+        self.deliver(outcome)
+
 
 class AsyncDirectCalls:
     """The calls of a client that have no task."""
@@ -72,6 +80,26 @@ class AsyncDirectCalls:
 
     def send(self, spec: RequestSpec[Any], deadline_ms: float, deliver: Deliver) -> bool:
         """Send a call for the leader if that is possible at once; return whether it was sent."""
+        request_id = self._transport.next_id()
+        is_numbered = spec.kind is not _READ and self._sessions.exactly_once
+        numbers = AllocatedNumbers() if is_numbered else None
+        try:
+            if self._try(request_id, numbers, spec, deadline_ms, deliver):
+                return True
+            self._withdraw(request_id, numbers)
+        except BaseException:  # from a signal handler: nobody waits for the call
+            self._withdraw(request_id, numbers)
+            raise
+        return False
+
+    def _try(
+        self,
+        request_id: int,
+        numbers: AllocatedNumbers | None,
+        spec: RequestSpec[Any],
+        deadline_ms: float,
+        deliver: Deliver,
+    ) -> bool:
         routing = self._routing
         kind = spec.kind
         fields = spec.fields
@@ -81,14 +109,13 @@ class AsyncDirectCalls:
         numbered = None
         if connection is None or work > WORK_MS_MAX or deadline_ms < now + DIRECT_WAIT_MS:
             return False
-        if kind is not _READ and self._sessions.exactly_once:
-            if (numbered := self._sessions.try_number(fields, AllocatedNumbers())) is None:
+        if numbers is not None:
+            if (numbered := self._sessions.try_number(fields, numbers)) is None:
                 return False
             kind = _ONCE
             fields = numbered.fields
         elif kind is not _READ and connection.has_ended():  # the write could not be repeated
             return False
-        request_id = self._transport.next_id()
         timeout_ms = routing.timeout_ms(kind, connection.endpoint, deadline_ms - now, work)
         try:
             request = wire_format.encode_request(
@@ -97,20 +124,17 @@ class AsyncDirectCalls:
         except Exception:  # noqa: BLE001 - the caller gets this error in the usual way
             return False
         if now >= self._timer_ms:
-            self._loop.call_later(DIRECT_WAIT_MS / 1_000, self.continue_all)
+            Timer(self._loop, DIRECT_WAIT_MS / 1_000, self.continue_all)
             self._timer_ms = now + DIRECT_WAIT_MS
-        attempt = _Attempt(
+        self._attempts[request_id] = _Attempt(
             request_id, connection, now, [], spec, deadline_ms, work, numbered, deliver
         )
-        is_sent = False
-        try:
-            self._attempts[request_id] = attempt
-            is_sent = connection.send_now(request_id, request, self._on_outcome, now)
-        finally:
-            if not is_sent:  # or interrupted by a signal handler: then nobody waits for it
-                self._attempts.pop(request_id, None)
-                attempt.release()
-        return is_sent
+        return connection.send_now(request_id, request, self._on_outcome, now)
+
+    def _withdraw(self, request_id: int, numbers: AllocatedNumbers | None) -> None:
+        self._attempts.pop(request_id, None)
+        if numbers is not None:
+            numbers.settle()
 
     def continue_all(self) -> set[asyncio.Task[None]]:
         """Let tasks continue the calls that are in flight, and return all tasks."""
@@ -143,17 +167,30 @@ class AsyncDirectCalls:
             routing.response_times.learn(max(0, now - attempt.sent_ms - attempt.work_ms))
 
     def _start_task(self, request_id: int) -> None:
-        self._tasks.add(task := self._loop.create_task(self._continue(request_id)))
-        task.add_done_callback(self._tasks.discard)
+        task = self._loop.create_task(self._continue(request_id))
+        when_done(task, partial(self._on_task_end, request_id))
+        self._tasks.add(task)
+
+    def _on_task_end(self, request_id: int, task: asyncio.Task[None]) -> None:
+        """Replace a task that a signal handler has ended before it took over its call."""
+        self._tasks.discard(task)
+        if request_id in self._attempts and not task.cancelled():
+            self._start_task(request_id)
 
     async def _continue(self, request_id: int) -> None:
-        if (attempt := self._attempts.pop(request_id, None)) is None:
+        if (attempt := self._attempts.get(request_id)) is None:
             return  # it has ended meanwhile, or has another task
-        outcome: Fields | BaseException
+        outcome: Fields | BaseException | None = None
         try:
-            outcome = await self._sessions.send(
-                self._transport, attempt.spec, attempt.deadline_ms, attempt.numbered, attempt
-            )
-        except BaseException as error:  # noqa: BLE001 - the caller must receive any error
-            outcome = error
-        attempt.deliver(outcome)
+            del self._attempts[request_id]
+            try:
+                outcome = await self._sessions.send(
+                    self._transport, attempt.spec, attempt.deadline_ms, attempt.numbered, attempt
+                )
+            except BaseException as error:  # noqa: BLE001 - the caller must receive any error
+                outcome = error
+            attempt.finish(outcome)
+        except BaseException as error:  # from a signal handler
+            self._attempts.pop(request_id, None)
+            attempt.finish(error if outcome is None else outcome)
+            raise

@@ -168,9 +168,13 @@ class RequestQueue(Generic[_Entry]):
         return bool(batch)
 
     def _start(self, batch: list[_Entry], sending: Coroutine[Any, Any, None]) -> None:
-        task = self._loop.create_task(sending)
-        self._in_flight[task] = batch
-        task.add_done_callback(self._on_end)
+        try:
+            task = self._loop.create_task(sending)
+            task.add_done_callback(self._on_end)
+            self._in_flight[task] = batch
+        except BaseException:  # from a signal handler: the batch is requeued, and must be sent once
+            sending.close()
+            raise
 
     def _take(self, batch: list[_Entry]) -> None:
         """Remove the next batch from the queue; it is empty while too much is in flight."""

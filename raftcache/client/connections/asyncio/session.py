@@ -17,6 +17,7 @@ from ..shared.guard import RESTART_S, Guard
 from ..shared.session_manager import Cleanup, SessionManager
 from ..shared.session_renewal import renew
 from ..shared.transport import Transport
+from .callbacks import when_done
 from .transport import AsyncTransport
 
 _CLEANUP_MS: Final = 5_000
@@ -76,12 +77,13 @@ class AsyncSessionManager(SessionManager):
         self._cleanups[task] = cleanup
 
         def on_end(ended: asyncio.Task[None]) -> None:
-            if not ended.cancelled():  # otherwise the loop ends, and the next one continues
-                self._cleanups.pop(ended, None)
+            # A task is cancelled when its loop ends. Then the next loop continues the cleanup.
+            if ended in self._cleanups and not ended.cancelled():
                 if ended.exception() is not None and not self._is_closed:
                     self.start_cleanup(cleanup)
+                del self._cleanups[ended]
 
-        task.add_done_callback(on_end)
+        when_done(task, on_end)
 
     async def _clean_up_until_done(self, cleanup: Cleanup) -> None:
         while await self.clean_up(self._transport, [cleanup], now_ms() + _CLEANUP_MS):
@@ -109,7 +111,7 @@ class AsyncSessionManager(SessionManager):
             if ended is self._renewing and not ended.cancelled() and ended.exception() is not None:
                 self._use(session)
 
-        task.add_done_callback(on_end)
+        when_done(task, on_end)
         self.current = session
 
     async def _keep_alive(self, session: Session) -> None:

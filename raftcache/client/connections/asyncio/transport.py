@@ -136,10 +136,9 @@ class AsyncTransport:
         connection = self.connections.get(endpoint)
         if connection is None:
             assert not self._is_closed, "a closed client sends nothing"
-            connection = AsyncConnection(
+            self.connections[endpoint] = connection = AsyncConnection(
                 loop, self._context, endpoint, self._on_retired, self.routing
             )
-            self.connections[endpoint] = connection
         return connection
 
     def _on_retired(self, connection: AsyncConnection) -> None:

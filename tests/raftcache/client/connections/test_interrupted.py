@@ -15,14 +15,16 @@ from contextlib import suppress
 import pytest
 
 from raftcache.client import AsyncClient, Client, Get, RequestError, Set, State, recipes
+from raftcache.client.connections.asyncio import direct_calls
 from raftcache.client.connections.shared import threads
 from raftcache.client.recipes import AsyncLock, Election, Lock
+from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.response_times import RoutingLimits
 from tests.support.clients import connected
 from tests.support.fake_node import refusal
 from tests.support.memory_node import MemoryNode
 from tests.support.node_scripts import assert_nothing_is_left, what_is_open
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, async_wait_until
 
 from .signals import Ctrl, interruptions, on_signal
 
@@ -37,9 +39,12 @@ RECIPES = ("/recipes/", "/locks/", "/block_end.py", "_client.py", "/steps.py")
 
 
 @pytest.fixture(autouse=True)
-def _collected():
+def _without_garbage_collection():
+    """Recovery must not wait for a full collection, which is rare in a large process."""
     gc.freeze()  # so that the collection does not have to visit the objects of other tests
+    gc.disable()
     yield
+    gc.enable()
     gc.collect()
     gc.collect()  # the first pass frees what weak dictionaries had
     gc.unfreeze()
@@ -117,10 +122,12 @@ def usable_check(client, store):
     """Return a function that asserts that the client works and holds only one other lock."""
     client.set("k", "v")
     mine = client.recipe("Lock", "mine").acquire()
+    numbers = mine.session.numbers
 
     def check(place=""):
         assert client.get("k") == b"v"
         client.until(lambda: [*store.bound] == [mine.fence.key], f"no key left {place}")
+        client.until(lambda: numbers.ack == numbers.last, f"all writes are settled {place}")
         assert not mine.lost
 
     return check
@@ -200,10 +207,97 @@ def test_exception_while_a_connection_is_replaced_leaves_the_client_usable(troub
             connect_ms=ms, silence_ms_max=ms, rest_ms=0, backoff_ms=0
         )
         store.trouble = strike
-        for interruption in interruptions(":_check_", "retire", ":close", ":_close"):
+        for interruption in interruptions(
+            ":_check_", "callbacks.py:_run", "retire", ":close", ":_close"
+        ):
             with interruption:
                 client.run(async_lock(client.inner))
             check(interruption.place)
+
+
+def test_exception_at_any_line_of_a_background_release_leaves_no_key(store, node):
+    async def abandon(held):
+        made.inner._release_later(held)
+        with interruption:
+            await asyncio.wait([*client._sessions._cleanups])
+
+    with connected("async", node, session_ttl=600) as client:
+        check = usable_check(without_log(client), store)
+        made = client.recipe("Lock", "l")
+        for interruption in interruptions("session", "/callbacks.py", "/guard.py"):
+            client.run(abandon(made.acquire(BOUND_S)))
+            client.until(lambda: not client._sessions._cleanups, interruption.place)
+            check(interruption.place)
+
+
+def test_exception_at_any_line_of_a_renewal_does_not_stop_the_renewals(store, node):
+    async def renew_now():
+        session.renewed_ms = due_ms = now_ms() - session.ttl_ms / 2
+        client._sessions._use(session)
+        with interruption:
+            await async_wait_until(lambda: session.renewed_ms > due_ms)
+            await client.inner.ping(node.endpoint)  # after the check of the lock's key
+
+    with connected("async", node, session_ttl=600) as client:
+        check = usable_check(without_log(client), store)
+        session = client.session()
+        for interruption in interruptions("session", "/callbacks.py", "/guard.py"):
+            client.run(renew_now())
+            check(interruption.place)
+            assert not client._sessions._renewing.done(), interruption.place
+
+
+def test_exception_while_a_task_takes_over_a_write_delays_no_call(store, node, monkeypatch):
+    """The first request of each write gets no reply, as on a busy host."""
+    seen = set()
+
+    def is_first(_node, request):
+        if request["op"] != "set" or request["seq"] in seen:
+            return False
+        seen.add(request["seq"])
+        return True
+
+    monkeypatch.setattr(direct_calls, "DIRECT_WAIT_MS", 1)
+    with connected("async", node, session_ttl=600) as client:
+        check = usable_check(without_log(client), store)
+        client._routing.options = RoutingLimits(silence_ms_max=10, rest_ms=0, backoff_ms=0)
+        store.trouble = is_first
+        for interruption in interruptions("/direct_calls.py", "/callbacks.py", "manager.py:send"):
+            with interruption:
+                writing = client.inner.set("other", "w", timeout=100_000)
+                client.run(asyncio.wait_for(writing, BOUND_S))
+            check(interruption.place)
+
+
+def test_exception_while_a_batch_is_started_never_repeats_its_writes(store, node):
+    async def write_together(keys):
+        writes = [client.inner.incr(key, timeout=100_000) for key in keys]
+        await asyncio.wait_for(asyncio.gather(*writes, return_exceptions=True), BOUND_S)
+
+    with connected("async", node, session_ttl=600) as client:
+        without_log(client).session()
+        for interruption in interruptions("/request_queue.py", "/batching.py", "/callbacks.py"):
+            with interruption:
+                client.run(write_together([f"{name}{interruption.number}" for name in "ab"]))
+            client.set("last", "1")
+
+    assert set(store.values.values()) == {b"1"}
+
+
+def test_exception_that_the_program_keeps_blocks_no_later_write(kind, node):
+    """Its traceback keeps the sequence numbers of the interrupted write from being destroyed."""
+    with connected(kind, node, session_ttl=600) as client:
+        numbers = without_log(client).session().numbers
+        client.set("k", "v")
+        kept = []
+        for interruption in interruptions("session"):
+            with interruption:
+                try:
+                    client.set("k", "v")
+                    client.batch([Set("k", "v")])
+                except Ctrl as error:
+                    kept.append(error)
+            client.until(lambda: numbers.ack == numbers.last, interruption.place)
 
 
 def test_exception_while_a_write_without_a_number_is_sent_never_repeats_it(store, node):
@@ -240,7 +334,7 @@ def test_task_cancelled_at_any_point_leaves_the_client_usable(name, store, node)
 def test_exception_at_any_line_while_the_session_is_opened_blocks_no_other_write(node):
     async def main():
         asyncio.get_running_loop().set_exception_handler(lambda *_: None)
-        for interruption in interruptions("session", "_client.py", "async_transport.py"):
+        for interruption in interruptions("session", "_client.py", ":_connect", ":__init__"):
             async with AsyncClient(node.endpoint, timeout=BOUND_S) as client:
                 with interruption:
                     await client.session()
