@@ -33,8 +33,10 @@ class _Sockets(zmq.Context["zmq.Socket[bytes]"]):
     opened: "tuple[zmq.Socket[bytes], ...]" = ()
 
     def socket(self, *args: Any, **kwargs: Any) -> "zmq.Socket[bytes]":
-        made: zmq.Socket[bytes] = super().socket(*args, **kwargs)
-        self.opened = (*(socket for socket in self.opened if not socket.closed), made)
+        still_open = [socket for socket in self.opened if not socket.closed]
+        # One statement: if a signal handler interrupted it, no traceback would keep an unlisted
+        # socket open. The end of the context would wait for that socket forever.
+        self.opened = (*still_open, made := super().socket(*args, **kwargs))
         return made
 
 

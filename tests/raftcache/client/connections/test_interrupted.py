@@ -10,13 +10,15 @@ import itertools
 import random
 import signal
 import threading
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 import pytest
+import zmq
 
 from raftcache.client import AsyncClient, Client, Get, RequestError, Set, State, recipes
 from raftcache.client.connections.asyncio import direct_calls
 from raftcache.client.connections.shared import threads
+from raftcache.client.connections.shared.zmq_context import ZmqContext
 from raftcache.client.recipes import AsyncLock, Election, Lock
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.response_times import RoutingLimits
@@ -355,6 +357,28 @@ def test_closing_may_be_interrupted_at_any_line_and_called_again(store, node):
         client.close()
         assert held.fence.key not in store.values
     assert_nothing_is_left(before)
+
+
+def test_exception_while_a_socket_is_created_leaves_no_socket_open():
+    """Closing the last client would wait for an open socket forever."""
+    made = []
+
+    def create(*args):
+        made.append(zmq.Socket(*args))
+        return made[-1]
+
+    with ExitStack() as stack:
+        other = ZmqContext()  # so that a failure does not block this test
+        other.started()
+        stack.callback(other.end)
+        stack.callback(lambda: [socket.close() for socket in made])
+        for interruption in interruptions():
+            context = ZmqContext()
+            sockets = context.started()
+            with interruption:
+                sockets.socket(zmq.DEALER, socket_class=create)
+            context.end()
+            assert all(socket.closed for socket in made), interruption.place
 
 
 def interrupt(*_):
