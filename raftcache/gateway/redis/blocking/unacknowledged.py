@@ -129,7 +129,7 @@ class UnacknowledgedPops:
         return all(result["ok"] for result in results)
 
     async def _execute(self, operations: list[Fields]) -> list[Fields]:
-        """Execute operations. A lock may refuse a requeue, so it shares no request with commands."""
+        """Execute operations. A lock may refuse a requeue, so requeues get their own request."""
         deadline = self._backend.new_deadline()
         if not any("give_back" in operation for operation in operations):
             return await self._backend.execute(operations, deadline)
