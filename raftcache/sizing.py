@@ -19,6 +19,8 @@ PROCESS_BYTES: Final = 128 * MIB
 QUEUED_REQUESTS: Final = 32
 """Queues and buffers hold about this many copies of the largest request at most. The number
 includes the reserve of workers."""
+TRANSACTIONS_BYTES: Final = (256 + 256) * MIB
+"""The old records that all large transactions keep, and what one at its limits stages."""
 PEER_BYTES: Final = 16 * MIB
 """Entries on their way to a peer, and requests that it has forwarded."""
 CLIENT_BYTES: Final = 64 * KIB
@@ -28,13 +30,15 @@ GATEWAY_CLIENT_BYTES: Final = 192 * KIB
 GATEWAY_DATA_BYTES: Final = (3 * 256 + 512 + 3 * 256 + 4 * 16) * MIB
 """Three copies of commands and replies, replies with removed data, three copies of chunked
 commands, and scripts and cursors."""
+GATEWAY_TRANSACTION_BYTES: Final = 512 * MIB
+"""The plans and results of a transaction with the most commands."""
 GATEWAY_LUA_BYTES: Final = (40 * 40 + 8 * (64 + 32)) * MIB
 """The Lua processes of all roles, of which eight hold as much as a script and its copy may."""
 
 
 def gateway_memory_bytes(connections: int) -> int:
     """Return the memory of a gateway with this many connections."""
-    fixed = PROCESS_BYTES + GATEWAY_DATA_BYTES + GATEWAY_LUA_BYTES
+    fixed = PROCESS_BYTES + GATEWAY_DATA_BYTES + GATEWAY_TRANSACTION_BYTES + GATEWAY_LUA_BYTES
     return fixed + connections * GATEWAY_CLIENT_BYTES
 
 
@@ -87,7 +91,8 @@ class Sizing(msgspec.Struct, frozen=True, kw_only=True):
         files = 2 * self.segment_bytes if has_disk else self.disk_bytes
         history = 4 * self._history_bytes
         usage = usage_table_bytes(self.eviction, self.cache_bytes)
-        return PROCESS_BYTES + data + usage + history + queues + files + clients * CLIENT_BYTES
+        fixed = PROCESS_BYTES + TRANSACTIONS_BYTES
+        return fixed + data + usage + history + queues + files + clients * CLIENT_BYTES
 
     @property
     def _history_bytes(self) -> int:

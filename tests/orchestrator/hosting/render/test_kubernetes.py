@@ -77,10 +77,10 @@ def test_the_keys_are_a_secret_that_only_the_node_can_read():
 @pytest.mark.parametrize(
     ("text", "memory", "disk"),
     [
-        ("", "2257Mi", "3Gi"),
-        ("cache: {max_bytes: 4GiB}", "11217Mi", "17Gi"),
-        ("cache: {eviction: allkeys-lfu}", "2321Mi", "3Gi"),
-        ("limits: {clients: 1600}", "1732Mi", "3Gi"),
+        ("", "2769Mi", "3Gi"),
+        ("cache: {max_bytes: 4GiB}", "11729Mi", "17Gi"),
+        ("cache: {eviction: allkeys-lfu}", "2833Mi", "3Gi"),
+        ("limits: {clients: 1600}", "2244Mi", "3Gi"),
     ],
 )
 def test_the_resources_fit_the_cache(text, memory, disk):
