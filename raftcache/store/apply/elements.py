@@ -14,6 +14,7 @@ from ..collections.actions import Action, CollectionType, Pop, Push, Put, Remove
 from ..collections.execute import execute, result_bytes
 from ..collections.outcome import Outcome, RefusedActionError
 from ..collections.values import Collection
+from ..collections.work import SEARCHES
 from ..model.commands import (
     CollectionMove,
     CollectionPop,
@@ -24,7 +25,6 @@ from ..model.commands import (
 from ..model.records import Record
 from ..model.results import CollectionResult, Failure, SingleResult, wrong_type
 from .context import ExecutionContext, Handler
-from .list_searches import SEARCHES
 from .result_limits import BATCH_BYTES_MAX, RESULT_BYTES_MAX, SEARCH_DIVISOR, refuse_rest
 from .unacknowledged_pops import Origin, requeue, unacknowledged_list
 from .writes import replace_value

@@ -7,13 +7,13 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from ...common.progress import with_progress
-from ..collections.actions import Find, Insert, RemoveEqual
+from ..collections.actions import Find
 from ..collections.pages import PAGE_ITEMS_MAX
+from ..collections.work import SEARCHES
 from ..model.commands import CollectionRead, CollectionWrite, Group
 from ..model.results import CollectionResult, Failure, SingleResult
 from .context import ExecutionContext
 
-SEARCHES: Final = frozenset({Find, Insert, RemoveEqual})
 SEARCHED_BYTES_MAX: Final = 1024 * 1024 * 1024
 """A single search is allowed whatever its size."""
 

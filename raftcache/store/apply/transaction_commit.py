@@ -10,7 +10,7 @@ from typing import Final
 
 from ...common.progress import report_progress, with_progress
 from ...operations import HELD_PREFIX
-from ..model.records import EXPIRE, Record, RecordColumns, make_record
+from ..model.records import COPIED_BYTES_MAX, EXPIRE, Record, RecordColumns, make_record
 from ..state.expiry import RUN_ENTRIES
 from ..state.keyspace import Keyspace
 from ..state.open_transactions import STAGED_REV, OpenTransaction
@@ -77,24 +77,26 @@ def _publish_slice(
     """Like :func:`_publish_record` for sorted keys; return the keys that take the revision."""
     existing = {*filter(keyspace.has, keys)}
     stored: dict[bytes, Record] = {}
-    changed = []
+    changed, touched = [], []
     for key in keys:
         record = staged.pop(key)  # This frees the staged records in steps.
         if record is None or _has_expired(keyspace, record):
             if key in existing:
                 changed.append(key)
-        elif record.mod_rev != STAGED_REV and key in existing:
-            _publish_record(keyspace, key, record, rev)
-        else:
+        elif record.mod_rev == STAGED_REV or key not in existing:
             stored[key] = record
             changed.append(key)
+        elif type(record.value) is bytes and len(record.value) > COPIED_BYTES_MAX:
+            _publish_record(keyspace, key, record, rev)  # This does not read the value.
+            existing.remove(key)
+        else:
+            stored[key] = record
+            touched.append(key)
     columns = RecordColumns.of([*stored.values()])
-    columns.mod_revs[:] = [rev] * len(stored)
-    columns.create_revs[:] = [
-        create_rev if create_rev < rev and key in existing else rev
-        for key, create_rev in zip(stored, columns.create_revs, strict=True)
-    ]
-    keyspace.replace_in_bulk([*filter(existing.__contains__, changed)], [*stored], columns)
+    for revisions in (columns.mod_revs, columns.create_revs):
+        pairs = zip(stored, revisions, strict=True)
+        revisions[:] = [own if own < rev and key in existing else rev for key, own in pairs]
+    keyspace.replace_in_bulk([*filter(existing.__contains__, keys)], [*stored], columns, touched)
     return changed
 
 

@@ -23,7 +23,7 @@ REMOVALS: Final = frozenset({actions.Pop, actions.PopRandom, actions.RemoveRange
 """The actions whose work a client can't know in advance."""
 REMOVAL_WORK_MAX: Final = actions.ELEMENTS_MAX * _ELEMENT_WORK["zset"]
 """Together, the removals of a nested group may do the work of the largest single removal."""
-_SEARCHES: Final = frozenset({actions.Find, actions.Insert, actions.RemoveEqual})
+SEARCHES: Final = frozenset({actions.Find, actions.Insert, actions.RemoveEqual})
 
 
 def elements_per_chunk(kind: CollectionType) -> int:
@@ -33,7 +33,7 @@ def elements_per_chunk(kind: CollectionType) -> int:
 
 def action_work(kind: CollectionType | None, action: Any, found: Collection | None = None) -> int:
     """Return the work of an action. Without its collection, only its own fields count."""
-    if type(action) in _SEARCHES and found is not None:
+    if type(action) in SEARCHES and found is not None:
         return ACTION_WORK + found.size // SEARCHED_BYTES_PER_WORK
     count = _element_count(action, found)
     if kind is None or type(action) in READ_ACTIONS:

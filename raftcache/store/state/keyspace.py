@@ -260,12 +260,16 @@ class Keyspace:
         self.close_revision()
 
     def replace_in_bulk(
-        self, removed: list[bytes], added: list[bytes], columns: RecordColumns
+        self, removed: list[bytes], added: list[bytes], columns: RecordColumns, touched: list[bytes]
     ) -> None:
         """Call :meth:`RecordTable.replace_all` in the open revision, without adding to the history.
 
-        The caller drops the WATCH tokens, and calls :meth:`record_bulk_commit` at the end.
+        The ``touched`` keys among them only get another deadline. The caller drops the WATCH
+        tokens, and calls :meth:`record_bulk_commit` at the end.
         """
+        if self.observer is not None:
+            for key in touched:
+                self.observer.on_touch(key, unpack(self.table.packed[key]))
         if self.flushed.unfinished:
             self._free_flushed_among(added)
         if self.transactions:

@@ -93,8 +93,7 @@ async def run(
     """
     prefixes = tuple([PREFIXES[database] for database in databases]) if writes else ()
     with backend.reservations.reserve({}, deadline, prefixes):
-        flushes = [{"op": "delete_range", "prefix": prefix} for prefix in prefixes]
-        await backend.wait_until_writable(flushes, deadline)
+        await backend.wait_for_databases(prefixes, deadline)
         for _ in range(ATTEMPTS_MAX):
             with contextlib.suppress(Conflict):
                 return await LargeTransaction(backend, databases, deadline, writes=writes).run(body)

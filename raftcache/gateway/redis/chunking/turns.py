@@ -1,10 +1,14 @@
 """Lets other connections have their turn during a long computation."""
 
 import asyncio
+import io
 from collections.abc import AsyncIterator
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
+
+from ..resp.replies import Encoded, encode_in_pieces
 
 ITEMS_PER_TURN: Final = 500
+ENCODED_BYTES_PER_TURN: Final = 128 * 1024
 
 _T = TypeVar("_T")
 
@@ -15,3 +19,16 @@ async def in_turns(items: list[_T]) -> AsyncIterator[list[_T]]:
         if start:
             await asyncio.sleep(0)
         yield items[start : start + ITEMS_PER_TURN]
+
+
+async def encode_in_turns(reply: list[Any] | dict[Any, Any], protocol: int) -> Encoded:
+    """Encode a reply that may have millions of elements. The result is only for this protocol."""
+    output = io.BytesIO()
+    turn_ends_at = ENCODED_BYTES_PER_TURN
+    for piece in encode_in_pieces(reply, protocol):
+        output.write(piece)
+        if output.tell() > turn_ends_at:
+            turn_ends_at = output.tell() + ENCODED_BYTES_PER_TURN
+            await asyncio.sleep(0)
+    data = output.getvalue()
+    return Encoded(data, data)

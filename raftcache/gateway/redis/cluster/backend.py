@@ -222,6 +222,11 @@ class Backend:
         """
         await self._wait_for(self._blocking(operations, deadline), operations, deadline)
 
+    async def wait_for_databases(self, prefixes: tuple[bytes, ...], deadline: Deadline) -> None:
+        """Like :meth:`wait_until_writable`, for all keys of the databases with these prefixes."""
+        flushes = [{"op": "delete_range", "prefix": prefix} for prefix in prefixes]
+        await self.wait_until_writable(flushes, deadline)
+
     async def _wait_for(
         self, earlier: list[Reservation], operations: list[Fields], deadline: Deadline
     ) -> None:

@@ -19,6 +19,7 @@ from ....errors import (
     WrongType,
 )
 from ....limits import BATCH_OPS_MAX
+from ....store.collections.work import SEARCHES
 
 PARTIAL_REFUSALS: Final = (BadRequest, NoSpace, OverQuota, TooLarge, Unsupported)
 """Errors of a whole request that only some of its operations may have caused."""
@@ -26,6 +27,8 @@ PARTIAL_REFUSALS: Final = (BadRequest, NoSpace, OverQuota, TooLarge, Unsupported
 MEMBERS_MAX: Final = 2_500
 """The members that the writes of several commands may change in one request. Each member may
 rewrite pages of its own, so the size of a request is no measure of its work."""
+MEMBERS_PER_SEARCH: Final = 50
+"""What the search of a list counts for that limit. The gateway does not know its length."""
 
 Outcome: TypeAlias = list[Fields] | RequestError
 
@@ -50,8 +53,9 @@ def count_members(operations: list[Fields]) -> int:
     actions = [*filter(None, map(dict.get, operations, repeat("action")))]
     named = sum(map(len, map(getattr, actions, repeat("members"), repeat(()))))
     popped = sum(map(getattr, actions, repeat("count"), repeat(0)))
+    searches = sum(map(SEARCHES.__contains__, map(type, actions)))
     nested = [*chain.from_iterable(filter(None, map(dict.get, operations, repeat("do"))))]
-    return named + popped + (count_members(nested) if nested else 0)
+    return named + popped + MEMBERS_PER_SEARCH * searches + (count_members(nested) if nested else 0)
 
 
 def count_sharing(commands: Iterable[list[Fields]]) -> int:

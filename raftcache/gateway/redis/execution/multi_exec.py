@@ -7,6 +7,7 @@ from itertools import chain
 from typing import Any, Final
 
 from ....errors import RequestError, TooLarge
+from ....limits import GROUP_OPS_MAX
 from ....store.collections.work import CHUNK_WORK
 from ..chunking import atomic
 from ..chunking.key_reads import SplitReads
@@ -121,7 +122,8 @@ class _Exec:
                     scripts = client.gateway.scripts
                     reply = await scripts.run_all(steps, self._conditions, client.deadline)
                 else:
-                    reply = await self._execute_or_split(is_large=is_large or is_counted)
+                    is_large = is_large or is_counted or self._search_count > SMALL_OPERATIONS
+                    reply = await self._execute_or_split(is_large=is_large)
             except RequestError as error:
                 return reply_of(error, writes=self._writes)
         # A later SELECT of the pipeline may have run, but only if the transaction has none.
@@ -141,6 +143,8 @@ class _Exec:
 
     async def _execute(self, reservation: Reservation, *, is_large: bool) -> Reply:
         """Execute the transaction atomically."""
+        if len(self._queue) > GROUP_OPS_MAX:  # Waiting plans would take much more memory.
+            await self._backend.wait_for_databases(reservation.prefixes, self._client.deadline)
         plans: list[Any] = await self._plan_all()
         whole = transaction(self._conditions, plans)
         operations = whole.operations

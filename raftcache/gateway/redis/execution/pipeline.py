@@ -17,6 +17,7 @@ import msgspec
 from ....client.raw import Fields
 from ....errors import RequestError, TooLarge, Unreachable
 from ....limits import BATCH_OPS_MAX
+from ..chunking.turns import encode_in_turns
 from ..cluster.backend import COMMON_LANES, OPERATIONS_MAX, lane_of
 from ..cluster.batches import PARTIAL_REFUSALS, Outcome, count_executed, count_sharing
 from ..cluster.command_queue import Lane
@@ -288,6 +289,8 @@ class Pipeline:
         reply: Reply
         try:
             reply = await work
+            if isinstance(reply, list | dict):
+                reply = await encode_in_turns(reply, self._client.protocol)
         except Exception as error:  # noqa: BLE001 - as above
             reply = reply_to(error)
         self._check_for_outage(has_failed=isinstance(reply, ReplyError))

@@ -5,6 +5,7 @@
 """
 
 import enum
+from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import chain
 from typing import Any, Final, TypeAlias
@@ -97,6 +98,9 @@ NULL_ARRAY: Final = Null.ARRAY
 NO_REPLY: Final = Encoded(b"", b"")
 """The reply was written already, or the connection is closed without one."""
 
+ITEMS_PER_PIECE: Final = 1_000
+
+_AGGREGATES: Final = frozenset({list, dict, Members, Pairs, NestedMap})
 _ONE_LINE: Final = bytes.maketrans(b"\r\n", b"  ")
 
 
@@ -121,7 +125,8 @@ def encode(reply: Reply, protocol: int) -> bytes:
     if reply is None or reply is NULL_ARRAY:
         return b"_\r\n" if protocol == 3 else b"$-1\r\n" if reply is None else b"*-1\r\n"
     if isinstance(reply, list | dict):
-        return _encode_aggregate(reply, protocol)
+        head, items = _head_and_items(reply, protocol)
+        return b"".join([head, *[encode(item, protocol) for item in items]])
     if isinstance(reply, Status):
         return b"+%b\r\n" % reply.translate(_ONE_LINE)
     if isinstance(reply, ReplyError):
@@ -135,10 +140,25 @@ def push(*parts: bytes | int | None) -> Encoded:
     return Encoded(resp2, b">" + (encode([*parts], 3) if None in parts else resp2)[1:])
 
 
-def _encode_aggregate(reply: list[Any] | dict[Any, Any], protocol: int) -> bytes:
+def encode_in_pieces(reply: list[Any] | dict[Any, Any], protocol: int) -> Iterator[bytes]:
+    """Like :func:`encode`, in consecutive pieces that each take little time."""
+    head, items = _head_and_items(reply, protocol)
+    yield head
+    for start in range(0, len(items), ITEMS_PER_PIECE):
+        some = items[start : start + ITEMS_PER_PIECE]
+        if _AGGREGATES.isdisjoint(map(type, some)):
+            yield b"".join([encode(item, protocol) for item in some])
+            continue
+        for item in some:
+            if type(item) in _AGGREGATES:
+                yield from encode_in_pieces(item, protocol)
+            else:
+                yield encode(item, protocol)
+
+
+def _head_and_items(reply: list[Any] | dict[Any, Any], protocol: int) -> tuple[bytes, list[Any]]:
     if type(reply) is NestedMap and protocol == 3:
-        parts = [encode(part, protocol) for part in chain.from_iterable(reply)]
-        return b"".join([b"%%%d\r\n" % len(reply), *parts])
+        return b"%%%d\r\n" % len(reply), [*chain.from_iterable(reply)]
     if type(reply) is Pairs:
         reply = [*chain.from_iterable(reply)] if protocol == 2 else [*map(list, reply)]
     items = [*chain.from_iterable(reply.items())] if isinstance(reply, dict) else reply
@@ -146,7 +166,7 @@ def _encode_aggregate(reply: list[Any] | dict[Any, Any], protocol: int) -> bytes
         head = b"*%d\r\n" % len(items)
     else:
         head = b"%b%d\r\n" % (b"%" if isinstance(reply, dict) else b"~", len(reply))
-    return b"".join([head, *[encode(item, protocol) for item in items]])
+    return head, items
 
 
 def _encode_newer_type(reply: bytes | float | Encoded, protocol: int) -> bytes:

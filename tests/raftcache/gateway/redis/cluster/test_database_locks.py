@@ -8,7 +8,8 @@ import pytest
 from raftcache.gateway.redis.blocking import waiters
 from raftcache.gateway.redis.cluster import database_locks
 from raftcache.operations import HELD_PREFIX
-from tests.support.redis_cluster import OK, Cluster, has_reply, mentions, run, send
+from raftcache.store.apply import transaction_commit
+from tests.support.redis_cluster import OK, Cluster, has_reply, mentions, read, run, send
 from tests.support.waiting import wait_until
 
 
@@ -111,3 +112,21 @@ def test_owner_keeps_pausing_in_a_series_of_locks_that_had_a_waiter(
         locks.note_released([0], has_waiters=False)
 
     assert sum(map(bool, times[1:])) == pauses
+
+
+def test_bulk_commit_wakes_blocked_commands_and_reaches_subscribers(cluster, monkeypatch):
+    monkeypatch.setattr(transaction_commit, "HISTORY_CHANGES_MAX", 0)
+    popper, reader, subscriber = (cluster.connect() for _ in range(3))
+    subscriber.ask("SUBSCRIBE", "news")
+    for wire, key, text in [(popper, "q", "BLPOP q 0"), (reader, "s", "XREAD BLOCK 0 STREAMS s 0")]:
+        send(wire, text)
+        cluster.await_answered(lambda sent, key=key: "from_rev" in sent and mentions(key)(sent))
+    large = "ZADD z" + " 1 a" * 3_000
+
+    writes = f"{large}; RPUSH q a; XADD s 1-1 f v; PUBLISH news 2; PUBLISH news 3"
+    run(cluster.wire, f"PUBLISH news 1; MULTI; {writes}; EXEC; PUBLISH news 4")
+
+    assert cluster.store.keyspace.flushed.flushes
+    assert popper.read() == popped(b"q")
+    assert b"1-1" in reader.read()
+    assert [message.split()[-1] for message in read(subscriber, 4)] == [b"1", b"2", b"3", b"4"]

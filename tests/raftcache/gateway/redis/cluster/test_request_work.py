@@ -12,6 +12,7 @@ WRITES = [
     "SADD k a b",
     "SPOP k 2",
     "ZPOPMIN k 2",
+    "LREM k 0 a",
     "MULTI; SADD k a b; EXEC",
 ]
 
@@ -19,6 +20,7 @@ WRITES = [
 @pytest.fixture
 def four_members(monkeypatch):
     monkeypatch.setattr(batches, "MEMBERS_MAX", 4)
+    monkeypatch.setattr(batches, "MEMBERS_PER_SEARCH", 2)
 
 
 def commands_per_request(cluster):
@@ -64,4 +66,12 @@ def test_short_transaction_with_large_removals_spans_several_entries(cluster, po
 
     assert replies[-2].startswith(b"*2\r\n:9999\r\n*%d\r\n" % (2 * popped))
     assert replies[-1] == b":%d\r\n" % (3 - popped)
+    assert any("step" in request for request in cluster.writes) == is_large
+
+
+@pytest.mark.parametrize(("searches", "is_large"), [(100, False), (101, True)])
+def test_transaction_with_many_searches_spans_several_entries(cluster, searches, is_large):
+    replies = run(cluster.wire, f"MULTI; {'LREM k 0 a; ' * searches}EXEC")
+
+    assert replies[-1] == b"*%d\r\n" % searches + b":0\r\n" * searches
     assert any("step" in request for request in cluster.writes) == is_large
