@@ -12,8 +12,8 @@ import msgspec
 
 from ....client.raw import Fields, error_of
 from ....errors import RequestError, Unreachable
-from ....store.collections.actions import Count, LookUp, Sample
-from ..cluster.backend import OPERATIONS_MAX, Backend, lane_of
+from ....store.collections.actions import Count, Find, LookUp, RemoveRange, Sample
+from ..cluster.backend import OPERATIONS_MAX, Backend
 from ..cluster.batches import PARTIAL_REFUSALS, Outcome, count_sharing
 from ..cluster.command_queue import BYTES_MAX, Lane
 from ..cluster.deadline import Deadline
@@ -41,14 +41,20 @@ def candidates(steps: Iterable[object]) -> list[Plan]:
     for step in steps:
         if not isinstance(step, Plan):
             break
-        if step.fallback and step.writes and lane_of(step.operations) is Lane.ALONE:
-            break  # It may have to run again as a large transaction, before the next writes.
         operations = [*flattened(step.operations)]
+        if step.fallback and step.writes and any(map(_has_unknown_work, operations)):
+            break  # It may have to run again as a large transaction, before the next writes.
         count += len(operations)
         if count > OPERATIONS_MAX or not all("key" in op or "do" in op for op in operations):
             break
         plans.append(step)
     return _up_to_last_write(plans[: count_sharing([plan.operations for plan in plans])])
+
+
+def _has_unknown_work(operation: Fields) -> bool:
+    """Return whether an operation may exceed a limit although its result is small."""
+    action = operation.get("action")
+    return type(action) is Find or (type(action) is RemoveRange and operation["type"] == "zset")
 
 
 async def execute(
