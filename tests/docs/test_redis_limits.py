@@ -12,11 +12,11 @@ from raftcache.common.lost_hosts import SILENCE_SECONDS
 from raftcache.gateway.main import OWN_FILE_DESCRIPTORS
 from raftcache.gateway.redis import limits
 from raftcache.gateway.redis.commands.databases import PREFIXES
+from raftcache.gateway.redis.scripts.sandbox import budget
 from raftcache.gateway.settings import HTTP_CONNECTIONS_MAX, Settings
 from raftcache.settings import DEFAULTS
 from raftcache.store.apply.context import StoreLimits
 from raftcache.store.apply.transaction_view import WRITTEN_BYTES_MAX
-from raftcache.store.collections.actions import ELEMENTS_MAX
 from raftcache.store.state.watch_tokens import WATCH_TOKENS_MAX
 from tests.support.paths import ROOT
 
@@ -46,16 +46,16 @@ ROWS = {
     "value or element": [DEFAULTS.value_bytes],
     "pattern": [limits.PATTERN_BYTES_MAX],
     # Scripts
-    "one run": [limits.SCRIPT_CPU_SECONDS, limits.SCRIPT_MEMORY_BYTES],
-    "keys that it uses": [limits.SCRIPT_KEYS_MAX, limits.SCRIPT_DATA_BYTES_MAX],
-    "`KEYS` and `SCAN`": [protocol.COMPARED_KEYS_MAX],
-    "commit": [protocol.GROUP_OPS_MAX],
-    "one command": [limits.SCRIPT_REPLY_BYTES_MAX, STORE.reply_bytes, ELEMENTS_MAX],
-    "reply": [
-        limits.SCRIPT_REPLY_ITEMS_MAX,
-        limits.SCRIPT_REPLY_BYTES_MAX,
-        limits.SCRIPT_REPLY_DEPTH_MAX,
+    "processor time between two commands": [
+        limits.SCRIPT_CPU_SECONDS,
+        limits.LARGE_SCRIPT_CPU_SECONDS,
     ],
+    "total processor time": [limits.SCRIPT_TOTAL_CPU_SECONDS, limits.SCRIPT_CALL_SECONDS * 1_000],
+    "commands, including reads": [limits.SCRIPT_CALLS_MAX],
+    "memory of Lua": [limits.SCRIPT_MEMORY_BYTES],
+    "keys that it uses": [limits.SCRIPT_DATA_BYTES_MAX, budget.KEY_OVERHEAD_BYTES],
+    "`KEYS` and `SCAN`": [protocol.COMPARED_KEYS_MAX],
+    "reply": [limits.SCRIPT_REPLY_ITEMS_MAX, limits.SCRIPT_REPLY_DEPTH_MAX],
     "scripts of `SCRIPT LOAD`": [redis_state.SCRIPTS_MAX, redis_state.BYTES_MAX],
     # Connections
     "connections": [OWN_FILE_DESCRIPTORS + HTTP_CONNECTIONS_MAX],
@@ -105,6 +105,7 @@ PHRASES = {
     "leaves {} unread": [limits.UNREAD_MESSAGES_BYTES_MAX],
     "and a channel {}": [limits.CHANNEL_BYTES_MAX],
     "until the commit, for at most {} s": [protocol.HOLD_MS_MAX / 1_000],
+    "after {} commands or {} keys": [budget.SMALL_CALLS, budget.SMALL_KEYS],
     "Up to {} scripts share": [limits.SCRIPTS_PER_COMMIT_MAX],
     "{} lines per run": [limits.SCRIPT_LOG_LINES_MAX],
     "{} Lua processes of its own, and {} more": [limits.LUA_PROCESSES_MAX] * 2,

@@ -50,18 +50,22 @@ LARGE_COMMAND_BYTES: Final = 16 * MIB
 # Scripts
 
 SCRIPT_CPU_SECONDS: Final = 1.0
-"""The processor time after which a script is stopped. A busy host does not shorten it."""
-SCRIPT_MEMORY_BYTES: Final = 64 * MIB
-"""The memory that a script may use. Its garbage does not count."""
-SCRIPT_KEYS_MAX: Final = 3_000
-"""The keys that a script uses. With a write for each key, its commit still fits into a request.
-Keys that it only lists and deletes need no condition, and do not count."""
-SCRIPT_DATA_BYTES_MAX: Final = 32 * MIB
-"""The values and pages that a script reads or writes."""
-SCRIPT_REPLY_ITEMS_MAX: Final = 100_000
+"""The processor time that a script may use between two commands."""
+LARGE_SCRIPT_CPU_SECONDS: Final = 3.0
+"""The same in a large transaction, where a script has more data to process."""
+SCRIPT_TOTAL_CPU_SECONDS: Final = 12.0
+"""The processor time of a script with its commands, besides a second for each MiB of its keys."""
+SCRIPT_CALL_SECONDS: Final = 0.000_25
+"""What each command adds to that time."""
+SCRIPT_CALLS_MAX: Final = 500_000
+"""The commands that a script calls. Only writes count for ``TRANSACTION_COMMANDS_MAX``, because
+job systems read several times for each job that they change."""
+SCRIPT_MEMORY_BYTES: Final = 160 * MIB
+"""The memory that a script may use, with its arguments and reply. Its garbage does not count."""
+SCRIPT_DATA_BYTES_MAX: Final = 320 * MIB
+"""The keys, values and pages that a script uses. A sorted set stores a member up to four times."""
+SCRIPT_REPLY_ITEMS_MAX: Final = 1_000_000
 """The elements in the reply of a script."""
-SCRIPT_REPLY_BYTES_MAX: Final = 8 * MIB
-"""The size of the reply of a script, and of the arguments of a command that it calls."""
 SCRIPT_REPLY_DEPTH_MAX: Final = 100
 """The nesting of the reply of a script."""
 SCRIPT_LOG_LINES_MAX: Final = 10

@@ -42,8 +42,27 @@ GATEWAY_TRANSACTION_BUGS = (
         "runs a script of a job database again after any error",
         "a write is applied at most once",
         in_gateway(
-            "scripts.scheduler:_is_unavailable", "is_unavailable(outcome, writes=True)", "True"
+            "scripts.attempts:_is_unavailable", "is_unavailable(outcome, writes=True)", "True"
         ),
+    ),
+    bug(
+        "ignores WATCH in a large transaction with a script",
+        "EXEC fails after a change of a watched key",
+        in_gateway(
+            "scripts.large_runs:LargeRun._attempt",
+            'not (await _execute(transaction, [guard]))[0]["succeeded"]',
+            "False",
+        ),
+    ),
+    bug(
+        "keeps the replies of an aborted run of a script",
+        "a client gets the reply of the run that was committed",
+        in_gateway("scripts.large_runs:LargeRun._attempt", "self._replies = []", "pass"),
+    ),
+    bug(
+        "applies a script whose client left during a lock",
+        "an abandoned script overwrites no later write",
+        in_gateway("scripts.scheduler:_drop_abandoned", "transaction.has_waited", "False"),
     ),
     bug(
         "runs the scripts of an unconfirmed commit again",

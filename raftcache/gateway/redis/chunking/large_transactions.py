@@ -43,6 +43,7 @@ from ..commands.databases import PREFIXES, unix_ms
 from ..commands.effects import (
     SMALL_OPERATIONS,
     count_operations,
+    counted_from,
     flattened,
     has_writes,
     is_truncated,
@@ -242,7 +243,7 @@ class LargeTransaction:
         return chunk
 
     async def _execute_chunk(self, chunk: list[Fields]) -> Results:
-        operations = [*map(self._at_own_time, chunk)]
+        operations = [counted_from(self.unix_ms, operation) for operation in chunk]
         reply = await self._step("execute", writes=has_writes(chunk), do=operations)
         results: Results = reply["results"]
         if not reply["succeeded"]:
@@ -250,14 +251,6 @@ class LargeTransaction:
         executed = self._count_max if len(results) == len(chunk) else len(results)
         self._count_max = min(BATCH_OPS_MAX, 2 * executed)
         return results
-
-    def _at_own_time(self, operation: Fields) -> Fields:
-        """Count a deadline in Unix time from the begin of the transaction."""
-        if "do" in operation:
-            return operation | {"do": [*map(self._at_own_time, operation["do"])]}
-        if "unix_ms" in operation:
-            return operation | {"ttl_ms": operation["unix_ms"] - self.unix_ms}
-        return operation
 
     def _counted(self, result: Fields) -> Fields:
         self._reply_bytes += payload_bytes(result)

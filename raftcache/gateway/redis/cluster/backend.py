@@ -40,7 +40,7 @@ from ..commands.effects import (
 from ..limits import LARGE_READS_MAX
 from .batches import Outcome
 from .command_queue import LEFT_MS, BatchingDelay, CommandQueue, Entry, Lane
-from .database_locks import DatabaseLocks, LockedError
+from .database_locks import DatabaseLocks, LockedError, MustWaitError
 from .deadline import Deadline
 from .job_writes import JobWrites
 from .quorum import Quorum
@@ -194,7 +194,7 @@ class Backend:
     async def _enqueue_after(self, earlier: list[Reservation], entry: Entry) -> None:
         try:
             await self._wait_for(earlier, entry.operations, entry.deadline)
-        except Unreachable as error:
+        except (Unreachable, MustWaitError) as error:
             entry.deliver(error)
         else:
             entry.deadline.renew()
@@ -204,10 +204,6 @@ class Backend:
         if not (self.reservations or self.locks):
             return []
         return self.reservations.blocking(operations, deadline) + self.locks.blocking(operations)
-
-    def must_wait(self, operations: list[Fields], deadline: Deadline) -> bool:
-        """Return whether writes would wait for a reservation or for a known lock."""
-        return bool(self._blocking(operations, deadline))
 
     def is_locked(self, key: bytes) -> bool:
         """Return whether a large transaction has locked or reserved the database of a key."""
@@ -231,6 +227,8 @@ class Backend:
         self, earlier: list[Reservation], operations: list[Fields], deadline: Deadline
     ) -> None:
         """Wait until earlier chunked commands have written the keys, and their locks have ended."""
+        if not deadline.waits_for_locks and (earlier or self.locks.blocking(operations)):
+            raise MustWaitError("a large transaction or command has the keys")
         queued_at = monotonic()
         for reservation in earlier:
             await reservation.wait({*keys_of(operations)}, prefixes_of(operations))

@@ -12,7 +12,7 @@ from time import monotonic
 from typing import Any, Final
 
 from ....client.raw import Fields
-from ....errors import Overloaded, RequestError
+from ....errors import DefiniteError, Overloaded, RequestError
 from ..commands.databases import PREFIXES
 from .reservations import Reservation, covering
 
@@ -28,6 +28,10 @@ that follows a pause within this time is followed by a pause too."""
 
 class LockedError(Overloaded):
     """A request was refused because of a lock, and has certainly changed nothing."""
+
+
+class MustWaitError(DefiniteError):
+    """A write would have to wait, which its deadline does not allow. It has changed nothing."""
 
 
 class DatabaseLocks(dict[int, Reservation]):

@@ -43,13 +43,23 @@ class Deadline:
     databases and background work have no callers.
     """
 
-    __slots__ = ("callers", "expires_at", "extensions", "is_shared", "seconds", "started_at")
+    __slots__ = (
+        "callers",
+        "expires_at",
+        "extensions",
+        "is_shared",
+        "seconds",
+        "started_at",
+        "waits_for_locks",
+    )
 
     def __init__(self, seconds: float, callers: Callers = ()) -> None:
         self.seconds = seconds
         self.callers = callers
         self.extensions = 0
         self.is_shared = False
+        self.waits_for_locks = True
+        """Otherwise, a write that a lock or a reservation would delay gets ``MustWaitError``."""
         self.started_at = now = monotonic()
         self.expires_at = now + seconds
 

@@ -17,8 +17,6 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-import msgspec
-
 from ....client.raw import Fields
 from ....errors import Overloaded, OverQuota, RequestError
 from ....operations import JobWrite
@@ -158,13 +156,7 @@ class JobWrites:
 
 
 def _collection_writes(operations: list[Fields]) -> Iterator[Fields]:
-    for operation in flattened(operations):
-        if operation["op"] == "collection":
-            if isinstance(operation["action"], list):  # A Lua process has encoded it.
-                action = msgspec.convert(operation["action"], actions.WriteAction)
-                yield {**operation, "action": action}
-            else:
-                yield operation
+    return (operation for operation in flattened(operations) if operation["op"] == "collection")
 
 
 def _has_key(writes: list[Fields], pattern: re.Pattern[bytes]) -> bool:

@@ -88,7 +88,11 @@ def prefixes_of(operations: list[Fields]) -> tuple[bytes, ...]:
 
 def databases_of(operations: list[Fields]) -> set[int]:
     """Return the databases of the keys and ranges in operations or conditions."""
-    names = (*keys_of(operations), *prefixes_of(operations))
+    return databases_named((*keys_of(operations), *prefixes_of(operations)))
+
+
+def databases_named(names: Iterable[bytes]) -> set[int]:
+    """Return the databases of keys or prefixes."""
     prefixes = {name[: name.find(b"/", len(b"redis/")) + 1] for name in names}
     return {_DATABASES[prefix] for prefix in prefixes & _DATABASES.keys()}
 
@@ -161,6 +165,15 @@ def needs_large_transaction(operations: list[Fields], results: list[Fields]) -> 
 def carried_bytes(arguments: Iterable[bytes]) -> int:
     """Return what arguments count for the size of a transaction. Names and numbers are free."""
     return sum([size for size in map(len, arguments) if size > SHORT_ARGUMENT_BYTES])
+
+
+def counted_from(unix_ms: int, operation: Fields) -> Fields:
+    """Return an operation whose deadlines in Unix time suit a clock that stands at ``unix_ms``."""
+    if "do" in operation:
+        return operation | {"do": [counted_from(unix_ms, part) for part in operation["do"]]}
+    if "unix_ms" in operation:
+        return operation | {"ttl_ms": operation["unix_ms"] - unix_ms}
+    return operation
 
 
 def bytes_of(operations: list[Fields]) -> int:

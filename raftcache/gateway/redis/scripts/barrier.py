@@ -12,7 +12,7 @@ from ....client.raw import Fields
 from ....errors import RequestError
 from ....limits import HOLD_MS_MAX, SESSION_NUMBER_MAX
 from ..cluster.backend import Backend
-from ..commands.databases import PREFIXES
+from ..commands.effects import databases_named
 
 MARGIN_SECONDS: Final = 0.1
 SLOWDOWN: Final = 3
@@ -25,23 +25,17 @@ class WriteBarrier:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self.number: int | None = None
-        self.index = 0
-        """Lets the leader verify that the barrier was never interrupted since it was granted."""
 
     async def acquire(self, keys: Collection[bytes], seconds: float) -> None:
         """Wait for a barrier on the databases of ``keys``, for a run that last took ``seconds``.
 
         If the barrier is refused, as with the role read, the run may conflict again.
         """
-        databases = [
-            number
-            for number, prefix in enumerate(PREFIXES)
-            if any(key.startswith(prefix) for key in keys)
-        ]
+        databases = sorted(databases_named(keys))
         hold_ms = min(HOLD_MS_MAX, round(1_000 * (MARGIN_SECONDS + SLOWDOWN * seconds)))
         number = secrets.randbelow(SESSION_NUMBER_MAX)
-        if reply := await self._ask(hold=number, hold_ms=hold_ms, databases=databases):
-            self.number, self.index = number, reply["hold_index"]
+        if await self._ask(hold=number, hold_ms=hold_ms, databases=databases):
+            self.number = number
 
     def release(self) -> None:
         """End the barrier, unless a commit has done so."""

@@ -41,8 +41,6 @@ def check_changes(changes: Changes, *, may_write: bool) -> None:
         _require(_is_key(condition.get("key")) and "end" not in condition)
     for condition in changes.ranges:
         _check_span(condition.get("key"), condition.get("end"))
-    if changes.revisions is not None:
-        _require(all(write["op"] == "delete" for write in changes.writes))
 
 
 def check_written_keys(changes: Changes, allowed: set[bytes] | None) -> None:

@@ -7,19 +7,20 @@ from typing import Final
 
 from ....client.raw import Fields
 from ...access.roles import Role
-from ..cluster.deadline import Deadline
+from ..chunking.turns import in_turns
+from ..cluster.deadline import Caller, Deadline
 from ..commands.command import Command, Execution
 from ..commands.databases import Database
 from ..commands.effects import SMALL_OPERATIONS, first_uses, flattened
 from ..commands.plans import Arguments, Plan, constant, integer
 from ..resp.replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown, unavailable
 from . import group_runs
+from .attempts import Attempts
 from .cache import ScriptCache
 from .messages import Computed, Script
 from .sandbox import digest_of
-from .scheduler import Scheduler
 from .steps import CallServer, Step, step_of
-from .transactions import TOO_LATE, Rights
+from .transactions import TOO_LATE, Rights, Transaction
 from .workers import Workers
 
 _NO_SCRIPT: Final = "NOSCRIPT No matching script. Please use EVAL."
@@ -50,6 +51,7 @@ class ScriptCommand:
     role: Role
     protocol: int
     call_server: CallServer
+    caller: Caller
 
     @property
     def may_write(self) -> bool:
@@ -60,9 +62,9 @@ class ScriptCommand:
 class Scripts:
     """The scripts of one gateway."""
 
-    def __init__(self, scheduler: Scheduler, cache: ScriptCache) -> None:
-        self._scheduler = scheduler
-        self.pending_outcomes = scheduler.pending_outcomes
+    def __init__(self, attempts: Attempts, cache: ScriptCache) -> None:
+        self._attempts = attempts
+        self.pending_outcomes = attempts.scheduler.pending_outcomes
         self._rights = {
             (role, writes): Rights(Workers(), role >= Role.WRITE, writes)
             for role in Role
@@ -95,7 +97,11 @@ class Scripts:
                 break
             steps.append(step)
         await rights.workers.prepare()
-        return await self._scheduler.execute_some(steps, rights, deadline)
+        common = rights, deadline, first.caller
+        outcomes = await self._attempts.outcomes(
+            deadline, lambda: [Transaction([step], frozenset(step.keys), *common) for step in steps]
+        )
+        return [outcome[0] if isinstance(outcome, list) else outcome for outcome in outcomes]
 
     async def _pipelined_step(
         self, command: Plan | ScriptCommand, role: Role, rights: Rights, deadline: Deadline
@@ -133,21 +139,34 @@ class Scripts:
         """
         await self._cache.drop_flushed()
         steps: list[Step] = []
-        for command in commands:
-            try:
-                if isinstance(command, Plan):
-                    steps.append(_step_of_plan(command))
-                elif command.row.execution is Execution.SCRIPT_CACHE:
-                    steps.append(step_of(constant(await self.manage(command, deadline)), []))
-                else:
-                    steps.append(await self._step_of(command, deadline))
-            except ReplyError as error:
-                steps.append(step_of(constant(error), []))
-        role = next(command.role for command in commands if isinstance(command, ScriptCommand))
-        rights = self._rights_for(role, writes=any(step.may_write for step in steps))
+        keys: set[bytes] = set()
+        writes = False
+        async for some in in_turns(commands):
+            for command in some:
+                steps.append(step := await self._queued_step(command, deadline))
+                keys.update(step.keys)
+                writes = writes or step.may_write
+        first = next(command for command in commands if isinstance(command, ScriptCommand))
+        rights = self._rights_for(first.role, writes=writes)
         await rights.workers.prepare()
-        replies = await self._scheduler.execute(steps, conditions, rights, deadline)
-        return NULL_ARRAY if replies is None else replies
+        common = frozenset(keys), rights, deadline, first.caller, conditions
+        [outcome] = await self._attempts.outcomes(
+            deadline, lambda: [Transaction([*steps], *common)]
+        )
+        if isinstance(outcome, ReplyError):
+            raise outcome.detached()
+        return NULL_ARRAY if outcome is None else outcome
+
+    async def _queued_step(self, command: Plan | ScriptCommand, deadline: Deadline) -> Step:
+        """Return the step of a command in a transaction. An error becomes its reply."""
+        try:
+            if isinstance(command, Plan):
+                return _step_of_plan(command)
+            if command.row.execution is Execution.SCRIPT_CACHE:
+                return step_of(constant(await self.manage(command, deadline)), [])
+            return await self._step_of(command, deadline)
+        except ReplyError as error:
+            return step_of(constant(error), [])
 
     async def _step_of(self, command: ScriptCommand, deadline: Deadline) -> Step:
         """Return the step of a command. Its script is first loaded, or fetched from the nodes."""
@@ -255,7 +274,9 @@ def _step_of_script(command: ScriptCommand, digest: str, source: bytes) -> Step:
         raise ReplyError("ERR Can not execute a script with write flag using *_ro command.")
     arguments, database = command.arguments, command.database
     end = 3 + int(arguments[2])
-    task = Script(digest, database.number, arguments[3:end], arguments[end:], is_read_only)
+    task = Script(
+        digest, database.number, arguments[3:end], arguments[end:], is_read_only, command.protocol
+    )
     return Step(task, [*map(database.lookup, task.keys)], None, source, command.call_server)
 
 

@@ -1,26 +1,19 @@
 """Commits the writes of a group of scripts, on condition that the keys they read are unchanged."""
 
-from collections.abc import Callable
 from typing import Final
 
 from ....client.raw import Fields, error_of
-from ....errors import Conflict, RequestError
-from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX
+from ....errors import Conflict, TooLarge
+from ..chunking.large_transactions import fits_one_request
 from ..cluster.backend import Backend
 from ..cluster.deadline import Deadline
-from ..commands.databases import MISSING_KEY
-from ..commands.error_replies import partly_done
 from ..commands.plans import Plan, guarded, ok
 from ..resp.replies import OK, Reply, Status
 from .barrier import WriteBarrier
-from .messages import Changes, Finished
+from .messages import Finished, restore_actions
 from .transactions import Transaction
 
 CONFLICT: Final = Status(b"CONFLICT")
-_GUARDS: Final = 2
-"""The groups around the writes of a commit, which count as operations."""
-_NO_CHANGE: Final = [{"op": "delete", "key": MISSING_KEY}]
-"""Turns a commit into a write. Only a write under a barrier tolerates expired listed keys."""
 
 
 async def commit_group(
@@ -30,17 +23,24 @@ async def commit_group(
     read_count: int,
     barrier: WriteBarrier,
 ) -> Reply:
-    """Send the writes. Return OK, ``CONFLICT``, an error, or None if a watch has failed."""
+    """Send the writes. Return OK, ``CONFLICT``, an error, or None if a watch has failed.
+
+    Raises:
+        MustWaitError: A lock or a reservation delays the writes. Nothing was changed.
+        RequestError: The commit has failed, or is too large for one request.
+    """
     first, changes = group[0], finished.changes
     if not finished.replies:
         return CONFLICT
     # What was read in one request, after all of the group had arrived, needs no check.
     if not changes.writes and not first.conditions and read_count <= 1:
         return OK
+    restore_actions(changes.writes)
+    if first.refusal is None and not fits_one_request(changes.writes):
+        raise TooLarge("the writes are too much work for one request", applied="no")
     for transaction, has_written in zip(group, finished.have_written, strict=True):
         transaction.has_written = has_written
         transaction.is_committing = bool(changes.writes)
-    may_split = changes.revisions is not None and len(group) == 1 and not first.conditions
     writers = [
         caller for member in group if member.has_written for caller in member.deadline.callers
     ]
@@ -48,58 +48,9 @@ async def commit_group(
     deadline = backend.new_deadline()
     if changes.writes:
         deadline = Deadline.shared([member.deadline for member in group])
-    if may_split and _is_too_large(changes):
-        return await _send_in_chunks(backend, changes, barrier, deadline, first.stop_timer)
-    return await _send_changes(backend, first.conditions, changes, barrier, deadline)
-
-
-def _is_too_large(changes: Changes) -> bool:
-    """Return whether changes have more operations than a request."""
-    size = len(changes.conditions) + len(changes.ranges) + len(changes.writes) + _GUARDS
-    return size > GROUP_OPS_MAX
-
-
-async def _send_changes(
-    backend: Backend,
-    watches: list[Fields],
-    changes: Changes,
-    barrier: WriteBarrier,
-    deadline: Deadline,
-) -> Reply:
-    """Commit. Return OK, ``CONFLICT``, an error, or None if one of the ``watches`` has failed."""
-    writes = changes.writes
-    if changes.ranges and barrier.number is not None:
-        writes = writes or _NO_CHANGE
+        deadline.waits_for_locks = False
     conditions = changes.conditions + changes.ranges
-    return await _send(backend, watches, conditions, writes, barrier, deadline)
-
-
-async def _send_in_chunks(
-    backend: Backend,
-    changes: Changes,
-    barrier: WriteBarrier,
-    deadline: Deadline,
-    on_begun: Callable[[], None],
-) -> Reply:
-    """Delete the keys that were not written meanwhile. Each chunk has a full timeout."""
-    deletions = [
-        {**write, "if_mod_rev": revision}
-        for write, revision in zip(changes.writes, changes.revisions or (), strict=True)
-    ]
-    # The first chunk is a group, so that a key that was written meanwhile does not fail it.
-    first = [{"op": "group", "do": deletions[:BATCH_OPS_MAX]}]
-    outcome = await _send(backend, [], changes.conditions, first, barrier, deadline)
-    if outcome is not OK:
-        return outcome
-    on_begun()
-    for start in range(BATCH_OPS_MAX, len(deletions), BATCH_OPS_MAX):
-        try:
-            chunk = deletions[start : start + BATCH_OPS_MAX]
-            await backend.request({"op": "group", "do": chunk}, deadline)
-        except RequestError as error:
-            if error.applied != "yes":  # The results are not needed.
-                return partly_done("some keys", error)
-    return OK
+    return await _send(backend, first.conditions, conditions, changes.writes, barrier, deadline)
 
 
 async def _send(
@@ -120,8 +71,6 @@ async def _send(
         plan = guarded(watches, plan, None)
     if barrier.number is not None and writes:  # The barrier may be blocking the write queue.
         fields: Fields = {"op": "group", "do": plan.operations, "hold": barrier.number}
-        if any("end" in check for check in conditions):
-            fields["hold_index"] = barrier.index
         results = (await backend.request(fields, deadline))["results"]
         barrier.number = None
     else:

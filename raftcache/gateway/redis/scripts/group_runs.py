@@ -2,17 +2,30 @@
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable
 from functools import partial
 from time import monotonic
 from typing import Final
 
-from ....errors import InternalError, RequestError, TooLarge
+from ....errors import InternalError, RequestError
 from ..commands.plans import constant
 from ..resp.replies import ReplyError
 from .checks import check_changes, check_written_keys
-from .messages import Answer, Ending, Failed, Finished, Progress, Request, Run, Script, Stopped
-from .steps import Responder, computes_on_pages, step_of, writable_keys
+from .messages import (
+    Answer,
+    Ending,
+    Escalated,
+    Failed,
+    Finished,
+    Mode,
+    Progress,
+    Request,
+    Run,
+    Script,
+    Stopped,
+)
+from .steps import Responder, sources_of, step_of, writable_keys
 from .transactions import Transaction, has_outcome
 from .workers import NoWorkerError, StoppedError
 
@@ -21,8 +34,8 @@ GROUP_SECONDS: Final = 0.1
 READING_PERIODS: Final = 4
 """A group that still reads from the cluster gets ``GROUP_SECONDS`` again, this often. With slow
 round trips, groups would otherwise shrink until each script has a commit of its own."""
-CONFLICTS_WITH_EXTENSION_MAX: Final = 2
-"""Like a large read, set algebra has time while its pages arrive, up to this many conflicts."""
+SLOW_SHARE: Final = 0.25
+"""A script that still reads after this share of a command's timeout is escalated."""
 
 _log = logging.getLogger("raftcache.gateway")
 
@@ -43,6 +56,7 @@ class GroupRun:
         self._position = 0
         """The position of the transaction that ran last."""
         self._request_count = 0
+        self._slow_at = math.inf
         self._limit = asyncio.timeout_at(group[0].expires_at)
         self._timer: asyncio.TimerHandle
 
@@ -63,17 +77,19 @@ class GroupRun:
         except StoppedError as error:
             _stop(group, self._position, error)
         else:
-            return self._checked(ending)
+            return None if has_outcome(group[0]) else self._checked(ending)
         return None
 
     def _checked(self, ending: Ending) -> Finished | None:
         group = self._group
-        if isinstance(ending, Stopped) and self._position:
+        if isinstance(ending, (Stopped, Escalated)) and self._position:
             del group[self._position :]
+        elif isinstance(ending, Escalated):
+            group[0].leave_scheduler(ending)
         elif isinstance(ending, Stopped):
             _stop(group, 0, StoppedError(ending.reason))
         elif isinstance(ending, Failed):
-            raise _error_of(ending)
+            raise error_of_failure(ending)
         elif len(ending.replies) <= len(group):
             check_changes(ending.changes, may_write=group[0].rights.may_write)
             steps = (step for member in group for step in member.steps)
@@ -85,10 +101,10 @@ class GroupRun:
     async def _call_worker(self, run: Run) -> Ending:
         for member in self._members:
             run.transactions.append([step.task for step in member.steps])
-            for step in member.steps:
-                if isinstance(step.task, Script):
-                    run.sources[step.task.digest] = step.source
+            run.sources |= sources_of(member.steps)
         async with self._group[0].rights.workers.take() as worker:
+            if run.mode is Mode.OPTIMISTIC:
+                self._slow_at = monotonic() + SLOW_SHARE * self._group[0].deadline.seconds
             progress = worker.progress
             progress[Progress.TRANSACTION] = progress[Progress.TASK] = 0
             progress[Progress.LIMIT] = len(self._members)
@@ -102,18 +118,11 @@ class GroupRun:
     async def _respond(self, progress: memoryview, request: Request) -> Answer:
         self._request_count += 1
         position = progress[Progress.TRANSACTION]
+        if not position and monotonic() > self._slow_at:
+            self._members[0].leave_scheduler(Escalated([], writes=False))
+            return Answer(has_failed=True)
         step = self._members[position].steps[progress[Progress.TASK]]
-        response = await self._responder.respond(request, step)
-        if not (position or response.has_failed) and computes_on_pages(step, request):
-            self._renew(self._members[0])
-        return response
-
-    def _renew(self, first: Transaction) -> None:
-        """Give each chunk of pages the full time. The size of the copy limits their number."""
-        has_ended = self._limit.expired() or has_outcome(first)
-        if first.conflicts <= CONFLICTS_WITH_EXTENSION_MAX and not has_ended:
-            first.start_timer()
-            self._limit.reschedule(first.expires_at)
+        return await self._responder.respond(request, step)
 
     def _start_period(self, progress: memoryview, periods_left: int) -> None:
         self._timer = asyncio.get_running_loop().call_later(
@@ -139,19 +148,24 @@ def _stop(group: list[Transaction], position: int, error: StoppedError) -> None:
     if position >= len(group):
         return
     transaction = group[position]
+    reply = stopped_reply(transaction, error)
+    if any(transaction in first.pipelined for first in group):  # Its reply must wait for its turn.
+        transaction.steps[0] = step_of(constant(reply), [])
+    else:
+        transaction.set_outcome(reply)
+
+
+def stopped_reply(transaction: Transaction, error: StoppedError) -> ReplyError:
+    """Return an error that names what was stopped: a script, a transaction or a command."""
     text = error.text
     if len(transaction.steps) > 1:
         text = text.replace(b"script", b"transaction", 1)
     elif not isinstance(transaction.steps[0].task, Script):
         text = text.replace(b"script", b"command", 1)
-    if any(transaction in first.pipelined for first in group):  # Its reply must wait for its turn.
-        transaction.steps[0] = step_of(constant(ReplyError(text)), [])
-    else:
-        transaction.set_outcome(ReplyError(text))
+    return ReplyError(text)
 
 
-def _error_of(failed: Failed) -> RequestError:
-    if failed.is_too_large:
-        return TooLarge(failed.text, applied="no")
+def error_of_failure(failed: Failed) -> RequestError:
+    """Log the defect that has ended a run, and return the error for its clients."""
     _log.error("an error in a Lua process of the Redis gateway: %s", failed.text)
-    return InternalError("an error in the gateway: see its log")
+    return InternalError("an error in the gateway: see its log", applied="no")

@@ -9,7 +9,10 @@ A transaction is a script, a command that runs like one, or an ``EXEC`` with the
 3. One request to the cluster applies all their writes, on condition that what they have read is
    unchanged (group commit). Only then do they get their replies.
 4. If something has changed, that is a conflict: nothing is applied, and the group runs again while
-   a write barrier delays other writes (``barrier``). This ends at the deadline of each transaction.
+   a write barrier delays other writes (``barrier``).
+
+A transaction leaves the scheduler if it turns out long or large, if it conflicts again, or if its
+database is locked (``attempts``).
 
 Commands that are pipelined behind a script join its group as long as they fit. The remaining
 commands get no outcome here, and their connection submits them again. So they keep their order.
@@ -19,45 +22,45 @@ one runs again, and only a transaction that is first or alone gets such an error
 """
 
 import asyncio
-import contextlib
 import enum
 import logging
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from itertools import takewhile
+from itertools import chain
 from time import monotonic
 from typing import Any, Final
 
 from ....client.raw import Fields
-from ....errors import InternalError, RequestError
+from ....errors import InternalError, RequestError, TooLarge
 from ..cluster.backend import Backend
 from ..cluster.batches import PARTIAL_REFUSALS
 from ..cluster.command_queue import BUSY_CONNECTIONS, BatchingDelay
-from ..cluster.deadline import Deadline
-from ..cluster.shared_cursors import SharedCursors
-from ..commands.databases import DatabaseContext
-from ..commands.error_replies import is_unavailable
+from ..cluster.database_locks import MustWaitError
+from ..commands.effects import databases_of
 from ..limits import SCRIPTS_PER_COMMIT_MAX
-from ..resp.replies import Reply, ReplyError, unavailable
+from ..resp.replies import Reply, ReplyError
 from .barrier import WriteBarrier
 from .commit import CONFLICT, commit_group
 from .group_runs import GroupRun
 from .messages import (
     FETCH_KEYS,
+    Escalated,
     Finished,
+    Mode,
     Run,
     reads_of,
 )
 from .prediction import Predictor
 from .steps import Responder, Step
-from .transactions import TOO_LATE, Batch, Rights, ScriptOutcome, Transaction, has_outcome
+from .transactions import Batch, Blocked, ScriptOutcome, Transaction, has_outcome
 
 BATCH_SECONDS: Final = 0.05
 """The longest time that a batch waits for the end of the previous batch. It grows meanwhile."""
 BATCHING_DELAY_SECONDS: Final = 0.004
 """After that, a busy gateway waits this long at most for more transactions."""
-
+BARRIER_RUN_SECONDS: Final = 0.3
+"""A slower script gets no write barrier, which would delay whole batches of other writes."""
 
 _log = logging.getLogger("raftcache.gateway")
 
@@ -72,25 +75,13 @@ class _Attempt(enum.Enum):
 
 
 class Scheduler:
-    """The transactions with scripts of one gateway.
+    """The optimistic runs of one gateway."""
 
-    With ``may_split``, a transaction that only deletes may be committed in chunks.
-    """
-
-    def __init__(
-        self,
-        backend: Backend,
-        context: DatabaseContext,
-        cursors: SharedCursors,
-        *,
-        may_split: bool = False,
-    ) -> None:
+    def __init__(self, backend: Backend, new_responder: Callable[[], Responder]) -> None:
         self._backend = backend
-        self._context = context
-        self._cursors = cursors
+        self._new_responder = new_responder
         self.pending_outcomes: set[asyncio.Future[ScriptOutcome]] = set()
         """The outcomes of the transactions that wait or run."""
-        self._may_split = may_split
         self._waiting: deque[Transaction] = deque()
         self._running: set[Batch] = set()
         self._newest: Batch | None = None
@@ -99,62 +90,8 @@ class Scheduler:
         self._batching_delay = BatchingDelay()
         self._predictor = Predictor()
 
-    async def execute(
-        self, steps: list[Step], conditions: list[Fields], rights: Rights, deadline: Deadline
-    ) -> list[Reply] | None:
-        """Run steps, and return their replies. None: one of the ``conditions`` does not hold.
-
-        Raises:
-            ReplyError: The transaction has failed as a whole.
-        """
-        keys = frozenset(key for step in steps for key in step.keys)
-        [outcome] = await self._outcomes(
-            deadline, lambda: [Transaction([*steps], keys, rights, deadline, conditions)]
-        )
-        if isinstance(outcome, ReplyError):
-            raise outcome.detached()
-        return outcome
-
-    async def execute_some(
-        self, steps: list[Step], rights: Rights, deadline: Deadline
-    ) -> list[Reply]:
-        """Run the first step, and the later steps that fit in its commit; return their replies."""
-        outcomes = await self._outcomes(
-            deadline,
-            lambda: [Transaction([step], frozenset(step.keys), rights, deadline) for step in steps],
-        )
-        return [outcome[0] if isinstance(outcome, list) else outcome for outcome in outcomes]
-
-    async def _outcomes(
-        self, deadline: Deadline, make: Callable[[], list[Transaction]]
-    ) -> list[ScriptOutcome]:
-        """Return the outcomes of a transaction and of the first commands pipelined behind it.
-
-        After an outage, the transactions are made and run again if the deadline allows that.
-        """
-        quorum = self._backend.quorum
-        outcomes: list[ScriptOutcome] = [unavailable(TOO_LATE)]
-
-        async def attempt() -> None:
-            if quorum.defers(deadline):
-                raise unavailable(TOO_LATE)
-            began = monotonic()
-            first, *others = transactions = make()
-            first.pipelined = others
-            await self._outcome_of(first)
-            outcomes[:] = [done.outcome.result() for done in takewhile(has_outcome, transactions)]
-            was_slow = first.has_timed_out and not quorum.has_failed_since(began)
-            if was_slow and deadline.callers:  # An outage may have begun just before the timeout.
-                await asyncio.wait([quorum.check()])
-                was_slow = quorum.is_reached
-            if all(map(_is_unavailable, outcomes)) and not was_slow:
-                raise unavailable(TOO_LATE)
-
-        with contextlib.suppress(ReplyError):  # The outcomes of the last attempt are more precise.
-            await quorum.retry(attempt, deadline, writes=True)
-        return outcomes
-
-    async def _outcome_of(self, transaction: Transaction) -> ScriptOutcome:
+    async def run(self, transaction: Transaction) -> None:
+        """Wait until a transaction has an outcome or a detour."""
         transaction.start_timer()
         self._waiting.append(transaction)
         if self._batching_delay.awaited:
@@ -162,10 +99,18 @@ class Scheduler:
         self._start_soon()
         self.pending_outcomes.add(transaction.outcome)
         try:
-            return await transaction.outcome
+            await transaction.outcome
         finally:
             transaction.stop_timer()
             self.pending_outcomes.remove(transaction.outcome)
+        if isinstance(transaction.detour, Escalated):
+            self._restart_timers()
+
+    def _restart_timers(self) -> None:
+        """Do not count the time that transactions have waited behind a large script."""
+        for other in chain(self._waiting, *(batch.waiting for batch in self._running)):
+            if not (has_outcome(other) or other.is_committing):
+                other.start_timer()
 
     def _start_soon(self) -> None:
         if self._waiting and self._newest is None and not self._is_start_due:
@@ -245,10 +190,7 @@ class Scheduler:
     async def _attempt(self, batch: Batch, group: list[Transaction]) -> _Attempt:
         """Fetch, run and commit once. Transactions that do not take part leave the group."""
         barrier = WriteBarrier(self._backend)
-        pins_snapshots = batch.conflict is not None and not group[0].rights.may_write
-        responder = Responder(
-            self._backend, self._context, self._cursors, pins_snapshots=pins_snapshots
-        )
+        responder = self._new_responder()
         try:
             await self._acquire_if_contended(batch, group, barrier)
             for member in group:
@@ -259,17 +201,22 @@ class Scheduler:
             finished = await self._run(
                 batch, group, responder, [*(declared | dict.fromkeys(undeclared))]
             )
-            if finished is None:
+            if finished is None or _drop_abandoned(group):
                 return _Attempt.ABANDONED
             checked = [check["key"] for check in finished.changes.conditions]
             self._predictor.note_undeclared(group[0].keys, {*checked}.difference(declared))
             seconds = monotonic() - began
             if barrier.number is not None:
                 self._predictor.barrier_seconds = seconds
-            self._context.cursors.keep(finished.cursors)
-            outcome = await commit_group(
-                self._backend, group, finished, responder.read_count, barrier
-            )
+            responder.keep_cursors(finished)
+            try:
+                outcome = await commit_group(
+                    self._backend, group, finished, responder.read_count, barrier
+                )
+            except MustWaitError:
+                batch.conflict = None
+                _remove_blocked(group, finished.changes.writes)
+                return _Attempt.ABANDONED
             batch.conflict, batch.checked = None, []
             if outcome is not CONFLICT:
                 _deliver(group, finished.replies, outcome)
@@ -278,7 +225,7 @@ class Scheduler:
             starts = [check["key"] for check in finished.changes.ranges]
             batch.conflict = batch.checked + starts, seconds * group[0].conflicts + seconds
             self._predictor.note_conflict(declared)
-            return self._count_conflict(group)
+            return self._count_conflict(batch, group, seconds)
         except RequestError as error:
             _fail(group, error)
         except Exception:  # noqa: BLE001 - the connections must get an answer
@@ -286,7 +233,6 @@ class Scheduler:
             _fail(group, InternalError("an error in the gateway: see its log"))
         finally:
             barrier.release()
-            responder.end()
         return _Attempt.ABANDONED
 
     async def _acquire_if_contended(
@@ -312,21 +258,57 @@ class Scheduler:
         reads = reads_of(expected[:FETCH_KEYS], details)
         results = await responder.read(reads) if reads else []
         rights = group[0].rights
-        settings = self._backend.value_bytes, rights.role_writes, self._may_split
-        run = Run([], {}, expected, reads, results, *settings, details)
+        run = Run([], {}, expected, reads, results, self._backend.value_bytes, rights.role_writes)
+        run.details = details
+        run.mode = Mode.OPTIMISTIC if group[0].refusal is None else Mode.ONE_REQUEST
         finished = await GroupRun(group, responder, partial(self._shorten, batch, group)).run(run)
         if finished is not None:
             self._predictor.note_details(finished.used)
         return finished
 
-    def _count_conflict(self, group: list[Transaction]) -> _Attempt:
+    def _count_conflict(self, batch: Batch, group: list[Transaction], seconds: float) -> _Attempt:
+        """Escalate the transactions that are unlikely to succeed in another optimistic run."""
+        first = group[0]
+        is_hopeless = len(group) == 1 and (
+            first.conflicts or seconds > BARRIER_RUN_SECONDS or not first.rights.may_write
+        )
         for transaction in group:
             transaction.is_committing = False
             transaction.conflicts += 1
             # A timeout during another commit would leave the outcome unknown.
-            if transaction.expires_at < monotonic() + self._backend.seconds / 10:
+            is_late = transaction.expires_at < monotonic() + self._backend.seconds / 10 + seconds
+            if (is_hopeless or is_late) and transaction.refusal is None:
+                transaction.leave_scheduler(Escalated([], transaction.has_written))
+            elif is_late:
                 transaction.time_out()
+        if all(map(has_outcome, group)):
+            batch.conflict, batch.checked = None, []
         return _Attempt.CONFLICT
+
+
+def _drop_abandoned(group: list[Transaction]) -> bool:
+    """Fail the transactions whose clients left during a lock; return whether there were any."""
+    for transaction in group:
+        try:
+            if transaction.has_waited:
+                transaction.check_client()
+        except ReplyError as error:
+            transaction.set_outcome(error.detached())
+    return any(map(has_outcome, group))
+
+
+def _remove_blocked(group: list[Transaction], writes: list[Fields]) -> None:
+    """Let the writers of a group wait for a lock elsewhere, so that the other scripts go on."""
+    for transaction in group:
+        transaction.is_committing = False
+    if len(group) > 1 and len(databases_of(writes)) > 1:  # Perhaps only one database is locked.
+        del group[len(group) // 2 :]
+        return
+    pipelined = {command for first in group for command in first.pipelined}
+    for transaction in group:
+        transaction.pipelined = []
+        if transaction.has_written and transaction not in pipelined:
+            transaction.leave_scheduler(Blocked(writes))
 
 
 def _deliver(group: list[Transaction], reports: list[list[Any]], outcome: Reply) -> None:
@@ -340,6 +322,12 @@ def _deliver(group: list[Transaction], reports: list[list[Any]], outcome: Reply)
 
 def _fail(group: list[Transaction], error: RequestError) -> None:
     """Deliver an error, unless one of several transactions may have caused it before a write."""
+    first = group[0]
+    if len(group) == 1 and isinstance(error, TooLarge) and error.applied == "no":
+        if first.refusal is None:
+            first.leave_scheduler(Escalated([], first.rights.may_write))
+        else:
+            error = TooLarge(f"{error}; {first.refusal}", applied="no")
     is_uncertain = group[0].is_committing and error.applied != "no"
     has_single_cause = len(group) > 1 and isinstance(error, (*PARTIAL_REFUSALS, InternalError))
     for transaction in group:
@@ -347,7 +335,3 @@ def _fail(group: list[Transaction], error: RequestError) -> None:
             transaction.fail(error)
         transaction.is_committing = False
     del group[1:]
-
-
-def _is_unavailable(outcome: ScriptOutcome) -> bool:
-    return isinstance(outcome, ReplyError) and is_unavailable(outcome, writes=True)

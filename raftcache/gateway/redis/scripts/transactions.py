@@ -10,10 +10,11 @@ from typing import Final, NamedTuple, TypeAlias
 
 from ....client.raw import Fields
 from ....errors import OutcomeUnknown, RequestError
-from ..cluster.deadline import Deadline
+from ..cluster.deadline import Caller, Deadline
 from ..commands.error_replies import reply_of
 from ..limits import SCRIPTS_PER_COMMIT_MAX
 from ..resp.replies import Reply, ReplyError, unavailable
+from .messages import Escalated
 from .steps import Step
 from .workers import Workers
 
@@ -25,6 +26,7 @@ _CONTENDED: Final = (
     "the script was not applied in time, because other clients have changed its keys"
     " during {} attempts: try again later"
 )
+_ABANDONED: Final = "the script was not applied, because its connection is closing: send it again"
 
 ScriptOutcome: TypeAlias = list[Reply] | ReplyError | None
 """The replies, the error of the whole transaction, or None if a watch has failed."""
@@ -39,6 +41,12 @@ class Rights(NamedTuple):
     may_write: bool
 
 
+class Blocked(NamedTuple):
+    """A transaction must run again when no lock or reservation delays these writes."""
+
+    writes: list[Fields]
+
+
 @dataclass(slots=True, eq=False)
 class Transaction:
     """A script, a command that runs like a script, or an ``EXEC`` with either."""
@@ -47,12 +55,18 @@ class Transaction:
     keys: frozenset[bytes]
     rights: Rights
     deadline: Deadline
+    caller: Caller
     conditions: list[Fields] = field(default_factory=list)
     pipelined: "list[Transaction]" = field(default_factory=list)
     expires_at: float = math.inf
     """A pipelined command has none: its time begins when it is the first of its connection."""
     timer: asyncio.TimerHandle | None = None
     outcome: asyncio.Future[ScriptOutcome] = field(default_factory=asyncio.Future)
+    detour: Escalated | Blocked | None = None
+    """Why it has left the scheduler without an effect. Its ``outcome`` then means nothing."""
+    refusal: RequestError | None = None
+    """The error with which the cluster has refused a large transaction for it."""
+    has_waited: bool = False
     conflicts: int = 0
     has_begun: bool = False
     has_timed_out: bool = False
@@ -66,9 +80,26 @@ class Transaction:
 
     def is_like(self, other: "Transaction") -> bool:
         """Return whether two transactions may share a batch."""
-        return self.rights is other.rights and bool(self.deadline.callers) == bool(
-            other.deadline.callers
+        return (
+            self.rights is other.rights
+            and bool(self.deadline.callers) == bool(other.deadline.callers)
+            and (self.refusal is None) == (other.refusal is None)
         )
+
+    def leave_scheduler(self, detour: Escalated | Blocked) -> None:
+        """End its optimistic attempts, unless it has an outcome already."""
+        if not self.outcome.done():
+            self.detour = detour
+            self.outcome.set_result(None)
+
+    def check_client(self) -> None:
+        """Give up a delayed transaction whose client has left, and may have written again since.
+
+        Raises:
+            ReplyError: The client has left.
+        """
+        if self.caller.departure.done():
+            raise unavailable(_ABANDONED)
 
     def set_outcome(self, outcome: ScriptOutcome) -> None:
         """Set the outcome, unless there is an outcome already."""

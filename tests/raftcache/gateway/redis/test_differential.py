@@ -128,7 +128,7 @@ WATCHES = [
 
 @pytest.mark.parametrize("write", ["INCR n", "EVAL \"return redis.call('incr', 'n')\" 0"])
 @pytest.mark.parametrize("before", WATCHES)
-def test_exec_after_watch_has_the_outcome_of_redis(gateway, real_redis, before, write):
+def test_exec_after_watch_has_therun_redis(gateway, real_redis, before, write):
     steps = f"FLUSHALL; {before}; MULTI; SELECT 2; {write}; UNWATCH; EXEC; GET n; KEYS *"
 
     def replies(port):
@@ -168,7 +168,7 @@ def test_scripts_that_wait_for_each_other_keep_their_own_watches(
     gateway, real_redis, monkeypatch, first
 ):
     """In the gateway, the first script is held until the others wait behind it."""
-    read, outcome_of, arrived = Responder.read, Scheduler._outcome_of, []
+    read, run, arrived = Responder.read, Scheduler.run, []
 
     async def held_read(self, operations):
         await async_wait_until(lambda: not arrived)
@@ -176,7 +176,7 @@ def test_scripts_that_wait_for_each_other_keep_their_own_watches(
 
     def count(self, transaction):
         arrived.append(transaction)
-        return outcome_of(self, transaction)
+        return run(self, transaction)
 
     def has_arrived(_, number):
         wait_until(lambda: len(arrived) > number, pause_s=0.001)
@@ -185,7 +185,7 @@ def test_scripts_that_wait_for_each_other_keep_their_own_watches(
         wire.socket.recv(1, socket.MSG_PEEK)
 
     monkeypatch.setattr(Responder, "read", held_read)
-    monkeypatch.setattr(Scheduler, "_outcome_of", count)
+    monkeypatch.setattr(Scheduler, "run", count)
     for watched in itertools.product([first], WATCHED_KEYS, WATCHED_KEYS):
         ours = replies_of_scripts(gateway.redis_port, watched, has_arrived, arrived.clear)
 

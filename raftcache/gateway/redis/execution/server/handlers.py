@@ -83,7 +83,9 @@ def script_command(
 ) -> ScriptCommand:
     """Return a command for a Lua process, with what it needs of its connection."""
     call_server = partial(_reply_to_script, client)
-    return ScriptCommand(command, database, arguments, client.role, client.protocol, call_server)
+    return ScriptCommand(
+        command, database, arguments, client.role, client.protocol, call_server, client.link.caller
+    )
 
 
 async def _reply_to_script(client: ClientState, arguments: Arguments) -> Reply:

@@ -1,12 +1,10 @@
-"""The library ``cmsgpack``. Each function returns the list of its results."""
+"""``cmsgpack.pack``, which returns the list of its results. ``unpack.lua`` has the reverse."""
 
-import math
 import struct
 from collections.abc import Callable
-from io import BytesIO
 from typing import Any, Final
 
-from .values import Pairs, ScriptError, pairs_of
+from .values import pairs_of
 
 # The types of MessagePack, by their first byte: the format of the number or length that follows.
 _UNSIGNED: Final = {0xCC: ">B", 0xCD: ">H", 0xCE: ">I", 0xCF: ">Q"}
@@ -15,8 +13,6 @@ _FLOATS: Final = {0xCA: ">f", 0xCB: ">d"}
 _STRINGS: Final = {0xD9: ">B", 0xDA: ">H", 0xDB: ">I"}
 _ARRAYS: Final = {0xDC: ">H", 0xDD: ">I"}
 _MAPS: Final = {0xDE: ">H", 0xDF: ">I"}
-_FORMATS: Final = _UNSIGNED | _SIGNED | _FLOATS | _STRINGS | _ARRAYS | _MAPS
-_CONSTANTS: Final = {0xC0: None, 0xC2: False, 0xC3: True}
 _PACKED_DEPTH_MAX: Final = 16
 
 
@@ -59,45 +55,6 @@ def _pack(value: Any, depth: int = 0) -> bytes:
     return head + b"".join(_pack(item, depth + 1) for item in items)
 
 
-def _unpack_all(data: bytes) -> list[Any]:
-    stream = BytesIO(data)
-    values = []
-    while stream.tell() < len(data):
-        values.append(_unpack(stream))
-    return values
-
-
-def _read(stream: BytesIO, size: int) -> bytes:
-    if len(data := stream.read(size)) < size:
-        raise ScriptError("Missing bytes in input.")
-    return data
-
-
-def _unpack(stream: BytesIO) -> Any:
-    [first] = _read(stream, 1)
-    if first in _CONSTANTS:
-        return _CONSTANTS[first]
-    if first < 0x80 or first >= 0xE0:
-        return first if first < 0x80 else first - 0x100
-    if first < 0xC0:
-        number = first % (16 if first < 0xA0 else 32)
-    elif layout := _FORMATS.get(first):
-        [number] = struct.unpack(layout, _read(stream, struct.calcsize(layout)))
-    else:
-        raise ScriptError("Bad data format in input.")
-    if first < 0x90 or first in _MAPS:
-        pairs = Pairs((_unpack(stream), _unpack(stream)) for _ in range(number))
-        if any(key is None or (isinstance(key, float) and math.isnan(key)) for key, _ in pairs):
-            raise ScriptError("table index is nil or NaN")
-        return pairs
-    if first < 0xA0 or first in _ARRAYS:
-        return [_unpack(stream) for _ in range(number)]
-    if first == 0xCF and number >= 2**63:  # Redis reads it as signed.
-        number -= 2**64
-    return _read(stream, number) if first < 0xC0 or first in _STRINGS else float(number)
-
-
 FUNCTIONS: Final[dict[str, Callable[..., list[Any]]]] = {
     "cmsgpack.pack": lambda first, *others: [b"".join(map(_pack, (first, *others)))],
-    "cmsgpack.unpack": _unpack_all,
 }

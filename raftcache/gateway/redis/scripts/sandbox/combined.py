@@ -83,7 +83,9 @@ class CombinedWrites:
         last = self._last.get(write["key"])
         if last is None or not last.extend(write):
             self._series.append(series := _Series(write))
-            self._last |= dict.fromkeys(keys_of([write]), series)
+            self._last[write["key"]] = series
+            if "target" in write or "others" in write:
+                self._last |= dict.fromkeys(keys_of([write]), series)
 
 
 def _are_alike(first: Fields, second: Fields) -> bool:

@@ -1,8 +1,8 @@
 """Fetches keys from the cluster for a scratch copy, and remembers the results.
 
-When it fetches an undeclared key, it also lists the keys that follow (read-ahead). That shows which
-nearby keys do not exist. If a listed key is needed too, later keys are prefetched: the next few,
-and more keys of the same length, which are probably of the same kind, such as consecutive jobs.
+Each request also fetches keys that will probably be needed next: declared and listed keys, or the
+guesses of ``read_ahead``. The allowance for guesses grows with the keys that scripts really use, so
+wrong guesses cost at most a constant factor.
 """
 
 from collections.abc import Callable, Iterable
@@ -11,19 +11,18 @@ from typing import Final
 
 from .....client.raw import Fields
 from .....errors import TooLarge
-from ...commands.databases import PREFIXES, end_of
+from .....limits import KEY_BYTES_MAX
 from ..messages import FETCH_KEYS, Details, pages_of, reads_of
-from .listings import Bounds, Page, Reader
+from .listings import Reader
+from .read_ahead import AHEAD_KEYS, Blocks, KeyPatterns, Neighbours
 
-AHEAD_KEYS: Final = 32
-"""How many keys are fetched ahead. Each listing has this many more than the last."""
-NEXT_KEYS: Final = 8
-LISTED_KEYS_MAX: Final = 256
-AHEAD_LISTINGS: Final = 64
-AHEAD_BYTES: Final = 1 << 20
-"""Read-ahead ends after this many listings, or when this much was fetched."""
-_EXPECTED_BYTES: Final = 32 << 20
-"""After this much, not even declared keys are fetched before they are needed."""
+GUESSED_KEYS: Final = 16_384
+GUESSED_BYTES: Final = 1 << 20
+"""The allowance for read-ahead before any key is used."""
+GUESSES_PER_USE: Final = 16
+"""Each key or byte that is used adds this many to the allowance."""
+_UNUSED_BYTES_MAX: Final = 64 << 20
+"""With this much unused data, not even declared keys are fetched before they are needed."""
 _ABSENT: Final[Fields] = {"ok": True, "found": False, "mod_rev": 0}
 
 
@@ -43,9 +42,12 @@ class Fetched:
         self._values: dict[bytes, Fields] = {}
         self._stats: dict[bytes, Fields] = {}
         self._pages: dict[bytes, Fields] = {}
-        self._ahead: list[Page] = []
-        self._bytes = 0
-        self.expected: dict[bytes, None] = {}
+        self._lacking_pages: dict[bytes, None] = {}
+        """The keys that are known to be collections, and whose pages were not fetched."""
+        self._neighbours = Neighbours()
+        self._bytes = self._used_bytes = self._used_keys = 0
+        self.patterns = KeyPatterns()
+        self.expected = Blocks()
         """The declared and listed keys, which are the candidates for prefetching."""
         self.script_count = 1
         """The more scripts share the copy, the longer are the listings."""
@@ -59,15 +61,17 @@ class Fetched:
                 continue
             if name == "get":
                 self._values.setdefault(operation["key"], result)
-                self._bytes += len(result.get("value") or b"")
+                self._bytes += _size_of(result)
+                if not result["ok"] and operation["key"] not in self._pages:
+                    self._lacking_pages[operation["key"]] = None
             elif name == "stat":
                 self._stats.setdefault(operation["key"], result)
             elif name == "range":
-                self._ahead.append(Page.of(Bounds(operation["start"], operation["end"]), result))
+                self._neighbours.learn(operation, result)
             else:
                 self._pages.setdefault(operation["key"], result)
-                leaves = chain.from_iterable(result.get("trees") or ())
-                self._bytes += sum(len(data or b"") for _, _, data in leaves)
+                self._lacking_pages.pop(operation["key"], None)
+                self._bytes += _size_of(result)
 
     def revision(self, key: bytes) -> int | None:
         """Return the ``mod_rev`` of a key, which is 0 if it is missing; None: it is not known."""
@@ -78,9 +82,10 @@ class Fetched:
 
     def exists(self, key: bytes, others: Iterable[bytes]) -> bool:
         """Return whether a key exists. ``others`` will be needed next."""
+        self._used_keys += 1
         if self.revision(key) is None and not self._is_skipped(key):
-            keys = self._with_likely(key, others, lambda other: self.revision(other) is None)
-            self._fetch([{"op": "stat", "key": wanted} for wanted in keys], key)
+            keys, listing = self._plan(key, others, lambda other: self.revision(other) is None)
+            self._fetch([{"op": "stat", "key": wanted} for wanted in keys] + listing)
         return bool(self.revision(key))
 
     def content(self, key: bytes, others: Iterable[bytes]) -> Fields:
@@ -90,10 +95,14 @@ class Fetched:
             OutdatedError: The key was a collection, and no longer is.
         """
         if key not in self._values and not self._is_skipped(key):
-            keys = self._with_likely(key, others, lambda other: other not in self._values)
-            self._fetch(reads_of(keys, self._details), key)
-        if self._values[key]["ok"]:
-            return self._values[key]
+            keys, listing = self._plan(key, others, lambda other: other not in self._values)
+            self._fetch(reads_of(keys, self._details) + listing)
+        result = self._values[key] if self._values[key]["ok"] else self._end_pages(key)
+        self._used_keys += 1
+        self._used_bytes += _size_of(result)
+        return result
+
+    def _end_pages(self, key: bytes) -> Fields:
         self.expect_collections(key)
         if key not in self._pages:
             self._fetch(self._pages_with(key))
@@ -109,55 +118,60 @@ class Fetched:
             if key in self._values:
                 self._fetch(self._pages_with(key))
             else:
-                self._fetch(reads_of([key], self._details), key)
+                self._fetch(reads_of([key], self._details) + self._listing_from(key))
 
     def stat(self, key: bytes) -> Fields:
         """Return the result of ``stat``."""
         self.used.stats = self._details.stats = True
         if key not in self._stats:
-            keys = self._with_likely(key, (), lambda other: other not in self._stats)
+            keys, _ = self._plan(key, (), lambda other: other not in self._stats)
             self._fetch([{"op": "stat", "key": wanted} for wanted in keys])
         return self._stats[key]
 
     def _pages_with(self, key: bytes) -> list[Fields]:
         """Return the reads for the pages of a key, and of other keys that are collections."""
-        others = (other for other, got in self._values.items() if not got["ok"])
-        lacking = islice((other for other in others if other not in self._pages), FETCH_KEYS)
-        return [*map(pages_of, dict.fromkeys([key, *lacking]))]
-
-    def _listing_with(self, key: bytes) -> Page | None:
-        return next((page for page in self._ahead if page.covers(key)), None)
+        return [*map(pages_of, dict.fromkeys([key, *islice(self._lacking_pages, FETCH_KEYS)]))]
 
     def _is_skipped(self, key: bytes) -> bool:
         """Return whether a listing has shown that a key does not exist, and note that."""
-        page = self._listing_with(key)
-        if page is None or key in page.keys:
-            return False
-        self._values.setdefault(key, _ABSENT)
-        return True
+        if is_absent := self._neighbours.is_absent(key):
+            self._values.setdefault(key, _ABSENT)
+        return is_absent
 
-    def _with_likely(
+    def _plan(
         self, key: bytes, others: Iterable[bytes], is_lacking: Callable[[bytes], bool]
-    ) -> list[bytes]:
-        """Return a key, and the keys that will probably be needed next."""
-        if key in self.expected:
-            others = chain(others, self.expected if self._bytes < _EXPECTED_BYTES else ())
-        elif self._bytes < AHEAD_BYTES and (page := self._listing_with(key)) is not None:
-            later = [*page.keys_in(key, page.span.end)]
-            similar = [other for other in later if len(other) == len(key)]
-            others = chain(others, later[:NEXT_KEYS], similar[:AHEAD_KEYS])
-        return [*dict.fromkeys(chain([key], islice(filter(is_lacking, others), FETCH_KEYS - 1)))]
+    ) -> tuple[list[bytes], list[Fields]]:
+        """Return a key with the keys that will probably be needed next, and perhaps a listing."""
+        listing = []
+        if self._bytes - self._used_bytes > _UNUSED_BYTES_MAX:
+            likely = []
+        elif key in self.expected.positions:
+            likely = self.expected.around(key, FETCH_KEYS)
+        elif similar := self.patterns.keys_like(key):
+            likely = [other for other in similar if len(other) <= KEY_BYTES_MAX]
+        else:
+            likely, listing = self._keys_near(key), self._listing_from(key)
+        keys = chain([key], filter(is_lacking, chain(islice(others, FETCH_KEYS), likely)))
+        return [*dict.fromkeys(keys)], listing
 
-    def _fetch(self, operations: list[Fields], missed: bytes | None = None) -> None:
-        """Read, and list the keys from the ``missed`` one on if nobody has expected it."""
-        if (
-            missed is not None
-            and missed not in self.expected
-            and missed.startswith(PREFIXES)
-            and len(self._ahead) < AHEAD_LISTINGS
-            and self._listing_with(missed) is None
-        ):
-            span = {"start": missed, "end": end_of(missed)}
-            limit = min(AHEAD_KEYS * (self.script_count + len(self._ahead)), LISTED_KEYS_MAX)
-            operations.append({"op": "range", **span, "keys_only": True, "limit": limit})
+    def _keys_near(self, key: bytes) -> list[bytes]:
+        if self._bytes > GUESSED_BYTES + GUESSES_PER_USE * self._used_bytes:
+            return []
+        count = min(max(AHEAD_KEYS, self._used_keys // self.script_count), FETCH_KEYS)
+        return self._neighbours.keys_near(key, count)
+
+    def _listing_from(self, key: bytes) -> list[Fields]:
+        allowance = GUESSED_KEYS + GUESSES_PER_USE * self._used_keys
+        if key in self.expected.positions or len(self._neighbours) > allowance:
+            return []
+        return self._neighbours.listing_from(key, self.script_count)
+
+    def _fetch(self, operations: list[Fields]) -> None:
         self.learn(operations, self._read(operations))
+
+
+def _size_of(result: Fields) -> int:
+    """Return the bytes of the string or the pages in a result."""
+    if trees := result.get("trees"):
+        return sum([len(data or b"") for leaves in trees for _, _, data in leaves])
+    return len(result.get("value") or b"")

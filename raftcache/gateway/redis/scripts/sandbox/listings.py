@@ -78,14 +78,11 @@ class Listings:
             self.counts[span] = self._read(span, count_only=True)["count"]
         return self.counts[span]
 
-    def conditions(self, exact_pages: int | None) -> list[Fields]:
-        """Return the conditions. Pages after the first ``exact_pages`` may lose keys."""
-        conditions = [_counted(span, "=", count) for span, count in self.counts.items()]
-        for position, page in enumerate(self.pages):
-            if exact_pages is None or position < exact_pages:
-                counted = _counted(page.span, "=", len(page.keys))
-            else:
-                counted = _counted(page.span, "<", len(page.keys) + 1)
+    def conditions(self) -> list[Fields]:
+        """Return the conditions that all listed and counted ranges are unchanged."""
+        conditions = [_counted(span, count) for span, count in self.counts.items()]
+        for page in self.pages:
+            counted = _counted(page.span, len(page.keys))
             conditions.append({**counted, "max_create_rev": page.max_create_rev})
         return conditions
 
@@ -94,5 +91,5 @@ class Listings:
         return self._read_all([operation])[0]
 
 
-def _counted(span: Bounds, sign: str, count: int) -> Fields:
-    return {"end": span.end, "key": span.start, "field": "count", "cmp": sign, "to": count}
+def _counted(span: Bounds, count: int) -> Fields:
+    return {"end": span.end, "key": span.start, "field": "count", "cmp": "=", "to": count}

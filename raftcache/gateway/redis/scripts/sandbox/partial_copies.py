@@ -4,7 +4,7 @@ A command that reaches a gap has changed nothing. Its pages are fetched, and it 
 """
 
 from bisect import bisect
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import accumulate
@@ -18,8 +18,9 @@ from .....store.apply.context import ExecutionContext, Handler, StagedChanges
 from .....store.collections.actions import ELEMENTS_MAX, ReadPages, Wanted
 from .....store.collections.execute import execute
 from .....store.collections.outcome import Outcome
+from .....store.collections.pages import Gap
 from .....store.collections.partial import copy_of, filled
-from .....store.collections.tree import GapError
+from .....store.collections.tree import GapError, leaves_of
 from .....store.collections.values import Collection
 from .....store.model.commands import CollectionMove, CollectionPop, Copy
 from .....store.model.results import CopyResult
@@ -31,6 +32,10 @@ AHEAD_BYTES: Final = 4 << 20
 """Neighbours are fetched with a page, more with each read, until a collection has this size."""
 SCATTERED_READS: Final = 8
 """The first reads for single members fetch no neighbours."""
+BULK_READS: Final = 24
+"""After this many reads of a collection, each read also fills other gaps, more every time."""
+BULK_BYTES: Final = 128 << 20
+"""That ends when this much was fetched of all collections."""
 _WANTED_BYTES: Final = 16
 
 
@@ -52,6 +57,7 @@ class PartialCopies:
     ) -> None:
         self._request_bytes = request_bytes
         self._read = read
+        self._filled_bytes = 0
         self._on_filled = on_filled
         self._originals: dict[bytes, _Original] = {}
         """By the key in the copy, which differs after ``RENAME`` and ``COPY``."""
@@ -96,16 +102,30 @@ class PartialCopies:
         original.reads += 1
         ahead = original.reads - (0 if wanted[0].key is None else SCATTERED_READS)
         ahead = min(max(ahead, 0), AHEAD_PAGES_MAX) if original.fetched_bytes < AHEAD_BYTES else 0
+        if original.reads > BULK_READS and self._filled_bytes < BULK_BYTES:
+            wanted = [*wanted, *_first_gaps(record.value, original.reads**2)]
         action = ReadPages(_fitting(wanted, self._request_bytes), ahead)
         read = {"op": "collection_read", "key": original.key, "mod_rev": original.mod_rev}
         [result] = self._read([read | {"action": action}])
         if not result["ok"]:
             raise OutdatedError
         collection = filled(record.value, _outcome_of(result))
-        original.fetched_bytes += collection.size - record.value.size
+        growth = collection.size - record.value.size
+        original.fetched_bytes += growth
+        self._filled_bytes += growth
         assert isinstance(context.view, StagedChanges), "it is a copy"
         context.view.records[key] = msgspec.structs.replace(record, value=collection)
         self._on_filled(key)
+
+
+def _first_gaps(collection: Collection, count: int) -> Iterator[Wanted]:
+    """Yield the pages with the first ``count`` missing elements of each tree."""
+    for root in collection.trees:
+        remaining = count
+        for leaf in leaves_of(root):
+            if isinstance(leaf, Gap) and remaining > 0:
+                yield Wanted(leaf.tree, leaf.start, leaf.start + min(leaf.count, remaining))
+                remaining -= leaf.count
 
 
 def _fitting(wanted: list[Wanted], request_bytes: int) -> list[Wanted]:

@@ -1,6 +1,7 @@
 """Converts the replies of commands to what ``redis.call`` returns, by the rules of Redis."""
 
 import io
+from itertools import chain
 from typing import Any
 
 from ...resp.replies import Reply, encode
@@ -11,6 +12,10 @@ def as_in_lua(reply: Reply, protocol: int) -> Any:
     kind = type(reply)
     if kind is bytes or kind is int:
         return reply
+    if reply is None:
+        return False if protocol == 2 else None
+    if type(reply) is dict and protocol == 2:
+        reply = [*chain.from_iterable(reply.items())]
     if type(reply) is list:
         return [item if type(item) is bytes else as_in_lua(item, protocol) for item in reply]
     return _parse(io.BytesIO(encode(reply, protocol)))

@@ -6,7 +6,7 @@ clock is the Unix time at which it was made, and stands still.
 The first operation on a key decides what must be fetched, and be unchanged at the commit: nothing
 for one that overwrites the key, its existence for a deletion, and otherwise its value. Its deadline
 counts only if an operation looks at it. A listing adds the condition that its range has the same
-keys, which covers their existence.
+keys, which covers their existence. A large transaction needs none of these conditions.
 """
 
 from collections.abc import Iterable
@@ -18,13 +18,11 @@ from typing import Final
 import msgspec
 
 from .....client.raw import Fields
+from .....common.redis_databases import CHANNELS_PREFIX
 from .....errors import TooLarge
 from .....limits import COMPARED_KEYS_MAX, GROUP_OPS_MAX
 from .....operations import WRITE_OPS
-from .....protocol.refusals import Refused
 from .....protocol.replies import result_fields
-from .....protocol.requests import decode_request
-from .....settings import Limits
 from .....store.apply import reads, transactions, writes
 from .....store.apply.context import (
     ExecutionContext,
@@ -34,19 +32,23 @@ from .....store.apply.context import (
     empty_keyspace,
 )
 from .....store.apply.result_limits import RESULT_BYTES_MAX
+from .....store.collections.actions import PopRandom, Remove, RemoveRange
 from .....store.model.commands import COMMAND_VERSION, RejectedOperation
 from .....store.model.records import UNIX_TIME, Span, prefix_end
-from .....store.model.results import Failure, SingleResult
-from ...commands.databases import unix_ms
-from ...commands.effects import first_uses, flattened
+from .....store.model.results import Failure
+from ...commands.databases import PREFIXES, unix_ms
+from ...commands.effects import counted_from, databases_named, first_uses, flattened
 from ...commands.plans import Results, condition
-from ...limits import SCRIPT_DATA_BYTES_MAX, SCRIPT_KEYS_MAX
+from ...limits import SCRIPT_DATA_BYTES_MAX
 from ...resp.replies import LimitError
-from ..messages import Changes, Details
+from ..messages import FETCH_KEYS, Changes, Run
+from .budget import Budget, EscalationError, FullError
 from .combined import CombinedWrites
 from .fetched import Fetched, OutdatedError
 from .listings import Bounds, Listings, Reader
+from .many_elements import execute_in_chunks
 from .partial_copies import PartialCopies
+from .store_commands import StoreCommands
 from .writes import merged, without_decisions
 
 _STORE_LIMITS: Final = StoreLimits()
@@ -68,98 +70,76 @@ _UNKNOWN_TTL_MS: Final = 2**50
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
-class FullError(Exception):
-    """The copy has exceeded a limit. Earlier scripts on the same copy may have contributed."""
-
-
 class Scratch:
-    """Executes operations on the copy, and fetches the keys that it lacks.
+    """Executes operations on the copy, and fetches the keys that it lacks."""
 
-    With ``may_split``, deletions alone may be more than one request can commit.
-    """
-
-    def __init__(
-        self, read: Reader, value_bytes: int, details: Details, *, may_split: bool = False
-    ) -> None:
-        self.writes: list[Fields] = []
-        """The operations that have changed the copy."""
+    def __init__(self, read: Reader, run: Run, budget: Budget) -> None:
+        self.budget = budget
+        self._is_large = run.mode.is_large
+        self._foreign_prefixes = _other_prefixes(run.databases) if self._is_large else ()
+        self._listed_prefixes: set[bytes] = set()
+        self._changed: set[bytes] = set()
         self.written_bytes = 0
         self.conditions: list[Fields] = []
         """They hold while all that operations have learned about single keys is true."""
-        self.fetched = Fetched(read, details)
+        self.fetched = Fetched(read, run.details)
         self.listings = Listings(read)
-        self.exact_pages: int | None = None
-        """If not None, the pages after this many may lose keys (:meth:`ignore_existence`)."""
         self._combined = CombinedWrites()
-        self._may_split = may_split
-        self._limits = Limits(value_bytes=value_bytes, request_bytes=SCRIPT_DATA_BYTES_MAX)
+        self._may_split = run.may_split
+        self._commands = StoreCommands(run.value_bytes)
         self._used: dict[bytes, int] = {}
         """The keys that operations have named, with their sizes. Only they are in the copy."""
-        self._used_bytes = 0
-        self._only_listed: set[bytes] = set()
-        """The used keys whose existence only the condition of a listing checks."""
         self._overwritten: set[bytes] = set()
         """The used keys of which nothing is checked."""
         self._absent: set[bytes] = set()
         """The used keys that are checked not to exist in the cluster."""
         self._unchecked_deadlines: dict[bytes, int] = {}
         """The deadlines in the copy that were fetched, and that nothing has looked at."""
-        self._request_bytes = 0
-        """The size of the last operations."""
         self._copy = StagedChanges(_NO_KEYS)
-        self._partial = PartialCopies(read, lambda key: self._measure([key]), value_bytes // 2)
+        self._partial = PartialCopies(read, self._measure, run.value_bytes // 2)
         handlers = _HANDLERS | dict(self._partial.handlers())
         self._context = ExecutionContext(_NO_KEYS, self._copy, _STORE_LIMITS, handlers)
-        self._copy.time_ms = self._context.now_ms = unix_ms()
+        self._copy.time_ms = self._context.now_ms = run.unix_ms or unix_ms()
 
     def run(self, operations: list[Fields]) -> Results:
         """Execute the operations of a plan, and return their results.
 
         Raises:
+            EscalationError: The transaction needs another mode, or another database.
             FullError: The copy or the writes have become too large.
             LimitError: An operation has exceeded a limit.
         """
-        self.exact_pages = None
         if not operations:
             return []
-        _check_supported(operations)
-        if operations[0]["op"] == "range":
+        name = operations[0]["op"]
+        if name == "delete_range":
+            raise LimitError("ERR a database can't be flushed by a script, or in its transaction")
+        if name == "range":
             return [*map(self._range, operations)]
         uses = first_uses(operations)
-        first = operations[0]
-        if not self.fetched.used.pages and (key := _first_collection(operations)):
-            self.fetched.expect_collections(key)
-        for key, use in uses.items():
-            if key not in self._used:
-                self._add(key, use, uses)
-        if self._unchecked_deadlines:
-            self._check_deadlines(operations)
-        before = [*map(self._copy.get, uses)] if first["op"] == "collection" else None
+        self._prepare(operations, uses)
+        record_of = self._copy.records.get
+        before = [*map(record_of, uses)] if name == "collection" else None
         results = self._execute_all(operations)
-        if before is not None and all(map(is_, before, map(self._copy.get, uses))):
+        if members := results[0].get("members"):
+            self.fetched.patterns.note(members)
+        if before is not None and all(map(is_, before, map(record_of, uses))):
             return results
-        count = len(self.writes)
-        self._record(operations, results)
-        if len(self.writes) > count:
-            self.written_bytes += self._request_bytes
-            self._measure(uses)
+        if applied := self._applied_writes(operations, results):
+            self._record(applied)
+            for key in uses:
+                self._measure(key)
         return results
 
-    def ignore_existence(self, keys: set[bytes], write_count: int, page_count: int) -> None:
-        """Do not check that listed keys still exist, if the last script has only deleted them all.
-
-        The numbers count the writes and pages before the script.
-        """
-        own = {(write["op"], write["key"]) for write in self.writes[write_count:]}
-        if own == {("delete", key) for key in keys}:
-            self.exact_pages = page_count
+    def databases(self) -> list[int]:
+        """Return the databases that operations have asked for."""
+        return [*databases_named([*self._used, *self._listed_prefixes])]
 
     def changes(self) -> Changes:
         """Return what has to be committed.
 
         Raises:
-            OutdatedError: A listed key was missing when it was read. With a write barrier, the
-                conditions of the commit would not detect that.
+            OutdatedError: A listed key was missing when it was read.
         """
         if not self.listings.revisions.keys().isdisjoint(self._absent):
             raise OutdatedError
@@ -167,8 +147,34 @@ class Scratch:
         revisions = (
             [self._revision_of(write["key"]) for write in final] if self._may_split else None
         )
-        ranges = self.listings.conditions(self.exact_pages)
-        return Changes(final, self.conditions, ranges, revisions=revisions)
+        return Changes(final, self.conditions, self.listings.conditions(), revisions=revisions)
+
+    def _prepare(self, operations: list[Fields], uses: dict[bytes, str]) -> None:
+        """Fetch what operations need and the copy lacks."""
+        if new := [key for key in uses if key not in self._used]:
+            self._used.update(dict.fromkeys(new, 0))
+            for key in new:
+                self._check_database(key)
+                self.budget.count_key(key)
+        if len(new) > FETCH_KEYS:
+            self.fetched.expected.extend(new)
+        if not self.fetched.used.pages and (first := _first_collection(operations)):
+            self.fetched.expect_collections(first)
+        for key in new:
+            self._add(key, uses[key], new)
+        if self._unchecked_deadlines:
+            self._check_deadlines(operations)
+
+    def _check_database(self, key: bytes) -> None:
+        if key.startswith(self._foreign_prefixes):
+            raise EscalationError
+
+    def _require(self, key: bytes, field: str, value: object) -> None:
+        """Let the commit check a field of a key."""
+        if not self._is_large:
+            self.conditions.append(condition(key, field, value))
+            if len(self.conditions) > GROUP_OPS_MAX:
+                raise EscalationError
 
     def _string_of(self, key: bytes) -> bytes | None:
         record = self._copy.records.get(key)
@@ -183,18 +189,16 @@ class Scratch:
         """Put a key into the copy, with as much of it as its first operation needs."""
         if use == "delete" and key in self.listings.revisions:
             self._copy.put(key, b"", None)
-            self._only_listed.add(key)
         elif use == "set":
             self._overwritten.add(key)
         elif use != "delete":
             self._load(key, self.fetched.content(key, others))
         elif self._check_existence(key, others):
             self._copy.put(key, b"", None)
-        self._measure([key])
 
     def _check_existence(self, key: bytes, others: Iterable[bytes]) -> bool:
         exists = self.fetched.exists(key, others)
-        self.conditions.append(condition(key, "exists", exists))
+        self._require(key, "exists", exists)
         if not exists:
             self._absent.add(key)
         return exists
@@ -202,16 +206,17 @@ class Scratch:
     def _load(self, key: bytes, fetched: Fields) -> None:
         """Put a fetched key into the copy, and note what the commit checks."""
         if not fetched["mod_rev"]:
-            self.conditions.append(condition(key, "exists", False))
+            self._require(key, "exists", False)
             self._absent.add(key)
             return
-        self.conditions.append(condition(key, "mod_rev", fetched["mod_rev"]))
+        self._require(key, "mod_rev", fetched["mod_rev"])
         is_string = "value" in fetched
         value = fetched["value"] if is_string else self._partial.load(key, fetched)
         ttl_ms = fetched.get("ttl_ms") if is_string else _UNKNOWN_TTL_MS
         deadline_ms = 0 if ttl_ms is None else self._copy.time_ms + max(1, ttl_ms)
         self._copy.put(key, value, None, deadline_ms)
         self._unchecked_deadlines[key] = deadline_ms
+        self._measure(key)
 
     def _check_deadlines(self, operations: list[Fields]) -> None:
         """Prepare the deadlines that operations will look at."""
@@ -231,7 +236,7 @@ class Scratch:
         if record is None or record.deadline_ms != deadline_ms:
             return
         stat = self.fetched.stat(key) if deadline_ms else {}
-        self.conditions.append(condition(key, "deadline_ms", stat.get("deadline_ms") or 0))
+        self._require(key, "deadline_ms", stat.get("deadline_ms") or 0)
         if stat.get("ttl_ms") is None:
             self._copy.touch(key, record, 0)
         else:
@@ -239,44 +244,69 @@ class Scratch:
             self._copy.touch(key, record, deadline_ms, UNIX_TIME + stat["unix_ms"])
 
     def _execute_all(self, operations: list[Fields]) -> Results:
-        if len(operations) == 1:
-            return [self._execute(operations[0])]
-        whole = self._execute({"op": "group", "do": operations})
-        results: Results = whole["results"] if whole["ok"] else [whole] * len(operations)
-        return results
+        context = self._context
+        context.reply_budget = SCRIPT_DATA_BYTES_MAX
+        context.element_bytes = RESULT_BYTES_MAX - SCRIPT_DATA_BYTES_MAX
+        context.largest_bytes = context.rewritten_bytes = 0
+        context.long_integers.clear()
+        return [*map(self._execute_any_size, operations)]
+
+    def _execute_any_size(self, operation: Fields) -> Fields:
+        if "action" not in operation:
+            return self._execute(self._at_own_time(operation))
+        before = self._copy.records.get(operation["key"])
+        try:
+            return self._execute(operation)
+        except LimitError:
+            if operation["op"] == "collection":
+                self.budget.require_lock()
+        if type(operation["action"]) is RemoveRange:  # The store has removed the first members.
+            self._copy.records[operation["key"]] = before
+        return execute_in_chunks(self._execute, operation)
+
+    def _at_own_time(self, operation: Fields) -> Fields:
+        """Count a deadline in Unix time as the large transaction will, from its begin."""
+        return counted_from(self._copy.time_ms, operation) if self._is_large else operation
 
     def _execute(self, operation: Fields) -> Fields:
-        frame = _encode(operation)
-        self._request_bytes = len(frame)
-        try:
-            request = decode_request(frame, self._limits)
-        except Refused as refused:
-            return _within_limits(Failure(refused.code, refused.message))
-        context, command = self._context, request.command or request.query
-        context.reply_budget = _STORE_LIMITS.reply_bytes
-        context.largest_bytes = context.rewritten_bytes = 0
-        context.element_bytes = (
-            RESULT_BYTES_MAX - 2 * SCRIPT_DATA_BYTES_MAX
-        )  # room for the whole copy
-        context.long_integers.clear()
-        return _within_limits(transactions.execute_within_limits(context, command))
+        result = transactions.execute_within_limits(self._context, self._commands.build(operation))
+        if type(result) is Failure and result.error == TooLarge.code:
+            raise LimitError(f"ERR {result.message}")
+        return result_fields(result)
 
-    def _record(self, operations: list[Fields], results: Results) -> None:
-        """Note the writes that have succeeded, and complete the results of ``stat``."""
+    def _applied_writes(self, operations: list[Fields], results: Results) -> list[Fields]:
+        """Return the writes that have succeeded, and complete the results of ``stat``."""
+        applied = []
         for operation, result in zip(operations, results, strict=False):
             name = operation["op"]
             if not result["ok"] or not result.get("changed", True):
                 continue
             if name == "group":
-                self._record(operation["do"], result["results"])
+                applied += self._applied_writes(operation["do"], result["results"])
             elif name == "stat":
                 self._complete_stat(operation["key"], result)
             elif name in WRITE_OPS and result.get("deleted", 1) and result.get("copied", True):
-                self.writes.append(write := without_decisions(operation))
-                self._combined.add(write)
-                self._may_split = self._may_split and name == "delete"
-                if name in _SETTING_DEADLINES and "keep_ttl" not in operation:
-                    self._unchecked_deadlines.pop(operation.get("target") or operation["key"], None)
+                applied.append(write := without_decisions(operation))
+                # A random pop would choose other members when it is divided.
+                if self._is_large and type(write.get("action")) is PopRandom:
+                    write["action"] = Remove(result["members"] or [])
+        return applied
+
+    def _record(self, applied: list[Fields]) -> None:
+        """Keep the writes of one command for the commit."""
+        for write in applied:
+            name, key = write["op"], write.get("target") or write["key"]
+            self._combined.add(write)
+            self._may_split = self._may_split and name == "delete"
+            if not key.startswith(CHANNELS_PREFIX):
+                self._changed.add(key)
+            if name in _SETTING_DEADLINES and "keep_ttl" not in write:
+                self._unchecked_deadlines.pop(key, None)
+        size = len(_encode(applied))
+        self.written_bytes += size
+        self.budget.count_write(size, len(self._changed))
+        if not (self._is_large or self._may_split) and len(self._combined) > GROUP_OPS_MAX:
+            raise EscalationError
 
     def _complete_stat(self, key: bytes, result: Fields) -> None:
         """Mark a deadline as being in Unix time, and count the pages that the copy lacks."""
@@ -285,24 +315,18 @@ class Scratch:
         if result.get("type"):
             result["size"] += self._partial.missing_bytes(key, self.fetched.stat)
 
-    def _measure(self, keys: Iterable[bytes]) -> None:
-        """Record the sizes of keys that are new in the copy or have changed; check the limits."""
-        used = self._used
-        for key in keys:
-            record = self._copy.records.get(key)
-            size = len(key) + (0 if record is None else len(record.value))
-            self._used_bytes += size - used.get(key, 0)
-            used[key] = size
-        if len(used) - len(self._only_listed) > SCRIPT_KEYS_MAX:
-            raise FullError(f"it uses more than {SCRIPT_KEYS_MAX} keys")
-        if len(self._combined) > GROUP_OPS_MAX and not self._may_split:
-            raise FullError(f"it has more than {GROUP_OPS_MAX} writes")
-        if self._used_bytes + self.written_bytes > SCRIPT_DATA_BYTES_MAX:
-            raise FullError(f"its keys and writes have more than {SCRIPT_DATA_BYTES_MAX >> 20} MiB")
+    def _measure(self, key: bytes) -> None:
+        """Count the size of a value that is new in the copy or has changed."""
+        record = self._copy.records.get(key)
+        size = 0 if record is None else len(record.value)
+        self.budget.count_data(size - self._used[key])
+        self._used[key] = size
 
     def _range(self, operation: Fields) -> Fields:
         """List or count the keys of the cluster, as the writes so far have changed them."""
         prefix, after = operation["prefix"], operation.get("after", b"")
+        self._listed_prefixes.add(prefix)
+        self._check_database(prefix)
         end = prefix_end(prefix)
         assert end is not None, "a database has an end"
         if operation.get("count_only"):
@@ -319,7 +343,7 @@ class Scratch:
             own = (key for key, _ in self._copy.scan(Span(start, stop), {}))
             keys += islice(filter(after.__ne__, merge(unused, own)), limit + 1 - len(keys))
             start = stop
-        self.fetched.expected |= dict.fromkeys(keys)
+        self.fetched.expected.extend(keys)
         items = [{"key": key, "type": self._type_of(key)} for key in keys[:limit]]
         return {"ok": True, "items": items, "more": len(keys) > limit}
 
@@ -334,25 +358,16 @@ class Scratch:
         count = self.listings.count(Bounds(start, end))
         span = Span(start, end)
         unknown = [key for key in self._overwritten if key in span]
+        self.fetched.expected.extend(unknown)
         for key in unknown:
-            self._check_existence(key, unknown)
+            self._check_existence(key, ())
             self._overwritten.remove(key)
         existed = sum(key in span and key not in self._absent for key in self._used)
         return count - existed + self._copy.count(span, {})
 
 
-def _check_supported(operations: list[Fields]) -> None:
-    if operations[0]["op"] == "delete_range":
-        raise LimitError("ERR a database can't be flushed by a script, or in its transaction")
-    if len(operations) > GROUP_OPS_MAX:
-        raise LimitError(f"ERR in a script, a command can have at most {GROUP_OPS_MAX} keys")
-
-
-def _within_limits(result: SingleResult) -> Fields:
-    """Return the fields of a result, unless its operation has exceeded a limit."""
-    if type(result) is Failure and result.error == TooLarge.code:
-        raise LimitError(f"ERR {result.message}")
-    return result_fields(result)
+def _other_prefixes(databases: list[int]) -> tuple[bytes, ...]:
+    return tuple(prefix for number, prefix in enumerate(PREFIXES) if number not in databases)
 
 
 def _first_collection(operations: list[Fields]) -> bytes | None:

@@ -5,7 +5,6 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 
-from raftcache.gateway.redis.scripts.transactions import Transaction
 from raftcache.store.collections.actions import ELEMENTS_MAX
 from tests.support.redis_gateway import intercept_requests
 from tests.support.waiting import BOUND_S
@@ -87,33 +86,10 @@ def test_a_union_never_sees_a_member_between_two_sets(r):
     assert (sizes, moved.result()) == ({500}, 100)
 
 
-def test_a_result_that_exceeds_a_request_changes_nothing(r):
+def test_a_result_that_exceeds_a_request_is_stored(r):
     for number in range(5):
         r.sadd("large", bytes([number]) * 1_000_000)
     r.set("result", "before")
 
-    with pytest.raises(redis.ResponseError, match="too_large"):
-        r.sunionstore("result", "large")
-    assert r.get("result") == b"before"
-
-
-@pytest.mark.parametrize(
-    ("command", "is_prolonged"),
-    [
-        (["SINTERCARD", 1, "thirds"], True),
-        (["EVAL", "return redis.call('sintercard', 1, 'thirds')", 0], False),
-    ],
-)
-def test_a_command_has_time_for_as_long_as_its_pages_arrive(r, monkeypatch, command, is_prolonged):
-    r.sadd("thirds", *SETS["thirds"])
-    start_timer, timers = Transaction.start_timer, []
-
-    def record(transaction):
-        start_timer(transaction)
-        timers.append(transaction.timer)
-
-    monkeypatch.setattr(Transaction, "start_timer", record)
-
-    assert r.execute_command(*command) == len(SETS["thirds"])
-    assert (len(timers) > 1) == is_prolonged
-    assert all(timer.cancelled() for timer in timers)
+    assert r.sunionstore("result", "large") == 5
+    assert r.smembers("result") == r.smembers("large")

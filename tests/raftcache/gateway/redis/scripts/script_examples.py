@@ -305,6 +305,9 @@ return {tostring(cmsgpack.unpack('\207' .. ('\255'):rep(8))),
     tostring(cmsgpack.unpack('\202\128\0\0\0'))}
 local key, value = next(cmsgpack.unpack('\129\145\7\2')) return {key, value}
 return cmsgpack.pack(cmsgpack.unpack(cmsgpack.pack({a = 1, b = 2, c = {1, 2}, [1] = 4, [7] = 0})))
+local t = {} for _, n in ipairs({-33, -129, -40000, -2^31 - 1, -2^63, 255, 65535, 2^32 - 1, 2^53,
+    1.5, -0.1, 1/0, -1/0, 5e-324, 2^-149, 1e308}) do
+    t[#t + 1] = ('%.17g'):format(cmsgpack.unpack(cmsgpack.pack(n))) end return t
 return #cmsgpack.unpack('\148\1\192\3\192')
 """
 

@@ -177,7 +177,6 @@ OWN = {"op": "set", "key": b"redis/0/a", "value": b"1"}
         ("EVAL", {"writes": [{"op": "group", "key": OWN["key"], "do": [OWN]}]}),
         ("EVAL", {"writes": [OWN], "conditions": [{"key": b"native", "field": "exists"}]}),
         ("EVAL", {"writes": [OWN], "ranges": [{"key": OWN["key"], "end": b"z"}]}),
-        ("EVAL", {"writes": [OWN], "revisions": [None]}),
         ("EVAL", {"writes": [{"op": "collection", "key": OWN["key"], "others": [b"native"]}]}),
         ("EVAL", {"writes": [{"op": "collection", "key": OWN["key"], "hold": b"native"}]}),
     ],
@@ -318,15 +317,18 @@ def test_a_script_is_stopped_at_the_limit_of_memory(wire, script):
     assert wire.ask("EVAL", "return redis.call('exists', 'a')", 0) == b":0\r\n"
 
 
-HOLD = "local s, t = ('x'):rep(2^10):rep(2^10), {{}} for n = 1, {} do t[n] = n .. s end "
+HOLD = """
+    local s, t = ('x'):rep(2^10):rep(2^10), {{}}
+    for n = 1, {} do t[n] = n .. s redis.call('time') end
+"""
 
 
 @pytest.mark.parametrize(
     "script",
     [
-        HOLD.format(60) + "for n = 1, 200 do t.garbage = n .. s end",
-        HOLD.format(60) + "for n = 1, 20 do cmsgpack.pack(n, s) end",
-        HOLD.format(60) + "for n = 1, 100 do coroutine.wrap(function() return n .. s end)() end",
+        HOLD.format(150) + "for n = 1, 400 do redis.call('time') t.garbage = n .. s end",
+        HOLD.format(150) + "for n = 1, 20 do cmsgpack.pack(n, s) end",
+        HOLD.format(150) + "for n = 1, 100 do coroutine.wrap(function() return n .. s end)() end",
         HOLD.format(0) + "s = s:sub(1, 2^12):rep(50 * 2^8) collectgarbage()",
     ],
 )
@@ -336,14 +338,14 @@ def test_garbage_does_not_count_as_memory(wire, script):
 
 @pytest.mark.parametrize("form", ["{}", "pcall(function() {} end)", "collectgarbage('stop') {}"])
 def test_a_script_is_stopped_for_the_memory_that_it_holds(wire, form):
-    reply = wire.ask("EVAL", form.format(HOLD.format(70)), 0)
+    reply = wire.ask("EVAL", form.format(HOLD.format(175)), 0)
 
-    assert reply == STOPPED + b"it has used more than 64 MiB of memory\r\n"
+    assert reply == STOPPED + b"it has used more than 160 MiB of memory\r\n"
 
 
 def test_the_memory_of_a_script_does_not_count_for_the_next(wire):
     for _ in range(3):
-        assert wire.ask("EVAL", HOLD.format(60) + "KEYS[1] = t return 1", 0) == b":1\r\n"
+        assert wire.ask("EVAL", HOLD.format(150) + "KEYS[1] = t return 1", 0) == b":1\r\n"
 
 
 @pytest.mark.parametrize(
@@ -376,8 +378,8 @@ def test_pcall_does_not_lift_the_limit_of_memory(wire):
     script = """
         local s = ('x'):rep(2^20)
         for n = 1, 4 do s = s .. s end
-        return {pcall(function() return s..s..s..s..s..s..s..s..s..s..s..s..s..s end)}
-    """
+        return {pcall(function() return JOINED end)}
+    """.replace("JOINED", "..".join("s" * 32))
 
     assert wire.ask("EVAL", script, 0) == b"*2\r\n$-1\r\n$17\r\nnot enough memory\r\n"
 
@@ -385,9 +387,15 @@ def test_pcall_does_not_lift_the_limit_of_memory(wire):
 @pytest.mark.parametrize(
     ("script", "reason"),
     [
-        ("while true do redis.call('incr', 'a') end", b"more than 10000 writes"),
-        ("while true do pcall(redis.pcall, 'incr', 'a') end", b"more than 10000 writes"),
-        ("for n = 1, 99 do redis.call('setrange', n, 1e6, 'x') end", b"more than 32 MiB"),
+        pytest.param(
+            "while true do pcall(redis.pcall, 'incr', 'a') end",
+            b"more than 200000 writes",
+            marks=pytest.mark.slow,
+        ),
+        (
+            "redis.call('setrange', 0, 1e6, 'x') for n = 1, 999 do redis.call('copy', 0, n) end",
+            b"more than 320 MiB",
+        ),
     ],
 )
 def test_a_script_is_stopped_when_it_writes_too_much(wire, script, reason):
@@ -402,7 +410,7 @@ def test_a_script_is_stopped_when_it_writes_too_much(wire, script, reason):
     ("script", "message"),
     [
         ("local t = {} t[1] = t return t", b"its reply has more than"),
-        ("local s = ('x'):rep(2^20) return {s, s, s, s, s, s, s, s, 'x'}", b"its reply has more"),
+        ("local s = ('x'):rep(2^23) return {s, s, s, s, s, s, s, s, 'x'}", b"its reply has more"),
         ("local function f() return 1 + f() end return f()", b"stack overflow"),
         ("local function f() string.gsub('a', 'a', f) end f()", b"C stack overflow"),
         ("error(setmetatable({err = {}}, {__tostring = error}))", b"-ERR"),
@@ -451,15 +459,6 @@ def test_other_connections_work_while_a_script_loops_and_can_kill_it(gateway, wi
         assert wire.ask("EVAL", "return redis.call('incr', KEYS[1])", 1, "b") == b":1\r\n"
         assert wire.ask("SCRIPT", "KILL") == b"+OK\r\n"
         assert looping.read() == STOPPED + b"it was killed\r\n"
-    assert wire.ask("EXISTS", "a") == b":0\r\n"
-
-
-@pytest.mark.slow
-def test_a_script_ends_at_the_timeout_of_the_gateway(endpoints, wire, held):
-    with RedisGateway(endpoints, timeout_ms=500) as impatient, impatient.wire() as other:
-        reply = other.ask("EVAL", f"redis.call('set', 'a', 1) {WAITING}", 0)
-
-    assert reply.startswith(b"-UNAVAILABLE the script was not applied in time")
     assert wire.ask("EXISTS", "a") == b":0\r\n"
 
 

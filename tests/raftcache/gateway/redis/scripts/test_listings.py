@@ -9,7 +9,8 @@ import pytest
 from raftcache import AsyncClient
 from raftcache.client import raw
 from raftcache.gateway.redis.scripts import barrier, scheduler
-from raftcache.gateway.redis.scripts.messages import Details
+from raftcache.gateway.redis.scripts.messages import Run
+from raftcache.gateway.redis.scripts.sandbox.budget import Budget
 from raftcache.gateway.redis.scripts.sandbox.fetched import OutdatedError
 from raftcache.gateway.redis.scripts.sandbox.scratch import Scratch
 from raftcache.limits import GROUP_OPS_MAX, HOLD_MS_MAX
@@ -118,27 +119,11 @@ def test_a_script_deletes_5000_keys_beside_a_new_one(endpoints, wire, before_com
 
 @pytest.mark.slow
 @pytest.mark.parametrize("script", [BY_KEYS, BY_SCAN])
-def test_deletions_in_parts_spare_later_writes(endpoints, wire, before_commit, script):
-    fill(wire, 20_000)
-    before_commit += [{"op": "set", "key": b"redis/0/k%d" % n, "value": b"2"} for n in (0, 9_999)]
-    settings = {"timeout_ms": 60_000, "large_transactions": "split"}
-
-    with RedisGateway(endpoints, **settings) as own, own.wire() as other:
-        assert other.ask("EVAL", script, 0) == b":20000\r\n"
-    assert wire.ask("KEYS", "*") == b"*2\r\n$2\r\nk0\r\n$5\r\nk9999\r\n"
-
-
-@pytest.mark.parametrize(
-    ("setting", "first"), [({}, ""), ({"large_transactions": "split"}, "redis.call('set', 'a', 1)")]
-)
-def test_other_scripts_are_not_split(endpoints, wire, setting, first):
+def test_a_script_deletes_more_keys_than_a_request_can(wire, script):
     fill(wire, GROUP_OPS_MAX + 1)
 
-    with RedisGateway(endpoints, timeout_ms=60_000, **setting) as own, own.wire() as other:
-        reply = other.ask("EVAL", first + BY_KEYS, 0)
-
-    assert b"has changed nothing: it has more than 10000 writes" in reply
-    assert wire.ask("DBSIZE") == b":10001\r\n"
+    assert wire.ask("EVAL", script, 0) == b":10001\r\n"
+    assert wire.ask("DBSIZE") == b":0\r\n"
 
 
 @pytest.mark.parametrize("name", ["EVAL", "EVAL_RO"])
@@ -246,7 +231,8 @@ def test_a_script_runs_again_if_a_listed_key_is_gone_when_it_is_read():
         missing = {"ok": True, "found": False, "mod_rev": 0}
         return [page if operation["op"] == "range" else missing for operation in operations]
 
-    scratch = Scratch(read, 100, Details())
+    run = Run([], {}, [], [], [], 100, may_write=True)
+    scratch = Scratch(read, run, Budget(run.mode, run.value_bytes))
     scratch.run([{"op": "range", "prefix": b"redis/0/", "limit": 10}])
     scratch.run([{"op": "get", "key": b"redis/0/a"}])
 

@@ -53,22 +53,23 @@ def test_scripts_outlast_any_number_of_outages(cluster, matches):
     assert read(wire, 3) == [array(b":%d" % length) for length in (1, 2, 3)]
 
 
-def test_a_script_that_is_too_slow_for_a_healthy_cluster_ends(cluster):
+def test_a_script_with_slow_reads_outlasts_its_timeout(cluster):
     wire = cluster.connect(JOBS)
-    source = (
-        "redis.call('set', 'a', 1) for n = 2999, 1000, -1 do redis.call('get', 'slow' .. n) end"
-    )
+    source = "redis.call('set', 'a', 1) for n = 29, 15, -1 do redis.call('get', 'slow' .. n) end"
 
     def take_time(request):
-        if "/slow" in repr(request) and (keys := repr(names_in(request))) != seen[-1]:
+        if (
+            "/slow" in repr(request)
+            and (keys := repr(request.get("do") or names_in(request))) != seen[-1]
+        ):
             seen.append(keys)
             cluster.advance(COMMAND_SECONDS / 3)
 
     seen = [""]
     cluster.store.refuse = take_time
 
-    assert wire.ask("EVAL", source, 0).startswith(b"-UNAVAILABLE")
-    assert cluster.names == []
+    assert wire.ask("EVAL", source, 0) == b"$-1\r\n"
+    assert cluster.names == ["a"]
 
 
 @pytest.mark.parametrize("stays", [True, False])

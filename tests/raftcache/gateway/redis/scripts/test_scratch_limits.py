@@ -1,15 +1,15 @@
 """The limits of a scratch copy, made small. ``SUNION`` makes a transaction run like a script."""
 
 import asyncio
+import itertools
 from contextlib import asynccontextmanager
 
 import msgspec
 import pytest
 
 from raftcache.gateway.redis.scripts import commands, group_runs, messages
-from raftcache.gateway.redis.scripts.sandbox import runs, scratch
+from raftcache.gateway.redis.scripts.sandbox import budget, runs, scratch
 from raftcache.gateway.redis.scripts.workers import Workers
-from raftcache.limits import GROUP_OPS_MAX
 from tests.support.redis_cluster import (
     Cluster,
     mentions,
@@ -41,6 +41,7 @@ class Threads(Workers):
         questions = []
 
         def ask(question):
+            question = messages.decode_report(msgspec.msgpack.encode(question))
             questions.append(asyncio.run_coroutine_threadsafe(answer(question), loop))
             answered = questions[-1].result()
             if answered.has_failed:
@@ -85,13 +86,18 @@ def execute_together(cluster, texts):
 
 @pytest.mark.parametrize(
     ("limit", "value"),
-    [("SCRIPT_KEYS_MAX", 4), ("GROUP_OPS_MAX", 3), ("SCRIPT_DATA_BYTES_MAX", 1_200)],
+    [
+        ("TRANSACTION_KEYS_MAX", 3),
+        ("TRANSACTION_COMMANDS_MAX", 3),
+        ("SCRIPT_CALLS_MAX", 4),
+        ("SCRIPT_DATA_BYTES_MAX", 1_250),
+    ],
 )
 def test_scripts_that_share_a_commit_do_not_share_the_limits(cluster, monkeypatch, limit, value):
-    monkeypatch.setattr(scratch, limit, value)
+    monkeypatch.setattr(budget, limit, value)
     texts = [
         "; ".join(f"SET {key} {'v' * 50}" for key in keys)
-        for keys in ("abc", "def", "ghi", range(9))
+        for keys in ("abc", "def", "ghi", range(4))
     ]
 
     *valid, refused = execute_together(cluster, texts)
@@ -117,19 +123,27 @@ def test_an_error_in_the_gateway_fails_only_one_transaction_of_a_group(cluster, 
 
 
 def test_a_transaction_whose_replies_are_too_large_stores_nothing(cluster, monkeypatch):
-    monkeypatch.setattr(runs, "SCRIPT_DATA_BYTES_MAX", 65)
+    monkeypatch.setattr(runs, "TRANSACTION_REPLY_BYTES_MAX", 1)
 
     assert execute(cluster, "SET a 1; GET a") == array(b"*0", b"+OK", b"$1\r\n1")
-    assert b"the replies have more than" in execute(cluster, "SET b 1; GET b; GET b")
+    assert b"its reply has more than" in execute(cluster, "SET b 1; GET b; GET b")
     assert cluster.names == ["a"]
 
 
-def test_a_command_that_a_node_would_refuse_fails_a_transaction_with_a_script(cluster):
-    too_many = "MSET" + " a 1" * (GROUP_OPS_MAX + 1)
+def test_deleting_an_absent_key_is_no_change(cluster, monkeypatch):
+    monkeypatch.setattr(budget, "TRANSACTION_KEYS_MAX", 1)
+    monkeypatch.setattr(budget, "TRANSACTION_COMMANDS_MAX", 1)
 
-    refused = execute(cluster, f"{too_many}; SET b 1")
+    assert execute(cluster, "DEL a b; SET c 1") == array(b"*0", b":0", b"+OK")
 
-    assert (refused[:5], cluster.names) == (b"-ERR ", [])
+
+def test_slow_commands_count_for_the_total_processor_time(cluster, monkeypatch):
+    seconds = itertools.count(step=5)
+    monkeypatch.setattr(budget, "thread_time", seconds.__next__)
+    monkeypatch.setattr(budget, "monotonic", itertools.count().__next__)
+
+    assert b"more than 12 s of processor time" in execute(cluster, "INCR a; INCR a; INCR a")
+    assert cluster.names == []
 
 
 def test_a_script_is_stopped_if_it_lists_more_than_a_commit_can_check(cluster, monkeypatch):

@@ -8,7 +8,6 @@ import pytest
 
 from raftcache.gateway.redis.cluster.statistics import Statistics
 from raftcache.gateway.redis.resp.replies import unavailable
-from raftcache.gateway.redis.scripts.sandbox import scratch
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_cluster import is_hold, is_write, send
 from tests.support.redis_gateway import RedisGateway, Wire, command
@@ -169,12 +168,12 @@ def test_plain_writes_wait_for_a_script_that_has_lost_once(cluster):
     assert [cluster.wire.read(), plain.read()] == [b":101\r\n", b":102\r\n"]
 
 
-def test_retries_end_at_the_timeout_without_a_change(cluster):
+def test_without_large_transactions_retries_end_at_the_timeout_without_a_change(cluster):
     cluster.store.set(A, b"0")
-    cluster.refuse(is_hold, "unsupported")
+    cluster.refuse(lambda request: is_hold(request) or "step" in request, "unsupported")
     cluster.before(is_write, {"op": "incr", "key": A})
     cluster.wire.send(command("EVAL", "return redis.call('copy', 'a', 'b')", 2, "a", "b"))
-    wait_until(lambda: len(cluster.writes) > 3)
+    wait_until(lambda: len(cluster.writes) > 6)
 
     cluster.pass_deadlines()
 
@@ -246,7 +245,10 @@ def test_a_script_reads_more_large_values_than_fit_in_one_reply_of_a_node(wire):
         ("'incr', ('k'):rep(3000)", b"the key has 3000 bytes"),
         ("'set', 'b', ('v'):rep(2^20 + 1)", b"limits.value"),
         ("'setrange', 'b', 2^20, 'v'", b"limits.value"),
-        ("'set', 'b', ('v'):rep(2^23)", b"at most 8 MiB"),
+        (
+            "'del', (function(s) return s, s, s, s, s, s, s, s end)(('v'):rep(2^12):rep(2^12))",
+            b"at most 128 MiB",
+        ),
     ],
 )
 def test_a_refused_command_fails_the_script_and_only_a_limit_undoes_it(wire, call, message):
@@ -257,23 +259,21 @@ def test_a_refused_command_fails_the_script_and_only_a_limit_undoes_it(wire, cal
     assert wire.ask("KEYS", "*") == (b"*1\r\n$1\r\na\r\n" if "pfadd" in call else b"*0\r\n")
 
 
-def test_a_script_can_write_as_many_keys_as_the_limit(wire):
-    keys = range(scratch.SCRIPT_KEYS_MAX)
-    script = "for n = 0, 2 do redis.call(ARGV[1], unpack(KEYS, n * 1000 + 1, n * 1000 + 1000)) end"
-    wire.ask("MSET", *(part for key in keys for part in (key, 1)))
+@pytest.mark.slow
+def test_a_script_can_write_and_return_as_many_bytes_as_the_limit(wire):
+    script = """
+        local value, values = ('v'):rep(2^20), {}
+        for n = 1, ARGV[1] do
+            redis.call('set', n % 9, value)
+            values[n] = value
+        end
+        return values
+    """
 
-    reply = wire.ask("EVAL", script + " redis.call('get', 'more')", len(keys), *keys, "del")
-    assert b"has changed nothing: it uses more than 3000 keys; divide the work" in reply
-    assert wire.ask("DBSIZE") == b":3000\r\n"
-    assert wire.ask("EVAL", script, len(keys), *keys, "del") == b"$-1\r\n"
+    assert b"has changed nothing: it writes more than 64 MiB" in wire.ask("EVAL", script, 0, 65)
     assert wire.ask("DBSIZE") == b":0\r\n"
-
-
-def test_writes_that_do_not_fit_in_a_request_change_nothing(wire):
-    reply = wire.ask("EVAL", "for n = 1, 9 do redis.call('set', n, ('v'):rep(2^20)) end", 0)
-
-    assert reply.startswith(b"-ERR too_large")
-    assert wire.ask("DBSIZE") == b":0\r\n"
+    assert wire.ask("EVAL", script, 0, 64).count(b"v") == 64 << 20
+    assert wire.ask("DBSIZE") == b":9\r\n"
 
 
 def test_a_script_has_the_role_of_its_connection(endpoints, wire, tmp_path):

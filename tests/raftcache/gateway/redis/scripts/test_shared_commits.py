@@ -133,32 +133,30 @@ def test_listed_and_declared_keys_are_fetched_together(wire, requests, keys, cal
     assert len(requests) < 8
 
 
-def test_a_script_deletes_2900_listed_keys_while_others_overwrite_them(cluster):
+def test_a_script_deletes_500_listed_keys_while_others_overwrite_them(cluster):
     wire = cluster.wire
-    wire.ask("MSET", *(part for n in range(2_900) for part in (f"k{n}", 1)))
+    wire.ask("MSET", *(part for n in range(500) for part in (f"k{n}", 1)))
     earlier = len(cluster.writes)
     cluster.before(is_write, {"op": "set", "key": b"redis/0/k7", "value": b"new"})
 
-    assert wire.ask("EVAL", EACH.format(LISTED, "'del', k"), 0) == b":2900\r\n"
+    assert wire.ask("EVAL", EACH.format(LISTED, "'del', k"), 0) == b":500\r\n"
     assert len(cluster.writes) == earlier + 1
     assert all(map(is_write, filter(names_in, cluster.node.requests))), "a listed key was read"
     assert wire.ask("DBSIZE") == b":0\r\n"
 
 
 @pytest.mark.parametrize(
-    ("body", "end", "runs", "reply"),
+    ("body", "end", "reply"),
     [
-        ("redis.call('del', k)", "", 1, b"$-1"),
-        ("redis.call('del', k)", "return #keys", 2, b":2"),
-        ("redis.call('del', k)", "redis.call('set', 'n', #keys)", 2, b"$-1"),
-        ("redis.call('del', k) break", "", 2, b"$-1"),
-        ("redis.call('getdel', k)", "", 2, b"$-1"),
+        ("redis.call('del', k)", "", b"$-1"),
+        ("redis.call('del', k)", "return #keys", b":2"),
+        ("redis.call('del', k)", "redis.call('set', 'n', #keys)", b"$-1"),
+        ("redis.call('del', k) break", "", b"$-1"),
+        ("redis.call('getdel', k)", "", b"$-1"),
     ],
 )
 @pytest.mark.parametrize("listing", [LISTED, "redis.call('scan', 0)[2]"])
-def test_only_a_script_that_just_clears_keys_ignores_that_one_is_gone(
-    cluster, listing, body, end, runs, reply
-):
+def test_a_script_runs_again_if_a_listed_key_is_deleted(cluster, listing, body, end, reply):
     wire = cluster.wire
     for key in (b"k1", b"k2", b"k3"):
         cluster.store.set(b"redis/0/" + key, b"1")
@@ -166,5 +164,5 @@ def test_only_a_script_that_just_clears_keys_ignores_that_one_is_gone(
     script = f"local keys = {listing} for _, k in ipairs(keys) do {body} end {end}"
 
     assert wire.ask("EVAL", script, 0) == reply + b"\r\n"
-    assert len(cluster.writes) == runs
+    assert len(cluster.writes) == 2
     assert wire.ask("EXISTS", "k1", "k2") == b":0\r\n"

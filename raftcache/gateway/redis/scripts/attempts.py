@@ -1,0 +1,105 @@
+"""Takes a transaction with scripts through its attempts, until it has an outcome.
+
+The first attempt is optimistic (``scheduler``). It may find that the transaction needs a large
+transaction (``large_runs``), or has to wait for a database lock. Both happen here, outside the
+scheduler, so that they delay no other script and have no timeout.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from functools import partial
+from itertools import takewhile
+from time import monotonic
+from typing import Final, TypeAlias
+
+from ....errors import RequestError
+from ..chunking.atomic import NO_TRANSACTIONS
+from ..cluster.backend import Backend
+from ..cluster.deadline import Deadline
+from ..cluster.shared_cursors import SharedCursors
+from ..commands.databases import DatabaseContext
+from ..commands.effects import databases_of
+from ..commands.error_replies import is_unavailable, reply_of
+from ..resp.replies import ReplyError, unavailable
+from .large_runs import LargeRun
+from .messages import SMALL_CALLS, Escalated
+from .scheduler import Scheduler
+from .steps import Responder
+from .transactions import TOO_LATE, Blocked, ScriptOutcome, Transaction, has_outcome
+
+WAITS_MAX: Final = 3
+"""A script that has waited for this many locks, and for longer than the timeout of a command, asks
+for the lock itself. Successive large transactions could otherwise keep it waiting for ever."""
+
+NewTransactions: TypeAlias = Callable[[], list[Transaction]]
+"""Makes a transaction and the commands pipelined behind it, anew for each attempt."""
+
+
+class Attempts:
+    """Runs the transactions with scripts of one gateway."""
+
+    def __init__(self, backend: Backend, context: DatabaseContext, cursors: SharedCursors) -> None:
+        self._backend = backend
+        self._new_responder = partial(Responder, backend, context, cursors)
+        self.scheduler = Scheduler(backend, self._new_responder)
+
+    async def outcomes(self, deadline: Deadline, make: NewTransactions) -> list[ScriptOutcome]:
+        """Return the outcomes of a transaction and of the first commands pipelined behind it.
+
+        After an outage, the transactions are made and run again if the deadline allows that.
+        """
+        quorum = self._backend.quorum
+        outcomes: list[ScriptOutcome] = [unavailable(TOO_LATE)]
+
+        async def attempt() -> None:
+            if quorum.defers(deadline):
+                raise unavailable(TOO_LATE)
+            began = monotonic()
+            first, outcomes[:] = await self._until_decided(make)
+            was_slow = first.has_timed_out and not quorum.has_failed_since(began)
+            if was_slow and deadline.callers:  # An outage may have begun just before the timeout.
+                await asyncio.wait([quorum.check()])
+                was_slow = quorum.is_reached
+            if all(map(_is_unavailable, outcomes)) and not was_slow:
+                raise unavailable(TOO_LATE)
+
+        with contextlib.suppress(ReplyError):  # The outcomes of the last attempt are more precise.
+            await quorum.retry(attempt, deadline, writes=True)
+        return outcomes
+
+    async def _until_decided(
+        self, make: NewTransactions
+    ) -> tuple[Transaction, list[ScriptOutcome]]:
+        """Return the first transaction of the last attempt, and the outcomes."""
+        began, waits = monotonic(), 0
+        refusal = None
+        while True:
+            first, *others = transactions = make()
+            first.pipelined, first.refusal, first.has_waited = others, refusal, waits > 0
+            if len(first.steps) > SMALL_CALLS and refusal is None:
+                first.leave_scheduler(Escalated([], first.rights.may_write))
+            else:
+                await self.scheduler.run(first)
+            if (detour := first.detour) is None:
+                done = takewhile(has_outcome, transactions)
+                return first, [transaction.outcome.result() for transaction in done]
+            is_starving = waits >= WAITS_MAX and monotonic() - began > first.deadline.seconds
+            if isinstance(detour, Blocked) and is_starving and refusal is None:
+                detour = Escalated([*databases_of(detour.writes)], writes=True)
+            try:
+                if isinstance(detour, Escalated):
+                    large = LargeRun(self._backend, self._new_responder, first)
+                    return first, [await large.run(detour)]
+                waits += 1
+                await self._backend.wait_until_writable(detour.writes, first.deadline)
+            except ReplyError as error:
+                return first, [error.detached()]
+            except RequestError as error:
+                if not isinstance(error, NO_TRANSACTIONS) or error.applied != "no":
+                    return first, [reply_of(error, writes=first.rights.may_write)]
+                refusal = error
+
+
+def _is_unavailable(outcome: ScriptOutcome) -> bool:
+    return isinstance(outcome, ReplyError) and is_unavailable(outcome, writes=True)

@@ -1,0 +1,128 @@
+"""Counts the work of one transaction, and ends its run if the work is too much.
+
+An optimistic run ends early, so that little is wasted when it is repeated in a large transaction.
+"""
+
+from time import monotonic, thread_time
+from typing import Final
+
+from .....limits import TRANSACTION_KEYS_MAX
+from ...commands.effects import carried_bytes
+from ...limits import (
+    MIB,
+    QUEUED_BYTES_MAX,
+    SCRIPT_CALL_SECONDS,
+    SCRIPT_CALLS_MAX,
+    SCRIPT_DATA_BYTES_MAX,
+    SCRIPT_TOTAL_CPU_SECONDS,
+    TRANSACTION_BYTES_MAX,
+    TRANSACTION_COMMANDS_MAX,
+)
+from ..messages import SMALL_CALLS, Mode
+
+SMALL_KEYS: Final = 1_000
+SMALL_ROUND_TRIPS: Final = 64
+SMALL_BYTES: Final = 4 * MIB
+"""The data of an optimistic run, besides one value of the maximum size."""
+SMALL_CPU_SECONDS: Final = 0.25
+KEY_OVERHEAD_BYTES: Final = 256
+"""What each key counts in the copy besides its name and value, also if it does not exist."""
+_CLOCK_PERIOD_SECONDS: Final = 0.02
+"""The processor time is read only this often, because that needs a system call."""
+
+
+class FullError(Exception):
+    """A transaction has exceeded a limit."""
+
+
+class EscalationError(Exception):
+    """The transaction must run again in a large transaction, or in one with more locks."""
+
+
+class Budget:
+    """The work of the running transaction. Its methods raise the two errors of this module."""
+
+    def __init__(self, mode: Mode, value_bytes: int) -> None:
+        self._mode = mode
+        self._is_small = mode is Mode.OPTIMISTIC
+        self._value_bytes = value_bytes
+        self.reset()
+
+    def reset(self) -> None:
+        """Begin the next transaction."""
+        self.has_written = False
+        self._calls = self._round_trips = self._keys = self._data_bytes = 0
+        self._writing_calls = self._written_bytes = self._carried_bytes = 0
+        self._began = thread_time()
+        self._next_clock_check = monotonic() + _CLOCK_PERIOD_SECONDS
+
+    def count_calls(self, count: int = 1) -> None:
+        """Count commands before they are executed."""
+        self._calls += count
+        if self._is_small and self._calls > SMALL_CALLS:
+            raise EscalationError
+        if self._calls > SCRIPT_CALLS_MAX:
+            raise FullError(f"it calls more than {SCRIPT_CALLS_MAX} commands")
+        if monotonic() > self._next_clock_check:
+            self._next_clock_check = monotonic() + _CLOCK_PERIOD_SECONDS
+            self.escalate_if_slow()
+            self._check_total_time()
+
+    def escalate_if_slow(self) -> None:
+        """End an optimistic run that has used much processor time."""
+        if self._is_small and thread_time() - self._began > SMALL_CPU_SECONDS:
+            raise EscalationError
+
+    def _check_total_time(self) -> None:
+        earned = SCRIPT_CALL_SECONDS * self._calls + self._data_bytes / MIB
+        seconds = SCRIPT_TOTAL_CPU_SECONDS + max(earned, 0)
+        if thread_time() - self._began > seconds:
+            raise FullError(f"it and its commands use more than {seconds:.0f} s of processor time")
+
+    def count_round_trip(self) -> None:
+        """Count a read from the cluster."""
+        self._round_trips += 1
+        if self._is_small and self._round_trips > SMALL_ROUND_TRIPS:
+            raise EscalationError
+
+    def count_key(self, key: bytes) -> None:
+        """Count a key that is new in the copy."""
+        self._keys += 1
+        if self._is_small and self._keys > SMALL_KEYS:
+            raise EscalationError
+        self.count_data(KEY_OVERHEAD_BYTES + len(key))
+
+    def count_data(self, growth: int) -> None:
+        """Count the bytes by which the copy has grown or shrunk."""
+        self._data_bytes += growth
+        if self._is_small and self._data_bytes > SMALL_BYTES + self._value_bytes:
+            raise EscalationError
+        if self._data_bytes > SCRIPT_DATA_BYTES_MAX:
+            raise FullError(f"its keys have more than {SCRIPT_DATA_BYTES_MAX >> 20} MiB")
+
+    def count_write(self, encoded_bytes: int, changed_keys: int) -> None:
+        """Count a command that has written, after which the copy has ``changed_keys``."""
+        self.has_written = True
+        self._writing_calls += 1
+        self._written_bytes += encoded_bytes
+        excess = self._written_bytes - self._value_bytes
+        if self._mode is Mode.SNAPSHOT or (self._is_small and excess > SMALL_BYTES):
+            raise EscalationError
+        if self._writing_calls > TRANSACTION_COMMANDS_MAX:
+            raise FullError(f"it has more than {TRANSACTION_COMMANDS_MAX} writes")
+        if changed_keys > TRANSACTION_KEYS_MAX:
+            raise FullError(f"it changes more than {TRANSACTION_KEYS_MAX} keys")
+        if self._written_bytes > QUEUED_BYTES_MAX:
+            raise FullError(f"its writes need more than {QUEUED_BYTES_MAX >> 20} MiB of memory")
+
+    def count_arguments(self, arguments: list[bytes]) -> None:
+        """Count the arguments of a command that has written, as ``MULTI`` does."""
+        self._carried_bytes += carried_bytes(arguments)
+        if self._carried_bytes > TRANSACTION_BYTES_MAX:
+            raise FullError(f"it writes more than {TRANSACTION_BYTES_MAX >> 20} MiB")
+
+    def require_lock(self) -> None:
+        """Announce a write that one request can't commit."""
+        self.has_written = True
+        if self._mode is not Mode.LOCKED:
+            raise EscalationError

@@ -1,0 +1,45 @@
+"""Executes an action on more elements than the store handles at once.
+
+It is divided by the code that divides it in a large transaction. That code is asynchronous, but
+never waits here, because a scratch copy returns each result at once.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from .....client.raw import Fields
+from .....errors import TooLarge
+from ...chunking.large_operations import execute_divided
+from ...commands.plans import Results
+from ...limits import TRANSACTION_BYTES_MAX
+from ...resp.replies import LimitError, ReplyError
+
+
+@dataclass(slots=True)
+class _LocalTransaction:
+    execute: Callable[[Fields], Fields]
+    chunk_bytes: int = TRANSACTION_BYTES_MAX
+
+    async def execute_one(self, operation: Fields) -> Fields:
+        return self.execute(operation)
+
+    async def execute_all(self, operations: list[Fields]) -> Results:
+        return [*map(self.execute, operations)]
+
+
+def execute_in_chunks(execute: Callable[[Fields], Fields], operation: Fields) -> Fields:
+    """Return the result of an operation. ``execute`` gets its chunks.
+
+    Raises:
+        LimitError: The result is too large.
+    """
+    try:
+        execute_divided(_LocalTransaction(execute), operation).send(None)
+    except StopIteration as end:
+        result: Fields = end.value
+        return result
+    except TooLarge as error:
+        raise LimitError(f"ERR {error}") from None
+    except ReplyError as error:
+        raise LimitError(error.text) from None
+    raise AssertionError("nothing waits in a Lua process")

@@ -1,0 +1,148 @@
+"""Guesses which keys a script will need after a key that it has not declared.
+
+Scripts often read IDs from a collection, and then use a key such as ``job:ID:logs`` for each ID.
+:class:`KeyPatterns` recognizes that, also if the IDs are random. For other keys,
+:class:`Neighbours` lists the keys that follow, which also shows which nearby keys do not exist.
+"""
+
+import re
+from bisect import bisect_right
+from collections.abc import Iterable
+from itertools import combinations, islice
+from os.path import commonprefix
+from typing import Final
+
+from .....client.raw import Fields
+from ...commands.databases import PREFIXES, end_of
+from ..messages import FETCH_KEYS
+from .listings import Bounds, Page
+
+AHEAD_KEYS: Final = 32
+"""How many keys the first guess has. Each listing has this many more than the last."""
+NEXT_KEYS: Final = 8
+LISTED_KEYS_MAX: Final = 256
+FORWARD_LISTINGS: Final = 64
+"""After this many listings, every second listing begins before the needed key. The script may use
+its keys in descending or random order."""
+_PREFIX_LENGTHS: Final = 5
+IDS_MIN: Final = 8
+"""A reply with fewer elements is not searched for IDs."""
+_IDS_MAX: Final = 500_000
+_ID_BYTES_MAX: Final = 256
+_WORD_BOUNDARY: Final = re.compile(rb"\b|(?<=_)|(?=_)|$")
+_BOUNDARIES_MAX: Final = 40
+
+
+class Blocks:
+    """Distinct names in the order in which they were added."""
+
+    def __init__(self) -> None:
+        self._names: list[bytes] = []
+        self.positions: dict[bytes, int] = {}
+
+    def extend(self, names: Iterable[bytes]) -> None:
+        """Add the names that are new."""
+        for name in names:
+            if name not in self.positions:
+                self.positions[name] = len(self._names)
+                self._names.append(name)
+
+    def around(self, name: bytes, size: int) -> list[bytes]:
+        """Return the block of a name. Blocks do not overlap, so any order of use reads few."""
+        start = self.positions[name] // size * size
+        return self._names[start : start + size]
+
+
+class KeyPatterns:
+    """Finds the keys that differ from a needed key only in an ID that the script knows."""
+
+    def __init__(self) -> None:
+        self._ids = Blocks()
+        self._unindexed: list[bytes] = []
+        self._block_sizes: dict[tuple[bytes, bytes], int] = {}
+        """By the text before and after the ID. A size doubles whenever its pattern recurs."""
+
+    def note(self, elements: list[bytes]) -> None:
+        """Remember elements that the script has received, because they may be IDs."""
+        if len(elements) >= IDS_MIN and len(self._unindexed) + len(self._ids.positions) < _IDS_MAX:
+            self._unindexed += [item for item in elements if len(item) <= _ID_BYTES_MAX]
+
+    def keys_like(self, key: bytes) -> list[bytes]:
+        """Return the keys for the IDs near the ID in ``key``, if its pattern is known."""
+        self._ids.extend(self._unindexed)
+        self._unindexed.clear()
+        if not self._ids.positions or (span := self._find_id(key)) is None:
+            return []
+        start, end = span
+        pattern = before, after = key[:start], key[end:]
+        size = self._block_sizes.get(pattern, 0)
+        self._block_sizes[pattern] = min(2 * size or AHEAD_KEYS, FETCH_KEYS)
+        ids = self._ids.around(key[start:end], size) if size else []
+        return [before + other + after for other in ids]
+
+    def _find_id(self, key: bytes) -> tuple[int, int] | None:
+        """Return the start and end of the longest known ID in the name of a key."""
+        name_start = len(end_of(key))
+        matches = islice(_WORD_BOUNDARY.finditer(key, name_start), _BOUNDARIES_MAX)
+        spans = combinations([name_start, *(match.start() for match in matches)], 2)
+        found = [(start, end) for start, end in spans if key[start:end] in self._ids.positions]
+        return max(found, key=lambda span: (span[1] - span[0], span[0]), default=None)
+
+
+class Neighbours:
+    """The listings that were read ahead. They are in order, and do not overlap."""
+
+    def __init__(self) -> None:
+        self._starts: list[bytes] = []
+        self._pages: list[Page] = []
+        self._listed: set[bytes] = set()
+
+    def __len__(self) -> int:
+        """Return the number of listed keys."""
+        return len(self._listed)
+
+    def listing_from(self, key: bytes, script_count: int) -> list[Fields]:
+        """Return the read that lists the keys from ``key`` on, unless they are listed already."""
+        if not key.startswith(PREFIXES) or self._page_with(key) is not None:
+            return []
+        position = bisect_right(self._starts, key)
+        end = min([end_of(key), *self._starts[position : position + 1]])
+        limit = min(AHEAD_KEYS * (script_count + len(self._pages)), LISTED_KEYS_MAX)
+        looks_back = len(self._pages) > FORWARD_LISTINGS and len(self._pages) % 2
+        start = self._start_before(key, end, position) if looks_back else key
+        return [{"op": "range", "start": start, "end": end, "keys_only": True, "limit": limit}]
+
+    def _start_before(self, key: bytes, end: bytes, position: int) -> bytes:
+        """Return the first unlisted key with a prefix that a key and the next listing share.
+
+        Successive calls try prefixes of different lengths, because the density of keys is unknown.
+        """
+        shared = len(commonprefix([key, end]))  # noqa: RUF071 - these are no paths
+        length = max(shared - len(self._pages) % _PREFIX_LENGTHS, len(end_of(key)))
+        return max(key[:length], self._pages[position - 1].span.end if position else b"")
+
+    def learn(self, listing: Fields, result: Fields) -> None:
+        """Keep the result of a listing."""
+        page = Page.of(Bounds(listing["start"], listing["end"]), result)
+        position = bisect_right(self._starts, page.span.start)
+        self._starts.insert(position, page.span.start)
+        self._pages.insert(position, page)
+        self._listed.update(page.keys)
+
+    def is_absent(self, key: bytes) -> bool:
+        """Return whether a listing has shown that a key does not exist."""
+        return key not in self._listed and self._page_with(key) is not None
+
+    def keys_near(self, key: bytes, count: int) -> list[bytes]:
+        """Return the next few keys, and ``count`` keys of the same length, such as later jobs."""
+        if (page := self._page_with(key)) is None:
+            return []
+        later = [*page.keys_in(key, page.span.end)]
+        candidates = later + page.keys[: -len(later) or None][::-1] if count > AHEAD_KEYS else later
+        return later[:NEXT_KEYS] + [other for other in candidates if len(other) == len(key)][:count]
+
+    def _page_with(self, key: bytes) -> Page | None:
+        position = bisect_right(self._starts, key) - 1
+        return (
+            self._pages[position] if position >= 0 and self._pages[position].covers(key) else None
+        )

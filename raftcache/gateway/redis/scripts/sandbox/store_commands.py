@@ -1,0 +1,87 @@
+"""Converts the operations of plans to the commands of the store, without encoding a request.
+
+Plans have valid keys, and the store checks each action when it executes it. All other fields are
+checked by the code that checks requests.
+"""
+
+from typing import Any, Final
+
+import msgspec
+
+from .....client.raw import Fields
+from .....operations import GetWire, Scalar
+from .....protocol.operations import OperationBuilder
+from .....protocol.refusals import FieldError
+from .....protocol.schema import OPERATION_WIRES
+from .....settings import Limits
+from .....store.collections.execute import stored_items
+from .....store.model.commands import (
+    CollectionMove,
+    CollectionPop,
+    CollectionRead,
+    CollectionWrite,
+    Compare,
+    CompareSize,
+    Delete,
+    Get,
+    Group,
+    RejectedOperation,
+    Stat,
+)
+from ...commands.databases import Database, DatabaseContext
+
+_WITH_ONLY_A_KEY: Final = {"get": Get, "stat": Stat, "delete": Delete}
+_DECODERS: Final = {
+    name: msgspec.msgpack.Decoder(wire[Scalar, bytes])  # type: ignore[index]
+    for name, wire in OPERATION_WIRES.items()
+}
+"""While a decoder exists, msgspec keeps its analysis of the type, which ``convert`` needs too."""
+
+
+class StoreCommands:
+    """Builds commands for a cluster whose values have at most ``value_bytes``."""
+
+    def __init__(self, value_bytes: int) -> None:
+        limits = Limits(value_bytes=value_bytes)
+        self._builder = OperationBuilder(GetWire(key=b""), limits, json=False)
+        self._check_length = Database(0, DatabaseContext(value_bytes)).checked
+
+    def build(self, operation: Fields) -> Any:
+        """Return the command or query of an operation.
+
+        Raises:
+            LimitError: An element is too long.
+        """
+        name = operation["op"]
+        if name == "collection_read":
+            return CollectionRead(operation["key"], operation.get("type"), operation["action"])
+        if name == "collection":
+            return self._collection_write(operation)
+        if len(operation) == 2 and name in _WITH_ONLY_A_KEY:
+            return _WITH_ONLY_A_KEY[name](operation["key"])
+        if name == "group":
+            compares = map(_compare, operation.get("compare", ()))
+            return Group((*compares,), (*map(self.build, operation["do"]),))
+        try:
+            return self._builder.build(msgspec.convert(operation, _DECODERS[name].type))
+        except msgspec.ValidationError as error:
+            return RejectedOperation("bad_request", str(error))
+        except FieldError as error:
+            return RejectedOperation(error.code, error.message)
+
+    def _collection_write(self, operation: Fields) -> CollectionWrite:
+        action = operation["action"]
+        for items in stored_items(action):
+            if items:
+                self._check_length(max(items, key=len))
+        fields = operation["key"], operation["type"], action, operation.get("quiet", False)
+        if "target" in operation:
+            return CollectionMove(*fields, operation["target"], operation.get("left", False))
+        if "others" in operation:
+            return CollectionPop(*fields, tuple(operation["others"]), None, 0, False)
+        return CollectionWrite(*fields)
+
+
+def _compare(condition: Fields) -> Compare:
+    kind = CompareSize if condition["field"] == "size" else Compare
+    return kind(condition["key"], condition["field"], condition["cmp"], condition["to"])
