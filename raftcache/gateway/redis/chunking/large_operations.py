@@ -6,7 +6,7 @@ from typing import Any, Final, Protocol
 from msgspec.structs import replace
 
 from ....client.raw import Fields, error_of
-from ....limits import BATCH_OPS_MAX, RANGE_LIMIT_MAX
+from ....limits import RANGE_LIMIT_MAX
 from ....store.collections.actions import (
     Count,
     Pop,
@@ -25,6 +25,9 @@ from ..commands.effects import is_truncated
 from ..commands.listing import page
 from ..commands.plans import Results
 from .element_reads import Collected, Reader, check_size, elements_bytes
+
+KEYS_PER_CHUNK: Final = 1_000
+"""How many keys one request compares, lists or flushes."""
 
 _LISTS: Final = ("elements", "members", "values", "scores")
 _ELEMENT_BYTES: Final = 20
@@ -56,7 +59,7 @@ async def execute_divided(transaction: Transaction, operation: Fields) -> Fields
 async def _execute_group(transaction: Transaction, group: Fields) -> Fields:
     conditions = group.get("compare", [])
     sizes = [_CONDITION_BYTES + len(condition["key"]) for condition in conditions]
-    for piece in _pieces(sizes, BATCH_OPS_MAX, transaction.chunk_bytes):
+    for piece in _pieces(sizes, KEYS_PER_CHUNK, transaction.chunk_bytes):
         result = await transaction.execute_one(group | {"compare": conditions[piece], "do": []})
         if not result.get("succeeded"):
             return result
@@ -156,7 +159,7 @@ async def _list_keys(transaction: Transaction, operation: Fields) -> Fields:
         return await transaction.execute_one(operation)
     items: list[Fields] = []
     size = 0
-    operation = operation | {"limit": BATCH_OPS_MAX}
+    operation = operation | {"limit": KEYS_PER_CHUNK}
     while True:
         result = _succeeded(await transaction.execute_one(operation))
         items += result["items"]
@@ -172,7 +175,7 @@ async def _delete_range(transaction: Transaction, operation: Fields) -> Fields:
     prefix = start = operation["prefix"]
     deleted = 0
     while True:
-        listed = _succeeded(await transaction.execute_one(page(prefix, BATCH_OPS_MAX, start)))
+        listed = _succeeded(await transaction.execute_one(page(prefix, KEYS_PER_CHUNK, start)))
         end = listed["items"][-1]["key"] if listed["more"] else end_of(prefix)
         result = _succeeded(await transaction.execute_one(options | {"start": start, "end": end}))
         deleted += result["deleted"]

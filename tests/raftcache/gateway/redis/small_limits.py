@@ -5,44 +5,55 @@ Nodes and Lua processes need the same limits as the gateway, so patching one pro
 
 import re
 import shutil
-from typing import NamedTuple
+from typing import NamedTuple, get_args
 
 from raftcache.limits import KEY_BYTES_MAX
+from raftcache.store.collections.actions import CollectionType
 from tests.support.paths import ROOT
 
 KIB = 1024
 VALUE_BYTES = 8 * KIB
 REQUEST_BYTES = 48 * KIB
 NAME_BYTES = KEY_BYTES_MAX - len("redis/0/")
+KEYS_MAX = 125
+COMMANDS_MAX = 250
+DATA_BYTES_MAX = 96 * KIB
+"""What a transaction may carry and return."""
 
 COUNTS = {
     ("store/collections/actions.py", "ELEMENTS_MAX"): 20,
     ("store/apply/transactions.py", "DELETED_MAX"): 20,
-    ("gateway/redis/limits.py", "SCRIPT_KEYS_MAX"): 40,
-    ("gateway/redis/limits.py", "SCRIPT_REPLY_ITEMS_MAX"): 40,
     ("limits.py", "GROUP_OPS_MAX"): 120,
     ("limits.py", "RANGE_LIMIT_MAX"): 120,
+    ("gateway/redis/chunking/large_transactions.py", "REQUEST_WORK_MAX"): 120,
 }
+"""The limits of one request. Beyond them, a command needs a large transaction."""
 SIZES = {
     ("store/apply/context.py", "reply_bytes"): 24 * KIB,
     ("store/apply/result_limits.py", "BATCH_BYTES_MAX"): 24 * KIB,
-    ("gateway/redis/limits.py", "SCRIPT_REPLY_BYTES_MAX"): REQUEST_BYTES,
-    ("store/apply/result_limits.py", "RESULT_BYTES_MAX"): 64 * KIB,
-    ("gateway/redis/limits.py", "KEY_REPLY_BYTES_MAX"): 64 * KIB,
-    ("gateway/redis/limits.py", "TRANSACTION_BYTES_MAX"): 64 * KIB,
-    ("gateway/redis/limits.py", "SCRIPT_DATA_BYTES_MAX"): 96 * KIB,
-    ("gateway/redis/limits.py", "ELEMENT_REPLY_BYTES_MAX"): 96 * KIB,
+    ("store/apply/result_limits.py", "RESULT_BYTES_MAX"): REQUEST_BYTES,
+    ("gateway/redis/limits.py", "TRANSACTION_BYTES_MAX"): DATA_BYTES_MAX,
+    ("gateway/redis/limits.py", "TRANSACTION_REPLY_BYTES_MAX"): DATA_BYTES_MAX,
+    ("gateway/redis/limits.py", "ELEMENT_REPLY_BYTES_MAX"): 128 * KIB,
+    ("store/apply/transaction_view.py", "WRITTEN_BYTES_MAX"): 128 * KIB,
+}
+_TRANSACTION_COUNTS = {
+    ("limits.py", "TRANSACTION_KEYS_MAX"): KEYS_MAX,
+    ("gateway/redis/limits.py", "TRANSACTION_COMMANDS_MAX"): COMMANDS_MAX,
 }
 _THRESHOLDS = {
     ("limits.py", "RANGE_LIMIT_DEFAULT"): 100,
+    ("store/collections/work.py", "CHUNK_WORK"): 22,
+    ("store/collections/work.py", "_ELEMENT_WORK"): dict.fromkeys(get_args(CollectionType), 1),
     ("gateway/redis/chunking/element_writes.py", "SMALL_ELEMENTS"): 10,
-    ("gateway/redis/chunking/element_writes.py", "CHUNK_ELEMENTS"): 5,
-    ("gateway/redis/chunking/element_writes.py", "_POPPED_BYTES"): 56 * KIB,
+    ("gateway/redis/chunking/element_writes.py", "_POPPED_BYTES"): 40 * KIB,
     ("gateway/redis/chunking/key_chunks.py", "_SMALL_VALUE_BYTES"): 100,
-    ("gateway/redis/scripts/sandbox/fetched.py", "LISTED_KEYS_MAX"): 16,
+    ("gateway/redis/chunking/large_operations.py", "KEYS_PER_CHUNK"): 15,
+    ("gateway/redis/cluster/database_locks.py", "POLL_SECONDS"): 0.001,
+    ("gateway/redis/scripts/sandbox/read_ahead.py", "LISTED_KEYS_MAX"): 16,
     ("gateway/redis/scripts/messages.py", "FETCH_KEYS"): 5,
 }
-"""They must stay below the limits."""
+"""They must stay below the limits, or only shorten the tests."""
 
 
 class Shape(NamedTuple):
@@ -51,6 +62,12 @@ class Shape(NamedTuple):
     count: int = 2
     item_bytes: int = 4
     name_bytes: int = 0
+
+    @property
+    def is_within_limits(self) -> bool:
+        """Whether every command must accept it."""
+        is_storable = self.item_bytes <= VALUE_BYTES and self.name_bytes <= NAME_BYTES
+        return is_storable and self.count * self.item_bytes <= DATA_BYTES_MAX
 
 
 def shapes() -> list[Shape]:
@@ -69,7 +86,7 @@ def copy_with_small_limits(folder):
     """Copy the source to a folder, and change its constants."""
     for package in ("raftcache", "orchestrator"):
         shutil.copytree(ROOT / package, folder / package)
-    for (module, name), value in (COUNTS | SIZES | _THRESHOLDS).items():
+    for (module, name), value in (COUNTS | SIZES | _TRANSACTION_COUNTS | _THRESHOLDS).items():
         path = folder / "raftcache" / module
         text, count = re.subn(rf"(?m)^( *{name}: \w+ = ).*", rf"\g<1>{value}", path.read_text())
         assert count == 1, f"{module} does not define {name}"

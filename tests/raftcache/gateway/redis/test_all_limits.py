@@ -2,6 +2,7 @@
 
 import io
 import re
+from itertools import product
 
 import pytest
 
@@ -12,7 +13,7 @@ from tests.support.shell import Shell
 from . import small_limits
 from .comparison import comparable, parsed
 from .examples import CASES, NAMES, arguments_of, setup_of
-from .small_limits import REQUEST_BYTES, VALUE_BYTES, Shape
+from .small_limits import COMMANDS_MAX, DATA_BYTES_MAX, KEYS_MAX, REQUEST_BYTES, VALUE_BYTES, Shape
 
 SCRIPT = """
 redis.call('incr', 'before')
@@ -20,6 +21,24 @@ local reply = redis.pcall(unpack(ARGV))
 redis.call('incr', 'after')
 return reply
 """
+SCRIPT_OF_MANY = """
+local replies, at = {}, 1
+while ARGV[at] do
+    table.insert(replies, redis.call(unpack(ARGV, at + 1, at + ARGV[at])))
+    at = at + ARGV[at] + 1
+end
+return replies
+"""
+WRITES = {
+    "string": "SET",
+    "list": "RPUSH",
+    "hash": "HSET field",
+    "set": "SADD",
+    "zset": "ZADD 1",
+    "stream": "XADD 1-1 field",
+}
+TAKES = {"string": "GETDEL", "list": "LPOP", "set": "SPOP"}
+"""Their replies have nothing but the item."""
 READS = {
     b"+string\r\n": lambda key, _: ["GET", key],
     b"+list\r\n": lambda key, third: ["LRANGE", key, *((0, 8), (9, 17), (18, -1))[third]],
@@ -30,6 +49,8 @@ READS = {
 }
 """They stay below the limit of a reply."""
 NAMES_A_LIMIT = re.compile(rb"(at most|limit is|more than|exceeds?|may have) (the )?\d|limits\.")
+DOUBLING = {"APPEND", "SETRANGE", "XREAD", "PUBLISH"}
+"""Their examples write or return up to twice their data, or have a longer prefix."""
 
 
 @pytest.fixture(scope="module")
@@ -49,6 +70,10 @@ def servers(real_redis, tmp_path_factory):
             yield ours, theirs
     finally:
         shell.end()
+
+
+def doubled(shape):
+    return Shape(shape.count, 2 * shape.item_bytes, 2 * shape.name_bytes)
 
 
 def normalized(reply, command):
@@ -129,21 +154,75 @@ def test_a_command_at_a_limit_equals_redis_or_changes_nothing(servers, name):
             print(shape, run.__name__)  # noqa: T201 - it is shown after a failure
             needs_setup = run is alone or COMMANDS[command[0]].writes
             is_refused = compare(servers, setup if needs_setup else None, command, run)
-            if shape == Shape():
+            if (doubled(shape) if name in DOUBLING else shape).is_within_limits:
                 assert is_refused == (run is in_script and name.startswith("FLUSH"))
 
 
 @pytest.mark.processes
 @pytest.mark.feature("redis")
-@pytest.mark.parametrize("run", [in_multi, in_script])
-@pytest.mark.parametrize("name", ["ZREMRANGEBYSCORE", "LPOP", "HMGET", "SADD"])
-def test_the_limit_of_elements_is_exact(servers, name, run):
+@pytest.mark.parametrize("run", [alone, in_multi, in_script])
+@pytest.mark.parametrize("name", ["MSETNX", "MSET", "DEL"])
+def test_the_limit_of_changed_keys_is_exact_for_one_command(servers, name, run):
     kind, words = CASES[name]
-    limit = small_limits.COUNTS["store/collections/actions.py", "ELEMENTS_MAX"]
+    limit = KEYS_MAX - (0 if run is alone else 2)  # Two counters change too.
 
     refusals = [
         compare(servers, setup_of(kind, shape), arguments_of(words, shape), run)
         for shape in (Shape(limit), Shape(limit + 1))
     ]
 
-    assert refusals == [False, True]
+    runs_key_by_key = run is alone and name != "MSETNX"
+    assert refusals == [False, not runs_key_by_key]
+
+
+def all_in_multi(wire, commands):
+    return ask_all(wire, [["MULTI"], *commands, ["EXEC"]])[-1]
+
+
+def all_in_script(wire, commands):
+    arguments = [part for command in commands for part in (len(command), *command)]
+    return alone(wire, ["EVAL", SCRIPT_OF_MANY, 0, *arguments])
+
+
+def writes_of(kind, sizes):
+    """Return the commands that store an item of each size in a key of its own."""
+    name, *options = WRITES[kind].split()
+    return [[name, number, *options, b"x" * size] for number, size in enumerate(sizes)]
+
+
+def commands_at(limit, kind, excess):
+    """Return the setup and the commands of a transaction that exceeds a limit by this much."""
+    size = VALUE_BYTES // 2
+    large = writes_of(kind, [size + excess] + [size] * (DATA_BYTES_MAX // size - 1))
+    match limit:
+        case "commands":
+            return [], writes_of(kind, [1]) + [["INCR", "n"]] * (COMMANDS_MAX - 1 + excess)
+        case "keys":
+            return [], [*writes_of(kind, [1] * (KEYS_MAX + excess)), ["DEL", "absent"]]
+        case "arguments":
+            return [], large
+    return large, [[TAKES[kind], number] for number in range(len(large))]
+
+
+@pytest.mark.processes
+@pytest.mark.feature("redis")
+@pytest.mark.parametrize("run", [all_in_multi, all_in_script])
+@pytest.mark.parametrize(
+    ("limit", "kind"),
+    [("commands", "list"), *product(["keys", "arguments"], WRITES), *product(["reply"], TAKES)],
+)
+def test_the_limits_of_a_transaction_are_exact(servers, limit, kind, run):
+    ours, theirs = servers
+    for excess in (0, 1):
+        setup, commands = commands_at(limit, kind, excess)
+        for wire in servers:
+            wire.ask_all([["FLUSHALL"], *setup])
+
+        reply = run(ours, commands)
+
+        if excess:
+            assert is_error(reply)
+            assert NAMES_A_LIMIT.search(reply)
+        else:
+            assert reply == run(theirs, commands)
+        assert data_of(ours) == data_of(theirs)

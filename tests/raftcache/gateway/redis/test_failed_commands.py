@@ -97,5 +97,5 @@ def test_a_previous_value_without_room_is_not_taken_for_a_missing_key(cluster):
 
     reply = run(cluster.wire, "MULTI; MGET a a a a; GETSET a new; EXEC")[-1]
 
-    assert reply.startswith(b"-ERR too_large")
-    assert cluster.wire.ask("STRLEN", "a") == b":%d\r\n" % MIB
+    assert reply == b"*2\r\n*4\r\n" + b"$%d\r\n%b\r\n" % (MIB, bytes(MIB)) * 5
+    assert cluster.wire.ask("GET", "a") == b"$3\r\nnew\r\n"

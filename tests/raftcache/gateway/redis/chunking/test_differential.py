@@ -33,7 +33,7 @@ def port(request, cluster, monkeypatch):
     monkeypatch.setattr(multi_exec, "SMALL_OPERATIONS", -1)
     monkeypatch.setattr(atomic, "fits_one_request", lambda _operations: False)
     monkeypatch.setattr(large_transactions, "CHUNK_BYTES_MAX", request.param)
-    monkeypatch.setattr(large_operations, "BATCH_OPS_MAX", 3)
+    monkeypatch.setattr(large_operations, "KEYS_PER_CHUNK", 3)
     for module in (work, steps, large_transactions):
         monkeypatch.setattr(module, "CHUNK_WORK", 10)
     yield cluster.gateway.redis_port

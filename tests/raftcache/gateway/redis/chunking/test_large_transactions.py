@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.redis_cluster import JOBS, OK, has_reply, read, run, send
+from tests.support.redis_cluster import JOBS, OK, has_reply, is_write, read, run, send
 from tests.support.redis_gateway import command
 from tests.support.waiting import wait_until
 
@@ -127,6 +127,43 @@ def test_large_removal_takes_one_revision(cluster, removal, reply, left, in_mult
     assert replies[-1].startswith(b"*1\r\n" * in_multi + reply)
     assert cluster.wire.ask("ZCARD", "z") == b":%d\r\n" % left
     assert cluster.store.ask("ping")["store_rev"] == before + 1
+
+
+def test_short_transaction_with_a_large_removal_keeps_its_place_in_a_pipeline(cluster):
+    cluster.wire.send(large_zadd(11_000))
+    cluster.wire.read()
+
+    replies = run(cluster.wire, "INCR n; MULTI; ZREMRANGEBYRANK z 1 -1; INCR n; EXEC; INCR n")
+
+    assert replies[-2:] == [b"*2\r\n:10999\r\n:2\r\n", b":3\r\n"]
+
+
+def test_small_removals_of_ranges_share_the_queue_of_writes(cluster):
+    wires = [cluster.connect() for _ in range(4)]
+    cluster.delay(is_write)
+    for wire in wires:
+        send(wire, "ZREMRANGEBYSCORE z 0 1")
+        cluster.await_delayed()
+        cluster.settle()
+    cluster.recover()
+
+    assert [wire.read() for wire in wires] == [b":0\r\n"] * len(wires)
+    assert len(cluster.writes) < len(wires)
+
+
+@pytest.mark.parametrize(("last", "names"), [("DEL k", ["z"]), ("GETDEL k", ["k"])])
+def test_abandoned_transaction_commits_unless_it_returns_data(cluster, last, names):
+    cluster.wire.ask("SET", "k", "v")
+    leaving = cluster.connect()
+    cluster.delay(is_step("execute"))
+    send_large(leaving, last)
+    cluster.await_delayed()
+    leaving.close()
+    cluster.settle()
+    cluster.recover()
+
+    wait_until(lambda: not open_transactions(cluster))
+    assert cluster.names == names
 
 
 def test_transaction_lists_and_flushes_more_keys_than_one_request(cluster):
