@@ -12,7 +12,7 @@ import msgspec
 
 from ....client.raw import Fields, error_of
 from ....errors import RequestError, Unreachable
-from ....store.collections.actions import Count, Find, LookUp, RemoveRange, Sample
+from ....store.collections.actions import Count, LookUp, Sample
 from ..cluster.backend import OPERATIONS_MAX, Backend
 from ..cluster.batches import PARTIAL_REFUSALS, Outcome, count_sharing
 from ..cluster.command_queue import BYTES_MAX, Lane
@@ -42,8 +42,6 @@ def candidates(steps: Iterable[object]) -> list[Plan]:
         if not isinstance(step, Plan):
             break
         operations = [*flattened(step.operations)]
-        if step.fallback and step.writes and any(map(_has_unknown_work, operations)):
-            break  # It may have to run again as a large transaction, before the next writes.
         count += len(operations)
         if count > OPERATIONS_MAX or not all("key" in op or "do" in op for op in operations):
             break
@@ -51,18 +49,13 @@ def candidates(steps: Iterable[object]) -> list[Plan]:
     return _up_to_last_write(plans[: count_sharing([plan.operations for plan in plans])])
 
 
-def _has_unknown_work(operation: Fields) -> bool:
-    """Return whether an operation may exceed a limit although its result is small."""
-    action = operation.get("action")
-    return type(action) is Find or (type(action) is RemoveRange and operation["type"] == "zset")
-
-
 async def execute(
     backend: Backend, plans: list[Plan], least: int, deadline: Deadline
 ) -> tuple[int, Outcome]:
     """Execute the first plans in one commit; return their number and their outcome.
 
-    The number is 0, and nothing was done, unless more than ``least`` can share the commit.
+    The number is 0, and nothing was done, unless more than ``least`` can share the commit. If a
+    plan exceeds a limit, the nodes refuse all plans, so it can still run as a large transaction.
     """
     keys = _read_keys(plans)
     reads = [{"op": "stat", "key": key} for key in keys]

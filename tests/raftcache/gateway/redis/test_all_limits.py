@@ -72,8 +72,12 @@ def servers(real_redis, tmp_path_factory):
         shell.end()
 
 
-def doubled(shape):
-    return Shape(shape.count, 2 * shape.item_bytes, 2 * shape.name_bytes)
+def effective_shape(name, shape):
+    """Return a bound for the data that the example of a command makes of a shape."""
+    if name == "XADD":  # All items form one entry.
+        return Shape(1, shape.count * shape.item_bytes, shape.name_bytes)
+    factor = 2 if name in DOUBLING else 1
+    return Shape(shape.count, factor * shape.item_bytes, factor * shape.name_bytes)
 
 
 def normalized(reply, command):
@@ -154,7 +158,7 @@ def test_a_command_at_a_limit_equals_redis_or_changes_nothing(servers, name):
             print(shape, run.__name__)  # noqa: T201 - it is shown after a failure
             needs_setup = run is alone or COMMANDS[command[0]].writes
             is_refused = compare(servers, setup if needs_setup else None, command, run)
-            if (doubled(shape) if name in DOUBLING else shape).is_within_limits:
+            if effective_shape(name, shape).is_within_limits:
                 assert is_refused == (run is in_script and name.startswith("FLUSH"))
 
 
