@@ -13,6 +13,8 @@ from typing import Final, TypeVar
 
 ITEMS_PER_REPORT: Final = 32
 """An item that can take more than a fraction of a millisecond must report by itself."""
+REPORTED_BYTES: Final = 1024 * 1024
+"""Copying and hashing a frame or an entry takes that long above this size."""
 
 _T = TypeVar("_T")
 _listener: ContextVar[Callable[[], None]] = ContextVar("listener", default=lambda: None)

@@ -11,6 +11,7 @@ A vote, an acknowledgement and the leader's own part in a majority count only wh
 from collections import deque
 from collections.abc import Sequence
 
+from ..common.progress import REPORTED_BYTES, report_progress
 from ..raft.core import PersistMark, Ready
 from ..raft.lease import vote_delay_us
 from ..raft.messages import Message
@@ -130,6 +131,8 @@ class RaftDriver:
             snapshots.on_applied(len(entry.data))
             if entry.kind is EntryKind.COMMANDS:
                 self._router.on_applied(entry, store.apply(entry.index, entry.data))
+                if len(entry.data) > REPORTED_BYTES:
+                    report_progress()
             else:
                 begins_term = entry.kind is EntryKind.NOOP
                 store.apply_empty(entry.index, begins_term=begins_term)

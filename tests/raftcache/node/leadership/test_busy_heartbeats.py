@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.run import RunOptions, run_seed
-from raftcache.common.progress import ITEMS_PER_REPORT, report_progress
+from raftcache.common.progress import ITEMS_PER_REPORT, REPORTED_BYTES, report_progress
 from raftcache.node.leadership import busy_heartbeats
 from raftcache.node.leadership.busy_heartbeats import BusyHeartbeats
 from raftcache.store import machine
@@ -76,6 +76,19 @@ def test_a_leader_keeps_its_quorum_while_a_follower_applies_a_long_entry():
 
     assert len(steps) >= 20
     assert (cluster.elect(), elections(cluster)) == (leader, before)
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_a_large_value_reports_progress_when_it_is_received_and_applied(role):
+    cluster, leader, (follower, _) = ready()
+    name = leader if role == "leader" else follower
+    store = cluster.process(name).server.store
+
+    with slowed(cluster, name) as steps:
+        assert cluster.ask(leader, "set", key=b"a", value=bytes(REPORTED_BYTES))["ok"]
+        cluster.run_until(lambda: store.store_rev == 1)
+
+    assert len(steps) >= 2
 
 
 def test_a_leader_that_hangs_in_an_entry_is_replaced():
