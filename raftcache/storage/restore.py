@@ -79,6 +79,7 @@ class RestoredSnapshot:
         self._copies = 0
         self._size_bytes = reader.size_bytes
         self._keyspace = keyspace = load_keyspace(reader, on_progress)
+        keyspace.transactions.clear()  # They lack the chunks that followed the snapshot.
         saved_keys = len(keyspace)
         ids_left = (SESSION_NUMBER_MAX - keyspace.sessions.last_id) // SESSION_GAP_DIVISOR
         end_sessions(keyspace, SystemRandom().randint(ids_left, 2 * ids_left))

@@ -220,3 +220,17 @@ def test_a_file_with_valid_checksums_and_an_incomplete_state_is_refused(tmp_path
 
     with closing(read_export(path)) as reader, pytest.raises(StorageError, match="is damaged"):
         RestoredSnapshot(reader, keep_ttl=False)
+
+
+@pytest.mark.parametrize("keep_ttl", [False, True])
+def test_open_transaction_ends_with_its_lock_and_its_memory(restored, keep_ttl):
+    """Its gateway could otherwise commit it without the chunks that followed the snapshot."""
+    write = c.Set(b"redis/0/key", b"staged")
+    chunk = c.TransactionChunk(1, (write,))
+    old = cluster(c.TransactionBegin(1, (0,), is_read_only=False), chunk, chunk)
+
+    new, _ = restored(old, keep_ttl=keep_ttl)
+
+    assert new.data_bytes == cluster().data_bytes < old.data_bytes
+    written, committed = run(new, write, c.TransactionCommit(1))
+    assert (written.created, committed.error) == (True, "conflict")
