@@ -4,12 +4,12 @@ The leader admits an entry before the earlier entries are applied. Those entries
 or shorten a key whose memory the new entry counts on. That memory must not be given away twice.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import cached_property
 from typing import Any
 
 from ...store.machine import StateMachine
-from ...store.model.commands import keys_of
+from ...store.model.commands import RESERVING, IdempotentCommand, TransactionCommit, keys_of
 from ...store.model.records import Record
 
 
@@ -31,8 +31,21 @@ class Assumptions:
 
     @cached_property
     def keys(self) -> set[bytes]:
-        """The keys that the writes name. They are not evicted until the entry is applied."""
-        return keys_of(self.commands)
+        """The keys that the writes name or commit. They stay until the entry is applied."""
+        keys = keys_of(self.commands)
+        if self._store.keyspace.transactions:
+            for command in self.commands:
+                keys.update(self.staged_keys(command, {TransactionCommit}))
+        return keys
+
+    def staged_keys(self, command: Any, steps: Collection[type] = RESERVING) -> Collection[bytes]:
+        """Return the staged keys of a large transaction, if a command is one of these steps."""
+        step: Any = command.op if type(command) is IdempotentCommand else command
+        return self._staged_by(step.number) if type(step) in steps else ()
+
+    def _staged_by(self, number: int) -> Collection[bytes]:
+        transaction = self._store.keyspace.transactions.get(number)
+        return () if transaction is None else transaction.staged
 
     def find(self, key: bytes) -> Record | None:
         """Return the record of a key; None: it does not exist, or is about to be evicted."""
@@ -44,8 +57,13 @@ class Assumptions:
         return record
 
     def unreserved_bytes(self, number: int) -> int:
-        """Return the growth of a large transaction for which no memory is reserved yet."""
-        return self._store.unreserved_bytes(number)
+        """Return the growth of a large transaction for which no memory is reserved yet.
+
+        It can't reuse the memory of a staged key that is about to be evicted.
+        """
+        staged = self._staged_by(number)
+        evicted = sum([size for key, size in self._chosen.items() if key in staged])
+        return self._store.unreserved_bytes(number) + evicted
 
     def sizes_to_check(self, evicted: Iterable[bytes]) -> Iterator[tuple[bytes, int]]:
         """Yield the assumed size of each replaced or evicted key, if the store has changed."""
