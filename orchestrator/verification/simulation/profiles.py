@@ -314,6 +314,16 @@ PROFILES: Final[dict[str, Draw]] = {
         watchers=1,
         narrow=one_of(False, True),
     ),
+    "transactions": _variant(
+        draw_snapshots,
+        clients=0,
+        transaction_clients=one_of(3, 5),
+        watchers=1,
+        page_items=3,
+        narrow=one_of(False, False, True),
+        cache_bytes=lambda random, profile: random.choice((profile.cache_bytes, 3_500)),
+        eviction=one_of("none", "volatile-lru", "allkeys-lru"),
+    ),
     # Many changes of leader and membership, with late messages. Changes are requested in pairs; the
     # second one must wait.
     "reconfiguration": _variant(

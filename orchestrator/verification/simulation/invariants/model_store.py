@@ -120,6 +120,8 @@ class ModelStore:
         self._fences = 0
         """The number of fences around the present operation."""
         self._deletable = 0
+        self._evicted: set[bytes] = set()
+        """The keys that the present entry evicts."""
         self._changed: dict[bytes, int] | None = None
         """The positions of the events at a revision that several keys share, by key; None: no such
         revision is open."""
@@ -206,13 +208,16 @@ class ModelStore:
             self._expire_due()
         if not commands:
             self._free_flushed()
-        going = {inner.key for inner in commands if isinstance(inner, c.AnyEvict)}
+        self._evicted = {inner.key for inner in commands if isinstance(inner, c.AnyEvict)}
         for command in commands:
-            _check_not_evicted(command, going)
-            self._deletable = DELETED_MAX
-            self._try(command)
+            _check_not_evicted(command, self._evicted)
+            self._apply_command(command)
         if self._version >= c.ClaimJob.since:
             self._remove_rest_of_jobs({event[2] for event in self.events[first_event:]})
+
+    def _apply_command(self, command: Any) -> None:
+        self._deletable = DELETED_MAX
+        self._try(command)
 
     def _raise_version(self, command: c.RaiseVersion) -> None:
         self._version = max(self._version, command.version)

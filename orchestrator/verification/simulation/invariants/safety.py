@@ -30,7 +30,7 @@ from ..world.process import Process
 from .durable_log import DurableLog, check_hard_state, have_majority
 from .elections import Elections
 from .messages import MessageInvariants
-from .model_store import ModelStore
+from .model_transactions import ModelWithTransactions
 from .raft_state import ClusterChecks, check, check_movement, check_step, snapshot
 
 FULL_CHECK_TURNS = 200
@@ -55,7 +55,7 @@ class Checks:
         self.newest_rev = 0
         """The newest applied revision on any node: every later read must include it."""
         self.elections = Elections(self.log_of)
-        self.model = ModelStore()
+        self.model = ModelWithTransactions()
         """The state according to the committed entries."""
         self.on_committed: Callable[[Entry], None] = lambda _: None
         """Called once for each entry, in order, when the first node knows that it is committed."""

@@ -290,11 +290,13 @@ def _check_evictions_of_changing_keys(cluster: SimulatedCluster) -> None:
     store = cluster.process(leader).server.store
     most = max(profile.cache_bytes, store.data_bytes)
     random = Random(f"{cluster.seed}/evictions")
+    calls = []
     for _ in range(CHANGES):
         op, fields = random.choice((write, write, change))
-        cluster.request(leader, op, key=f"crowd-{random.randrange(CROWD)}", **fields)
+        calls.append(cluster.request(leader, op, key=f"crowd-{random.randrange(CROWD)}", **fields))
         cluster.run_ms(CROWD_EVERY_MS)
         assert store.data_bytes <= most, f"evictions left {store.data_bytes} bytes, not {most}"
+    cluster.run_until(lambda: all(call.done for call in calls))  # Some writes wait for memory.
     cluster.elect()
 
 

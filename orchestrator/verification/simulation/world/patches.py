@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any, Final
 from unittest.mock import patch
 
+from raftcache import limits
 from raftcache.node.requests import log_entries, router, watches
 from raftcache.node.retransmissions import decoder
 from raftcache.settings import Limits
@@ -23,7 +24,7 @@ from raftcache.store.apply import flushes, watch_events
 from raftcache.store.apply.context import StoreLimits
 from raftcache.store.collections import pages, tree
 from raftcache.store.snapshots import reader
-from raftcache.store.state import reply_cache, sessions
+from raftcache.store.state import open_transactions, reply_cache, sessions
 from raftcache.store.state.sessions import SessionLimits
 
 from ..profile import Profile
@@ -46,6 +47,11 @@ _SMALL_LIMITS: Final[tuple[tuple[Any, str, int | Callable[..., Any]], ...]] = (
     ),
 )
 _SMALL_TREES: Final = ((pages, "PAGE_BYTES_MAX", 200), (tree, "CHILDREN_MAX", 3))
+_SHORT_TRANSACTIONS: Final = tuple(
+    (module, name, duration_ms)
+    for module in (limits, open_transactions)
+    for name, duration_ms in (("TRANSACTION_IDLE_MS", 400), ("TRANSACTION_MS_MAX", 1_000))
+)
 _WRITE_LIMITS: Final = (
     (log_entries, "ENTRY_BYTES_MAX"),
     (router, "PROPOSED_BYTES_MAX"),
@@ -81,6 +87,8 @@ def patched(profile: Profile) -> ExitStack:
         ]
     if profile.page_items:
         changes += [(pages, "PAGE_ITEMS_MAX", profile.page_items), *_SMALL_TREES]
+    if profile.transaction_clients:
+        changes += _SHORT_TRANSACTIONS
     if profile.cpu_ns_per_byte:
         changes += [
             (module, name, _counted(getattr(module, name), share))
