@@ -17,7 +17,11 @@ SCRIPT_BUGS = (
     bug(
         "lets the flush of a wider range pass a hold",
         "a hold delays every write that concerns its databases",
-        Edit(f"{_BARRIERS}:_concerns", "any(prefix in span for prefix in prefixes)", "False"),
+        Edit(
+            "raftcache.store.apply.database_locks:writes_to",
+            "any(prefix in span for prefix in prefixes)",
+            "False",
+        ),
     ),
     bug(
         "takes as many keys in a range for the same keys",

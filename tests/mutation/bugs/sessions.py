@@ -167,8 +167,8 @@ SESSION_BUGS = (
         "what is due goes, whoever writes",
         Edit(
             f"{_MACHINE}.next_deadline_ms",
-            "return min(keyspace.deadlines.next_ms, keyspace.sessions.find_due_ms())",
-            "return keyspace.deadlines.next_ms",
+            "min(keyspace.deadlines.next_ms, keyspace.sessions.find_due_ms())",
+            "keyspace.deadlines.next_ms",
         ),
     ),
     bug(

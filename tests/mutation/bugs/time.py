@@ -69,8 +69,8 @@ TIME_BUGS = (
         "§7: all that answers depend on is in the snapshot",
         Edit(
             "raftcache.store.snapshots.reader:Restorer._on_records",
-            "columns_of(made)",
-            "columns_of(made)._replace(deadlines_ms=[])",
+            "columns = columns_of(made)",
+            "columns = columns_of(made)._replace(deadlines_ms=[])",
         ),
     ),
     bug(
