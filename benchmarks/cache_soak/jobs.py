@@ -5,7 +5,14 @@ from contextlib import closing, suppress
 from random import Random
 
 from orchestrator.verification.chaos.gateways import GATEWAYS, Gateways
-from orchestrator.verification.chaos.job_clients import LISTS, SORTED, JobClient, receive, value_of
+from orchestrator.verification.chaos.job_clients import (
+    LISTS,
+    SORTED,
+    JobClient,
+    receive,
+    send_recorded,
+    value_of,
+)
 from orchestrator.verification.chaos.queue_load import JOB_BYTES_MAX, draw_job_bytes
 from orchestrator.verification.chaos.redis_connection import RedisConnection
 from orchestrator.verification.chaos.scenario import JOB_DATABASE
@@ -16,7 +23,7 @@ from orchestrator.verification.checker.redis_jobs import (
     check_redis_jobs,
     missing_elements,
 )
-from raftcache.errors import DefiniteError, OutcomeUnknown
+from raftcache.errors import OutcomeUnknown
 
 from .clients import PAUSE_SECONDS
 from .findings import Findings
@@ -51,12 +58,7 @@ class Pusher(RedisWorker):
         command = ("ZADD", key, self._number, value) if key == SORTED else ("LPUSH", key, value)
         sent = Sent(is_element=True, is_message=False, sent_s=time.monotonic())
         self._history.sent[name] = sent
-        try:
-            self.connection.send(command)
-        except DefiniteError:
-            sent.outcome = "refused"
-            raise
-        sent.outcome = "accepted"
+        send_recorded(self.connection, sent, command)
         self.findings.count("job elements pushed")
 
 

@@ -14,7 +14,9 @@ from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.render.sizes import disk_bytes, disk_gib, memory_bytes
 from orchestrator.hosting.temporary import NODES, TemporaryCluster
 from orchestrator.verification.chaos.gateways import GATEWAYS, Gateways
+from orchestrator.verification.chaos.large_transactions import LargeTransactions
 from orchestrator.verification.chaos.scenario import JOB_DATABASE
+from orchestrator.verification.checker.large_transactions import check_large_transactions
 from raftcache.errors import RequestError
 from raftcache.settings import KIB, MIB
 
@@ -25,6 +27,7 @@ from .collector import Collector
 from .findings import Findings
 from .jobs import Jobs
 from .result import Fault, Result
+from .transactions import TransactionWriter
 from .usage import Meter
 
 PROGRESS_SECONDS = 10.0
@@ -36,7 +39,7 @@ SPARE_CONNECTIONS = 20
 """For the gateways, and for the commands that control the cluster."""
 PROGRESS = (
     *("writes", "locks held", "events watched"),
-    *("collection elements written", "job elements pushed"),
+    *("collection elements written", "job elements pushed", "large transactions"),
 )
 """The counters that must rise during each fault."""
 CACHE_BYTES_PER_KEY = 2 * KIB
@@ -135,10 +138,15 @@ class Soak:
             Collector(gateways.connect(name, db), findings, spec.cache_bytes, expiring=not db)
             for name, db in zip(GATEWAYS, (0, JOB_DATABASE), strict=True)
         ]
+        self._transactions = transactions = LargeTransactions()
         self._workers: list[Worker] = [
             *self._writers,
             *self._collectors,
             *self._jobs.pushers,
+            *(
+                TransactionWriter(gateways.connect(name, JOB_DATABASE), findings, transactions)
+                for name in GATEWAYS
+            ),
             *(Holder(endpoints, findings, holders) for _ in range(HOLDERS)),
             *(Watcher(endpoints, findings, writer.prefix) for writer in self._writers[:WATCHERS]),
         ]
@@ -213,6 +221,10 @@ class Soak:
             collector.read_all()
         self._gateways.restart()
         self._jobs.check()
+        with closing(self._gateways.connect(GATEWAYS[0], JOB_DATABASE)) as connection:
+            self._transactions.observe(connection)
+        for violation in check_large_transactions(self._transactions.history):
+            self.findings.violation(violation)
 
     def _inject_faults(self) -> None:
         """Keep to the timetable where possible. On a slow host, the run takes longer."""

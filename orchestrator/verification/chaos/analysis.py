@@ -209,6 +209,7 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
     elements: int = 0
     """How many elements of ``load.redis_jobs`` were delivered, like ``messages``."""
     messages: int = 0
+    large_transactions: int = 0
 
     @property
     def sentence(self) -> str:
@@ -227,7 +228,8 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
         )
         redis_jobs = (
             f" All {self.elements:,} elements were delivered, and subscribers got"
-            f" {self.messages:,} messages once and in order."
+            f" {self.messages:,} messages once and in order. Each of"
+            f" {self.large_transactions:,} large transactions was applied once or not at all."
         )
         return (
             "No acknowledged write was lost, none was applied twice, and all "
@@ -288,6 +290,7 @@ def judge(
         jobs_set_aside=jobs.set_aside,
         elements=redis_jobs.elements,
         messages=redis_jobs.messages,
+        large_transactions=redis_jobs.transactions,
     )
 
 

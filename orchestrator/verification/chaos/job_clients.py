@@ -48,6 +48,17 @@ def receive(history: JobHistory, value: bytes) -> str:
     return name
 
 
+def send_recorded(connection: RedisConnection, sent: Sent, *commands: Words) -> None:
+    """Send a write, and record its outcome in ``sent``."""
+    try:
+        connection.send(*commands)
+    except DefiniteError:
+        sent.outcome = "refused"
+        raise
+    sent.answered_s = time.monotonic()
+    sent.outcome = "accepted"
+
+
 class JobClient:
     """One connection, whose commands are recorded in ``history`` until ``stop`` is set."""
 
@@ -162,10 +173,4 @@ class JobClient:
 
     def _send(self, name: str, command: Words, *, is_element: bool, is_message: bool) -> None:
         sent = self._history.sent[name] = Sent(is_element, is_message, time.monotonic())
-        try:
-            self.connection.send(command)
-        except DefiniteError:
-            sent.outcome = "refused"
-            raise
-        sent.answered_s = time.monotonic()
-        sent.outcome = "accepted"
+        send_recorded(self.connection, sent, command)

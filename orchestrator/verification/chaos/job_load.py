@@ -16,6 +16,7 @@ import msgspec
 from raftcache.client.requests.sessions import TTL_S
 from raftcache.errors import RequestError
 
+from ..checker.large_transactions import check_large_transactions
 from ..checker.redis_jobs import (
     Delivery,
     Interruption,
@@ -26,7 +27,8 @@ from ..checker.redis_jobs import (
 from .faults import Fault
 from .gateways import ANSWER_S, GATEWAYS, Gateways
 from .job_clients import DONE, LISTS, SORTED, JobClient, receive
-from .redis_connection import Words
+from .large_transactions import LargeTransactions
+from .redis_connection import RedisConnection, Words
 from .scenario import JOB_DATABASE, LINK_FAULTS, Load
 
 LOST_S: Final = 60.0
@@ -36,9 +38,10 @@ _REPLY_S: Final = 3_600.0
 _POLL_S: Final = 0.1
 _Step: TypeAlias = Callable[[JobClient], None]
 _TAKING: Final = (JobClient.pop, JobClient.pop, JobClient.pop_and_leave, JobClient.move)
-_ERRORS: Final[Mapping[_Step, tuple[str, ...]]] = dict.fromkeys(
-    (JobClient.fill, JobClient.move), ("OOM", "UNCERTAIN", "UNAVAILABLE the script")
-)
+_ERRORS: Final[Mapping[str, tuple[str, ...]]] = {
+    **dict.fromkeys(("fill", "move"), ("OOM", "UNCERTAIN", "UNAVAILABLE the script")),
+    "transact": ("OOM", "UNCERTAIN"),
+}
 """The error replies that are allowed, if they are more than ``UNCERTAIN``. On a busy host, a script
 may take too long although the cluster answers."""
 
@@ -50,6 +53,7 @@ class JobVerdict(msgspec.Struct, frozen=True):
     messages: int = 0
     violations: tuple[str, ...] = ()
     doubts: tuple[str, ...] = ()
+    transactions: int = 0
 
 
 class JobLoad:
@@ -62,15 +66,22 @@ class JobLoad:
         self._cleanup = ExitStack()
         self.gateways = Gateways(endpoints, logs)
         self.history = JobHistory()
+        self._transactions = LargeTransactions()
 
     def start(self) -> None:
         """Start gateways, subscribers and senders, and those who pop once the cache is full."""
         if not self._load.redis_jobs_bytes:
             return
         self.gateways.start()
+        with self._connect() as connection, suppress(RequestError):
+            self._transactions.write(connection)  # Its keys would not fit into the full cache.
         self._start_clients(JobClient.subscribe, JobClient.publish, JobClient.fill)
         _await_with_progress(self._was_full, self._count_added, ANSWER_S)
-        self._start_clients(*_TAKING)
+        self._start_clients(*_TAKING, self.transact)
+
+    def transact(self, client: JobClient) -> None:
+        """Let a client run a large transaction."""
+        self._transactions.observe_and_write(client.connection, client.stop)
 
     def stop(self) -> None:
         """Stop the clients and the gateways. Repeated calls are harmless."""
@@ -91,12 +102,14 @@ class JobLoad:
             violations = self.gateways.stop() or [f"the load could not be ended: {error}"]
         else:
             violations = [*self.gateways.stop(), *check_redis_jobs(history)]
+            violations += check_large_transactions(self._transactions.history)
         violations += sorted({*self._unexpected_errors()})
         return JobVerdict(
             len({delivery.name for delivery in history.deliveries}),
             len({name for subscription in history.subscriptions for name in subscription.names}),
             tuple(f"Redis jobs: {violation}" for violation in violations),
             () if self._was_full() else ("the elements did not fill the cache",),
+            len(self._transactions.history.sent),
         )
 
     def _start_clients(self, *steps: _Step) -> None:
@@ -135,7 +148,7 @@ class JobLoad:
     def _finish(self) -> None:
         """Record the rest. Elements that a gateway has forgotten return when it stops."""
         history = self.history
-        self._stop_clients(JobClient.fill, JobClient.move)
+        self._stop_clients(JobClient.fill, JobClient.move, self.transact)
         history.deliveries += [
             Delivery(name.decode()) for name in self._ask(("LRANGE", DONE, 0, -1))
         ]
@@ -153,6 +166,8 @@ class JobLoad:
         for command in (*(("LRANGE", key) for key in LISTS), ("ZRANGE", SORTED)):
             values = self._ask((*command, 0, -1))
             history.deliveries += [Delivery(receive(history, value)) for value in values]
+        with self._connect() as connection:
+            self._transactions.observe(connection)
 
     def _await_messages(self) -> None:
         """Wait until each subscriber has a message that was sent from now on."""
@@ -165,10 +180,13 @@ class JobLoad:
         if not _await_with_progress(have_new_messages, lambda: None, ANSWER_S):
             raise TimeoutError("a subscriber gets no more messages")
 
+    def _connect(self) -> closing[RedisConnection]:
+        return closing(self.gateways.connect(GATEWAYS[0], JOB_DATABASE))
+
     def _ask(self, command: Words) -> Any:
         """Return the reply of the first gateway, which may still be starting."""
         deadline = time.monotonic() + ANSWER_S
-        with closing(self.gateways.connect(GATEWAYS[0], JOB_DATABASE)) as connection:
+        with self._connect() as connection:
             while time.monotonic() < deadline:
                 with suppress(RequestError):
                     return connection.send(command)
@@ -178,7 +196,7 @@ class JobLoad:
     def _unexpected_errors(self) -> Iterator[str]:
         for step, client, _ in self._clients:
             for error in [*client.connection.errors]:
-                if not error.startswith(_ERRORS.get(step, ("UNCERTAIN",))):
+                if not error.startswith(_ERRORS.get(step.__name__, ("UNCERTAIN",))):
                     yield f"`{step.__name__}` got the error {error}"
 
 

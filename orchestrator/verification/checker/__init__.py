@@ -15,6 +15,7 @@
 - ``near_cache``: the weaker guarantees of near caches.
 - ``work_queue``: what became of the jobs of a work queue.
 - ``redis_jobs``: what became of elements and messages that were sent through Redis gateways.
+- ``large_transactions``: whether their large transactions were applied once or not at all.
 - ``collection_model``, ``collection_search``: lists, hashes, sets and sorted sets.
 
 Nothing here imports ``raftcache``: a checker that shared code with the product would share its

@@ -1,6 +1,7 @@
 # Senders keep the cache full of elements of 100 B to 500 KB, which blocking pops and scripts take at
 # two gateways. Some clients leave while they wait. Each accepted element must be delivered, and twice
 # only if its gateway was killed or paused. A subscriber must get each message once, and in order.
+# Large transactions lock the same database, and must be applied once or not at all.
 
 name: redis-jobs
 about: No element or message may be lost while nodes and gateways fail and the cache is full.

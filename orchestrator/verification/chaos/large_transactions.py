@@ -1,0 +1,54 @@
+"""Sends transactions that span several log entries, for ``checker.large_transactions``."""
+
+import itertools
+import time
+from threading import Event
+from typing import Final
+
+from ..checker.large_transactions import Observation, TransactionHistory
+from ..checker.redis_jobs import Sent
+from .job_clients import send_recorded
+from .redis_connection import RedisConnection, Words
+
+MEMBERS: Final = 3_000
+"""A ``ZADD`` of this many members has too much work for one log entry."""
+WRITE_PAUSE_S: Final = 1.5
+READ_PAUSE_S: Final = 0.05
+_FIRST: Final = "transactions:first"
+_SCORES: Final = "transactions:scores"
+_LAST: Final = "transactions:last"
+
+
+class LargeTransactions:
+    """The transactions of all clients. They reuse their keys, so most fit into a full cache."""
+
+    def __init__(self) -> None:
+        self.history = TransactionHistory()
+        self._numbers = itertools.count(1)
+
+    def observe_and_write(self, connection: RedisConnection, stop: Event) -> None:
+        """Read for a while, also during the transactions of other clients, and then write."""
+        write_at = time.monotonic() + WRITE_PAUSE_S
+        while time.monotonic() < write_at and not stop.wait(READ_PAUSE_S):
+            self.observe(connection)
+        self.write(connection)
+
+    def write(self, connection: RedisConnection) -> None:
+        """Run one transaction."""
+        number = next(self._numbers)
+        scores = [word for member in range(MEMBERS) for word in (number, member)]
+        writes: tuple[Words, ...] = (("INCR", _FIRST), ("ZADD", _SCORES, *scores), ("INCR", _LAST))
+        sent = Sent(is_element=False, is_message=False, sent_s=time.monotonic())
+        self.history.sent[number] = sent
+        send_recorded(connection, sent, ("MULTI",), *writes, ("EXEC",))
+
+    def observe(self, connection: RedisConnection) -> Observation:
+        """Read the keys of the transactions atomically."""
+        asked_s = time.monotonic()
+        ends = [("ZRANGE", _SCORES, rank, rank, "WITHSCORES") for rank in (0, -1)]
+        reads = (("GET", _FIRST), ("GET", _LAST), *ends)
+        first, last, lowest, highest = connection.send(("MULTI",), *reads, ("EXEC",))
+        scores = frozenset(map(int, lowest[1:] + highest[1:]))
+        seen = Observation(asked_s, time.monotonic(), int(first or 0), int(last or 0), scores)
+        self.history.observations.append(seen)
+        return seen
