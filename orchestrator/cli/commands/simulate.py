@@ -90,8 +90,8 @@ def run_simulate(call: CommandCall) -> int:
     steps); process, link, leader, disk, directory, member, operator (one group of faults each);
     read_lease (elections during read leases); overload (too many clients); bounded (heavy writes, a
     finite disk); edits (appends, copies, groups and marks); jobs (a work queue); collections (with
-    tiny pages); scripts (held writes and flushes); no_faults. Exit codes: 0 all guarantees held; 1
-    one was violated; 64 usage; 130 interrupted.
+    tiny pages); scripts (held writes and flushes); transactions (large transactions); no_faults.
+    Exit codes: 0 all guarantees held; 1 one was violated; 64 usage; 130 interrupted.
 
     Examples:
         bin/cluster simulate                     # one minute on all cores

@@ -1,0 +1,1 @@
+"""Large transactions with real nodes and gateways."""
