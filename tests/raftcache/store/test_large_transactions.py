@@ -1,0 +1,251 @@
+"""A large transaction sees one moment, and is published at one revision or not at all."""
+
+import pytest
+
+from raftcache.limits import TRANSACTION_IDLE_MS, TRANSACTION_MS_MAX
+from raftcache.store.apply import transaction_view
+from raftcache.store.collections.actions import Ranks, RemoveRange
+from raftcache.store.collections.work import CHUNK_WORK
+from raftcache.store.model.commands import EvictByPolicy
+from raftcache.store.state import open_transactions
+
+from .elements import Store, add_scores, pop, push, write
+from .snapshots import assert_same, at, rest_of, restored, slices_of
+
+A, B, C, LIST = (b"redis/0/" + name for name in (b"a", b"b", b"c", b"list"))
+KEYS = {"op": "range", "prefix": b"redis/0/", "keys_only": True}
+
+
+def step(store, name, number=1, **fields):
+    return store(op="redis_transaction", step=name, transaction=number, **fields)
+
+
+def begin(store, number=1, databases=(0,), **fields):
+    return step(store, "begin", number, databases=databases, **fields)["succeeded"]
+
+
+def execute(store, *operations, number=1):
+    return step(store, "execute", number, do=operations)["results"]
+
+
+def put(key, value=b"1", **fields):
+    return {"op": "set", "key": key, "value": value, **fields}
+
+
+def get(key):
+    return {"op": "get", "key": key}
+
+
+def delete(key):
+    return {"op": "delete", "key": key}
+
+
+def keys_in(result):
+    return [item["key"] for item in result["items"]]
+
+
+@pytest.fixture
+def store():
+    store = Store()
+    store(put(A, ttl_ms=100))
+    store(push(LIST, b"x", b"y"))
+    return store
+
+
+def test_changes_are_invisible_until_they_are_published_at_one_revision(store):
+    begin(store)
+    execute(store, put(B), pop(LIST))
+    execute(store, delete(A), {"op": "incr", "key": B})
+    rev = store(put(b"other"))["mod_rev"] + 1
+    assert keys_in(store(KEYS)) == [A, LIST]
+    assert keys_in(*execute(store, KEYS)) == [B, LIST]
+
+    step(store, "commit")
+
+    items = [(item["key"], item["create_rev"], item["mod_rev"]) for item in store(KEYS)["items"]]
+    assert items == [(B, rev, rev), (LIST, 2, rev)]
+    assert (store(get(B))["value"], store.members(LIST)) == (b"2", [b"y"])
+    assert step(store, "commit")["error"] == "conflict"
+
+
+@pytest.mark.parametrize("ending", ["abort", "timeout"])
+def test_discarded_transaction_frees_its_memory_and_its_lock(store, ending):
+    store.wait(100)
+    before = store.machine.data_bytes
+    begin(store)
+    execute(store, put(B, bytes(1_000)))
+    execute(store, put(C))
+    store.wait(TRANSACTION_IDLE_MS - 1)
+    assert store.machine.data_bytes > before + 1_000
+    assert store.machine.next_deadline_ms == store.now_ms + 1
+
+    step(store, "abort") if ending == "abort" else store.wait(1)
+
+    assert step(store, "commit")["error"] == "conflict"
+    assert store.machine.data_bytes == before
+    assert store(put(B))["created"]
+
+
+def test_renewals_keep_a_transaction_open_up_to_its_maximum(store):
+    begin(store)
+    for _ in range(TRANSACTION_MS_MAX // 1_000):
+        assert step(store, "renew")["ok"]
+        store.wait(1_000)
+    assert step(store, "renew")["error"] == "conflict"
+
+
+def test_new_leader_renews_a_transaction(store):
+    begin(store)
+    store.wait(TRANSACTION_IDLE_MS - 1)
+    store.machine.apply_empty(store.machine.last_applied + 1, begins_term=True)
+    store.wait(TRANSACTION_IDLE_MS - 1)
+    assert step(store, "commit")["ok"]
+
+
+@pytest.mark.parametrize("removal", ["expiry", "eviction"])
+def test_removed_key_is_gone_for_others_but_not_for_the_transaction(store, removal):
+    begin(store)
+    assert keys_in(*execute(store, KEYS)) == [A, LIST]
+    if removal == "eviction":
+        at(store.machine, store.now_ms, EvictByPolicy(A, True))
+    store.wait(100)
+
+    assert not store.exists(A)
+    found, listed, added = execute(store, get(A), KEYS, {"op": "incr", "key": A})
+    assert (found["ttl_ms"], keys_in(listed), added["value"]) == (100, [A, LIST], 2)
+    assert step(store, "commit")["ok"]
+    assert not store.exists(A)
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [
+        put(B),
+        {"op": "expire", "key": A, "ttl_ms": None},
+        {"op": "copy", "key": b"other", "target": B},
+        {"op": "delete_range", "prefix": b""},
+        {"op": "txn", "then": [put(B)]},
+        {"op": "batch", "ops": [put(B)] * 5},
+        pop(b"other", others=[LIST]),
+        {"op": "collection", "key": b"redis/held/1", "give_back": True},
+    ],
+)
+def test_write_to_a_locked_database_is_refused(store, request_):
+    store(pop(LIST, hold=b"redis/held/1"), session=store.open_session(), seq=1)
+    begin(store)
+    assert store(request_)["error"] == "overloaded"
+    assert step(store, "commit")["has_waiters"]
+    assert store(request_)["ok"]
+
+
+def test_refusal_of_a_numbered_group_is_final_and_an_applied_write_keeps_its_result(store):
+    session = store.open_session()
+    group = {"op": "group", "do": [put(B)], "session": session}
+    applied = [store(group, seq=1), store(put(C), session=session, seq=2)]
+    begin(store)
+
+    assert [store(group, seq=1), store(put(C), session=session, seq=2)] == applied
+    refusal = store(group, seq=3)
+    step(store, "abort")
+
+    assert (refusal["error"], refusal["retry_after_ms"]) == ("results_full", 50)
+    assert store(group, seq=3) == refusal
+
+
+def test_each_database_has_one_writing_transaction(store):
+    assert begin(store, 1, [0, 1])
+    assert not begin(store, 2, [1, 2])
+    assert begin(store, 2, [2])
+    assert step(store, "locks")["databases"] == [0, 1, 2]
+
+
+def test_element_that_an_ended_session_requeues_aborts_the_transaction(store):
+    store(pop(LIST, hold=b"redis/held/1"), session=store.open_session(500), seq=1)
+    begin(store)
+    execute(store, push(LIST, b"z"))
+    store.wait(500)
+
+    assert step(store, "commit")["error"] == "conflict"
+    assert store.members(LIST) == [b"x", b"y"]
+
+
+def test_read_only_transaction_sees_its_begin_and_delays_no_write(store):
+    begin(store, read_only=True)
+    store(op="expire", key=A, ttl_ms=None)
+    store(put(B))
+    begin(store, 2)
+    execute(store, delete(LIST), put(C), number=2)
+    assert step(store, "commit", 2)["ok"]
+
+    found, listed = execute(store, get(A), KEYS)
+
+    assert (found["ttl_ms"], keys_in(listed)) == (100, [A, LIST])
+
+
+def test_pre_images_are_bounded(store, monkeypatch):
+    monkeypatch.setattr(open_transactions, "PRE_IMAGE_BYTES_MAX", 1_000)
+    store(put(B, bytes(1_000)))
+    begin(store, read_only=True)
+    store(put(B))
+    assert step(store, "renew")["error"] == "conflict"
+
+
+@pytest.mark.parametrize(
+    "operation", [put(b"redis/1/a"), put(b"native"), {"op": "mark", "key": A}, put(B), put(C)]
+)
+def test_forbidden_write_aborts_the_transaction(store, monkeypatch, operation):
+    monkeypatch.setattr(transaction_view, "TRANSACTION_KEYS_MAX", 2)
+    begin(store)
+    assert all(result["ok"] for result in execute(store, put(A), delete(LIST), delete(C)))
+
+    [failure] = execute(store, operation)
+
+    assert failure["error"] == ("too_large" if operation["key"] in {B, C} else "bad_request")
+    assert step(store, "commit")["error"] == "conflict"
+
+
+def test_chunk_ends_at_its_work_and_asks_to_divide_a_large_removal(store):
+    store(add_scores(B, {b"%d" % n: n for n in range(CHUNK_WORK)}))
+    begin(store)
+    removal = write(B, "zset", RemoveRange(Ranks(1)))
+
+    assert len(execute(store, *[put(C)] * (CHUNK_WORK + 1))) == CHUNK_WORK
+    assert len(execute(store, put(C), removal)) == 1
+    assert [result["error"] for result in execute(store, removal, put(A))] == ["too_large"]
+    assert step(store, "commit")["ok"]
+
+
+def test_large_result_of_a_chunk_is_kept_for_a_retry(store):
+    begin(store)
+    fields = {"do": [put(B, bytes(100_000)), get(B)], "session": store.open_session(), "seq": 1}
+    first = step(store, "execute", **fields)
+    assert step(store, "execute", **fields) == first
+
+
+STEPS = [
+    begin,
+    lambda store: begin(store, 2, read_only=True),
+    lambda store: execute(store, put(B, bytes(900), ttl_ms=900), push(LIST, *[bytes(700)] * 20)),
+    lambda store: store.wait(100),
+    lambda store: execute(store, put(b"redis/channels/c"), delete(b"redis/channels/c"), KEYS),
+    lambda store: store(put(C)),
+    lambda store: execute(store, {"op": "expire", "key": A, "ttl_ms": None}, put(C), delete(C)),
+    lambda store: step(store, "commit"),
+    lambda store: execute(store, KEYS, get(A), number=2),
+]
+
+
+@pytest.mark.parametrize("slice_bytes", [256, 65_536])
+@pytest.mark.parametrize("position", range(len(STEPS)))
+def test_snapshot_between_any_two_entries_continues_the_transaction(store, position, slice_bytes):
+    for take_step in STEPS[:position]:
+        take_step(store)
+    at_once = slices_of(store.machine, slice_bytes)
+    running = store.machine.begin_snapshot()
+    results = [take_step(store) for take_step in STEPS[position:]]
+    assert rest_of(running, slice_bytes) == at_once
+
+    copy = Store(restored(at_once))
+
+    assert [take_step(copy) for take_step in STEPS[position:]] == results
+    assert_same(store.machine, copy.machine)
