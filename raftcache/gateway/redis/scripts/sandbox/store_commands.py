@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from .....client.raw import Fields
+from .....limits import STREAM_ENTRY_EXTRA_BYTES
 from .....operations import GetWire, Scalar
 from .....protocol.operations import OperationBuilder
 from .....protocol.refusals import FieldError
@@ -71,9 +72,10 @@ class StoreCommands:
 
     def _collection_write(self, operation: Fields) -> CollectionWrite:
         action = operation["action"]
+        extra_bytes = STREAM_ENTRY_EXTRA_BYTES if operation["type"] == "stream" else 0
         for items in stored_items(action):
             if items:
-                self._check_length(max(items, key=len))
+                self._check_length(max(items, key=len), extra_bytes)
         fields = operation["key"], operation["type"], action, operation.get("quiet", False)
         if "target" in operation:
             return CollectionMove(*fields, operation["target"], operation.get("left", False))
