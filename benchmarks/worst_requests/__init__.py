@@ -166,6 +166,14 @@ def _on_all_keys(size: int) -> Iterator[Case]:
         _store(send, "1", size, bind=True, **session)
         return {"op": "session_close", **session}
 
+    def staged(send: Send) -> Fields:
+        step = {"op": "redis_transaction"}
+        send(step | {"step": "begin", "databases": [0]})
+        ops = [{"op": "set", "key": f"redis/0/{key}", "value": "1"} for key in range(size)]
+        for start in range(0, size, BATCH_OPS_MAX):
+            send(step | {"step": "execute", "do": ops[start : start + BATCH_OPS_MAX]})
+        return step | {"step": "commit"}
+
     keys = [*map(str, range(min(size, BATCH_OPS_MAX)))]
     everything = {"op": "delete_range", "prefix": ""}
     page = {"op": "range", "prefix": "", "limit": RANGE_LIMIT_MAX, "reverse": True}
@@ -176,6 +184,7 @@ def _on_all_keys(size: int) -> Iterator[Case]:
     yield Case("get_many", "the most keys", partial(stored, {"op": "get_many", "keys": keys}))
     yield Case("range", "before a large revision, batch", past_ranges)
     yield Case("watch", "a large revision", lambda send: {**watch, "from_rev": deleted(send) + 1})
+    yield Case("redis_transaction", "the commit of many keys", staged)
     yield Case("session_close", "all its keys", bound)
     yield Case("compact", "the whole history", partial(stored, {"op": "compact"}))
     yield Case("inspect", "a page of keys", partial(stored, {"op": "inspect", "topic": "memory"}))

@@ -203,7 +203,7 @@ def execute_within_limits(context: ExecutionContext, op: Any) -> SingleResult:
         return refusal
     results = []
     compared = 0
-    work = 0.0
+    work = 0
     for part in with_progress(op.ops):
         result = execute_within_limits(context, part)
         if type(result) is Failure and result.error == "too_large":

@@ -18,17 +18,19 @@ ACTION_WORK: Final = 2
 """The work of an action besides its elements."""
 SEARCHED_BYTES_PER_WORK: Final = 2_048
 
-_ELEMENT_WORK: Final = {"list": 0.25, "hash": 2, "set": 2, "stream": 2, "zset": 4}
+_ELEMENT_WORK: Final = {"list": 1, "hash": 8, "set": 8, "stream": 8, "zset": 16}
+"""The work of changing ``_ELEMENTS`` elements."""
+_ELEMENTS: Final = 4
 REMOVALS: Final = frozenset({actions.Pop, actions.PopRandom, actions.RemoveRange})
 """The actions whose work a client can't know in advance."""
-REMOVAL_WORK_MAX: Final = actions.ELEMENTS_MAX * _ELEMENT_WORK["zset"]
+REMOVAL_WORK_MAX: Final = actions.ELEMENTS_MAX * _ELEMENT_WORK["zset"] // _ELEMENTS
 """Together, the removals of a nested group may do the work of the largest single removal."""
 SEARCHES: Final = frozenset({actions.Find, actions.Insert, actions.RemoveEqual})
 
 
 def elements_per_chunk(kind: CollectionType) -> int:
     """Return how many elements an action can change within the work of one chunk."""
-    return max(1, int((CHUNK_WORK - ACTION_WORK) / _ELEMENT_WORK[kind]))
+    return max(1, (CHUNK_WORK - ACTION_WORK) * _ELEMENTS // _ELEMENT_WORK[kind])
 
 
 def action_work(kind: CollectionType | None, action: Any, found: Collection | None = None) -> int:
@@ -38,15 +40,15 @@ def action_work(kind: CollectionType | None, action: Any, found: Collection | No
     count = _element_count(action, found)
     if kind is None or type(action) in READ_ACTIONS:
         return ACTION_WORK + count
-    return ACTION_WORK + int(count * _ELEMENT_WORK[kind])
+    return ACTION_WORK + count * _ELEMENT_WORK[kind] // _ELEMENTS
 
 
-def removal_work(action: Any, outcome: Outcome) -> float:
+def removal_work(action: Any, outcome: Outcome) -> int:
     """Return the work that an action has done to remove members that it does not name."""
     kind = outcome.collection_type
-    if type(action) is actions.RemoveRange:  # A whole sorted set is dropped at once.
-        return outcome.count * _ELEMENT_WORK[kind] if kind == "zset" and outcome.length else 0
-    return outcome.count * _ELEMENT_WORK[kind] if kind else 0
+    if type(action) is actions.RemoveRange and not (kind == "zset" and outcome.length):
+        return 0  # Other ranges, and a whole sorted set, are dropped at once.
+    return outcome.count * _ELEMENT_WORK[kind] // _ELEMENTS if kind else 0
 
 
 def _element_count(action: Any, found: Collection | None) -> int:

@@ -93,8 +93,12 @@ def test_http_transaction_compares_and_replaces_the_value(addresses, value):
         ("SADD k", lambda jobs: jobs.spop("k")),
         ("ZADD k 1", lambda jobs: jobs.bzpopmin("k")[1]),
         ("XADD k * f", lambda jobs: jobs.xrange("k")[0][1][b"f"]),
+        (
+            "EVAL redis.call('XADD','k','*','f',ARGV[1]) 0",
+            lambda jobs: jobs.xrange("k")[0][1][b"f"],
+        ),
     ],
-    ids=["string", "list", "hash", "set", "zset", "stream"],
+    ids=["string", "list", "hash", "set", "zset", "stream", "script"],
 )
 def test_redis_type_with_export_and_import(running, jobs, value, write, read):
     with pytest.raises(redis.ResponseError, match=NAMES_SETTING):

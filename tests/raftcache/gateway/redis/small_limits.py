@@ -44,7 +44,7 @@ _TRANSACTION_COUNTS = {
 _THRESHOLDS = {
     ("limits.py", "RANGE_LIMIT_DEFAULT"): 100,
     ("store/collections/work.py", "CHUNK_WORK"): 22,
-    ("store/collections/work.py", "_ELEMENT_WORK"): dict.fromkeys(get_args(CollectionType), 1),
+    ("store/collections/work.py", "_ELEMENT_WORK"): dict.fromkeys(get_args(CollectionType), 4),
     ("gateway/redis/chunking/element_writes.py", "SMALL_ELEMENTS"): 10,
     ("gateway/redis/chunking/element_writes.py", "_POPPED_BYTES"): 40 * KIB,
     ("gateway/redis/chunking/key_chunks.py", "_SMALL_VALUE_BYTES"): 100,
