@@ -12,6 +12,7 @@ from raftcache import limits
 from raftcache.common.redis_databases import CHANNELS_PREFIX
 from raftcache.operations import HELD_PREFIX, REDIS_PREFIXES
 from raftcache.raft.types import Entry, EntryKind
+from raftcache.store.apply import transaction_commit
 from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands as c
 
@@ -193,8 +194,11 @@ class ModelWithTransactions(ModelStore):
             for key in sorted(transaction.changed):
                 self.marks.pop(key, None)
                 self._publish(key, transaction.keys.get(key), transaction.begin_rev)
-        for _, _, key, message, _ in transaction.events:
-            if key.startswith(CHANNELS_PREFIX) and message is not None:
+        published = [event for event in transaction.events if event[2].startswith(CHANNELS_PREFIX)]
+        if len(transaction.changed) + len(published) > transaction_commit.HISTORY_CHANGES_MAX:
+            self.flush_revs.append(self.rev)  # Like a large flush, it leaves a gap in the history.
+        for _, _, key, message, _ in published:
+            if message is not None:
                 self._put(key, message, 0)
                 self._remove(key)
 

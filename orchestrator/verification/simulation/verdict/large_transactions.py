@@ -37,14 +37,15 @@ class Attempt(msgspec.Struct):
 def check_transactions_end(cluster: SimulatedCluster) -> None:
     """Check that abandoned transactions end, although nobody writes.
 
-    Then wait for the sessions of their clients, whose ends would change keys during later checks.
+    The end of a session is a log entry too, so the last transaction begins after all sessions.
     """
     model = cluster.checks.model
+    cluster.run_until(lambda: not model.sessions)
+    cluster.ask(cluster.elect(), "redis_transaction", step="begin", databases=[0])
     end_ms = cluster.scheduler.now_ms + 4 * limits.TRANSACTION_MS_MAX
     while model.open and cluster.scheduler.now_ms < end_ms:
         cluster.run_ms(cluster.profile.tick_ms)
     assert not model.open, f"abandoned transactions stay open: {[*model.open]}"
-    cluster.run_until(lambda: not any(record.session for record in model.keys.values()))
 
 
 def check_attempts(model: ModelWithTransactions, attempts: Iterable[Attempt]) -> None:

@@ -20,7 +20,7 @@ from raftcache.node.requests import log_entries, router, watches
 from raftcache.node.retransmissions import decoder
 from raftcache.settings import Limits
 from raftcache.store import machine
-from raftcache.store.apply import flushes, watch_events
+from raftcache.store.apply import flushes, message_batches, transaction_commit, watch_events
 from raftcache.store.apply.context import StoreLimits
 from raftcache.store.collections import pages, tree
 from raftcache.store.snapshots import reader
@@ -51,6 +51,10 @@ _SHORT_TRANSACTIONS: Final = tuple(
     (module, name, duration_ms)
     for module in (limits, open_transactions)
     for name, duration_ms in (("TRANSACTION_IDLE_MS", 400), ("TRANSACTION_MS_MAX", 1_000))
+)
+_SMALL_BULK_COMMITS: Final = (
+    (transaction_commit, "HISTORY_CHANGES_MAX", 3),
+    (message_batches, "BATCH_MESSAGES_MAX", 1),
 )
 _WRITE_LIMITS: Final = (
     (log_entries, "ENTRY_BYTES_MAX"),
@@ -88,7 +92,7 @@ def patched(profile: Profile) -> ExitStack:
     if profile.page_items:
         changes += [(pages, "PAGE_ITEMS_MAX", profile.page_items), *_SMALL_TREES]
     if profile.transaction_clients:
-        changes += _SHORT_TRANSACTIONS
+        changes += [*_SHORT_TRANSACTIONS, *_SMALL_BULK_COMMITS]
     if profile.cpu_ns_per_byte:
         changes += [
             (module, name, _counted(getattr(module, name), share))
