@@ -16,6 +16,7 @@ from .bugs.gateway_retries import GATEWAY_RETRY_BUGS
 from .bugs.gateway_transactions import GATEWAY_TRANSACTION_BUGS
 from .bugs.identity import IDENTITY_BUGS
 from .bugs.jobs import JOB_BUGS
+from .bugs.large_transactions import LARGE_TRANSACTION_BUGS
 from .bugs.leases import LEASE_BUGS
 from .bugs.links import LINK_BUGS
 from .bugs.load import LOAD_BUGS
@@ -58,6 +59,7 @@ BUGS: Sequence[Bug] = (
     *_in("sessions", CONDITION_BUGS),
     *_in("jobs", JOB_BUGS),
     *_in("scripts", SCRIPT_BUGS),
+    *_in("transactions", LARGE_TRANSACTION_BUGS),
     *_in("collections", COLLECTION_BUGS),
     *_in("watch", WATCH_BUGS),
     *_in("overload", RETRY_BUGS),
