@@ -25,7 +25,7 @@ from ....errors import (
     TooLarge,
     Unreachable,
 )
-from ....limits import GROUP_OPS_MAX
+from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX
 from ..commands.effects import (
     SMALL_OPERATIONS,
     count_operations,
@@ -36,6 +36,7 @@ from ..commands.effects import (
     only_sets,
     prefixes_of,
     uses_request_budget,
+    work_of,
 )
 from ..limits import LARGE_READS_MAX
 from .batches import Outcome
@@ -48,6 +49,8 @@ from .reservations import Reservation, Reservations
 
 OPERATIONS_MAX: Final = 500
 """The chunk size of a large command. Larger chunks would delay other clients more."""
+LARGE_GROUPS_MAX: Final = 2
+"""How many writes with many operations are in flight. All other requests queue behind them."""
 RESULTS_PAUSE_SECONDS: Final = 0.002
 """The pause before retrying a write that was rejected because the reply cache was full."""
 FULL_SECONDS: Final = 60.0
@@ -128,6 +131,8 @@ class Backend:
         self._job_reads = queue(writes=False)
         self._job_writes = queue(writes=True)
         self._large_reads = asyncio.Semaphore(LARGE_READS_MAX)
+        self._large_groups = [asyncio.Semaphore(LARGE_GROUPS_MAX) for _ in range(2)]
+        """For cache databases, and for job databases, whose writes stay through an outage."""
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def new_deadline(self) -> Deadline:
@@ -310,16 +315,19 @@ class Backend:
         """
         writes = has_writes([operation])
         fields = {name: value for name, value in operation.items() if name != "op"}
+        is_large = writes and work_of(operation) > BATCH_OPS_MAX
+        slots = self._large_groups[bool(deadline.callers)]
 
         async def attempt() -> Fields:
             earlier = self.reservations.blocking([operation], deadline)
             while True:
                 await self._wait_for(earlier, [operation], deadline)
-                if self.quorum.defers(deadline):
-                    raise self.quorum.report_not_sent()
-                deadline.renew()
-                with contextlib.suppress(LockedError):
-                    return await self.send(operation["op"], fields, deadline, writes=writes)
+                async with self._slot_in(slots, deadline) if is_large else contextlib.nullcontext():
+                    if self.quorum.defers(deadline):
+                        raise self.quorum.report_not_sent()
+                    deadline.renew()
+                    with contextlib.suppress(LockedError):
+                        return await self.send(operation["op"], fields, deadline, writes=writes)
                 await self.locks.refresh()
 
         deadline.begin_request()
@@ -382,15 +390,19 @@ class Backend:
         self.quorum.report(error)
         return error
 
+    def large_read(self, deadline: Deadline) -> contextlib.AbstractAsyncContextManager[None]:
+        """Wait until there is memory for a reply that is collected from several requests."""
+        return self._slot_in(self._large_reads, deadline)
+
     @contextlib.asynccontextmanager
-    async def large_read(self, deadline: Deadline) -> AsyncIterator[None]:
-        """Wait until there is memory for a reply that is collected from several requests.
+    async def _slot_in(self, slots: asyncio.Semaphore, deadline: Deadline) -> AsyncIterator[None]:
+        """Wait for a free slot, and hold it within the block.
 
         Raises:
             Unreachable: No majority has answered meanwhile. Further timeouts would add up.
         """
         queued_at = monotonic()
-        async with self._large_reads:
+        async with slots:
             self.quorum.check_after_queueing(deadline, queued_at)
             yield
 

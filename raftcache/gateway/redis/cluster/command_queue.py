@@ -6,6 +6,7 @@ as the rest of its work.
 
 import asyncio
 import enum
+from collections import deque
 from collections.abc import Callable
 from functools import partial
 from operator import attrgetter
@@ -17,7 +18,7 @@ import msgspec
 from ....client.raw import Deliver, Fields, QueueLimits, RequestQueue
 from ....errors import RequestError, ResultsFull
 from ....limits import BATCH_OPS_MAX
-from ..commands.effects import is_pop, is_truncated
+from ..commands.effects import databases_of, is_pop, is_truncated
 from . import batches
 from .batches import PARTIAL_REFUSALS, Outcome
 from .database_locks import LockedError
@@ -142,6 +143,8 @@ class CommandQueue(RequestQueue[Entry]):
         self._writes = writes
         self._may_end_early = False
         self._is_delaying = False
+        self._has_backlog = False
+        """Whether entries were left out of the last batch because of their work."""
 
     def flush_if_enough(self) -> None:
         """Send at once if enough operations wait, and not when all connections had their turn."""
@@ -173,6 +176,7 @@ class CommandQueue(RequestQueue[Entry]):
         if self._writes and len(batch) > 1:
             count = batches.count_sharing(map(_OPERATIONS, batch))
             if count < len(batch):
+                self._has_backlog = True
                 self._put_back(batch[count:])
                 del batch[count:]
 
@@ -266,6 +270,8 @@ class CommandQueue(RequestQueue[Entry]):
             for entry in batch:
                 entry.deliver(failure)
             return
+        if self._has_backlog:
+            self._rotate_after(batch)
         count = len(batch)
         self._expects_more = count > 1
         if count + len(self._waiting) >= BUSY_CONNECTIONS:
@@ -285,6 +291,24 @@ class CommandQueue(RequestQueue[Entry]):
             else:
                 entry.deliver(results[start:end])
         self._put_back(again)
+
+    def _rotate_after(self, batch: list[Entry]) -> None:
+        """Let other databases go first after an expensive batch. Each database keeps its order."""
+        self._has_backlog = False
+        served = databases_of(batch[0].operations)
+        first: list[Entry] = []
+        last: list[Entry] = []
+        for entry in self._waiting:
+            databases = databases_of(entry.operations)
+            if served.isdisjoint(databases):
+                first.append(entry)
+            else:
+                served |= databases
+                last.append(entry)
+            if not entry.deadline.callers:  # The cluster answers, so this wait is no outage.
+                entry.deadline.renew()
+                entry.deadline_ms = entry.deadline.expires_at * 1_000
+        self._waiting = deque(first + last)
 
     def _must_retry(self, entry: Entry, results: list[Fields]) -> bool:
         is_unchanged = not self._writes or is_pop(entry.operations[0])  # A pop is alone.

@@ -3,7 +3,9 @@
 import pytest
 
 from raftcache.gateway.redis.cluster import batches
-from tests.support.redis_cluster import is_write, names_in, run, send
+from raftcache.gateway.redis.cluster.backend import LARGE_GROUPS_MAX
+from tests.support.redis_cluster import OK, is_write, mentions, names_in, run, send
+from tests.support.waiting import wait_until
 
 WRITES = [
     "ZADD k 1 a 2 b",
@@ -75,3 +77,37 @@ def test_transaction_with_many_searches_spans_several_entries(cluster, searches,
 
     assert replies[-1] == b"*%d\r\n" % searches + b":0\r\n" * searches
     assert any("step" in request for request in cluster.writes) == is_large
+
+
+@pytest.mark.usefixtures("four_members")
+def test_write_overtakes_a_backlog_only_in_another_database(cluster):
+    writes = [*[(0, "SADD k a b c")] * 3, (0, "SET same v"), (1, "SET other v")]
+    wires = {cluster.connect(database): write for database, write in writes}
+    cluster.delay(is_write)
+    for wire, write in {cluster.wire: "SET first v", **wires}.items():
+        send(wire, write)
+        cluster.await_delayed()
+        cluster.settle()
+
+    cluster.recover()
+
+    assert not any(wire.read().startswith(b"-") for wire in wires)
+    names = [name for request in cluster.writes for name in names_in(request)]
+    assert names == ["first", "k", "other", "k", "k", "same"]
+
+
+def test_few_large_groups_are_in_flight(cluster):
+    def in_flight():
+        return len({request["seq"] for _, request in cluster.node.lost})
+
+    wires = [cluster.connect(database) for database in range(LARGE_GROUPS_MAX + 1)]
+    cluster.delay(mentions("1000"))
+    for wire in wires:
+        send(wire, "MSET " + " ".join(f"{number} v" for number in range(1_001)))
+    wait_until(lambda: in_flight() >= LARGE_GROUPS_MAX)
+    cluster.settle()
+
+    assert cluster.wire.ask("SET", "k", "v") == OK
+    assert in_flight() == LARGE_GROUPS_MAX
+    cluster.recover()
+    assert {wire.read() for wire in wires} == {OK}
