@@ -103,7 +103,7 @@ def test_digests_are_written_only_when_all_nodes_can_read_them(version):
 
 def test_stored_digests_are_not_computed_again(monkeypatch):
     slices = slices_of(mixed())
-    monkeypatch.delattr(reader, "record_digest")
+    monkeypatch.delattr(reader.RecordColumns, "digests")
 
     assert load(slices, trusts_digests=True).digest() == mixed().digest()
 
