@@ -6,6 +6,7 @@ delayed enter the log before the next barrier begins, so neither scripts nor oth
 
 Keys still expire or are evicted. If a barrier has lasted from its reply until its commit, nothing
 else can have removed keys. The commit may then find fewer keys in the ranges that it counts.
+Compatibility with 0.3.0: only its gateways ask for that, with ``hold_index``.
 
 The protocol calls a write barrier a ``hold``.
 """
