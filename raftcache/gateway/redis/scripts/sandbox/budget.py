@@ -45,6 +45,7 @@ class Budget:
     def __init__(self, mode: Mode, value_bytes: int) -> None:
         self._mode = mode
         self._is_small = mode is Mode.OPTIMISTIC
+        self._is_read_only = mode is Mode.SNAPSHOT
         self._value_bytes = value_bytes
         self.reset()
 
@@ -106,7 +107,7 @@ class Budget:
         self._writing_calls += 1
         self._written_bytes += encoded_bytes
         excess = self._written_bytes - self._value_bytes
-        if self._mode is Mode.SNAPSHOT or (self._is_small and excess > SMALL_BYTES):
+        if self._is_read_only or (self._is_small and excess > SMALL_BYTES):
             raise EscalationError
         if self._writing_calls > TRANSACTION_COMMANDS_MAX:
             raise FullError(f"it has more than {TRANSACTION_COMMANDS_MAX} writes")

@@ -3,8 +3,9 @@
 A commit is atomic, so a write may move ahead of writes to other keys.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import chain
+from operator import attrgetter
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -21,6 +22,14 @@ _ITEMS: Final[dict[type, tuple[str, ...]]] = {
     Pop: (),
 }
 """The actions that can be combined, with their fields that have an item for each element."""
+_OPTIONS: Final[dict[type, Callable[[Any], object]]] = {
+    Push: attrgetter("left", "if_exists"),
+    Put: attrgetter("only_new"),
+    PutScores: attrgetter("only", "change", "increment"),
+    Remove: lambda _action: None,
+    Pop: attrgetter("last", "returns"),
+}
+"""Each returns the other fields of an action, which must be equal."""
 _PLAIN_FIELDS: Final = frozenset({"op", "key", "type", "action", "quiet"})
 
 
@@ -81,7 +90,7 @@ class CombinedWrites:
     def add(self, write: Fields) -> None:
         """Append a write."""
         last = self._last.get(write["key"])
-        if last is None or not last.extend(write):
+        if last is None or "action" not in write or not last.extend(write):
             self._series.append(series := _Series(write))
             self._last[write["key"]] = series
             if "target" in write or "others" in write:
@@ -96,8 +105,8 @@ def _are_alike(first: Fields, second: Fields) -> bool:
         return False
     if first["type"] != second["type"] or not _PLAIN_FIELDS.issuperset(first | second):
         return False
-    elements = {name: getattr(one, name) for name in _ITEMS[type(one)] or ("count",)}
-    return bool(one == replace(other, **elements))
+    options_of = _OPTIONS[type(one)]
+    return options_of(one) == options_of(other)
 
 
 def _element_count(action: Any) -> int:

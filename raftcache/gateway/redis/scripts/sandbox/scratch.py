@@ -10,8 +10,9 @@ keys, which covers their existence. A large transaction needs none of these cond
 """
 
 from collections.abc import Iterable
+from functools import cache
 from heapq import merge
-from itertools import islice
+from itertools import filterfalse, islice
 from operator import is_
 from typing import Final
 
@@ -19,7 +20,6 @@ import msgspec
 
 from .....client.raw import Fields
 from .....common.redis_databases import CHANNELS_PREFIX
-from .....errors import TooLarge
 from .....limits import COMPARED_KEYS_MAX, GROUP_OPS_MAX
 from .....operations import WRITE_OPS
 from .....protocol.replies import result_fields
@@ -31,13 +31,14 @@ from .....store.apply.context import (
     StoreLimits,
     empty_keyspace,
 )
+from .....store.apply.group_limits import exceeded_limit
 from .....store.apply.result_limits import RESULT_BYTES_MAX
 from .....store.collections.actions import PopRandom, Remove, RemoveRange
 from .....store.model.commands import COMMAND_VERSION, RejectedOperation
 from .....store.model.records import UNIX_TIME, Span, prefix_end
 from .....store.model.results import Failure
 from ...commands.databases import PREFIXES, unix_ms
-from ...commands.effects import counted_from, databases_named, first_uses, flattened
+from ...commands.effects import counted_from, databases_named, first_uses
 from ...commands.plans import Results, condition
 from ...limits import SCRIPT_DATA_BYTES_MAX
 from ...resp.replies import LimitError
@@ -64,9 +65,10 @@ _HANDLERS: Final[dict[type, Handler]] = {
 _ON_DEADLINES: Final = frozenset({"stat", "set_deadline", "copy", "group"})
 """The operations that may look at a deadline."""
 _SETTING_DEADLINES: Final = frozenset({"set", "set_deadline", "copy"})
-_OF_COLLECTIONS: Final = frozenset({"collection", "collection_read"})
+_PLAIN_READS: Final = frozenset({"get", "collection_read"})
 _UNKNOWN_TTL_MS: Final = 2**50
 """That of a collection, until an operation looks at it."""
+_store_commands: Final = cache(StoreCommands)
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
@@ -86,7 +88,7 @@ class Scratch:
         self.listings = Listings(read)
         self._combined = CombinedWrites()
         self._may_split = run.may_split
-        self._commands = StoreCommands(run.value_bytes)
+        self._commands = _store_commands(run.value_bytes)
         self._used: dict[bytes, int] = {}
         """The keys that operations have named, with their sizes. Only they are in the copy."""
         self._overwritten: set[bytes] = set()
@@ -111,6 +113,8 @@ class Scratch:
         """
         if not operations:
             return []
+        if len(operations) == 1 and _names_one_key(operations[0]):
+            return self._run_on_key(operations)
         name = operations[0]["op"]
         if name == "delete_range":
             raise LimitError("ERR a database can't be flushed by a script, or in its transaction")
@@ -120,7 +124,8 @@ class Scratch:
         self._prepare(operations, uses)
         record_of = self._copy.records.get
         before = [*map(record_of, uses)] if name == "collection" else None
-        results = self._execute_all(operations)
+        self._reset_limits()
+        results = [*map(self._execute_any_size, operations)]
         if members := results[0].get("members"):
             self.fetched.patterns.note(members)
         if before is not None and all(map(is_, before, map(record_of, uses))):
@@ -129,6 +134,28 @@ class Scratch:
             self._record(applied)
             for key in uses:
                 self._measure(key)
+        return results
+
+    def _run_on_key(self, operations: list[Fields]) -> Results:
+        """Like :meth:`run`, for a single operation on a single key, as most commands have."""
+        [operation] = operations
+        name, key = operation["op"], operation["key"]
+        if key not in self._used or ("action" in operation and not self.fetched.used.pages):
+            self._prepare(operations, first_uses(operations))
+        elif name in _ON_DEADLINES and key in self._unchecked_deadlines:
+            self._check_deadlines(operations)
+        records = self._copy.records
+        before = records.get(key)
+        self._reset_limits()
+        result = self._execute_any_size(operation)
+        if members := result.get("members"):
+            self.fetched.patterns.note(members)
+        results = [result]
+        if name in _PLAIN_READS or (name == "collection" and records.get(key) is before):
+            return results
+        if applied := self._applied_writes(operations, results):
+            self._record(applied)
+            self._measure(key)
         return results
 
     def databases(self) -> list[int]:
@@ -151,11 +178,11 @@ class Scratch:
 
     def _prepare(self, operations: list[Fields], uses: dict[bytes, str]) -> None:
         """Fetch what operations need and the copy lacks."""
-        if new := [key for key in uses if key not in self._used]:
-            self._used.update(dict.fromkeys(new, 0))
-            for key in new:
-                self._check_database(key)
-                self.budget.count_key(key)
+        new = [*filterfalse(self._used.__contains__, uses)]
+        for key in new:
+            self._used[key] = 0
+            self._check_database(key)
+            self.budget.count_key(key)
         if len(new) > FETCH_KEYS:
             self.fetched.expected.extend(new)
         if not self.fetched.used.pages and (first := _first_collection(operations)):
@@ -243,17 +270,19 @@ class Scratch:
             deadline_ms = self._copy.time_ms + max(1, stat["ttl_ms"])
             self._copy.touch(key, record, deadline_ms, UNIX_TIME + stat["unix_ms"])
 
-    def _execute_all(self, operations: list[Fields]) -> Results:
+    def _reset_limits(self) -> None:
+        """Let the next command read as much as the copy can hold."""
         context = self._context
         context.reply_budget = SCRIPT_DATA_BYTES_MAX
         context.element_bytes = RESULT_BYTES_MAX - SCRIPT_DATA_BYTES_MAX
         context.largest_bytes = context.rewritten_bytes = 0
         context.long_integers.clear()
-        return [*map(self._execute_any_size, operations)]
 
     def _execute_any_size(self, operation: Fields) -> Fields:
         if "action" not in operation:
-            return self._execute(self._at_own_time(operation))
+            if self._is_large:  # Its clock stands at its begin.
+                operation = counted_from(self._copy.time_ms, operation)
+            return self._execute(operation)
         before = self._copy.records.get(operation["key"])
         try:
             return self._execute(operation)
@@ -264,14 +293,14 @@ class Scratch:
             self._copy.records[operation["key"]] = before
         return execute_in_chunks(self._execute, operation)
 
-    def _at_own_time(self, operation: Fields) -> Fields:
-        """Count a deadline in Unix time as the large transaction will, from its begin."""
-        return counted_from(self._copy.time_ms, operation) if self._is_large else operation
-
     def _execute(self, operation: Fields) -> Fields:
-        result = transactions.execute_within_limits(self._context, self._commands.build(operation))
-        if type(result) is Failure and result.error == TooLarge.code:
-            raise LimitError(f"ERR {result.message}")
+        context, command = self._context, self._commands.build(operation)
+        if "do" in operation:
+            result = transactions.execute_within_limits(context, command)
+        else:
+            result = context.handlers[type(command)](context, command)
+        if (message := exceeded_limit(command, result)) is not None:
+            raise LimitError(f"ERR {message}")
         return result_fields(result)
 
     def _applied_writes(self, operations: list[Fields], results: Results) -> list[Fields]:
@@ -319,8 +348,9 @@ class Scratch:
         """Count the size of a value that is new in the copy or has changed."""
         record = self._copy.records.get(key)
         size = 0 if record is None else len(record.value)
-        self.budget.count_data(size - self._used[key])
-        self._used[key] = size
+        if growth := size - self._used[key]:
+            self.budget.count_data(growth)
+            self._used[key] = size
 
     def _range(self, operation: Fields) -> Fields:
         """List or count the keys of the cluster, as the writes so far have changed them."""
@@ -366,11 +396,19 @@ class Scratch:
         return count - existed + self._copy.count(span, {})
 
 
+def _names_one_key(operation: Fields) -> bool:
+    return "key" in operation and "target" not in operation and "others" not in operation
+
+
 def _other_prefixes(databases: list[int]) -> tuple[bytes, ...]:
     return tuple(prefix for number, prefix in enumerate(PREFIXES) if number not in databases)
 
 
 def _first_collection(operations: list[Fields]) -> bytes | None:
     """Return the key of the first operation on a collection, if there is one."""
-    keys = (part["key"] for part in flattened(operations) if part["op"] in _OF_COLLECTIONS)
-    return next(keys, None)
+    for operation in operations:
+        if "action" in operation:
+            return bytes(operation["key"])
+        if "do" in operation and (key := _first_collection(operation["do"])):
+            return key
+    return None

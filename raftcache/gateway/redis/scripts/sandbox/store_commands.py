@@ -43,6 +43,7 @@ class StoreCommands:
     """Builds commands for a cluster whose values have at most ``value_bytes``."""
 
     def __init__(self, value_bytes: int) -> None:
+        self._value_bytes = value_bytes
         limits = Limits(value_bytes=value_bytes)
         self._builder = OperationBuilder(GetWire(key=b""), limits, json=False)
         self._check_length = Database(0, DatabaseContext(value_bytes)).checked
@@ -74,7 +75,7 @@ class StoreCommands:
         action = operation["action"]
         extra_bytes = STREAM_ENTRY_EXTRA_BYTES if operation["type"] == "stream" else 0
         for items in stored_items(action):
-            if items:
+            if items and max(map(len, items)) > self._value_bytes:
                 self._check_length(max(items, key=len), extra_bytes)
         fields = operation["key"], operation["type"], action, operation.get("quiet", False)
         if "target" in operation:
