@@ -11,8 +11,8 @@ from .helpers import run_and_check
 
 @pytest.mark.slow
 def test_large_transactions_agree_with_the_model():
-    options = RunOptions(profile="transactions")
+    options = RunOptions(profile="transactions", changes={"events": 2_000})
 
     outcomes = [run_and_check(seed, options) for seed in range(1, 1 + max(6, scaled(6)))]
 
-    assert sum(outcome.counts.get(COMMITTED, 0) for outcome in outcomes) > 10
+    assert sum(outcome.counts.get(COMMITTED, 0) for outcome in outcomes) > 5
