@@ -1,6 +1,7 @@
 """Runs the workers and the sender of a job system, and reads what they have recorded."""
 
 import contextlib
+import json
 import os
 import signal
 import subprocess
@@ -14,18 +15,21 @@ from tests.support.programs import NODE_MODULES, node_js, program
 SYSTEMS = ("celery", "rq", "dramatiq", "huey", "bullmq", "sidekiq")
 PROGRAMS = Path(__file__).with_name("programs")
 TIMEOUT_SECONDS = 600
+REQUEST_TIMEOUT_MS = 5_000
+"""That of a real gateway."""
 SENDER = "sender"
+BULK = "bulk"
 WORKERS = ("first", "second")
 
 
-def command_of(system: str) -> list[str]:
-    """Return the command that runs the program of a system, or skip the test."""
+def command_of(system: str, kind: str = "with") -> list[str]:
+    """Return the command that runs a program of a system, or skip the test."""
     if system == "bullmq":
-        return [node_js(), str(PROGRAMS / "with_bullmq.js")]
+        return [node_js(), str(PROGRAMS / f"{kind}_bullmq.js")]
     if system == "sidekiq":
         program("sidekiq", "system")
-        return [program("ruby", "system"), str(PROGRAMS / "with_sidekiq.rb")]
-    return [sys.executable, "-m", f"programs.with_{system}"]
+        return [program("ruby", "system"), str(PROGRAMS / f"{kind}_sidekiq.rb")]
+    return [sys.executable, "-m", f"programs.{kind}_{system}"]
 
 
 class JobSystem(contextlib.ExitStack):
@@ -38,11 +42,19 @@ class JobSystem(contextlib.ExitStack):
         self._folder = folder
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self.sent: list[str] = []
-        for name in ("accepted", "refused", "ran"):
+        for name in ("accepted", "refused", "ran", "calls", "found"):
             (folder / name).touch()
 
     def start(self, name: str, url: str) -> None:
         """Start the sender or a worker."""
+        self._start(name, url, [*self._command, "send" if name == SENDER else "work"])
+
+    def start_bulk_calls(self, url: str) -> subprocess.Popen[bytes]:
+        """Start the program that makes the bulk calls. It exits after the last call."""
+        self._start(BULK, url, command_of(self.name, BULK))
+        return self._processes[BULK]
+
+    def _start(self, name: str, url: str, command: list[str]) -> None:
         variables = {
             "REDIS_URL": url,
             "TIMEOUT": str(TIMEOUT_SECONDS),
@@ -53,7 +65,7 @@ class JobSystem(contextlib.ExitStack):
         }
         with (self._folder / f"{name}.log").open("ab") as log:
             process = subprocess.Popen(
-                [*self._command, "send" if name == SENDER else "work"],
+                command,
                 bufsize=0,
                 cwd=self._folder,
                 env=os.environ | variables,
@@ -89,6 +101,14 @@ class JobSystem(contextlib.ExitStack):
     def workers_of(self, jobs: Container[str]) -> set[str]:
         """Return the workers that have run one of these jobs."""
         return {worker for job, worker in map(str.split, self._lines("ran")) if job in jobs}
+
+    def calls(self) -> list[str]:
+        """Return the bulk calls that have ended, with their durations."""
+        return self._lines("calls")
+
+    def found(self) -> list[dict[str, list[str]]]:
+        """Return the ``expected`` and the ``actual`` jobs of each check of the bulk program."""
+        return [json.loads(line) for line in self._lines("found")]
 
     def exited(self) -> list[str]:
         """Return the processes that have ended."""

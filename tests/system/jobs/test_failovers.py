@@ -10,7 +10,7 @@ from orchestrator.testing import RaftCluster
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import BOUND_S, wait_until
 
-from .systems import SENDER, SYSTEMS, WORKERS, JobSystem
+from .systems import REQUEST_TIMEOUT_MS, SENDER, SYSTEMS, WORKERS, JobSystem
 
 pytest_plugins = ["orchestrator.testing"]
 pytestmark = [
@@ -24,8 +24,6 @@ JOBS_AT_ONCE = 6
 JOBS_PER_STEP_MAX = 120
 """On a busy host, more would slow the step, and the nodes would take long to replay their logs."""
 WAIT_SECONDS = 2 * BOUND_S
-REQUEST_TIMEOUT_MS = 5_000
-"""That of a real gateway."""
 
 
 def kill_the_leader(cluster: RaftCluster) -> None:

@@ -7,4 +7,5 @@ They record what they do in files of the current folder, so that this does not d
 ``refused`` gets the name of each job for which there was no memory. Optionally, each job has an
 argument of ``JOB_BYTES``, and is due after ``DELAY`` seconds. With ``FAILS_ONCE``, the first
 attempt of each job fails in Celery, Dramatiq and Sidekiq. Celery and BullMQ take a ``KEY_PREFIX``.
+A job goes on for ``JOB_SECONDS`` after it has recorded its run.
 """

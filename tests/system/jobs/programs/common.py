@@ -3,6 +3,7 @@
 import os
 import secrets
 import sys
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -23,6 +24,7 @@ def record_run(name: str, _padding: str = "") -> str:
         Path(f"{name}.failed").touch()
         raise RuntimeError("the first attempt fails")
     append("ran", f"{name} {os.environ['WORKER']}")
+    time.sleep(float(os.environ.get("JOB_SECONDS", "0")))
     return name
 
 

@@ -1,5 +1,6 @@
 const fs = require("fs");
 const readline = require("readline");
+const { setTimeout } = require("timers/promises");
 const { Queue, Worker } = require("bullmq");
 
 const connection = { url: process.env.REDIS_URL };
@@ -8,7 +9,10 @@ const padding = "x".repeat(process.env.JOB_BYTES ?? 0);
 const delay = (process.env.DELAY ?? 0) * 1000;
 
 function work() {
-  const recordRun = async (job) => fs.appendFileSync("ran", `${job.name} ${process.env.WORKER}\n`);
+  const recordRun = async (job) => {
+    fs.appendFileSync("ran", `${job.name} ${process.env.WORKER}\n`);
+    if (process.env.JOB_SECONDS) await setTimeout(process.env.JOB_SECONDS * 1000);
+  };
   const lockDuration = process.env.TIMEOUT * 1000;
   const concurrency = Number(process.env.CONCURRENCY ?? 1);
   const options = { connection, prefix, lockDuration, concurrency };

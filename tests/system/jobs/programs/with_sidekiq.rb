@@ -16,6 +16,7 @@ class RecordRun
       raise "the first attempt fails"
     end
     File.write("ran", "#{name} #{ENV["WORKER"]}\n", mode: "a")
+    sleep ENV["JOB_SECONDS"].to_f
   end
 end
 
@@ -25,7 +26,7 @@ if ARGV == ["work"]
   File.write("sidekiq.yml", delay.zero? ? "{}" : ":poll_interval_average: 1")
   Sidekiq::CLI.instance.parse(%w[--concurrency 1 --config sidekiq.yml --require ./empty.rb])
   Sidekiq::CLI.instance.run
-else
+elsif ARGV == ["send"]
   $stdin.each_line(chomp: true) do |name|
     RecordRun.perform_in(delay, name, padding)
     File.write("accepted", "#{name}\n", mode: "a")
