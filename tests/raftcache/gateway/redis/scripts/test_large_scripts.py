@@ -3,6 +3,7 @@
 import random
 import socket
 
+import msgspec
 import pytest
 
 from raftcache.gateway.redis.scripts.messages import SMALL_CALLS
@@ -128,6 +129,29 @@ def test_jobs_with_random_ids_are_fetched_in_bulk(cluster):
 
     assert cluster.wire.ask("EVAL", source, 0) == b":%d\r\n" % SMALL_KEYS
     assert len({repr(request.get("do")) for request in cluster.node.requests}) < SMALL_KEYS / 20
+
+
+@pytest.mark.parametrize(
+    ("encode", "decoded"),
+    [
+        (str, "ARGV[1]"),
+        (lambda name: msgspec.msgpack.encode(["job:", name, {}, 1]), "cmsgpack.unpack(ARGV[1])[2]"),
+    ],
+    ids=["plain", "MessagePack"],
+)
+def test_scripts_with_a_random_id_each_fetch_their_keys_together(cluster, encode, decoded):
+    choose = random.Random(1)
+    ids = [f"{choose.getrandbits(64):x}" for _ in range(8_000)]
+    cluster.wire.ask("MSET", *(part for name in ids[1:] for part in (f"job:{name}", 1)))
+    source = f"return redis.call('exists', 'job:' .. {decoded})"
+    malformed = [b"\x92\x01", b"\x91\xa1\xff", b"\x91\xdd\xff\xff\xff\xff", b"\x91" * 1_000]
+    queued = [["EVAL", source, 0, encode(name), *malformed] for name in ids[:60]]
+    cluster.node.requests.clear()
+
+    reply = cluster.wire.ask_all([["MULTI"], *queued, ["EXEC"]])[-1]
+
+    assert reply == array(b":0", *[b":1"] * 59)
+    assert len({repr(request.get("do")) for request in cluster.node.requests}) < 15
 
 
 @pytest.mark.parametrize("numbers", ["1, 4000", "4000, 1, -1"])
