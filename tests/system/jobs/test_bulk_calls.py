@@ -1,8 +1,6 @@
 """The bulk calls of each job system, while a sender and a worker use the same queue.
 
-``RAFTCACHE_TEST_BULK_JOBS=20000 bin/test tests/system/jobs/test_bulk_calls.py -s`` runs the size
-that the guide states, and prints the duration of each call. ``RAFTCACHE_TEST_LOOP_JOBS`` is the
-size of the calls in which a library sends commands for one job after the other.
+docs/CONTRIBUTING.md shows how to run them with the sizes that the guide to jobs states.
 """
 
 import os
@@ -17,8 +15,8 @@ from tests.support.waiting import BOUND_S, wait_until
 
 from .systems import BULK, REQUEST_TIMEOUT_MS, SENDER, SYSTEMS, WORKERS, JobSystem
 
-SIZES = {"celery": 1_000, "rq": 1_000, "dramatiq": 2_600, "huey": 2_600, "bullmq": 600, "sidekiq": 2_600}
-"""Just enough jobs to need large transactions."""
+SIZES = {"celery": 200, "rq": 1_000, "dramatiq": 2_600, "huey": 2_600, "bullmq": 600, "sidekiq": 2_600}
+"""Just enough jobs to need large transactions. Celery writes its jobs one by one."""
 CHOSEN_SIZE = int(os.environ.get("RAFTCACHE_TEST_BULK_JOBS", "0"))
 LOOP_SIZE = int(os.environ.get("RAFTCACHE_TEST_LOOP_JOBS", "10"))
 WAIT_SECONDS = 4 * BOUND_S + CHOSEN_SIZE / 5

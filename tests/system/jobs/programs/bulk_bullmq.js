@@ -78,6 +78,13 @@ async function schedulePromoteAndDrain() {
   await expectRemoved(waiting.reverse(), "wait");
 }
 
+async function cleanWaitingJobs() {
+  const ids = await writeWaitingJobs();
+  const removed = await timed("clean of waiting jobs", () => queue.clean(0, 0, "wait"));
+  expect(ids, removed.filter(isOurs));
+  await expectRemoved(ids, "wait");
+}
+
 async function removeOnComplete() {
   const ids = await writeWaitingJobs();
   await finishWaitingJobs("completed");
@@ -110,9 +117,11 @@ async function obliterate() {
 async function main() {
   await addRetryAndClean();
   await schedulePromoteAndDrain();
+  await cleanWaitingJobs();
   await removeOnComplete();
   await addAndRemoveFlow();
   assert.equal(await queue.getFailedCount(), 0);
+  assert.ok((await queue.getActiveCount()) <= 1, "the worker has lost the lock of a job");
   await obliterate();
   process.exit();
 }
