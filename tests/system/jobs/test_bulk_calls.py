@@ -15,7 +15,14 @@ from tests.support.waiting import BOUND_S, wait_until
 
 from .systems import BULK, REQUEST_TIMEOUT_MS, SENDER, SYSTEMS, WORKERS, JobSystem
 
-SIZES = {"celery": 200, "rq": 1_000, "dramatiq": 2_600, "huey": 2_600, "bullmq": 600, "sidekiq": 2_600}
+SIZES = {
+    "celery": 200,
+    "rq": 1_000,
+    "dramatiq": 2_600,
+    "huey": 2_600,
+    "bullmq": 600,
+    "sidekiq": 2_600,
+}
 """Just enough jobs to need large transactions. Celery writes its jobs one by one."""
 CHOSEN_SIZE = int(os.environ.get("RAFTCACHE_TEST_BULK_JOBS", "0"))
 LOOP_SIZE = int(os.environ.get("RAFTCACHE_TEST_LOOP_JOBS", "10"))

@@ -35,7 +35,7 @@ def run_maintenance() -> None:
 
 
 def recover_from_a_dead_worker() -> dict[str, str]:
-    """A worker holds all delayed messages, so it can leave a whole backlog behind."""
+    """A worker holds up to 65,535 delayed messages, so it can leave a backlog behind."""
     by_id = store_messages(KEY, names_of("abandoned"))
     redis.sadd(f"dramatiq:__acks__.dead.{QUEUE}", *by_id)
     with timed("maintenance after a dead worker"):
