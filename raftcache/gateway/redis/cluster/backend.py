@@ -241,9 +241,8 @@ class Backend:
         while locks := self.locks.blocking(operations):
             await locks[0].wait(set(), locks[0].prefixes)
             self.quorum.check_after_queueing(deadline, queued_at)
-        # A client that has timed out sends its job again, and would not get a popped job.
-        has_left = deadline.callers and not deadline.waits_through_outage
-        if has_left and (monotonic() - queued_at) * 1_000 > LEFT_MS:
+        # A client that has timed out may have written again, and would not get a popped job.
+        if deadline.is_abandoned and (monotonic() - queued_at) * 1_000 > LEFT_MS:
             raise Unreachable("it was not sent, because its client has left")
 
     async def _list_locks(self) -> list[int]:

@@ -49,6 +49,7 @@ class Deadline:
         "extensions",
         "is_shared",
         "seconds",
+        "sender",
         "started_at",
         "waits_for_locks",
     )
@@ -56,6 +57,8 @@ class Deadline:
     def __init__(self, seconds: float, callers: Callers = ()) -> None:
         self.seconds = seconds
         self.callers = callers
+        self.sender: Caller | None = None
+        """The client of a command that needs only one request, in any database."""
         self.extensions = 0
         self.is_shared = False
         self.waits_for_locks = True
@@ -76,6 +79,13 @@ class Deadline:
     def waits_through_outage(self) -> bool:
         """Whether a client still waits for the command, however long an outage lasts."""
         return not all(caller.departure.done() for caller in self.callers)
+
+    @property
+    def is_abandoned(self) -> bool:
+        """Whether the clients have left. A chunked write to a cache database is never abandoned."""
+        if self.sender is not None:
+            return self.sender.departure.done()
+        return bool(self.callers) and not self.waits_through_outage
 
     @property
     def seconds_left(self) -> float:

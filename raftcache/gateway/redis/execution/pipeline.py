@@ -111,6 +111,7 @@ class Pipeline:
             self._answer([step], _SKIPPED)
         else:
             self.is_waiting = True
+            deadline.sender = self._client.link.caller
             lane = COMMON_LANES.get(operations[0]["op"])
             if len(operations) != 1 or len(self.steps) != 1 or self._singly or self._unmixed:
                 self._send(step)

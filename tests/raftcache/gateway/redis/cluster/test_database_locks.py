@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from raftcache.gateway.redis.blocking import waiters
-from raftcache.gateway.redis.cluster import database_locks
+from raftcache.gateway.redis.cluster import backend, database_locks
 from raftcache.operations import HELD_PREFIX
 from raftcache.store.apply import transaction_commit
 from tests.support.redis_cluster import OK, Cluster, has_reply, mentions, read, run, send
@@ -130,3 +130,20 @@ def test_bulk_commit_wakes_blocked_commands_and_reaches_subscribers(cluster, mon
     assert popper.read() == popped(b"q")
     assert b"1-1" in reader.read()
     assert [message.split()[-1] for message in read(subscriber, 4)] == [b"1", b"2", b"3", b"4"]
+
+
+@pytest.mark.parametrize("write", ["SET k old", "GETSET k old", "MULTI; GET k; SET k old; EXEC"])
+def test_waiting_write_is_dropped_if_its_client_has_left(cluster, monkeypatch, write):
+    """The client has timed out, and may have sent a newer value to any gateway."""
+    monkeypatch.setattr(backend, "LEFT_MS", -1)
+    lock(cluster)
+    leaving = cluster.connect()
+    send(leaving, write)
+    await_refusal(cluster)
+    leaving.close()
+    cluster.settle()
+    unlock(cluster)
+
+    assert run(cluster.wire, "SET later 1") == [OK]
+    assert run(cluster.wire, "SET later 2") == [OK]
+    assert cluster.names == ["later"]
