@@ -8,7 +8,9 @@ from ....errors import Forbidden, NoSpace, TooLarge, Unsupported
 from ....limits import TRANSACTION_KEYS_MAX
 from ..cluster.backend import Backend
 from ..cluster.deadline import Caller, Deadline
+from ..commands.databases import PREFIXES
 from ..commands.effects import (
+    created_keys,
     databases_of,
     flattened,
     has_writes,
@@ -18,9 +20,11 @@ from ..commands.effects import (
     returns_string,
     stored_keys,
 )
+from ..commands.listing import key_count
 from ..commands.plans import Results
 from ..limits import ELEMENT_REPLY_BYTES_MAX
 from . import large_transactions
+from .large_operations import too_many_keys
 from .large_transactions import LargeTransaction, fits_one_request
 from .turns import in_turns
 
@@ -73,18 +77,14 @@ async def execute_large(
     """Like :func:`execute`, for operations that are known to exceed one request."""
     group = operations[0] if len(operations) == 1 else {}
     databases = databases_of(group.get("compare", []))
-    stored: set[bytes] = set()
+    parts = group.get("do", operations)
     writes = returns_data = False
-    async for some in in_turns(group.get("do", operations)):
+    async for some in in_turns(parts):
         databases |= databases_of(some)
-        stored.update(stored_keys(some))
         writes = writes or has_writes(some)
         returns_data = returns_data or any(map(_returns_data, flattened(some)))
-    if len(stored) > TRANSACTION_KEYS_MAX:
-        raise TooLarge(
-            f"at most {TRANSACTION_KEYS_MAX} keys can change at once: nothing was changed;"
-            " change fewer keys in each call"
-        )
+    if await _changes_too_many_keys(backend, parts, databases, deadline):
+        raise too_many_keys(TRANSACTION_KEYS_MAX)
 
     async def body(transaction: LargeTransaction) -> Results:
         transaction.recipient = caller if returns_data else None
@@ -95,6 +95,26 @@ async def execute_large(
     # Writers need no such turn, because each database has only one at a time.
     async with contextlib.nullcontext() if writes else backend.large_read(deadline):
         return await large_transactions.run(backend, databases, deadline, body, writes=writes)
+
+
+async def _changes_too_many_keys(
+    backend: Backend, operations: list[Fields], databases: set[int], deadline: Deadline
+) -> bool:
+    """Return True if that is certain. The nodes would notice it only after a long lock."""
+    if len(operations) <= TRANSACTION_KEYS_MAX:
+        return False
+    stored: set[bytes] = set()
+    created: set[bytes] = set()
+    async for some in in_turns(operations):
+        stored.update(stored_keys(some))
+        created.update(created_keys(some))
+    room = TRANSACTION_KEYS_MAX - len(stored)
+    created -= stored
+    if room < 0 or len(created) <= room:
+        return room < 0
+    counts = await backend.execute([key_count(PREFIXES[number]) for number in databases], deadline)
+    existing: int = sum([result["count"] for result in counts])
+    return len(created) - existing > room
 
 
 def _returns_data(operation: Fields) -> bool:

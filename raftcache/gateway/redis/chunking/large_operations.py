@@ -6,7 +6,8 @@ from typing import Any, Final, Protocol
 from msgspec.structs import replace
 
 from ....client.raw import Fields, error_of
-from ....limits import RANGE_LIMIT_MAX
+from ....errors import TooLarge
+from ....limits import RANGE_LIMIT_MAX, TRANSACTION_KEYS_MAX
 from ....store.collections.actions import (
     Count,
     Pop,
@@ -22,7 +23,7 @@ from ....store.collections.work import elements_per_chunk
 from ..commands.collections.plans import seed
 from ..commands.databases import end_of
 from ..commands.effects import is_truncated
-from ..commands.listing import page
+from ..commands.listing import key_count, page
 from ..commands.plans import Results
 from .element_reads import Collected, Reader, check_size, elements_bytes
 
@@ -173,6 +174,8 @@ async def _list_keys(transaction: Transaction, operation: Fields) -> Fields:
 async def _delete_range(transaction: Transaction, operation: Fields) -> Fields:
     options = {name: value for name, value in operation.items() if name != "prefix"}
     prefix = start = operation["prefix"]
+    if _succeeded(await transaction.execute_one(key_count(prefix)))["count"] > TRANSACTION_KEYS_MAX:
+        raise too_many_keys(TRANSACTION_KEYS_MAX)
     deleted = 0
     while True:
         listed = _succeeded(await transaction.execute_one(page(prefix, KEYS_PER_CHUNK, start)))
@@ -182,6 +185,13 @@ async def _delete_range(transaction: Transaction, operation: Fields) -> Fields:
         if not listed["more"]:
             return result | {"deleted": deleted}
         start = end
+
+
+def too_many_keys(limit: int) -> TooLarge:
+    """Return the error for a transaction that would change too many keys."""
+    return TooLarge(
+        f"at most {limit} keys can change at once: nothing was changed; change fewer in each call"
+    )
 
 
 def _succeeded(result: Fields) -> Fields:

@@ -288,6 +288,8 @@ def _may_need_division(operation: Fields) -> bool:
     if not parts or len(parts) > SMALL_OPERATIONS:
         return bool(parts)
     inner = [*flattened(parts)]
+    if len(inner) == 1 and not has_writes(inner):  # Such as the first page of a scan.
+        return False
     is_bulk = any("prefix" in part or "action" in part for part in inner)
     return is_bulk or sum(map(returns_string, inner)) > 1
 

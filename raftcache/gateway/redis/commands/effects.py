@@ -15,10 +15,12 @@ from ....operations import REDIS_PREFIXES, WRITE_OPS
 from ....store.collections.actions import (
     ELEMENTS_MAX,
     AddEntry,
+    Increment,
     Pop,
     PopRandom,
     Push,
     Put,
+    PutScores,
     RemoveRange,
 )
 from ....store.collections.work import action_work
@@ -110,6 +112,17 @@ def _always_stores(action: object) -> bool:
     if isinstance(action, Put):
         return bool(action.values) and not action.only_new
     return isinstance(action, Push | AddEntry) and not action.if_exists
+
+
+def created_keys(operations: list[Fields]) -> list[bytes]:
+    """Return keys to which operations add members. They certainly change if they do not exist."""
+    return [part["key"] for part in operations if _adds_members(part.get("action"))]
+
+
+def _adds_members(action: object) -> bool:
+    if isinstance(action, PutScores):
+        return action.only != "existing"
+    return isinstance(action, Put | Increment)
 
 
 def first_uses(operations: list[Fields]) -> dict[bytes, str]:

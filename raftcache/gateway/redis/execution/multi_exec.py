@@ -118,6 +118,7 @@ class _Exec:
         with client.gateway.running_memory.reserve(self._size if is_counted else 0):
             try:
                 if self._has_scripts:
+                    self._check_limits()
                     steps = await self._plan_all()
                     scripts = client.gateway.scripts
                     reply = await scripts.run_all(steps, self._conditions, client.deadline)
@@ -143,6 +144,7 @@ class _Exec:
 
     async def _execute(self, reservation: Reservation, *, is_large: bool) -> Reply:
         """Execute the transaction atomically."""
+        self._check_limits()
         if len(self._queue) > GROUP_OPS_MAX:  # Waiting plans would take much more memory.
             await self._backend.wait_for_databases(reservation.prefixes, self._client.deadline)
         plans: list[Any] = await self._plan_all()
@@ -162,18 +164,16 @@ class _Exec:
             replies += answers_of(some, results)
         return replies
 
-    async def _plan_all(self) -> list[Plan | ScriptCommand]:
-        """Return the steps of all commands.
-
-        Raises:
-            TooLarge: The transaction exceeds the limits of an atomic transaction.
-        """
+    def _check_limits(self) -> None:
+        """Raise ``TooLarge`` if the queued commands are too many or too long to be atomic."""
         if len(self._queue) > TRANSACTION_COMMANDS_MAX:
             raise TooLarge(transaction_exceeds(f"{TRANSACTION_COMMANDS_MAX} commands"))
         if self._size > TRANSACTION_BYTES_MAX:
             commands = (step[1] for step in self._queue if not isinstance(step, Plan))
             if carried_bytes(chain.from_iterable(commands)) > TRANSACTION_BYTES_MAX:
                 raise TooLarge(transaction_exceeds(f"{TRANSACTION_BYTES_MAX >> 20} MiB"))
+
+    async def _plan_all(self) -> list[Plan | ScriptCommand]:
         steps: list[Plan | ScriptCommand] = []
         async for some in in_turns(self._queue):
             more, self._last_database = _steps_of(some, self._last_database, self._client)

@@ -179,6 +179,17 @@ def test_the_limit_of_changed_keys_is_exact_for_one_command(servers, name, run):
     assert refusals == [False, not runs_key_by_key]
 
 
+@pytest.mark.processes
+@pytest.mark.feature("redis")
+@pytest.mark.parametrize(("count", "left"), [(KEYS_MAX, 0), (KEYS_MAX + 1, KEYS_MAX + 1)])
+def test_the_limit_of_changed_keys_is_exact_for_a_flush_in_multi(servers, count, left):
+    ours, _ = servers
+    ours.ask_all([["FLUSHALL"], *setup_of("strings", Shape(count))])
+
+    assert is_error(all_in_multi(ours, [["FLUSHDB"]])) == bool(left)
+    assert ours.ask("DBSIZE") == b":%d\r\n" % left
+
+
 def all_in_multi(wire, commands):
     return ask_all(wire, [["MULTI"], *commands, ["EXEC"]])[-1]
 

@@ -5,6 +5,7 @@ import pytest
 from raftcache.gateway.redis.chunking import atomic, large_operations, large_transactions
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.execution import multi_exec
+from raftcache.gateway.redis.scripts import attempts
 from raftcache.store.apply import large_transactions as steps
 from raftcache.store.collections import work
 from tests.support.effort import scaled
@@ -31,6 +32,7 @@ LEFT_OUT = {b"MULTI", b"EXEC", b"DISCARD"} | {
 def port(request, cluster, monkeypatch):
     """Return the port of a gateway at which every ``EXEC`` is a large transaction."""
     monkeypatch.setattr(multi_exec, "SMALL_OPERATIONS", -1)
+    monkeypatch.setattr(attempts, "SMALL_CALLS", 0)
     monkeypatch.setattr(atomic, "fits_one_request", lambda _operations: False)
     monkeypatch.setattr(large_transactions, "CHUNK_BYTES_MAX", request.param)
     monkeypatch.setattr(large_operations, "KEYS_PER_CHUNK", 3)

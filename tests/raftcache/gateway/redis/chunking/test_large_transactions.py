@@ -2,6 +2,7 @@
 
 import pytest
 
+from raftcache.gateway.redis.chunking import atomic
 from tests.support.redis_cluster import JOBS, OK, has_reply, is_write, read, run, send
 from tests.support.redis_gateway import command
 from tests.support.waiting import wait_until
@@ -174,3 +175,32 @@ def test_transaction_lists_and_flushes_more_keys_than_one_request(cluster):
     assert reply.startswith(b"*5\r\n:2\r\n+OK\r\n*10999\r\n")
     assert reply.endswith(b"new\r\n+OK\r\n:0\r\n")
     assert cluster.names == []
+
+
+@pytest.fixture
+def all_large(monkeypatch):
+    """Return a function that runs a command for 101 keys in a large transaction."""
+    monkeypatch.setattr(atomic, "fits_one_request", lambda _operations: False)
+    monkeypatch.setattr(atomic, "TRANSACTION_KEYS_MAX", 100)
+    return lambda wire, text: run(
+        wire, "; ".join(["MULTI", *map(text.format, range(101)), "EXEC"])
+    )[-1]
+
+
+@pytest.mark.parametrize(
+    "write", ["SET {} 1", "RPUSH {} a", "HSET {} a 1", "SADD {} a", "ZADD {} 1 a", "XADD {} * a 1"]
+)
+def test_too_many_new_keys_are_refused_without_a_lock(cluster, all_large, write):
+    assert all_large(cluster.wire, write).startswith(b"-ERR at most 100 keys")
+    assert cluster.writes == []
+
+
+def test_member_that_exists_is_no_change(cluster, all_large):
+    cluster.wire.ask("SADD", 0, "a")
+
+    assert all_large(cluster.wire, "SADD {} a") == b"*101\r\n:0\r\n" + b":1\r\n" * 100
+
+
+def test_scans_share_their_chunks(cluster, all_large):
+    assert all_large(cluster.wire, "HSCAN {} 0").startswith(b"*101\r\n")
+    assert len(next(filter(is_step("execute"), cluster.node.requests))["do"]) > 100
