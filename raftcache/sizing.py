@@ -32,8 +32,8 @@ GATEWAY_DATA_BYTES: Final = (3 * 256 + 512 + 3 * 256 + 4 * 16) * MIB
 commands, and scripts and cursors."""
 GATEWAY_TRANSACTION_BYTES: Final = 512 * MIB
 """The plans and results of a transaction with the most commands."""
-GATEWAY_LUA_BYTES: Final = (40 * 40 + 8 * (64 + 32)) * MIB
-"""The Lua processes of all roles, of which eight hold as much as a script and its copy may."""
+GATEWAY_LUA_BYTES: Final = (40 * 40 + 2 * 384) * MIB
+"""The Lua processes of all roles, of which two run a script that carries or returns 64 MiB."""
 
 
 def gateway_memory_bytes(connections: int) -> int:
