@@ -132,9 +132,10 @@ def test_every_field_that_names_keys_counts():
         "fence": {"key": b"a", "fence": {"key": b"k"}},
         **{name: {name: [{"key": b"k"}]} for name in ("ops", "compare", "then", "else")},
     }
+    of_gateways = {"group", "get_many", "redis_transaction"}
     for row in OPERATIONS.values():
-        # Only the gateway sends groups and get_many. A watch reports the write as an event.
-        if row.scope == "keys" and row.name not in {"group", "get_many", "watch"}:
+        # A watch reports the write as an event.
+        if row.scope == "keys" and row.name not in {*of_gateways, "watch"}:
             names = requests.keys() & row.request.__struct_encode_fields__
             assert names - {"fence"}, row.name
             assert all(keys_used(requests[name], {b"k"}) == [b"k"] for name in names)
