@@ -19,7 +19,8 @@ STAGED_REV: Final = 2**53 - 1
 """In a staged record, this stands for the revision of the commit."""
 READ_ONLY_TRANSACTIONS_MAX: Final = 8
 PRE_IMAGE_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Above this total, the transaction with the largest pre-images is aborted."""
+"""Above this total, the transaction with the largest pre-images is aborted. The elements of a
+collection count only if its first change removes the key."""
 PRE_IMAGE_OVERHEAD_BYTES: Final = 256
 
 
