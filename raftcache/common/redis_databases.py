@@ -1,5 +1,6 @@
 """What the nodes know of the keys of the Redis gateway: databases for jobs, and channels."""
 
+import json
 from collections.abc import Iterable
 from typing import Final
 
@@ -13,3 +14,12 @@ def job_databases_of(never_evict: Iterable[str]) -> list[int]:
     """Return the numbers of the databases whose keys all have one of these prefixes."""
     prefixes = tuple(map(str.encode, never_evict))
     return [number for number, start in enumerate(REDIS_PREFIXES) if start.startswith(prefixes)]
+
+
+def never_evict_line(databases: Iterable[int], never_evict: Iterable[str] = ()) -> str:
+    """Return the line of ``cluster.yaml`` that adds databases to the present ``never_evict``."""
+    numbers = {start.decode(): number for number, start in enumerate(REDIS_PREFIXES)}
+    present = {*never_evict}
+    all_databases = {*databases, *(numbers[prefix] for prefix in present & numbers.keys())}
+    other_prefixes = present - numbers.keys()
+    return f"never_evict: {json.dumps([*sorted(all_databases), *sorted(other_prefixes)])}"

@@ -1,0 +1,69 @@
+"""Recognizes the keys of Celery, RQ, Dramatiq, Huey, BullMQ and Sidekiq.
+
+All names are those that Redis clients use, without the prefix of a database.
+"""
+
+import re
+from typing import Final, NamedTuple
+
+
+class KeyPattern(NamedTuple):
+    """A kind of key that only one job system writes."""
+
+    system: str
+    type: str
+    marker: bytes
+    """A part of every such name, for a fast search."""
+    before: bytes = b""
+    """A regular expression for the text before the marker."""
+    after: bytes = b""
+    """A regular expression for the text after the marker."""
+    element: bytes = b""
+    """A regular expression that is found in each element, if the name alone is too common."""
+
+    def matches(self, name: bytes, key_type: str, element: bytes) -> bool:
+        """Return whether a key is of this kind."""
+        if key_type != self.type or self.marker not in name:
+            return False
+        whole_name = self.before + re.escape(self.marker) + self.after
+        return bool(re.fullmatch(whole_name, name, re.DOTALL) and re.search(self.element, element))
+
+
+_ANY: Final = rb".*"
+_NAMESPACE: Final = rb"(.*:)?"
+_UUID: Final = rb"[0-9a-f-]{36}"
+_SIDEKIQ_JOB: Final = rb'"jid": ?"'
+
+KEY_PATTERNS: Final = (
+    KeyPattern("Celery", "list", b"celery"),
+    KeyPattern("Celery", "set", b"_kombu.binding.", _ANY, _ANY),
+    KeyPattern("Celery", "string", b"celery-task-meta-", after=_ANY),
+    KeyPattern("Celery", "string", b"celery-task-meta-", _ANY, _UUID),
+    KeyPattern("RQ", "list", b"rq:queue:", after=_ANY),
+    KeyPattern("RQ", "hash", b"rq:job:", after=_ANY),
+    KeyPattern("RQ", "set", b"rq:workers"),
+    KeyPattern("Dramatiq", "list", b"dramatiq:", after=_ANY),
+    KeyPattern("Dramatiq", "zset", b":__heartbeats__", _ANY),
+    KeyPattern("Huey", "list", b"huey.redis.", after=_ANY),
+    KeyPattern("Huey", "zset", b"huey.", after=rb"(redis|schedule)\..*"),
+    KeyPattern("Huey", "hash", b"huey.results.", after=_ANY),
+    KeyPattern("BullMQ", "hash", b"bull:", after=rb".+:meta"),
+    KeyPattern("BullMQ", "list", b"bull:", after=rb".+:wait"),
+    KeyPattern("BullMQ", "string", b":stalled-check", _ANY),
+    KeyPattern("BullMQ", "zset", b":marker", rb"[^:]*:.+", element=rb"\A[01]\Z"),
+    KeyPattern("Sidekiq", "list", b"queue:", _NAMESPACE, _ANY, _SIDEKIQ_JOB),
+    KeyPattern("Sidekiq", "zset", b"schedule", _NAMESPACE, element=_SIDEKIQ_JOB),
+    KeyPattern("Sidekiq", "zset", b"retry", _NAMESPACE, element=_SIDEKIQ_JOB),
+)
+MARKERS: Final = tuple(dict.fromkeys(pattern.marker for pattern in KEY_PATTERNS))
+"""Each recognized name contains a marker. With default settings, most names begin with it."""
+
+
+def job_system_of(name: bytes, key_type: str, element: bytes = b"") -> str | None:
+    """Return the job system that has written a key; None for any other key.
+
+    ``element`` is any element of a list or member of a sorted set. Sidekiq's keys are not
+    recognized without it.
+    """
+    matching = (pattern for pattern in KEY_PATTERNS if pattern.matches(name, key_type, element))
+    return next((pattern.system for pattern in matching), None)
