@@ -137,6 +137,8 @@ class System:
 class RaftCache(System):
     """A cluster of three nodes, of any version of this project."""
 
+    job_database: int | None = None
+
     def __init__(
         self, name: str, durability: str, driver: str = "ours_req", checkout: Path = ROOT
     ) -> None:
@@ -149,6 +151,8 @@ class RaftCache(System):
         settings = f"storage: {{durability: {self.durability}}}\n"
         if self.is_cache:
             settings += f"cache: {{max_bytes: {CACHE_BYTES}B}}\n"
+        elif self.job_database is not None:
+            settings += f"cache: {{never_evict: [{self.job_database}]}}\n"
         line = first_line(self.run("cluster_process.py", settings))
         if not line:
             raise SystemExit(f"{self.name}: the cluster did not start; see the messages above")
@@ -180,6 +184,11 @@ class Gateway(RaftCache):
         os.write(process.stdin.fileno(), b"\n")
         self.leader = self.target
         self.target = first_line(process).rpartition(":")[2]
+
+    def gateway_processes(self) -> list[psutil.Process]:
+        """Return the process that listens at the port, and its Lua processes."""
+        process = listening_processes(int(self.target))[0]
+        return [process, *process.children()]
 
 
 def first_line(process: "subprocess.Popen[bytes]") -> str:

@@ -9,62 +9,24 @@ concurrency of 8. An error that a worker logs ends the run.
 
 import argparse
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack, closing
-from itertools import chain, cycle
+from itertools import cycle
 from statistics import median
-from typing import Any, Final
-
-import redis
+from typing import Final
 
 from orchestrator.verification.chaos.gateways import Gateways
 
 from ...options import add_selection, add_shared_options
 from ...peers.cluster import JOB_DATABASE, JOB_SETTINGS, running_cluster
 from ...peers.redis import Redis
-from .workers import job_system, print_row, reach, send_jobs
+from .backlogs import fill
+from .workers import job_system, reach
 
 SYSTEMS: Final = ("bullmq", "dramatiq")
 GATEWAYS: Final = ("first", "second", "third")
 WORKERS: Final = 6
 BULLMQ_CONCURRENCY: Final = 8
-COPIED_AT_ONCE: Final = 1_000
-
-
-def commands_for(source: Any, key: bytes) -> Iterator[tuple[Any, ...]]:
-    """Yield the commands that copy a key. Streams only record events, and are left out."""
-    read = source.execute_command
-    match read("TYPE", key):
-        case b"string":
-            name, items = "SET", [read("GET", key)]
-        case b"list":
-            name, items = "RPUSH", read("LRANGE", key, 0, -1)
-        case b"hash":
-            name, items = "HSET", [*chain(*read("HGETALL", key).items())]
-        case b"zset":
-            pairs = source.zrange(key, 0, -1, withscores=True)
-            name, items = "ZADD", [item for pair in pairs for item in reversed(pair)]
-        case _:
-            return
-    for start in range(0, len(items), COPIED_AT_ONCE):
-        yield name, key, *items[start : start + COPIED_AT_ONCE]
-
-
-def fill(system: str, number: int, source_url: str, url: str) -> None:
-    """Replace the keys of a database by that many waiting jobs."""
-    with job_system(system) as jobs:
-        send_jobs(jobs, source_url, number)
-    with (
-        redis.Redis.from_url(source_url, protocol=2) as source,
-        redis.Redis.from_url(url, protocol=2, socket_timeout=None).pipeline(False) as pipeline,
-    ):
-        pipeline.flushdb()
-        for key in source.keys("*"):
-            for command in commands_for(source, key):
-                pipeline.execute_command(*command)  # type: ignore[no-untyped-call]
-            if len(pipeline) >= COPIED_AT_ONCE:
-                pipeline.execute()
-        pipeline.execute()
 
 
 def jobs_per_second(system: str, urls: Sequence[str], timed: int) -> float:
@@ -78,6 +40,12 @@ def jobs_per_second(system: str, urls: Sequence[str], timed: int) -> float:
         if jobs.logs() or jobs.exited():
             raise SystemExit(f"a worker of {system} has failed:\n{jobs.logs()}")
     return (after - before) / (ended - began)
+
+
+def print_row(system: str, rounds: Sequence[Sequence[float]], ratio: float) -> None:
+    """Print the medians of the two rates that each round has, and their ratio."""
+    first, second = map(median, zip(*rounds, strict=True))
+    print(f"| {system} | {first:,.0f} | {second:,.0f} | {ratio:.2f} |", flush=True)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -97,7 +65,7 @@ def main(given: argparse.Namespace) -> None:
         stack.enter_context(closing(gateways)).start()
         urls = [f"redis://{address}/{JOB_DATABASE}" for address in gateways.addresses.values()]
         for system in given.only or SYSTEMS:
-            fill(system, given.jobs, f"redis://127.0.0.1:{peer.target}/{JOB_DATABASE}", urls[0])
+            fill(system, given.jobs, f"redis://127.0.0.1:{peer.target}/{JOB_DATABASE}", urls[:1])
             rounds = [
                 [jobs_per_second(system, some, given.timed) for some in (urls[:1], urls)]
                 for _ in range(given.rounds)

@@ -1,47 +1,105 @@
-"""Compares how many jobs per second Celery, RQ and BullMQ run, with this cache and with Redis.
+"""Compares the jobs per second of job systems with this cache, another commit and Redis.
 
-    benchmarks/run jobs speed [--jobs 1000] [--rounds 5] [--only celery,rq,bullmq]
+    benchmarks/run jobs speed [COMMIT] [--rounds 7] [--jobs N]
+                              [--only celery,rq,sidekiq,bullmq,bullmq-random]
 
 This cache has three nodes, Redis has one server, and both sync every write. The programs are those
-of tests/system/jobs. The jobs do next to nothing, and are all sent first. Then four worker
-processes run them, or one with a concurrency of 50 for BullMQ. The first quarter is not timed.
+of tests/system/jobs, and the jobs do next to nothing. Celery and RQ have four worker processes,
+Sidekiq has 10 threads, and BullMQ has a concurrency of 50, with numbered or random job IDs.
+
+All servers stay up, each with a backlog and its own workers. The workers take turns of a few
+seconds, and are paused in between. The beginning of a turn is not timed. Each round gives one
+ratio; printed are the median and, in brackets, the lowest and highest. The processor time is the
+total of the nodes, the gateway and its Lua processes.
 """
 
 import argparse
 import os
 import time
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from statistics import median
-from typing import Final
+from typing import Final, NamedTuple
 
 import redis
 
-from ...options import add_selection, add_shared_options
-from ...peers.cluster import JOB_DATABASE, JOB_SETTINGS, redis_port, running_cluster
+from ...options import add_selection, add_shared_options, positive_int
 from ...peers.redis import Redis
-from .workers import job_system, print_row, reach, send_jobs
+from ...peers.system import System
+from ...rounds import in_rounds, spread_of
+from ...versions import checked_out
+from .backlogs import fill
+from .turns import JobGateway, Turn, Workers, backlog_for, url_of
+from .workers import job_system
 
-WORKERS: Final = {"celery": 4, "rq": 4, "bullmq": 1}
-BULLMQ_CONCURRENCY: Final = 50
+
+class Load(NamedTuple):
+    """The workers of a job system, and how many jobs are timed in each turn."""
+
+    system: str
+    timed: int
+    processes: int = 1
+    concurrency: int = 1
+    job_ids: str = "numbered"
+
+
+LOADS: Final = {
+    "celery": Load("celery", 200, processes=4),
+    "rq": Load("rq", 40, processes=4),
+    "sidekiq": Load("sidekiq", 1_500, concurrency=10),
+    "bullmq": Load("bullmq", 500, concurrency=50),
+    "bullmq-random": Load("bullmq", 300, concurrency=50, job_ids="random"),
+}
+REDIS_FACTOR: Final = 3
+"""Redis runs this many times as many jobs, because its turns would be too short to time."""
 WAKE_UPS: Final = 50
 IDLE_SECONDS: Final = 0.02
+HEADER: Final = """\
+| load | server | jobs/s | working tree / server | log entries per job | processor ms per job |
+| --- | --- | ---: | ---: | ---: | ---: |"""
 
 
-def jobs_per_second(system: str, url: str, number: int) -> float:
-    """Send jobs, and time the workers."""
-    with job_system(system) as jobs:
-        send_jobs(jobs, url, number)
-        for worker in range(WORKERS[system]):
-            jobs.start(f"worker{worker}", url)
-        done, began = reach(jobs, lambda: len(jobs.runs()), number // 4)
-        _, ended = reach(jobs, lambda: len(jobs.runs()), number)
-    return (number - done) / (ended - began)
+def measure(
+    load: Load, clusters: Sequence[JobGateway], peer: Redis, rounds: int
+) -> dict[System, list[Turn]]:
+    """Return the turns of each server."""
+    os.environ.update(CONCURRENCY=str(load.concurrency), JOB_IDS=load.job_ids)
+    backlog = backlog_for(load.timed, rounds)
+    fill(load.system, backlog, url_of(peer), map(url_of, clusters))
+    with ExitStack() as stack:
+        cases = []
+        for server in (*clusters, peer):
+            workers = Workers(stack.enter_context(job_system(load.system)), server, backlog)
+            workers.start(load.processes)
+            cases.append((workers, load.timed * (REDIS_FACTOR if server is peer else 1)))
+        results = in_rounds(Workers.take_turn, cases, rounds, alternate=True)
+    return {workers.server: turns for (workers, _), turns in results.items()}
+
+
+def print_rows(name: str, results: dict[System, list[Turn]], ours: System) -> None:
+    """Print the medians of each server, and the ratio of our rate to its rate."""
+    our_rates = [turn.per_second for turn in results[ours]]
+    for server, turns in results.items():
+        rates, entries, processor_ms = zip(*turns, strict=True)
+        cells = (
+            name,
+            server.name,
+            f"{median(rates):,.0f}",
+            "" if server is ours else spread_of(our_rates, rates),
+            f"{median(entries):.2f}" if isinstance(server, JobGateway) else "",
+            f"{median(processor_ms):.2f}",
+        )
+        print(f"| {' | '.join(cells)} |", flush=True)
 
 
 def wake_up_ms(url: str) -> tuple[float, float]:
     """Return the median time from an acknowledged push to a waiting pop's reply, and of a SET."""
     delays, sets = [], []
-    with redis.Redis.from_url(url, protocol=2) as client, ThreadPoolExecutor(1) as waiter:
+    with (
+        redis.Redis.from_url(url, protocol=2, socket_timeout=None) as client,
+        ThreadPoolExecutor(1) as waiter,
+    ):
         for _ in range(WAKE_UPS):
             received = waiter.submit(lambda: (client.brpop("idle", 1), time.monotonic()))
             time.sleep(IDLE_SECONDS)
@@ -57,23 +115,27 @@ def wake_up_ms(url: str) -> tuple[float, float]:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options."""
-    add_selection(parser, WORKERS)
-    add_shared_options(parser, jobs=1000, rounds=5)
+    parser.add_argument("commit", nargs="?", help="0.3.0 or later (default: only Redis)")
+    parser.add_argument(
+        "--jobs", type=positive_int, help="timed jobs in each turn (default: depends on the load)"
+    )
+    add_selection(parser, LOADS)
+    add_shared_options(parser, rounds=7)
 
 
 def main(given: argparse.Namespace) -> None:
-    """Measure both servers in alternating rounds, and print the medians."""
-    peer = Redis("redis", "fsync")
-    os.environ["CONCURRENCY"] = str(BULLMQ_CONCURRENCY)
-    print("| jobs per second | Raft Cache | Redis | ratio |\n| --- | ---: | ---: | ---: |")
-    with peer, running_cluster(shape=JOB_SETTINGS) as site:
-        ports = redis_port(site), peer.target
-        urls = [f"redis://127.0.0.1:{port}/{JOB_DATABASE}" for port in ports]
-        for system in given.only or WORKERS:
-            rounds = [
-                [jobs_per_second(system, url, given.jobs) for url in urls]
-                for _ in range(given.rounds)
-            ]
-            print_row(system, rounds, median(own / other for own, other in rounds))
-        delay_ms, set_ms = wake_up_ms(urls[0])
+    """Measure the servers in alternating rounds, and print the medians."""
+    ours, peer = JobGateway("working tree", "fsync"), Redis("Redis", "fsync")
+    clusters = [ours]
+    with ExitStack() as stack:
+        if given.commit:
+            commit, folder = stack.enter_context(checked_out(given.commit))
+            clusters.append(JobGateway(commit, "fsync", folder))
+        for server in (peer, *clusters):
+            stack.enter_context(server)
+        print(HEADER)
+        for name in given.only or LOADS:
+            load = LOADS[name]._replace(timed=given.jobs or LOADS[name].timed)
+            print_rows(name, measure(load, clusters, peer, given.rounds), ours)
+        delay_ms, set_ms = wake_up_ms(url_of(ours))
         print(f"\nAn idle worker gets a job {delay_ms:.1f} ms after its push; SET: {set_ms:.1f} ms")

@@ -1,14 +1,11 @@
-"""Runs the senders and workers of tests/system/jobs, and reports their speed."""
+"""Runs the senders and workers of tests/system/jobs."""
 
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from statistics import median
 from typing import Final
-
-import redis
 
 from tests.system.jobs.systems import SENDER, JobSystem
 
@@ -23,13 +20,12 @@ def job_system(name: str) -> Iterator[JobSystem]:
 
 
 def send_jobs(jobs: JobSystem, url: str, number: int) -> None:
-    """Empty the database, send jobs, and wait until all are accepted."""
-    with redis.Redis.from_url(url, protocol=2) as client:
-        client.flushdb()
-    jobs.start(SENDER, url)
+    """Send further jobs, and wait until all are accepted."""
+    if not jobs.sent:
+        jobs.start(SENDER, url)
     for _ in range(number):
         jobs.send()
-    reach(jobs, lambda: len(jobs.accepted()), number)
+    reach(jobs, lambda: len(jobs.accepted()), len(jobs.sent))
 
 
 def reach(jobs: JobSystem, count: Callable[[], int], wanted: int) -> tuple[int, float]:
@@ -40,9 +36,3 @@ def reach(jobs: JobSystem, count: Callable[[], int], wanted: int) -> tuple[int, 
             raise SystemExit(f"{found} of {wanted} jobs are done:\n{jobs.logs()}")
         time.sleep(0.02)
     return found, time.monotonic()
-
-
-def print_row(system: str, rounds: Sequence[Sequence[float]], ratio: float) -> None:
-    """Print the medians of the two rates that each round has, and their ratio."""
-    first, second = map(median, zip(*rounds, strict=True))
-    print(f"| {system} | {first:,.0f} | {second:,.0f} | {ratio:.2f} |", flush=True)

@@ -1,4 +1,4 @@
-"""Measures scripts and pipelines at the Redis gateway, beside its INCR and another commit.
+"""Measures scripts, pipelines and single commands at the Redis gateway, beside another commit.
 
     benchmarks/run redis scripts COMMIT [--seconds 2] [--rounds 9]
 
@@ -15,11 +15,9 @@ from dataclasses import dataclass, replace
 from statistics import median
 from typing import Final
 
-import psutil
-
 from ...options import add_shared_options
 from ...peers.redis_benchmark import send_commands
-from ...peers.system import Gateway, cpu_seconds, listening_processes
+from ...peers.system import Gateway, cpu_seconds
 from ...rounds import in_rounds, spread_of
 from ...versions import checked_out
 
@@ -66,6 +64,10 @@ LOADS: Final = (
     Load("us for a call", tuple(f"call:{key}" for key in range(10)), MANY_CALLS, callers=1),
     SETS,
     Load("GET, pipelines of 32", ("GET", "key:__rand_int__"), pipeline=32),
+    replace(SETS, title="SET, one caller", callers=1, pipeline=1),
+    replace(SETS, title="SET, four callers", callers=4, pipeline=1),
+    Load("GET, one caller", ("GET", "key:__rand_int__"), callers=1),
+    Load("GET, four callers", ("GET", "key:__rand_int__"), callers=4),
 )
 
 
@@ -78,18 +80,12 @@ def command_of(gateway: Gateway, load: Load) -> list[str]:
     return ["EVALSHA", digest, str(len(load.arguments)), *load.arguments]
 
 
-def processes_of(gateway: Gateway) -> list[psutil.Process]:
-    """Return the process that listens at the port, and its Lua processes."""
-    process = listening_processes(int(gateway.target))[0]
-    return [process, *process.children()]
-
-
 def send(gateway: Gateway, load: Load, count: int) -> tuple[float, float]:
     """Send about this many commands; return their rate, and the processor time of one in us."""
     in_flight = load.callers * load.pipeline
     count = max(1, count // in_flight) * in_flight
     command = command_of(gateway, load)
-    processes = processes_of(gateway)
+    processes = gateway.gateway_processes()
     before = cpu_seconds(processes)
     rate = send_commands(
         gateway.target, command, count, callers=load.callers, keys=load.keys, pipeline=load.pipeline

@@ -82,6 +82,10 @@ class JobSystem(contextlib.ExitStack):
         self.sent.append(f"job-{len(self.sent)}")
         self._processes[SENDER].stdin.write(f"{self.sent[-1]}\n".encode())
 
+    def send_signal(self, name: str, number: int) -> None:
+        """Send a signal to a process and to its children in the same process group."""
+        os.killpg(self._processes[name].pid, number)
+
     def accepted(self) -> list[str]:
         """Return the jobs whose sending has ended without an error."""
         return self._lines("accepted")
@@ -97,6 +101,10 @@ class JobSystem(contextlib.ExitStack):
     def runs(self) -> Counter[str]:
         """Return how often each job has run."""
         return Counter(line.split()[0] for line in self._lines("ran"))
+
+    def count_runs(self) -> int:
+        """Return the total of :meth:`runs`, cheaply enough to poll it in a benchmark."""
+        return (self._folder / "ran").read_bytes().count(b"\n")
 
     def workers_of(self, jobs: Container[str]) -> set[str]:
         """Return the workers that have run one of these jobs."""

@@ -1,3 +1,4 @@
+const { randomUUID } = require("crypto");
 const fs = require("fs");
 const readline = require("readline");
 const { setTimeout } = require("timers/promises");
@@ -23,7 +24,8 @@ async function send() {
   const queue = new Queue("jobs", { connection, prefix }).on("error", console.error);
   for await (const name of readline.createInterface({ input: process.stdin })) {
     try {
-      await queue.add(name, { padding }, { delay });
+      const jobId = process.env.JOB_IDS === "random" ? randomUUID() : undefined;
+      await queue.add(name, { padding }, { delay, jobId });
       fs.appendFileSync("accepted", `${name}\n`);
     } catch (error) {
       if (!error.message.includes("maxmemory")) throw error;

@@ -24,7 +24,8 @@ if ARGV == ["work"]
   # The command line of Sidekiq wants a file with the jobs, but they are defined already.
   File.write("empty.rb", "")
   File.write("sidekiq.yml", delay.zero? ? "{}" : ":poll_interval_average: 1")
-  Sidekiq::CLI.instance.parse(%w[--concurrency 1 --config sidekiq.yml --require ./empty.rb])
+  threads = ENV.fetch("CONCURRENCY", "1")
+  Sidekiq::CLI.instance.parse(%W[--concurrency #{threads} --config sidekiq.yml --require ./empty.rb])
   Sidekiq::CLI.instance.run
 elsif ARGV == ["send"]
   $stdin.each_line(chomp: true) do |name|
