@@ -105,6 +105,8 @@ async function addAndRemoveFlow() {
   const found = await timed("getDependencies", () => job.getDependencies(), ids.length);
   assert.equal(Object.keys(found.processed).length + found.unprocessed.length, ids.length);
   await timed("removeUnprocessedChildren", () => job.removeUnprocessedChildren(), ids.length);
+  // Without children, the parent joins the queue.
+  while (!(await job.isCompleted())) await setTimeout(200);
   await expectRemoved(ids, "wait");
 }
 
