@@ -57,7 +57,7 @@ class BaseNode:
         """Create what follows from the arguments."""
         self.server_id = server_id_of(self.info.node_id, self.info.incarnation)
         self.scheduler = Scheduler(self.tick_ms)
-        self.outbox = Outbox(self.info.cluster_id, self.server_id)
+        self.outbox = Outbox(self.info.cluster_id, self.server_id, lambda: self.now_ms)
 
     def start(self, now_ms: int) -> None:
         """Record when the node started, in milliseconds of a monotonic clock."""

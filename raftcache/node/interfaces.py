@@ -50,8 +50,6 @@ class Effects(msgspec.Struct, gc=False):
     replies: list[tuple[int, list[bytes], bytes]]
     """Socket (:data:`CLIENT_SOCKET` or :data:`ADMIN_SOCKET`), envelope and reply."""
     peer_frames: list[Outgoing]
-    bulk: list[Outgoing]
-    """Chunks of snapshots. They have sockets of their own."""
     endpoints: dict[ServerId, str] | None = None
     """The endpoints to connect to, by peer; None: unchanged."""
     wants_disk: bool = True

@@ -163,7 +163,7 @@ class Server(NodeContext):
         self._first_term = raft.current_term
         self._campaign_ms = 0
         """When the last early election was to begin."""
-        self._output = Effects([], [], [])
+        self._output = Effects([], [])
         self._now_us = leases.now_us
         self._leases = LeasePolicy(self, leases)
         raft.honour_earlier_promise()
@@ -349,11 +349,11 @@ class Server(NodeContext):
             return None
         wants_disk = self._driver.wants_disk
         is_crowded = self.router.is_crowded
-        return Effects([], self.outbox.take(), [], None, wants_disk, is_crowded)
+        return Effects([], self.outbox.take(), None, wants_disk, is_crowded)
 
     def apply_and_reply(self) -> Effects:
         """Run the other tasks, such as applying committed entries, and return the output."""
-        self._output = output = Effects([], [], [])
+        self._output = output = Effects([], [])
         if self.scheduler.ready:
             self.scheduler.run(AFTER_SENDING)
         output.peer_frames[:0] = self.outbox.take()
@@ -412,10 +412,10 @@ class Server(NodeContext):
             self._timers.schedule()
 
     def _continue_snapshots(self) -> None:
-        self._output.bulk = self.snapshots.turn()
+        self._output.peer_frames += self.snapshots.turn()
 
     def _contact_peers(self) -> None:
-        self._output.peer_frames = self.peers.take()
+        self._output.peer_frames[:0] = self.peers.take()
         self._output.endpoints = self.peers.endpoints()
 
     @property
@@ -456,7 +456,7 @@ class Server(NodeContext):
         self.membership.give_up("is stopping")
         self.transfers.give_up(f"{self.info.node_id} is stopping: `status` shows which node leads")
         self.operations.close()
-        return Effects(self.replies.take(), self.outbox.take(), [])
+        return Effects(self.replies.take(), self.outbox.take())
 
     def _administer(self, pending: Pending) -> None:
         """Carry out a request about the cluster, as its leader."""

@@ -146,7 +146,7 @@ class NodeWithoutState(BaseNode):
         endpoints = self.peer_endpoints()
         changed = endpoints != self._endpoints
         self._endpoints = endpoints
-        return Effects(self._replies.take(), outgoing, [], endpoints if changed else None)
+        return Effects(self._replies.take(), outgoing, endpoints if changed else None)
 
     def _publish_progress(self, message: str) -> None:
         if message != self._message:

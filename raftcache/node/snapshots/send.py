@@ -293,7 +293,7 @@ class SnapshotSender:
             part = data[start : start + chunk_bytes]
             chunk = SnapshotChunk(head, stored.size_bytes, stored.check, offset + start, part)
             frame = PeerFrame(self._node.info.cluster_id, source, peer, [], chunks=[chunk])
-            self._bulk.append(Outgoing(peer, encode_peer_frame(frame)))
+            self._bulk.append(Outgoing(peer, encode_peer_frame(frame), bulk=True))
         if sending.next == offset:
             sending.next = offset + count
 

@@ -85,10 +85,10 @@ class _Driven:
     def apply_and_reply(self) -> Effects:
         if self.is_over():
             self.stop()
-        return Effects([], [], [], is_crowded=self.is_crowded)
+        return Effects([], [], is_crowded=self.is_crowded)
 
     def finish_stop(self) -> Effects:
-        return Effects([], [], [], is_crowded=self.is_crowded)
+        return Effects([], [], is_crowded=self.is_crowded)
 
     def __getattr__(self, name: str) -> Callable[..., None]:
         assert name.startswith(("on_", "begin_stop")), name
@@ -193,7 +193,7 @@ def test_log_write_starts_after_peer_sends_and_before_client_replies(
     order: list[str] = []
     sockets = bench.sockets
 
-    def send(peer: str, _frame: bytes) -> bool:
+    def send(peer: str, _frame: bytes, **_options: bool) -> bool:
         order.append(peer)
         return True
 
@@ -202,6 +202,6 @@ def test_log_write_starts_after_peer_sends_and_before_client_replies(
     monkeypatch.setattr(bench.log, "begin", lambda: order.append("log"))
     frames = [Outgoing("n2#1", b"entries", []), Outgoing("n3#1", b"entries", [])]
 
-    bench.loop.carry_out(Effects([(CLIENT_SOCKET, [b"client"], b"done")], frames, []))
+    bench.loop.carry_out(Effects([(CLIENT_SOCKET, [b"client"], b"done")], frames))
 
     assert order == ["n2#1", "n3#1", "log", "client"]

@@ -454,8 +454,8 @@ class Process:
         if effects.endpoints is not None:
             self.endpoints = effects.endpoints
         # In the order in which ``raftcache.node.loop`` sends.
-        self.outputs.extend(partial(self._send, outgoing) for outgoing in effects.peer_frames)
-        self.outputs.extend(partial(self._send_bulk, chunk) for chunk in effects.bulk)
+        for outgoing in effects.peer_frames:
+            self.outputs.append(partial(self._send_bulk if outgoing.bulk else self._send, outgoing))
         self.outputs.extend(partial(self._reply, *reply) for reply in effects.replies)
         busy_us = take_decoded_bytes() * self.profile.cpu_ns_per_byte // 1_000
         if busy_us:

@@ -125,7 +125,9 @@ def node():
     """The replies of a node whose clock the test sets."""
     node = SimpleNamespace(now_ms=1_000)
     metrics = NodeMetrics(lambda: (node.now_ms + 0.5) / 1_000)
-    node.replies = ReplySender(ReplyHeader("n1", 1, None, 0), Outbox("c", "n1#1"), metrics)
+    node.replies = ReplySender(
+        ReplyHeader("n1", 1, None, 0), Outbox("c", "n1#1", lambda: 0), metrics
+    )
     node.log = node.replies.log
 
     def answer(fields, took_ms, result=None, origin=CLIENT):

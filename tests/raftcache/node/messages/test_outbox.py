@@ -18,7 +18,7 @@ def test_requests_and_answers_are_split_at_the_limit_turn_after_turn(
 ) -> None:
     monkeypatch.setattr(module, "FRAME_BYTES_MAX", FRAME_BYTES)
     for seed in range(scaled(20)):
-        random, outbox, number = Random(seed), Outbox("c", "n1#1"), 0
+        random, outbox, number = Random(seed), Outbox("c", "n1#1", lambda: 0), 0
         for _ in range(20):
             expected: dict[str, list[list[int]]] = {}
             sizes: dict[str, int] = {}
@@ -52,7 +52,7 @@ def test_requests_and_answers_are_split_at_the_limit_turn_after_turn(
 
 def test_messages_of_raft_share_the_frame_and_do_not_count(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "FRAME_BYTES_MAX", FRAME_BYTES)
-    outbox = Outbox("c", "n1#1")
+    outbox = Outbox("c", "n1#1", lambda: 0)
     messages = [TimeoutNow("n1#1", "n2#1", term) for term in range(1, 30)]
 
     outbox.add_messages(list(messages))
