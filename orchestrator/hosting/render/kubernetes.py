@@ -205,7 +205,7 @@ def _container(name: str, pods: list[str], spec: Spec, image: str) -> dict[str, 
 
 
 def _gateways(cluster: str, pods: list[str], spec: Spec, image: str) -> list[Document]:
-    """Return two gateways, and the Service that leads to those which reach a majority."""
+    """Return two gateways, with a Service for caches and a Service for job systems."""
     name = f"{cluster}-gateway"
 
     def labels() -> dict[str, str]:
@@ -236,15 +236,27 @@ def _gateways(cluster: str, pods: list[str], spec: Spec, image: str) -> list[Doc
     files = [f"keys/{commands.CREDENTIAL}", commands.CERTIFICATE, commands.CERTIFICATE_KEY]
     comment = f"""
 Gateways for clients of Redis. They start when their secret exists, with a certificate for
-{name}.NAMESPACE.svc and a file of tokens. The nodes need the new trusted.json.
+{name}.NAMESPACE.svc and {cluster}-jobs.NAMESPACE.svc, and a file of tokens.
+The nodes need the new trusted.json.
   raftcache credentials add keys gateway --role write
   kubectl create secret generic {name} --from-file={",".join([*files, commands.TOKENS])}"""
     url = f"rediss://:TOKEN@{name}.NAMESPACE.svc:{ports['redis']}"
     return [
         (f"Clients of Redis connect to {url}.", service),
+        _jobs_service(cluster, spec, labels()),
         ("One gateway at a time may be evicted.", _disruption_budget(name, cluster, labels())),
         (comment, _object("Deployment", "apps/v1", name, cluster, deployment)),
     ]
+
+
+def _jobs_service(cluster: str, spec: Spec, selector: dict[str, str]) -> Document:
+    name = f"{cluster}-jobs"
+    port = commands.redis_port(spec)
+    comment = f"""
+Job systems connect to rediss://:TOKEN@{name}.NAMESPACE.svc:{port}. This Service also accepts
+connections while the nodes have no majority, so that workers wait instead of exiting."""
+    ports = {"redis": port}
+    return comment, _service(name, cluster, ports, publishNotReadyAddresses=True, selector=selector)
 
 
 def _gateway_container(

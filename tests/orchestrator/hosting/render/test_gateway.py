@@ -114,13 +114,21 @@ def test_a_gateway_has_as_long_to_stop_as_on_one_host():
     assert POD["spec"]["terminationGracePeriodSeconds"] >= int(pause) + STOP_SECONDS_MAX
 
 
-def test_only_the_service_of_the_gateways_selects_their_pods():
+def test_only_the_services_of_the_gateways_select_their_pods():
     labels = POD["metadata"]["labels"].items()
     services = {name: spec for (kind, name), spec in OBJECTS.items() if kind == "Service"}
 
     selecting = [name for name, spec in services.items() if spec["selector"].items() <= labels]
-    assert selecting == ["shop-gateway"]
+    assert selecting == ["shop-gateway", "shop-jobs"]
     assert [port["port"] for port in services["shop-gateway"]["ports"]] == [9079, 9080]
+
+
+def test_only_the_service_for_jobs_leads_to_gateways_without_a_majority():
+    jobs = OBJECTS["Service", "shop-jobs"]
+
+    assert jobs["publishNotReadyAddresses"]
+    assert jobs["ports"] == [{"name": "redis", "port": 9079}]
+    assert "publishNotReadyAddresses" not in OBJECTS["Service", "shop-gateway"]
 
 
 @pytest.mark.parametrize(
