@@ -9,7 +9,7 @@ from ..admin.observe.view import ClusterView
 from ..hosting.config import FILE_NAME
 from ..hosting.config.spec import GATEWAY
 from ..hosting.config.table import settings_as_text
-from ..hosting.lifecycle.differences import Comparison, Difference
+from ..hosting.lifecycle.differences import AppliedSetting, Comparison, Difference
 from ..units import format_size
 
 
@@ -25,9 +25,20 @@ def describe_comparison(comparison: Comparison) -> list[str]:
         for text in _describe(difference)
     ]
     for text, names in _grouped(described).items():
-        who = ", ".join(f"the {name}" if name == GATEWAY else name for name in names)
+        who = list_processes(names)
         lines.append(f"{who} still {'runs' if len(names) == 1 else 'run'} {text}")
     return lines
+
+
+def describe_applied(applied: AppliedSetting) -> str:
+    """Return the line about a setting that was changed."""
+    change = f"{applied.setting}: {applied.value} (was {applied.previous})"
+    return f"applied {change} to {list_processes(applied.processes)}"
+
+
+def list_processes(names: Iterable[str]) -> str:
+    """Return a text such as ``n1, n2, the gateway``."""
+    return ", ".join(f"the {name}" if name == GATEWAY else name for name in names)
 
 
 def _describe(difference: Difference) -> Iterable[str]:

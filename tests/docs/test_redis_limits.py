@@ -9,7 +9,7 @@ import pytest
 from raftcache import limits as protocol
 from raftcache.common import redis_state
 from raftcache.common.lost_hosts import SILENCE_SECONDS
-from raftcache.gateway.main import OWN_FILE_DESCRIPTORS
+from raftcache.gateway.file_limit import OWN_FILE_DESCRIPTORS
 from raftcache.gateway.redis import limits
 from raftcache.gateway.redis.commands.databases import PREFIXES
 from raftcache.gateway.redis.scripts.sandbox import budget

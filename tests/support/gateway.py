@@ -7,7 +7,7 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from types import TracebackType
 from typing import Any, NamedTuple, Self
 
@@ -280,6 +280,10 @@ class Running:
         """Replace its nodes."""
         nodes = [NodeAddress(f"n{n}", endpoint) for n, endpoint in enumerate(endpoints, 1)]
         self._loop.call_soon_threadsafe(self._gateway.use_nodes, nodes)
+
+    def run(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run a coroutine in the event loop of the gateway, and wait for its end."""
+        asyncio.run_coroutine_threadsafe(work, self._loop).result(BOUND_S)
 
     def is_current_thread(self) -> bool:
         """Return whether this gateway is the caller, for patches that affect all gateways."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from importlib.util import find_spec
+from typing import TypeAlias
 
 import msgspec
 
@@ -23,6 +24,8 @@ from ..supervision.gateway import GatewayView
 from ..supervision.supervisor import Supervisor
 from .volatile_data import MEMORY, require_same_durability
 
+SettingsByProcess: TypeAlias = dict[str, dict[str, str]]
+
 _KEEP_DATA = (
     f"or make a new cluster with the same data, once this one is down:  {PROGRAM} snapshot save "
     f"FILE --offline && {PROGRAM} snapshot restore FILE --wipe && {PROGRAM} up"
@@ -34,6 +37,15 @@ class Change(msgspec.Struct, frozen=True):
 
     running: str
     wanted: str
+
+
+class AppliedSetting(msgspec.Struct, frozen=True):
+    """A setting that a command has changed, and the processes that now use the new value."""
+
+    setting: str
+    previous: str
+    value: str
+    processes: list[str]
 
 
 class Difference(msgspec.Struct, frozen=True):
@@ -114,13 +126,32 @@ def _difference(
     settings: Mapping[str, str],
     wanted: Mapping[str, str],
 ) -> Difference:
-    changes = {
+    other = None if build == installed else Change(build or "unknown", installed)
+    return Difference(name, other, _changes(settings, wanted))
+
+
+def _changes(settings: Mapping[str, str], wanted: Mapping[str, str]) -> dict[str, Change]:
+    return {
         setting: Change(value, wanted[setting])
         for setting, value in settings.items()
         if wanted.get(setting, value) != value
     }
-    other = None if build == installed else Change(build or "unknown", installed)
-    return Difference(name, other, changes)
+
+
+def settings_in_force(paths: Paths, state: ClusterState, view: ClusterView) -> SettingsByProcess:
+    """Return the settings of the nodes that answer, and of the gateway."""
+    nodes = {name: settings_as_text(status.settings) for name, status in view.reported.items()}
+    served = gateway.settings_in_force(paths) if state.has_gateway else gateway.NOT_SERVING
+    return {**nodes, GATEWAY: served}
+
+
+def applied_settings(before: SettingsByProcess, after: SettingsByProcess) -> list[AppliedSetting]:
+    """Return the changes between two results of :func:`settings_in_force`."""
+    processes: dict[tuple[str, str, str], list[str]] = {}
+    for name, settings in before.items():
+        for setting, change in _changes(settings, after.get(name, {})).items():
+            processes.setdefault((setting, change.running, change.wanted), []).append(name)
+    return [AppliedSetting(*change, names) for change, names in processes.items()]
 
 
 def _full_restart(state: ClusterState) -> str:

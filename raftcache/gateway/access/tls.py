@@ -12,7 +12,7 @@ import socket
 import ssl
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, Self
 
 from ..settings import SettingsError, Tls
 from .tls_protocol import READ_BYTES, TlsProtocol
@@ -37,6 +37,12 @@ class Certificate:
         self._version = self._read_version()
         self.context = self._current = self._load()
         self.context.sni_callback = self._choose
+
+    def replace_with(self, other: Self) -> None:
+        """Use the files of another certificate for new connections."""
+        self._files = other._files
+        self._version = other._version
+        self._current = other._current
 
     def _choose(
         self, connection: ssl.SSLSocket | ssl.SSLObject, _name: str | None, _: ssl.SSLContext

@@ -30,7 +30,7 @@ class ClusterCommand:
     """The command line of the cluster; ``command`` is what comes before the arguments."""
 
     def __init__(self, command: Sequence[str]) -> None:
-        self._command = command
+        self.command = command
         self._under_way: set[asyncio.Task[tuple[int, bytes]]] = set()
 
     async def run(self, arguments: Sequence[str]) -> Mapping[str, Any]:
@@ -65,7 +65,7 @@ class ClusterCommand:
         self, arguments: Sequence[str], on_report: Callable[[], None]
     ) -> tuple[int, bytes]:
         process = await asyncio.create_subprocess_exec(
-            *self._command,
+            *self.command,
             "--json",
             *arguments,
             stdin=asyncio.subprocess.DEVNULL,

@@ -29,6 +29,12 @@ class Context:
         self.ready_read: asyncio.Task[RequestError | None] | None = None
         """The last read of ``/readyz``."""
 
+    def reconfigure(self, settings: Settings) -> None:
+        """Use these settings for the next requests."""
+        self.settings = settings
+        self.guard.node_routes = settings.node_routes
+        self.command.command = settings.node_routes.command
+
     async def status_of(self, node: NodeAddress) -> Mapping[str, Any] | None:
         """Return what a node reports; None if it does not answer."""
         try:

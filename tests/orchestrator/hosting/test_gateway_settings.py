@@ -12,7 +12,7 @@ from orchestrator.hosting.config.table import SETTINGS
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import ClusterState, new_state
 from orchestrator.hosting.supervision import gateway
-from raftcache.gateway.settings import Settings, SettingsError, read_settings
+from raftcache.gateway.settings import Report, Settings, SettingsError, read_settings
 
 SPEC = Spec(gateway_host="127.0.0.1", gateway_port=7480)
 
@@ -27,22 +27,58 @@ def written(paths: Paths) -> Settings:
     return read_settings(str(paths.settings(GATEWAY)))
 
 
-def test_write_settings_reports_a_change_only_if_they_differ(paths: Paths) -> None:
-    """The result decides whether the gateway is restarted."""
-    other = Spec(gateway_host="127.0.0.1", gateway_port=7480, value_bytes=1)
-    state = state_of(SPEC)
-
-    news = [gateway.write_settings(paths, state, spec) for spec in (SPEC, SPEC, other, other, SPEC)]
-
-    assert news == [True, False, True, False, True]
-
-
-def test_other_databases_for_jobs_are_written_but_need_no_restart(paths: Paths) -> None:
-    gateway.write_settings(paths, state_of(SPEC), SPEC)
+def test_other_databases_for_jobs_are_written_but_need_no_reload(paths: Paths) -> None:
+    before = gateway.write_settings(paths, state_of(SPEC), SPEC)
     spec = msgspec.structs.replace(SPEC, never_evict=("redis/15/",))
 
-    assert not gateway.write_settings(paths, state_of(spec), spec)
+    assert not gateway.write_settings(paths, state_of(spec), spec).differs_from(before)
     assert written(paths).never_evict == ["redis/15/"]
+
+
+def test_a_gateway_that_cannot_reload_is_restarted_only_for_changed_settings(paths: Paths) -> None:
+    settings = gateway.write_settings(paths, state_of(SPEC), SPEC)
+    report = Report(1, "0.3.0", settings)
+
+    assert not gateway._needs_restart(report, settings)
+    assert gateway._needs_restart(report, msgspec.structs.replace(settings, value_bytes=1))
+
+
+def other_value(value):
+    """Return another value of the same type."""
+    others = {"refuse": "split", "return": "drop", "token": "off"}
+    if isinstance(value, str):
+        return others.get(value, "127.0.0.2")
+    return ("other",) if isinstance(value, tuple | list) else value + 1
+
+
+@pytest.mark.parametrize("name", SETTINGS)
+def test_only_a_new_redis_address_restarts_a_gateway_with_tls(paths: Paths, name: str) -> None:
+    spec = msgspec.structs.replace(
+        SPEC, redis_host="127.0.0.1", redis_port=7479, gateway_certificate="a", gateway_key="b"
+    )
+    changes = {field: other_value(getattr(spec, field)) for field in SETTINGS[name].fields}
+    changed = msgspec.structs.replace(spec, **changes)
+    report = Report(1, "", gateway.write_settings(paths, state_of(spec), spec), can_reload=True)
+
+    wanted = gateway.write_settings(paths, state_of(changed), changed)
+
+    assert gateway._needs_restart(report, wanted) == (name == "gateway.redis")
+    assert gateway._needs_restart(report, msgspec.structs.replace(wanted, tls=None))
+
+
+def test_refused_settings_are_replaced_by_the_settings_in_force(paths: Paths, monkeypatch) -> None:
+    before = gateway.write_settings(paths, state_of(SPEC), SPEC)
+    spec = msgspec.structs.replace(SPEC, gateway_port=7481)
+    state = state_of(spec)
+    wanted = gateway.write_settings(paths, state, spec)
+    modified_ns = paths.settings(GATEWAY).stat().st_mtime_ns
+    report = Report(1, "", before, can_reload=True, refused_ns=modified_ns, refusal="it is in use")
+    monkeypatch.setattr(gateway, "_read_report", lambda *_: report)
+
+    with pytest.raises(BadConfiguration, match="previous settings: it is in use"):
+        gateway._await_reload(paths, state, wanted)
+
+    assert (written(paths), state.gateway) == (before, "127.0.0.1:7480")
 
 
 def test_written_settings_are_readable_by_the_gateway(paths: Paths) -> None:

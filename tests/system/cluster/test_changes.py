@@ -7,6 +7,7 @@ import pytest
 from raftcache import Client
 from raftcache.settings import MIB
 from tests.support.paths import ROOT
+from tests.support.redis_gateway import Wire
 from tests.support.shell import SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import BOUND_S, wait_until
 
@@ -86,6 +87,21 @@ def test_a_rolling_restart_applies_the_file_and_restarts_the_gateway_only_if_it_
     assert differences(shell) == {"gateway": (["gateway.http"], f"{UP} --slow 2")}
     shell.document("restart", "--rolling")
     assert (differences(shell), "gateway" in shell.pids()) == ({}, False)
+
+
+def test_changed_settings_close_no_redis_connection(shell):
+    configure(shell, BASE + GATEWAY)
+    port = int(shell.document("up")["redis"].rpartition(":")[2])
+    changed = BASE + "gateway: {redis: auto, node_routes: open}\ncache: {max_bytes: 64MiB}\n"
+    with Wire(port) as wire:
+        configure(shell, changed)
+        said = shell("up")[1]
+        assert "applied cache.max_bytes: 64MiB (was 512MiB) to n1" in said
+        assert "applied gateway.node_routes: open (was token) to the gateway" in said
+
+        configure(shell, changed + "limits: {value: 1KiB}\n")
+        shell.document("restart", "--rolling")
+        assert b"the limit is 1024" in wire.ask("SET", "a", b"x" * 1025)
 
 
 @pytest.fixture(scope="module")

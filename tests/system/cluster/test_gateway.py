@@ -82,7 +82,7 @@ def test_the_gateway_starts_stops_and_moves_with_up_and_down(shell: Shell) -> No
     yaml.write_text(fixed.replace("http: auto", f"http: 127.0.0.1:{port}"))
     second = shell.document("up")["gateway"]
     assert second["url"] == f"http://127.0.0.1:{port}" != url
-    assert second["pid"] != pid
+    assert second["pid"] == pid
 
     yaml.write_text(fixed.replace("gateway: {http: auto}\n", ""))
     assert shell.document("up")["gateway"] is None

@@ -31,7 +31,7 @@ class UnacknowledgedPops:
 
     def __init__(self, backend: Backend, *, drops: bool) -> None:
         self._backend = backend
-        self._drops = drops
+        self.drops = drops
         self._prefix = HELD_PREFIX + secrets.token_hex(8).encode() + b"/"
         self._last_number = 0
         self._open: dict[int, bytes] = {}
@@ -51,7 +51,7 @@ class UnacknowledgedPops:
         number = self._last_number = self._last_number + 1
         self._open[number] = pop["key"]
         try:
-            result = await send({**pop, "hold": self._key(number), "drop": self._drops})
+            result = await send({**pop, "hold": self._key(number), "drop": self.drops})
         except RequestError as error:
             (self._open.pop if error.applied == "no" else self.undo)(number)
             raise

@@ -15,7 +15,7 @@ from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from orchestrator.hosting.supervision.gateway import set_addresses
 from orchestrator.hosting.temporary import TemporaryCluster
-from raftcache.gateway.main import _within_file_limit
+from raftcache.gateway.file_limit import within_file_limit
 from raftcache.gateway.settings import Address
 from tests.support.redis_gateway import Wire
 
@@ -95,7 +95,7 @@ def test_connections_follow_the_limit_of_clients_while_there_are_enough_files(
     monkeypatch.setattr(resource, "setrlimit", lambda _, pair: limits.append(pair))
     settings = read_gateway_settings({"endpoints": "n1", "redis": "[::1]:6379"}, {})
 
-    assert _within_file_limit(settings).connections == admitted
+    assert within_file_limit(settings).connections == admitted
     assert limits == [(soft, hard)]
     assert ("needs `ulimit -Hn 12300`" in caplog.text) == (admitted < 10_000)
 
@@ -126,7 +126,7 @@ def test_up_follows_the_setting_of_a_running_cluster(capsys):
         assert document["redis"] == f"redis://127.0.0.1:{port}"
         with Wire(port) as wire:
             assert wire.ask("PING") == b"+PONG\r\n"
-            assert "redis" not in run("http: auto", "up")
+            assert "redis-cli" not in run("http: auto", "up")
             assert wire.is_closed()
 
 

@@ -1,0 +1,85 @@
+"""Serves HTTP at one address. The gateway can replace it without affecting Redis clients."""
+
+import socket
+import ssl
+from collections.abc import Awaitable
+
+from aiohttp.web import BaseRequest, ServerRunner, SockSite, StreamResponse
+
+from .access.tls import TlsListener
+from .api.openapi import with_description
+from .api.route_table import ROUTES
+from .api.routes import Router
+from .http.bodies import BodyReader
+from .http.host_check import Access
+from .http.listener import BACKLOG
+from .http.server import ConnectionLimits, HttpServer
+from .live.context import LiveContext
+from .live.route_table import LIVE_ROUTES
+from .request_handler import Handler
+from .settings import Settings
+
+
+class HttpService:
+    """The HTTP server of a gateway, with its listener and its connections."""
+
+    def __init__(self, context: LiveContext, port: int, tls: ssl.SSLContext | None) -> None:
+        settings = context.settings
+        self._context = context
+        self._port = port
+        self._tls = tls
+        routes = [*ROUTES, *LIVE_ROUTES]
+        self._router = Router(with_description(routes, needs_tokens=bool(settings.tokens_file)))
+        self._handler = self._handler_for(settings)
+        self._server = HttpServer(self._handle, _limits_of(settings))
+        stop_seconds = (settings.timeout_ms + settings.stop_ms) / 1_000
+        self._runner = ServerRunner(self._server, shutdown_timeout=stop_seconds)
+        self._accepting: SockSite | TlsListener | None = None
+
+    def reconfigure(self, settings: Settings) -> None:
+        """Use these settings for the next requests, also on open connections."""
+        self._handler = self._handler_for(settings)
+        self._server.limits = _limits_of(settings)
+
+    async def accept(self, listener: socket.socket) -> None:
+        """Begin to accept connections."""
+        if self._runner.server is None:
+            await self._runner.setup()
+        if self._tls is None:
+            self._accepting = SockSite(self._runner, listener, backlog=BACKLOG)
+            await self._accepting.start()
+        else:
+            self._accepting = TlsListener(listener, self._server, self._tls)
+            self._accepting.start(BACKLOG)
+
+    async def stop_accepting(self) -> None:
+        """Close the listener, and keep the connections."""
+        accepting, self._accepting = self._accepting, None
+        if isinstance(accepting, TlsListener):
+            await accepting.close()
+        elif accepting is not None:
+            await accepting.stop()
+
+    async def close(self) -> None:
+        """Close the listener, finish the current requests, and close the connections."""
+        await self.stop_accepting()
+        await self._runner.cleanup()
+
+    def _handle(self, request: BaseRequest) -> Awaitable[StreamResponse]:
+        return self._handler(request)
+
+    def _handler_for(self, settings: Settings) -> Handler:
+        scheme = "http" if self._tls is None else "https"
+        return Handler(
+            Access(settings.host, self._port, names=settings.names, scheme=scheme),
+            self._router,
+            self._context.guard.admit,
+            BodyReader(settings.value_bytes, settings.body_timeout_ms / 1_000),
+            self._context,
+        )
+
+
+def _limits_of(settings: Settings) -> ConnectionLimits:
+    return ConnectionLimits(
+        settings.http_connections, settings.header_timeout_ms / 1_000, settings.keepalive_ms / 1_000
+    )
