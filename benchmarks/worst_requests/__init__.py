@@ -270,6 +270,11 @@ def _without_keys(size: int) -> Iterator[Case]:
             "entries": [["cursor", str(number), b"k"] for number in range(size)],
             "generation": 0,
         },
+        "many waiting workers": {
+            "op": "redis_workers",
+            "instance": "gateway",
+            "waiting": [(15, b"%d" % number, "list", 1) for number in range(1_000)],
+        },
         "a hold": {"op": "redis_hold", "hold": 1, "hold_ms": 1, "databases": [*range(16)]},
         "too many rules": {"op": "fault_set", "rules": [{"peer": "n9", "direction": "in"}] * size},
     }

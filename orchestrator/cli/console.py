@@ -65,6 +65,14 @@ class Console:
                 line += word
         self.say(line)
 
+    def say_warning(self, warning: str) -> None:
+        """Print a warning as a paragraph. Its further lines are to be copied, and stay whole."""
+        text, *lines = warning.splitlines()
+        self.say()
+        self.say_wrapped(f"{self.paint('warning', 'yellow')}: {text}")
+        for line in lines:
+            self.say(line)
+
     def say_now(self, text: str) -> None:
         """Print a line and flush it. It is lost if the disk is full."""
         try:

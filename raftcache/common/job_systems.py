@@ -4,7 +4,11 @@ All names are those that Redis clients use, without the prefix of a database.
 """
 
 import re
+from collections.abc import Iterable
+from itertools import islice
 from typing import Final, NamedTuple
+
+from ..operations import REDIS_ENTRIES_MAX, WaitingCount
 
 
 class KeyPattern(NamedTuple):
@@ -58,6 +62,17 @@ KEY_PATTERNS: Final = (
 MARKERS: Final = tuple(dict.fromkeys(pattern.marker for pattern in KEY_PATTERNS))
 """Each recognized name contains a marker. With default settings, most names begin with it."""
 
+DRAMATIQ_MESSAGES_SUFFIX: Final = b".msgs"
+"""Beside each list of Dramatiq is a hash with this suffix. Its workers poll instead of waiting."""
+REPORTED_BYTES_MAX: Final = 64 << 10
+"""The total size of the names in a gateway's report of waiting workers."""
+_CELERY_PRIORITY: Final = b"\x06\x16"
+_BOOKKEEPING_LISTS: Final = re.compile(
+    rb":(active|paused|logs|intermediate|rtt|metrics:\w+:data)\Z"
+    rb"|\.pidbox|celery-taskset-meta-|\Ahuey\.notify\.|\Adramatiq-results:|\A[0-9a-f]{32}\Z"
+)
+"""The lists with running or paused jobs, logs, statistics, replies and results."""
+
 
 def job_system_of(name: bytes, key_type: str, element: bytes = b"") -> str | None:
     """Return the job system that has written a key; None for any other key.
@@ -67,3 +82,37 @@ def job_system_of(name: bytes, key_type: str, element: bytes = b"") -> str | Non
     """
     matching = (pattern for pattern in KEY_PATTERNS if pattern.matches(name, key_type, element))
     return next((pattern.system for pattern in matching), None)
+
+
+def needs_workers(name: bytes, key_type: str) -> bool:
+    """Return whether the elements of a key in a job database are jobs that could run now."""
+    if name.startswith((b"queue:", b"huey.redis.")):
+        return True
+    if key_type == "zset":
+        return name.endswith(b":prioritized")
+    return not _BOOKKEEPING_LISTS.search(name.removeprefix(b"rq:queue:").removeprefix(b"dramatiq:"))
+
+
+def marker_of(name: bytes) -> bytes | None:
+    """Return the sorted set on which BullMQ's workers wait for the jobs in this key."""
+    queue, _, state = name.rpartition(b":")
+    return queue + b":marker" if state in (b"wait", b"prioritized") else None
+
+
+def queue_of_waiter(name: bytes, key_type: str) -> tuple[bytes, str]:
+    """Return the name and the type of the main queue of a worker that waits on this key."""
+    if key_type == "zset" and name.endswith(b":marker"):
+        return name.removesuffix(b":marker") + b":wait", "list"
+    return name.partition(_CELERY_PRIORITY)[0], key_type
+
+
+def limit_report(waiting: Iterable[WaitingCount]) -> list[WaitingCount]:
+    """Return the first counts of waiting workers that fit into the report of one gateway."""
+    kept = []
+    size = 0
+    for database, name, key_type, workers in islice(waiting, REDIS_ENTRIES_MAX):
+        size += len(name)
+        if size > REPORTED_BYTES_MAX:
+            break
+        kept.append((database, name, key_type, workers))
+    return kept

@@ -20,6 +20,8 @@ from ..status import Leader
 from ..store.machine import StateMachine
 from ..transport.fault_injection import LinkFaults
 from .interfaces import NodeInfo, Storage
+from .jobs.cache_databases import JobSearch
+from .jobs.waiting_workers import WaitingWorkers
 from .messages.outbox import Outbox
 from .messages.replies import ReplySender
 from .monitoring.events import EventBridge
@@ -81,6 +83,8 @@ class NodeContext(BaseNode):
     on_refused: InitVar[Callable[[bytes], None]]
     """Is called with the frame of each request that is refused."""
     replies: ReplySender = field(init=False)
+    waiting_workers: WaitingWorkers = field(default_factory=WaitingWorkers)
+    job_search: JobSearch = field(default_factory=JobSearch)
     _header_leader: ServerId | None = field(default=None, init=False)
 
     def __post_init__(self, metrics: NodeMetrics, on_refused: Callable[[bytes], None]) -> None:

@@ -42,6 +42,7 @@ from ..settings import Limits
 from ..store.model.records import EPHEMERAL_INDEX_BYTES, Record, Span, prefix_end
 from ..store.state.keyspace import Keyspace
 from .context import NodeContext
+from .jobs.backlog import BacklogReport
 from .lock_holders import lock_holders
 from .messages.pending import Pending
 
@@ -74,8 +75,7 @@ def answer_inspect(node: NodeContext, pending: Pending) -> None:
         case "queues":
             found = _queues(keyspace, after, time_ms)
         case "backlog":
-            backlog = keyspace.table.backlog(node.limits.protected_prefixes)
-            found = {"items": backlog and [*backlog.longest(LONGEST_COLLECTIONS)]}
+            found = _backlog(node, prefix, time_ms)
         case "sessions":
             found = _sessions(keyspace, arguments["after_session"], time_ms)
         case "locks":
@@ -91,6 +91,17 @@ def answer_inspect(node: NodeContext, pending: Pending) -> None:
         node.replies.refuse(pending, "conflict", message)
     else:
         node.replies.result(pending, msgspec.to_builtins(found, builtin_types=(bytes,)))
+
+
+def _backlog(node: NodeContext, name: bytes, time_ms: int) -> dict[str, Any]:
+    index = node.store.keyspace.table.backlog(node.limits.protected_prefixes)
+    if index is None:
+        return {"items": None}
+    report = BacklogReport(node, index, time_ms)
+    return {
+        "items": report.longest(LONGEST_COLLECTIONS, name),
+        "idle": report.idle(LONGEST_COLLECTIONS, name),
+    }
 
 
 def _span(prefix: bytes) -> Span:

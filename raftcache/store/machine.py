@@ -53,6 +53,7 @@ from .model.results import CompactResult, ExpireResult, Failure, Result, SingleR
 from .snapshots.writer import SnapshotRun, snapshot_bytes_of
 from .state.history import TIMES_VERSION
 from .state.keyspace import Keyspace, are_plain
+from .state.served_times import ServedTimes
 
 EXPIRED_MAX: Final = 1_000
 """How many keys one entry expires, which bounds its duration; part of command version 2."""
@@ -81,7 +82,10 @@ class StateMachine:
         self.keyspace = keyspace if keyspace is not None else empty_keyspace(limits)
         """The keys and sessions, for a caller that only reads them."""
         handlers = {**_HANDLERS, CheckDigest: self._check_digest}
-        self._context = ExecutionContext(self.keyspace, self.keyspace, limits, handlers)
+        self.served_times = ServedTimes(self.keyspace.time_ms)
+        self._context = ExecutionContext(
+            self.keyspace, self.keyspace, limits, handlers, served_times=self.served_times
+        )
         self.last_applied = 0
         self.latest_time_ms = 0
         self._digests: deque[int] = deque([0], maxlen=limits.digests)

@@ -47,7 +47,7 @@ class Store:
     def __init__(self, before: Callable[[Request], Fields | None] = lambda _: None) -> None:
         self.machine = StateMachine()
         self.before = before
-        self._redis = RedisState().operations
+        self._redis = RedisState().operations | {"redis_workers": lambda **_report: {}}
         self._lock = threading.Lock()
 
     def __call__(self, _node: FakeNode, request: Request) -> Fields:

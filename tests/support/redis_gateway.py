@@ -128,7 +128,8 @@ def intercept_requests(monkeypatch: Any, handle: Callable[[Request], Awaitable[F
         return handle(Request(spec.op, spec.fields, spec.kind is not Kind.READ, seconds, send))
 
     def intercept(client, spec, seconds):
-        if spec.read is not dict or spec.op in ("redis_list", "redis_restore"):  # not for a command
+        is_background = spec.op in ("redis_list", "redis_restore", "redis_workers")
+        if spec.read is not dict or is_background:  # not for a command
             return perform(client, spec, seconds)
         return handled(perform, client, spec, seconds)
 

@@ -10,10 +10,12 @@ import msgspec
 
 from raftcache.client.locks.lease_queue import Queue
 from raftcache.client.queues.job_steps import FailedRecord
+from raftcache.common.inspect_replies import QueueInfo
 from raftcache.common.program import PROGRAM
 from raftcache.limits import INT64_MAX
 from raftcache.monitoring.inspection import topics
 from raftcache.monitoring.inspection.steps import Collection, as_json
+from raftcache.status import CollectionLength
 
 from ...admin.data.client import TIMEOUT_SECONDS
 from ...admin.data.queues import QueueAdmin
@@ -23,8 +25,8 @@ from ...progress import ProgressNotes
 from ..command import CommandCall, argument, command, number, switch
 from ..console import Console, columns, has_width, one_line
 from ..target import hint_for
-from .inspect import show
-from .inspect.tables import queue_command
+from .inspect import collect, show
+from .inspect.tables import is_called, print_backlog, queue_command
 
 _DONE = {"retry": "retried", "discard": "discarded", "clear": "deleted"}
 _ROWS = 100
@@ -67,6 +69,9 @@ def run_queue(call: CommandCall) -> int:
     terminal, it asks first, as does `discard` without IDs. Exit code 1 if there is no such queue,
     or if an ID is not that of a failed job.
 
+    NAME can also be a list or a sorted set in a job database, such as `celery`. The command then
+    shows its length, its waiting workers, and when it was last served.
+
     Examples:
         bin/cluster queue
         bin/cluster queue mail
@@ -80,19 +85,64 @@ def run_queue(call: CommandCall) -> int:
         raise UsageError("`clear` deletes all jobs, and takes no ID: `discard` deletes failed ones")
     if options.action and options.limit:
         raise UsageError("--limit is only for lists: give the IDs of the jobs instead")
-    if options.name is not None:
-        try:
-            prefix = Queue("queue", options.name, namespace=namespace).prefix
-        except ValueError as error:
-            raise UsageError(f"this is not the name of a queue: {error}") from error
-        with closing(call.cluster.client(TIMEOUT_SECONDS)) as client:
-            if client.count(prefix):
-                admin = QueueAdmin(client, prefix)
-                return _change(call, admin) if options.action else _list_failed(call, admin)
-        if options.action or options.name != "list":
-            raise CheckFailed("there is no such queue", hint=f"{PROGRAM} queue   lists them")
-    show(call, "queues", _queues_of(namespace), options.limit or _ROWS)
+    if options.name is None:
+        return _list_queues(call)
+    try:
+        prefix = Queue("queue", options.name, namespace=namespace).prefix
+    except ValueError as error:
+        raise UsageError(f"this is not the name of a queue: {error}") from error
+    with closing(call.cluster.client(TIMEOUT_SECONDS)) as client:
+        if client.count(prefix):
+            admin = QueueAdmin(client, prefix)
+            return _change(call, admin) if options.action else _list_failed(call, admin)
+    return _show_listed(call)
+
+
+def _list_queues(call: CommandCall) -> int:
+    options = call.options
+    show(call, "queues", _queues_of(os.fsencode(options.namespace)), options.limit or _ROWS)
     return EXIT_OK
+
+
+def _show_listed(call: CommandCall) -> int:
+    """Show what `queue` lists under a name that no work queue of the given namespace has."""
+    options = call.options
+    name = options.name
+    if not options.namespace:
+        steps = topics.queues(os.fsencode(name))
+        report: topics.Queues = collect(call, "queues", steps)
+        listed = [*(report.longest or ()), *report.idle]
+        if backlog := [item for item in listed if is_called(item.key, name)]:
+            return _show_backlog(call, backlog)
+        queues = [queue for queue in report.queues if is_called(queue.name, name)]
+        if queues and name != "list":
+            return _show_work_queue(call, queues)
+    if name == "list" and not options.action:
+        return _list_queues(call)
+    raise CheckFailed("there is no such queue", hint=f"{PROGRAM} queue   lists them")
+
+
+def _show_backlog(call: CommandCall, backlog: list[CollectionLength]) -> int:
+    if action := call.options.action:
+        raise CheckFailed(
+            f"nothing was {_DONE[action]}: `{action}` is only for work queues, and this is a key "
+            f"in the Redis database {backlog[0].database}",
+            hint="use the tools of its job system, which also update the other keys of the jobs",
+        )
+    print_backlog(call.console, backlog)
+    call.console.document(backlog=as_json(backlog))
+    return EXIT_OK
+
+
+def _show_work_queue(call: CommandCall, queues: list[QueueInfo]) -> int:
+    """List the failed jobs if only one queue has the name. A change needs its exact namespace."""
+    names = [(os.fsdecode(queue.name), os.fsdecode(queue.namespace)) for queue in queues]
+    if call.options.action or len(queues) > 1:
+        commands = [one_line(os.fsencode(queue_command(*name))) for name in names[:_ROWS]]
+        raise CheckFailed("there is no such queue outside a namespace", hint="\n".join(commands))
+    call.options.name, call.options.namespace = names[0]
+    with closing(call.cluster.client(TIMEOUT_SECONDS)) as client:
+        return _list_failed(call, QueueAdmin(client, queues[0].prefix))
 
 
 def _queues_of(namespace: bytes) -> Collection[topics.Queues]:
@@ -101,7 +151,7 @@ def _queues_of(namespace: bytes) -> Collection[topics.Queues]:
     if not namespace:
         return report
     queues = [queue for queue in report.queues if queue.namespace == namespace]
-    return msgspec.structs.replace(report, queues=queues, longest=[])
+    return msgspec.structs.replace(report, queues=queues, longest=[], idle=[], warnings=[])
 
 
 def _list_failed(call: CommandCall, admin: QueueAdmin) -> int:

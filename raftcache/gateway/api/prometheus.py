@@ -20,6 +20,7 @@ from prometheus_client.core import (
 from prometheus_client.registry import Collector
 
 from ...alarms import Alarm
+from ...common.job_systems import needs_workers
 from ...metrics import BOUNDS_SECONDS, Durations, counter_descriptions
 from ...monitoring.health.observations import Observation, alarms_of, state_of
 from ...operations import WRITE_OPS
@@ -253,7 +254,7 @@ class _Collector(Collector):
         yield from self._peers()
         yield from self._jobs()
         if self._longest:
-            yield _named_lengths(self._longest)
+            yield from _named_backlogs(self._longest)
         for field, count in self._redis.items():
             family, name, text = _REDIS[field]
             yield family(name, text, value=count)
@@ -329,22 +330,45 @@ class _Collector(Collector):
         return jobs, elements, longest
 
 
-def _named_lengths(longest: Sequence[CollectionLength]) -> Metric:
-    """Return the first lengths of each type. Of keys with the same label, the first one counts."""
-    lengths: dict[tuple[str, str, str], int] = {}
-    for kind in sorted({item.type for item in longest}):
-        for item in [item for item in longest if item.type == kind][:NAMED_COLLECTIONS]:
-            text = item.key[:KEY_LABEL_BYTES].decode(errors="backslashreplace")
-            key = "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
-            lengths.setdefault((str(item.database), kind, key), item.length)
-    metric = GaugeMetricFamily(
+def _named_backlogs(longest: Sequence[CollectionLength]) -> Iterable[Metric]:
+    """Return the metrics that have the name of a list or a sorted set as a label."""
+    names = ["database", "type", "key"]
+    length = GaugeMetricFamily(
         "raftcache_backlog_length",
         "Length of one of the longest lists and sorted sets in the databases for jobs.",
-        labels=["database", "type", "key"],
+        labels=names,
     )
-    for labels, length in lengths.items():
-        metric.add_metric(labels, length)
-    return metric
+    workers = GaugeMetricFamily(
+        "raftcache_backlog_waiting_workers",
+        "Workers that wait in a blocking pop for this key, at all gateways.",
+        labels=names,
+    )
+    unserved = GaugeMetricFamily(
+        "raftcache_backlog_unserved_seconds",
+        "Time for which this queue has had jobs, and no job was taken from it.",
+        labels=names,
+    )
+    for labels, item in _by_labels(longest).items():
+        length.add_metric(labels, item.length)
+        if item.waiting_workers is not None:
+            workers.add_metric(labels, item.waiting_workers)
+    queues = [item for item in longest if needs_workers(item.key, item.type)]
+    queues.sort(key=lambda item: item.unserved_ms or 0, reverse=True)
+    for labels, item in _by_labels(queues).items():
+        if item.unserved_ms is not None:
+            unserved.add_metric(labels, item.unserved_ms / 1_000)
+    return length, workers, unserved
+
+
+def _by_labels(items: Sequence[CollectionLength]) -> dict[tuple[str, str, str], CollectionLength]:
+    """Return the first items of each type. Of keys with the same label, the first key counts."""
+    found: dict[tuple[str, str, str], CollectionLength] = {}
+    for kind in sorted({item.type for item in items}):
+        for item in [item for item in items if item.type == kind][:NAMED_COLLECTIONS]:
+            text = item.key[:KEY_LABEL_BYTES].decode(errors="backslashreplace")
+            key = "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
+            found.setdefault((str(item.database), kind, key), item)
+    return found
 
 
 def exposition(

@@ -13,7 +13,7 @@ from aiohttp.web import Response
 from ...client import RequestError
 from ...common.build import running_build
 from ...common.names import natural_key
-from ...monitoring.inspection.topics import longest_collections
+from ...monitoring.inspection.topics import backlog
 from ...status import Status
 from ..http import responses
 from ..http.call import RouteCall
@@ -51,9 +51,10 @@ async def metrics(context: Context, _: RouteCall) -> Response:
         for node, reply in zip(asked, replies, strict=True)
     }
     answered = {node: status for node, status in nodes.items() if status is not None}
-    longest = await collect(context, longest_collections(answered))
+    found = await collect(context, backlog(answered))
+    longest = [*(found.longest or ()), *found.idle]
     body = prometheus.exposition(
-        nodes, is_gateway=True, redis=context.redis_metrics(), longest=longest or ()
+        nodes, is_gateway=True, redis=context.redis_metrics(), longest=longest
     )
     return responses.content(body, prometheus.CONTENT_TYPE)
 

@@ -70,6 +70,8 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
     groups: tuple[Group, ...]
     links: tuple[Link, ...]
     nodes: tuple[NodeHealth, ...]
+    warnings: tuple[str, ...] = ()
+    """Risks in the use of the cluster, which do not change the verdict."""
 
     def node(self, name: str) -> NodeHealth:
         """Return the judgement of one node."""

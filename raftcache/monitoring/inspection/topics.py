@@ -31,6 +31,7 @@ from ...common.inspect_replies import (
     recipe_name,
 )
 from ...status import CollectionLength, Status
+from ..job_warnings import job_warnings
 from .steps import Ask, Collection, PageReader, ask_all, ask_statuses
 
 LARGEST_KEYS: Final = 10
@@ -66,7 +67,17 @@ class Queues(msgspec.Struct, frozen=True):
     node: str
     queues: list[QueueInfo]
     longest: list[CollectionLength] | None = None
-    """See :func:`longest_collections`."""
+    """The longest lists and sorted sets of the job databases; None: not counted yet."""
+    idle: list[CollectionLength] = []
+    """The empty queues of the job databases for which workers wait."""
+    warnings: list[str] = []
+
+
+class Backlog(msgspec.Struct, frozen=True):
+    """The fields ``longest`` and ``idle`` of :class:`Queues`, as a node returns them."""
+
+    longest: list[CollectionLength] | None = msgspec.field(default=None, name="items")
+    idle: list[CollectionLength] = []
 
 
 def memory(
@@ -133,36 +144,45 @@ def _rank(report: Memory, folders: list[Usage], limit: int) -> None:
         report.other.add(usage)
 
 
-def queues() -> Collection[Queues]:
-    """List the queues that have ever had a job, and the backlog in the databases for jobs."""
+def queues(name: bytes = b"") -> Collection[Queues]:
+    """List the queues that have ever had a job, and the :func:`backlog` of the job databases."""
     statuses, _ = yield from ask_statuses()
     reader = PageReader(statuses)
-    found = yield from reader.items("queues", "after", QueueInfo)
-    return Queues(reader.node, found, (yield from longest_collections(statuses)))
+    work_queues = yield from reader.items("queues", "after", QueueInfo)
+    found = yield from backlog(statuses, name)
+    warnings = [*job_warnings(statuses.values())]
+    return Queues(reader.node, work_queues, found.longest, found.idle, warnings)
 
 
-def longest_collections(
-    statuses: Mapping[str, Status] | None = None,
-) -> Collection[list[CollectionLength] | None]:
-    """List the longest lists and sorted sets in the databases for jobs, in descending order.
+def backlog(statuses: Mapping[str, Status], name: bytes = b"") -> Collection[Backlog]:
+    """Read the backlog of the job databases. It includes keys with this name, however short.
 
-    None: they are unknown, because the nodes still count them or have stopped answering.
+    The node that has run longest is asked first, because it remembers the most served keys.
     """
-    if statuses is None:
-        statuses, _ = yield from ask_statuses()
     counted = {
         node: status.jobs.collections
         for node, status in statuses.items()
         if status.jobs and status.jobs.collections is not None
     }
-    for node in sorted(counted, key=lambda node: -statuses[node].store_rev):
-        if not any(totals.elements for totals in counted[node]):
-            return []
-        reply = (yield Ask({"op": "inspect", "topic": "backlog"}, [node]))[node]
+    if counted and not any(counted.values()):  # There is no job database.
+        return Backlog([])
+    newest_rev = max((statuses[node].store_rev for node in counted), default=0)
+    request = {"op": "inspect", "topic": "backlog", "prefix": name}
+    found = Backlog()
+    for node in sorted(counted, key=lambda node: _by_uptime(statuses[node])):
+        reply = (yield Ask(request, [node]))[node]
         if reply and reply.get("items") is not None:
-            found = msgspec.convert(reply["items"], list[CollectionLength])
-            return sorted(found, key=lambda item: (-item.length, item.database, item.key))
-    return None
+            found = msgspec.convert(reply, Backlog)
+            if reply["store_rev"] >= newest_rev:
+                break
+    if found.longest:
+        found.longest.sort(key=lambda item: (-item.length, item.database, item.key))
+    return found
+
+
+def _by_uptime(status: Status) -> tuple[bool, float]:
+    """Return a key that sorts nodes without a leader last, because their time stands still."""
+    return status.leader is None, -status.uptime_ms
 
 
 class Hot(msgspec.Struct, frozen=True):

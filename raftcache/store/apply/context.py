@@ -28,6 +28,7 @@ from ..model.results import Failure
 from ..state.containers import OrderedKeys
 from ..state.keyspace import Keyspace
 from ..state.pinned_snapshots import PinnedSnapshots
+from ..state.served_times import ServedTimes
 
 ITEM_OVERHEAD_BYTES: Final = 64
 """The size of an item in a result, besides its key and value."""
@@ -250,6 +251,8 @@ class ExecutionContext:
     """Tells whether the current query may execute another operation; None: it has no limit."""
     pinned_snapshots: PinnedSnapshots = field(default_factory=PinnedSnapshots)
     """The collections that clients of this server read in parts."""
+    served_times: ServedTimes | None = None
+    """None if the commands are only tried out."""
 
     def too_large(self, message: str, limit: str) -> Failure:
         """Return a failure that names its limit.

@@ -24,6 +24,7 @@ from ..model.commands import (
 )
 from ..model.records import Record
 from ..model.results import CollectionResult, Failure, SingleResult, wrong_type
+from ..state.backlog import BACKLOG_TYPES
 from .context import ExecutionContext, Handler
 from .result_limits import BATCH_BYTES_MAX, RESULT_BYTES_MAX, SEARCH_DIVISOR, refuse_rest
 from .unacknowledged_pops import Origin, requeue, unacknowledged_list
@@ -252,6 +253,8 @@ def _store(
     context: ExecutionContext, key: bytes, after: Collection | None, before: Record | None
 ) -> int:
     """Give a key its new collection, or remove it if there is none; return its revision."""
+    if before is not None and context.served_times is not None and _is_served(before, after):
+        context.served_times.record(key, context.keyspace.time_ms)
     if after is None:
         if before is not None:
             context.view.remove(key, before)
@@ -259,6 +262,14 @@ def _store(
     if before is not None and after is before.value:
         return before.mod_rev
     return replace_value(context, key, after, before).mod_rev
+
+
+def _is_served(before: Record, after: Collection | None) -> bool:
+    """Return whether a list or a sorted set loses elements."""
+    former = before.value
+    if isinstance(former, bytes) or former.type not in BACKLOG_TYPES:
+        return False
+    return after is None or after.length < former.length
 
 
 HANDLERS: Final[Mapping[type, Handler]] = {

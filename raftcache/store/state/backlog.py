@@ -13,7 +13,7 @@ from ...status import CollectionLength, JobCollections
 from ..collections.values import Collection
 from .containers import OrderedKeys
 
-_TYPES: Final = ("list", "zset")
+BACKLOG_TYPES: Final = ("list", "zset")
 
 
 class BacklogIndex:
@@ -31,7 +31,7 @@ class BacklogIndex:
 
     def count(self, key: bytes, collection: Collection, sign: int) -> None:
         """Count a collection that is added (1) or removed (-1)."""
-        if collection.type in _TYPES:
+        if collection.type in BACKLOG_TYPES:
             database = self.databases.get(key[:8], self.databases.get(key[:9]))
             if database is not None:
                 group = database, collection.type
@@ -42,7 +42,7 @@ class BacklogIndex:
 
     def totals(self) -> list[JobCollections]:
         """Return the figures of each database and type."""
-        groups = [(number, kind) for number in self.databases.values() for kind in _TYPES]
+        groups = [(number, kind) for number in self.databases.values() for kind in BACKLOG_TYPES]
         return [
             JobCollections(*group, self._elements[group], self._greatest_length(group))
             for group in groups

@@ -2,8 +2,14 @@
 
 import pytest
 
-from raftcache.common.job_systems import job_system_of
+from raftcache.common.job_systems import (
+    REPORTED_BYTES_MAX,
+    job_system_of,
+    limit_report,
+    needs_workers,
+)
 from raftcache.common.redis_databases import never_evict_line
+from raftcache.operations import REDIS_ENTRIES_MAX
 from tests.support.job_keys import CACHE_KEYS, JOB_KEYS
 
 
@@ -22,3 +28,19 @@ def test_the_line_for_the_cluster_file_keeps_the_present_entries():
     line = never_evict_line([2, 0], ["redis/15/", "redis/2/", "user:"])
 
     assert line == 'never_evict: [0, 2, 15, "user:"]'
+
+
+def test_only_keys_with_runnable_jobs_need_workers():
+    queues = [b"celery", b"logs", b"queue:logs", b"rq:queue:active", b"bull:mail:wait"]
+    others = [b"bull:mail:active", b"bull:mail:7:logs", b"host:7:rtt", b"7.reply.celery.pidbox"]
+    sorted_queues = [b"bull:mail:prioritized", b"huey.redis.shop"]
+    sorted_others = [b"schedule", b"bull:mail:completed", b"unacked_index", b"huey.schedule.shop"]
+
+    assert [name for name in queues + others if needs_workers(name, "list")] == queues
+    assert all(needs_workers(name, "zset") for name in sorted_queues)
+    assert not any(needs_workers(name, "zset") for name in sorted_others)
+
+
+@pytest.mark.parametrize(("size", "kept"), [(1, REDIS_ENTRIES_MAX), (REPORTED_BYTES_MAX // 64, 64)])
+def test_a_report_of_workers_is_bounded(size, kept):
+    assert len(limit_report([(15, bytes(size), "list", 1)] * (kept + 1))) == kept

@@ -28,6 +28,7 @@ WRITING |= {
     "claim_job",
     "redis_script_flush",
     "redis_hold",
+    "redis_workers",
     "redis_transaction",
 }
 SESSIONS = {"session_open", "session_keepalive", "session_close"}

@@ -78,16 +78,21 @@ def run_inspect(call: CommandCall) -> None:
     show(call, call.options.topic, _steps(call), call.options.limit)
 
 
-def show(call: CommandCall, topic: str, steps: Any, limit: int) -> None:
-    """Perform the steps of a topic, and print its report."""
+def collect(call: CommandCall, topic: str, steps: Any) -> Any:
+    """Perform the steps of a topic, and return its report."""
     with _performer(call, topic) as perform:
         try:
-            report = run_steps(steps, perform)
+            return run_steps(steps, perform)
         except errors.Unsupported as error:
             hint = f"upgrade them; until then, `{PROGRAM} status` shows the size of the cache"
             raise UsageError(error.message, hint=hint) from error
         except errors.Unreachable as error:
             raise TryAgain(error.message, hint=f"{PROGRAM} status") from error
+
+
+def show(call: CommandCall, topic: str, steps: Any, limit: int) -> None:
+    """Perform the steps of a topic, and print its report."""
+    report = collect(call, topic, steps)
     if call.console.as_json:
         call.console.document(topic=topic, **as_json(report))
     else:

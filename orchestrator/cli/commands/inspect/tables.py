@@ -175,32 +175,53 @@ def _session_rows(session: ClientSession) -> list[list[str]]:
 
 def print_queues(console: Console, report: Queues, limit: int) -> None:
     """Print the work queues, and the backlog in the databases for jobs."""
+    backlog = [*(report.longest or ()), *report.idle][:limit]
     if report.queues:
         _print_work_queues(console, report)
-    elif report.longest == []:
-        console.say("no queues")
-    if report.longest:
+    if backlog:
         if report.queues:
             console.say()
-        _print_longest(console, report.longest, limit)
+        title = "the longest lists and sorted sets in databases for jobs"
+        console.say(console.paint(title, "bold"))
+        print_backlog(console, backlog)
     elif report.longest is None:
         note = "the lists in databases for jobs are not counted yet: try again in a few seconds"
         console.say(console.paint(note, "yellow"))
+    elif not report.queues:
+        console.say("the databases for jobs have no backlog" if report.warnings else "no queues")
+    for warning in report.warnings:
+        console.say_warning(warning)
 
 
-def _print_longest(console: Console, longest: list[CollectionLength], limit: int) -> None:
+def print_backlog(console: Console, backlog: list[CollectionLength]) -> None:
+    """Print lists and sorted sets, of which the first is the longest."""
     rows = [
         [
             f"{item.length:,}",
-            _bar(item.length, longest[0].length),
+            _bar(item.length, backlog[0].length),
+            _count(item.waiting_workers),
+            _last_served(item),
             item.type,
             str(item.database),
             _cell(item.key),
         ]
-        for item in longest[:limit]
+        for item in backlog
     ]
-    console.say(console.paint("the longest lists and sorted sets in databases for jobs", "bold"))
-    console.table(["length", "", "type", "database", "key"], rows, "rllrl")
+    head = ["length", "", "waiting workers", "last served", "type", "database", "key"]
+    console.table(head, rows, "rlrrlrl")
+
+
+def _last_served(item: CollectionLength) -> str:
+    if item.last_served_ms is not None:
+        return f"{_span(item.last_served_ms)} ago"
+    if item.unserved_ms is None:
+        return _UNKNOWN
+    return f"not in {_span(item.unserved_ms)}" if item.length else "-"
+
+
+def is_called(key: bytes, name: str) -> bool:
+    """Return whether ``name`` is this key, or the text that the tables show for it."""
+    return name in (os.fsdecode(key), _text(key))
 
 
 def _print_work_queues(console: Console, report: Queues) -> None:

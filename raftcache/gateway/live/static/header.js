@@ -21,6 +21,16 @@ export function drawHeader(page, view) {
   set(byId("token-button"), { class: needsToken ? "primary" : null });
   drawVerdict(view, sentenceOf(page, view));
   drawFailedJobs(page, view);
+  drawWarnings(page, view);
+}
+
+/* Recordings of earlier releases have no warnings. */
+function drawWarnings(page, { warnings = [] }) {
+  const text = warnings.map((warning) => `Warning: ${warning.replaceAll("`", '"')}`).join("\n");
+  write(byId("job-warning"), text).hidden = !text;
+  const badge = set(byId("warning-badge"), { title: text });
+  badge.hidden = !text;
+  badge.onclick = () => page.tabs.show("queues");
 }
 
 /* The verdict is about the nodes. Failed jobs need attention even if it is OK. */

@@ -3,7 +3,7 @@
 import { bar, errorText, grid, keyText, load, nothing, Panel, queueText } from "./cache_panel.js";
 import { byId, element, write } from "./dom.js";
 import { FailedJobs } from "./failed_jobs.js";
-import { count, duration } from "./format.js";
+import { count, duration, UNKNOWN } from "./format.js";
 import { Poll } from "./requests.js";
 import { button } from "./widgets.js";
 
@@ -41,10 +41,10 @@ export class QueueLists {
     return false;
   }
 
-  describe({ queues, longest }) {
+  describe({ queues, longest, idle }) {
     const sorted = [...queues].sort((a, b) => b.failed - a.failed || b.waiting - a.waiting);
     this.failed.take(sorted);
-    this.drawBacklog(longest);
+    this.drawBacklog(longest && [...longest.slice(0, LONGEST_SHOWN), ...idle]);
     if (!queues.length) return ["", nothing("There are no work queues.")];
     const shown = sorted.slice(0, QUEUES_SHOWN);
     const select = (queue) => button(count(queue.failed), () => this.failed.select(queue.prefix),
@@ -63,10 +63,18 @@ export class QueueLists {
   }
 
   drawBacklog(longest) {
-    this.backlog.say("In the Redis databases for jobs, which cache.never_evict names.");
+    this.backlog.say("In the Redis databases for jobs, which cache.never_evict names. A busy worker does not count as waiting.");
     if (!longest?.length) return this.backlog.show(nothing(longest ? "There are none." : "The nodes are counting them."));
     const name = (item) => bar(element("span", { class: "mono" }, keyText(item.key)), item.length, longest[0].length);
-    this.backlog.show(grid([["Key", "name"], ["Database", "number"], ["Type", "number"], ["Length", "number"]],
-      longest.slice(0, LONGEST_SHOWN).map((item) => [name(item), String(item.database), item.type, count(item.length)])));
+    const headings = [
+      ["Key", "name"], ["Database", "number extra"], ["Type", "number extra"], ["Length", "number"], ["Waiting workers", "number"], ["Last served", "number"],
+    ];
+    const row = (item) => [name(item), String(item.database), item.type, count(item.length), count(item.waiting_workers), lastServed(item)];
+    this.backlog.show(grid(headings, longest.map(row)));
   }
+}
+
+function lastServed({ length, last_served_ms, unserved_ms }) {
+  if (last_served_ms !== null) return `${duration(last_served_ms)} ago`;
+  return length && unserved_ms !== null ? `not in ${duration(unserved_ms)}` : UNKNOWN;
 }

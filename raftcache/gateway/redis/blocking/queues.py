@@ -12,11 +12,12 @@ import asyncio
 import contextlib
 import time
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from ....client.raw import Fields, error_of
 from ....errors import RequestError
+from ....operations import REDIS_PREFIXES, WaitingCount
 from ..cluster.backend import OPERATIONS_MAX, Backend
 from ..cluster.deadline import Deadline
 from ..cluster.watches import RETRY_SECONDS
@@ -114,6 +115,17 @@ class Queues:
         self.end_turn(waiter)
         self._has_removed.set()
         self._has_removed = asyncio.Event()
+
+    def count_workers(self) -> Iterator[WaitingCount]:
+        """Yield how many pops wait for each key."""
+        for key, waiters in self._by_key.items():
+            counts = Counter(
+                (waiter.database, waiter.command.kind)
+                for waiter in waiters
+                if isinstance(waiter.command, BlockingPop)
+            )
+            for (database, kind), count in counts.items():
+                yield database, key.removeprefix(REDIS_PREFIXES[database]), kind, count
 
     def may_change(self, key: bytes) -> bool:
         """Return whether a waiting pop takes elements from a key, or moves one to it."""

@@ -55,11 +55,13 @@ def test_all_nodes_report_only_lists_and_sorted_sets_of_the_databases_for_jobs(m
 
     totals = [JobCollections(15, "list", 9, 5), JobCollections(15, "zset", 2, 2)]
     assert [status.jobs.collections for status in statuses(cluster)] == [totals] * 3
-    assert collect(cluster, topics.queues()).longest == [
-        CollectionLength(15, b"list5", "list", 5),
-        CollectionLength(15, b"list3", "list", 3),
-        CollectionLength(15, b"\xff", "zset", 2),
+    longest = collect(cluster, topics.queues()).longest
+    assert [(item.database, item.key, item.type, item.length) for item in longest] == [
+        (15, b"list5", "list", 5),
+        (15, b"list3", "list", 3),
+        (15, b"\xff", "zset", 2),
     ]
+    assert collect(cluster, topics.queues(b"list1")).longest[-1].key == b"list1"
     assert "list5" not in repr(statuses(cluster))
 
 

@@ -1,0 +1,77 @@
+"""The topic ``backlog`` of ``inspect``: lengths, waiting workers, and when keys were served."""
+
+from collections import Counter
+from collections.abc import Iterator
+
+import msgspec
+
+from ...common.job_systems import DRAMATIQ_MESSAGES_SUFFIX, marker_of, queue_of_waiter
+from ...operations import REDIS_PREFIXES
+from ...status import CollectionLength
+from ...store.model.records import Record
+from ...store.state.backlog import BACKLOG_TYPES, BacklogIndex
+from ..context import NodeContext
+
+
+class BacklogReport:
+    """Describes the lists and sorted sets of the job databases at the cluster time ``time_ms``."""
+
+    def __init__(self, node: NodeContext, index: BacklogIndex, time_ms: int) -> None:
+        self._keyspace = node.store.keyspace
+        self._served = node.store.served_times
+        self._workers = node.waiting_workers.counts(node.now_ms)
+        self._index = index
+        self._time_ms = time_ms
+
+    def longest(self, count: int, name: bytes) -> list[CollectionLength]:
+        """Return the longest keys of each database and type, and the keys with this name."""
+        items = dict.fromkeys([*self._index.longest(count), *self._named(name)])
+        return [*map(self._describe, items)]
+
+    def idle(self, count: int, name: bytes) -> list[CollectionLength]:
+        """Return the empty queues with the most waiting workers, and with this name."""
+        empty: Counter[CollectionLength] = Counter()
+        for (database, awaited, key_type), workers in self._workers.items():
+            queue = CollectionLength(database, *queue_of_waiter(awaited, key_type), length=0)
+            is_job_database = REDIS_PREFIXES[database] in self._index.databases
+            if is_job_database and not self._keyspace.has(REDIS_PREFIXES[database] + queue.key):
+                empty[queue] = max(empty[queue], workers)
+        return [
+            self._describe(queue)
+            for rank, (queue, _) in enumerate(empty.most_common())
+            if rank < count or queue.key == name
+        ]
+
+    def _named(self, name: bytes) -> Iterator[CollectionLength]:
+        for prefix, database in self._index.databases.items():
+            record = self._keyspace.get(prefix + name)
+            value = b"" if record is None else record.value
+            if not isinstance(value, bytes) and value.type in BACKLOG_TYPES:
+                yield CollectionLength(database, name, value.type, value.length)
+
+    def _describe(self, item: CollectionLength) -> CollectionLength:
+        key = REDIS_PREFIXES[item.database] + item.key
+        record = self._keyspace.get(key)
+        served_ms = self._served.time_of(key)
+        return msgspec.structs.replace(
+            item,
+            waiting_workers=self._count_workers(key, item),
+            last_served_ms=None if served_ms is None else self._time_ms - served_ms,
+            unserved_ms=0 if record is None else self._time_ms - self._unserved_since(key, record),
+        )
+
+    def _count_workers(self, key: bytes, item: CollectionLength) -> int | None:
+        count = self._workers[item.database, item.key, item.type]
+        if marker := marker_of(item.key):
+            count += self._workers[item.database, marker, "zset"]
+        is_polled = not count and self._keyspace.has(key + DRAMATIQ_MESSAGES_SUFFIX)
+        return None if is_polled else count
+
+    def _unserved_since(self, key: bytes, record: Record) -> int:
+        """Return since when a key is known to have had elements without being served."""
+        times = self._keyspace.times
+        served_ms = self._served.time_of(key)
+        if served_ms is None:
+            changed_ms = times.time_of(record.mod_rev) or self._time_ms
+            served_ms = min(self._served.known_since(key), changed_ms)
+        return max(served_ms, times.time_of(record.create_rev) or 0)

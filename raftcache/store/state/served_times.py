@@ -1,0 +1,45 @@
+"""When the lists and sorted sets of the Redis databases were last served.
+
+A key is *served* when a command removes elements from it. Each node records that while it applies
+the log, so it needs no log entry. The times are for operators, and are in no snapshot or digest.
+"""
+
+from collections import OrderedDict, defaultdict
+from typing import Final
+
+from ...operations import REDIS_PREFIXES
+
+KEYS_MAX: Final = 2_000
+"""How many keys of each database are remembered."""
+_DATABASE: Final = slice(len(REDIS_PREFIXES[0]))
+"""This part of a key differs between any two databases."""
+_DATABASES: Final = frozenset(prefix[_DATABASE] for prefix in REDIS_PREFIXES)
+
+
+class ServedTimes:
+    """The most recently served keys since the cluster time ``start_ms``."""
+
+    def __init__(self, start_ms: int = 0) -> None:
+        self._start_ms = start_ms
+        self._times: defaultdict[bytes, OrderedDict[int, int]] = defaultdict(OrderedDict)
+        """For each database, the times by the hashes of the keys, the oldest first."""
+        self._forgotten_ms: dict[bytes, int] = {}
+
+    def record(self, key: bytes, time_ms: int) -> None:
+        """Record that a key was served."""
+        database = key[_DATABASE]
+        if database not in _DATABASES:
+            return
+        times = self._times[database]
+        times[hash(key)] = time_ms
+        times.move_to_end(hash(key))
+        if len(times) > KEYS_MAX:
+            _, self._forgotten_ms[database] = times.popitem(last=False)
+
+    def time_of(self, key: bytes) -> int | None:
+        """Return when a key was last served; None: not after :meth:`known_since`."""
+        return self._times[key[_DATABASE]].get(hash(key))
+
+    def known_since(self, key: bytes) -> int:
+        """Return the time after which all served keys of this key's database are remembered."""
+        return self._forgotten_ms.get(key[_DATABASE], self._start_ms)

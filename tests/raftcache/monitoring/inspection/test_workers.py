@@ -1,0 +1,197 @@
+"""Waiting workers, the time since a backlog was served, and jobs in cache databases."""
+
+import msgspec
+import pytest
+
+from raftcache.gateway.api.prometheus import exposition
+from raftcache.monitoring.inspection import topics
+from raftcache.node.jobs import cache_databases
+from raftcache.node.jobs.waiting_workers import GATEWAYS_MAX, VALID_MS, WaitingWorkers
+from raftcache.status import CollectionLength, UnprotectedJobs
+from raftcache.store.collections.actions import Put
+from raftcache.store.state.served_times import KEYS_MAX, ServedTimes
+from tests.raftcache.store.elements import Store, add_scores, pop, push, write
+from tests.support.job_keys import CACHE_KEYS, JOB_KEYS
+from tests.support.simulated_nodes import SNAPPY, fill, ready
+
+from .simulated import collect
+
+CELERY = b"redis/15/celery"
+
+
+class Jobs:
+    """A simulated cluster whose database 15 is for jobs."""
+
+    def __init__(self):
+        self.cluster, self.leader, _ = ready(SNAPPY)
+        self.protect("redis/15/")
+
+    def protect(self, *prefixes):
+        for server in (process.server for process in self.cluster.running):
+            server.limits = msgspec.structs.replace(server.limits, never_evict=prefixes)
+        self.cluster.run_ms(2_000)
+
+    def write(self, request):
+        assert self.cluster.ask(self.leader, **request)["ok"]
+
+    def report(self, gateway, *waiting):
+        for name in self.cluster.names:
+            assert self.cluster.ask(name, "redis_workers", instance=gateway, waiting=waiting)["ok"]
+
+    def queues(self):
+        return collect(self.cluster, topics.queues())
+
+    def workers(self):
+        report = self.queues()
+        return {item.key: item.waiting_workers for item in report.longest + report.idle}
+
+
+@pytest.fixture
+def jobs():
+    return Jobs()
+
+
+def about(milliseconds):
+    return pytest.approx(milliseconds, abs=1_200)
+
+
+def creation_of(key, key_type, element):
+    return {
+        "string": {"op": "set", "key": key, "value": element},
+        "list": push(key, element),
+        "zset": add_scores(key, {element: 1}),
+        "set": write(key, "set", Put([element])),
+        "hash": write(key, "hash", Put([element], [b"1"])),
+    }[key_type]
+
+
+def test_the_workers_of_all_gateways_count_without_a_log_entry(jobs):
+    last_index = jobs.cluster.ask(jobs.leader, "status")["last_index"]
+
+    jobs.report("first", (15, b"celery", "list", 2), (15, b"celery\x06\x163", "list", 2))
+    jobs.report("second", (15, b"celery", "list", 3))
+    assert jobs.workers() == {b"celery": 5}
+    jobs.report("second")
+    assert jobs.workers() == {b"celery": 2}
+
+    assert jobs.cluster.ask(jobs.leader, "status")["last_index"] == last_index
+
+
+def test_reports_expire_and_their_number_is_bounded():
+    workers = WaitingWorkers()
+    for number in range(GATEWAYS_MAX + 1):
+        workers.update(0, str(number), [(15, b"celery", "list", 1)])
+
+    assert workers.counts(VALID_MS - 1).total() == GATEWAYS_MAX
+    assert not workers.counts(VALID_MS)
+
+
+def test_workers_of_bullmq_count_for_their_list_and_workers_of_dramatiq_are_unknown(jobs):
+    jobs.write(push(b"redis/15/bull:a:wait", b"1"))
+    jobs.write(push(b"redis/15/dramatiq:a", b"1"))
+    jobs.write(creation_of(b"redis/15/dramatiq:a.msgs", "hash", b"1"))
+
+    jobs.report("first", (15, b"bull:a:marker", "zset", 2), (15, b"bull:b:marker", "zset", 1))
+
+    assert jobs.workers() == {b"bull:a:wait": 2, b"bull:b:wait": 1, b"dramatiq:a": None}
+
+
+@pytest.mark.parametrize("taking", [pop(CELERY), pop(CELERY, target=b"redis/15/taken", left=True)])
+def test_only_a_removal_serves_a_backlog(jobs, taking):
+    jobs.write(push(CELERY, b"1", b"2"))
+    jobs.cluster.run_ms(5_000)
+    jobs.write(push(CELERY, b"3"))
+    backlog = jobs.queues().longest[0]
+    assert (backlog.last_served_ms, backlog.unserved_ms) == (None, about(5_000))
+
+    jobs.write(taking)
+    jobs.cluster.run_ms(3_000)
+
+    backlog = jobs.queues().longest[0]
+    assert backlog.last_served_ms == backlog.unserved_ms == about(3_000)
+
+
+def test_the_time_in_which_a_queue_was_empty_does_not_count_as_unserved(jobs):
+    jobs.write(push(CELERY, b"1"))
+    jobs.write(pop(CELERY))
+    jobs.cluster.run_ms(5_000)
+
+    jobs.write(push(CELERY, b"2"))
+
+    [backlog] = jobs.queues().longest
+    assert (backlog.last_served_ms, backlog.unserved_ms) == (about(5_000), about(0))
+
+
+def test_restarted_nodes_do_not_take_a_served_backlog_for_unserved(jobs):
+    jobs.write(push(CELERY, b"1", b"2"))
+    jobs.cluster.run_ms(10_000)
+    jobs.write(pop(CELERY))
+    fill(jobs.cluster, jobs.leader, 40)
+
+    for name in jobs.cluster.names:
+        assert jobs.queues().longest[0].last_served_ms is not None
+        jobs.cluster.kill(name)
+        jobs.cluster.start(name)
+        jobs.protect("redis/15/")
+
+    assert 0 < jobs.queues().longest[0].unserved_ms < 10_000
+
+
+def test_served_keys_displace_only_the_keys_of_their_database():
+    times = ServedTimes()
+    times.record(CELERY, 1)
+    for number in range(KEYS_MAX + 1):
+        times.record(b"redis/1/%d" % number, 10 + number)
+
+    assert [*map(times.time_of, (CELERY, b"redis/1/0", b"redis/1/1"))] == [1, None, 11]
+    assert [*map(times.known_since, (CELERY, b"redis/1/0"))] == [0, 10]
+
+
+def test_only_queues_have_the_metric_of_the_alert():
+    longest = [
+        CollectionLength(15, b"celery", "list", 410, waiting_workers=0, unserved_ms=700_000),
+        CollectionLength(15, b"schedule", "zset", 9, unserved_ms=800_000),
+    ]
+
+    text = exposition({}, longest=longest).decode()
+
+    labels = '{database="15",key="celery",type="list"}'
+    assert f"raftcache_backlog_waiting_workers{labels} 0.0" in text
+    assert f"raftcache_backlog_unserved_seconds{labels} 700.0" in text
+    assert text.count("raftcache_backlog_unserved_seconds{") == 1
+
+
+def test_the_warning_has_the_line_that_ends_it(jobs):
+    jobs.write(push(CELERY, b"job"))
+    assert jobs.queues().warnings == []
+
+    jobs.write(push(b"redis/0/celery", b"job"))
+    jobs.report("first", (2, b"mail", "list", 1))
+    [warning] = jobs.queues().warnings
+    assert "database 0 holds jobs or results of Celery; database 2 may hold jobs" in warning
+    assert warning.endswith("\n  never_evict: [0, 2, 15]")
+
+    jobs.protect("redis/0/", "redis/2/", "redis/15/")
+    assert jobs.queues().warnings == []
+
+
+@pytest.mark.parametrize(("system", "name", "key_type", "element"), JOB_KEYS)
+@pytest.mark.parametrize("limit", ["SCANNED_KEYS", "EXAMINED_KEYS"])
+def test_a_key_is_found_among_others_until_it_is_deleted(
+    system, name, key_type, element, limit, monkeypatch
+):
+    monkeypatch.setattr(cache_databases, limit, 3)
+    store = Store()
+    search = cache_databases.JobSearch()
+    for other, *content in CACHE_KEYS:
+        if other != name:
+            store(creation_of(b"redis/1/" + other, *content))
+
+    def searches():
+        return [search.search(store.machine.keyspace, (), ()) for _ in range(10)]
+
+    store(creation_of(b"redis/1/" + name, key_type, element))
+    needed = 5 if b"shop" in name[:5] else 0  # Only the scan finds a custom prefix.
+    assert all(found == [UnprotectedJobs(1, [system])] for found in searches()[needed:])
+    store(op="delete", key=b"redis/1/" + name)
+    assert not any(searches())

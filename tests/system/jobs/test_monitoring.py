@@ -1,0 +1,53 @@
+"""What a node reports about the senders and the workers of real job systems."""
+
+import pytest
+
+from tests.support.nodes import Nodes, write_settings
+from tests.support.redis_gateway import RedisGateway
+from tests.support.waiting import wait_until
+
+from .systems import SENDER, SYSTEMS, WORKERS, JobSystem
+
+pytestmark = pytest.mark.processes
+
+NEVER_EVICT = ["redis/15/"]
+
+
+@pytest.fixture
+def nodes(tmp_path):
+    with Nodes(tmp_path, 1, durability="memory") as started:
+        write_settings(started["n1"], cache={"never_evict": NEVER_EVICT})
+        started.start()
+        yield started
+
+
+@pytest.mark.parametrize("system", SYSTEMS)
+def test_a_job_in_a_cache_database_is_noticed_without_a_worker(system, nodes, tmp_path):
+    with RedisGateway(nodes.endpoints) as gateway, JobSystem(system, tmp_path) as jobs:
+        jobs.start(SENDER, f"{gateway.redis_url}/1")
+        jobs.send()
+        wait_until(jobs.accepted, "the job is accepted")
+
+        [found] = nodes.done("n1", "status")["jobs"]["unprotected"]
+
+    assert (found["database"], [*map(str.lower, found["systems"])]) == (1, [system])
+
+
+@pytest.mark.parametrize("system", ["celery", "bullmq"])
+def test_the_workers_at_two_gateways_are_counted(system, nodes, tmp_path):
+    def workers_of_served_queues():
+        idle = nodes.done("n1", "inspect", topic="backlog").get("idle", ())
+        return [item["waiting_workers"] for item in idle if item["last_served_ms"] is not None]
+
+    with (
+        RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as first,
+        RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as second,
+        JobSystem(system, tmp_path) as jobs,
+    ):
+        jobs.start(SENDER, f"{first.redis_url}/15")
+        jobs.send()
+        wait_until(jobs.accepted, "the job is accepted")
+        for name, gateway in zip(WORKERS, (first, second), strict=True):
+            jobs.start(name, f"{gateway.redis_url}/15")
+
+        wait_until(lambda: len(WORKERS) in workers_of_served_queues(), "both workers wait")
