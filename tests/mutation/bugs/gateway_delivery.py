@@ -42,7 +42,17 @@ GATEWAY_DELIVERY_BUGS = (
     bug(
         "pops from a later key although an earlier key has elements",
         "a blocking pop prefers its keys in their order",
-        in_gateway("blocking.waiters:Waiters._pop_once", "command.keys[:position]", "[]"),
+        in_gateway("blocking.waiters:_plan_of_turn", "command.keys[:position]", "[]"),
+    ),
+    bug(
+        "lets a pop on a busy key overtake a blocked command",
+        "blocked commands are served in the order of their arrival",
+        in_gateway("blocking.queues:Queues._busy_key_for", "other.is_popping", "True"),
+    ),
+    bug(
+        "treats an emptied key as busy",
+        "idle workers write nothing",
+        in_gateway("blocking.busy_keys:BusyKeys.note", "self._lengths.pop(key, None)", "pass"),
     ),
     bug(
         "moves an element for a client whose close was not read yet",

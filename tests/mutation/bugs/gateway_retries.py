@@ -48,7 +48,7 @@ GATEWAY_RETRY_BUGS = (
         "sends a lone write of a job database on the path that cannot wait",
         "a command in a job database waits through an outage",
         in_gateway(
-            "cluster.command_queue:CommandQueue._send_now", "first.deadline.callers", "False"
+            "cluster.backend:Backend.send_now", "partial(self.quorum.extend, deadline)", "None"
         ),
     ),
     bug(

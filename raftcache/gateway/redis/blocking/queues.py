@@ -2,7 +2,8 @@
 
 Commands queue by key, in the order of their arrival. When keys may have got elements, their
 lengths are read, and as many commands as these can serve get their *turn*. A command keeps its
-place until it ends, because another gateway may be faster.
+place until it ends, because another gateway may be faster. On a busy key (``busy_keys``), a new
+command gets its turn without a read, unless it would overtake another command.
 
 In Redis, a write and the pops that it serves are one step. Here they are several, so a later
 command on these keys lets the pops go first (:meth:`Queues.serve`).
@@ -21,7 +22,9 @@ from ....operations import REDIS_PREFIXES, WaitingCount
 from ..cluster.backend import OPERATIONS_MAX, Backend
 from ..cluster.deadline import Deadline
 from ..cluster.watches import RETRY_SECONDS
+from ..commands.effects import SMALL_OPERATIONS
 from ..commands.waits import Blocking, BlockingPop
+from .busy_keys import BusyKeys
 from .key_watches import KeyWatches
 
 
@@ -39,7 +42,12 @@ class Waiter:
     is_blocked: bool = False
     """Whether they were all missing. Until then it prefers them in its own order."""
     turn: bytes | None = None
-    """The key from which it may pop."""
+    """The key from which it may pop. Before it was examined, its pop tries all keys."""
+
+    @property
+    def is_popping(self) -> bool:
+        """Whether it has begun its turn, and was never blocked."""
+        return self.turn is not None and not (self.is_blocked or self.changed.is_set())
 
 
 class Queues:
@@ -48,6 +56,7 @@ class Queues:
     def __init__(self, backend: Backend) -> None:
         self.answered = 0.0
         """When the cluster has last answered a read."""
+        self.busy_keys = BusyKeys()
         self._backend = backend
         self._by_key: dict[bytes, dict[Waiter, None]] = {}
         self._arrived: dict[Waiter, None] = {}
@@ -74,14 +83,29 @@ class Queues:
                 self._sources.setdefault(waiter.command.target, Counter()).update(
                     waiter.command.keys
                 )
-            self._examine_soon()
+            if (busy := self._busy_key_for(waiter)) is None:
+                self._examine_soon()
+            else:
+                self._promised[busy] += waiter.command.most
+                waiter.turn = busy
         else:
             for key in waiter.command.keys:
                 self._readers.setdefault(key, {})[waiter] = None
 
+    def _busy_key_for(self, waiter: Waiter) -> bytes | None:
+        """Return a key that probably has elements for a new command, if no other is before it."""
+        keys = waiter.command.keys
+        if len(keys) > SMALL_OPERATIONS:
+            return None
+        busy = next(
+            (key for key in keys if self.busy_keys.length_of(key) > self._promised[key]), None
+        )
+        earlier = (other for key in keys for other in self._by_key[key] if other is not waiter)
+        return busy if busy and all(other.is_popping for other in earlier) else None
+
     def block(self, waiter: Waiter) -> None:
         """Let a command wait for writes to its keys."""
-        waiter.is_blocked = True
+        waiter.is_blocked = waiter.was_examined = True
         self._arrived.pop(waiter, None)
         for key in waiter.command.keys:
             self._watches.watch(key)
@@ -96,6 +120,7 @@ class Queues:
         if key in self._by_key:
             for own in waiter.command.keys:  # It has missed their changes meanwhile.
                 self._changed[own] = None
+        if self._changed or self._arrived:
             self._examine_soon()
 
     def remove(self, waiter: Waiter) -> None:
@@ -197,7 +222,7 @@ class Queues:
                 self._is_due = False
                 changed, self._changed = self._changed, {}
                 try:
-                    await self._examine([key for key in changed if key in self._by_key])
+                    await self._examine([*filter(self._is_awaited, changed)])
                 except RequestError:
                     self._changed = changed | self._changed
                     self._is_due = True
@@ -205,9 +230,25 @@ class Queues:
         finally:
             self._is_examining = False
 
+    def _is_awaited(self, key: bytes) -> bool:
+        return any(waiter.turn is None for waiter in self._by_key.get(key, ()))
+
+    def _ready_arrivals(self) -> Iterator[Waiter]:
+        """Yield the new commands to examine.
+
+        A pop without a read may find nothing. Later commands of its database wait for its result,
+        so that commands become blocked in the order of their arrival.
+        """
+        undecided = set()
+        for waiter in self._arrived:
+            if waiter.turn is not None and not waiter.was_examined:
+                undecided.add(waiter.database)
+            elif waiter.turn is None and waiter.database not in undecided:
+                yield waiter
+
     async def _examine(self, changed: list[bytes]) -> None:
         """Read the changed keys and the keys of new commands, and let waiters take their turns."""
-        arrived = [waiter for waiter in self._arrived if waiter.turn is None]
+        arrived = [*self._ready_arrivals()]
         # The watches of a command's keys may report in another order than that of the writes.
         first_waiters = dict.fromkeys(next(iter(self._by_key[key])) for key in changed)
         others = [key for waiter in (*first_waiters, *arrived) for key in waiter.command.keys]

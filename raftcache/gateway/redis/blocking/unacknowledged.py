@@ -18,7 +18,7 @@ from ..cluster.backend import Backend
 from ..cluster.database_locks import POLL_SECONDS, LockedError
 
 COLLECT_SECONDS: Final = 0.005
-"""The batching delay of acknowledgements. The client's next command is usually sent first."""
+"""How long requeues are collected, and how long acknowledgements wait for a commit to share."""
 RETRY_SECONDS: Final = 0.1
 ACKNOWLEDGEMENTS_MAX: Final = 100
 
@@ -89,18 +89,22 @@ class UnacknowledgedPops:
         self.resolve(number, is_delivered=False)
 
     async def _resolve_all(self) -> None:
+        is_done = True
         try:
-            await asyncio.sleep(COLLECT_SECONDS)
             while self._due:
+                may_wait = is_done and len(self._due) < ACKNOWLEDGEMENTS_MAX
+                has_requeues = not all(self._due.values())
+                # Even without a pause, the other pops of the same commit become due first.
+                await asyncio.sleep(COLLECT_SECONDS if may_wait and has_requeues else 0)
                 ready = [*filter(self._is_ready, self._due)] if self._backend.locks else self._due
                 if not ready:
                     await asyncio.sleep(POLL_SECONDS)
                     continue
                 # The last element that was taken must return first.
                 numbers = sorted(ready, reverse=True)[:ACKNOWLEDGEMENTS_MAX]
-                is_done = await self._send(numbers)
-                if len(self._due) < ACKNOWLEDGEMENTS_MAX or not is_done:
-                    await asyncio.sleep(COLLECT_SECONDS if is_done else RETRY_SECONDS)
+                is_done = await self._send(numbers, may_wait=may_wait)
+                if not is_done:
+                    await asyncio.sleep(RETRY_SECONDS)
         finally:
             self._resolving = None
 
@@ -108,7 +112,7 @@ class UnacknowledgedPops:
         """Return False for a requeue into a locked database. It must not delay the other pops."""
         return self._due[number] or not self._backend.locks.has_key(self._open[number])
 
-    async def _send(self, numbers: list[int]) -> bool:
+    async def _send(self, numbers: list[int], *, may_wait: bool) -> bool:
         operations: list[Fields] = [
             {"op": "delete", "key": self._key(number)}
             if self._due[number]
@@ -116,7 +120,7 @@ class UnacknowledgedPops:
             for number in numbers
         ]
         try:
-            results = await self._execute(operations)
+            results = await self._execute(operations, may_wait=may_wait)
         except LockedError:
             await self._backend.locks.refresh()
             return False
@@ -128,10 +132,12 @@ class UnacknowledgedPops:
                 self._open.pop(number, None)
         return all(result["ok"] for result in results)
 
-    async def _execute(self, operations: list[Fields]) -> list[Fields]:
+    async def _execute(self, operations: list[Fields], *, may_wait: bool) -> list[Fields]:
         """Execute operations. A lock may refuse a requeue, so requeues get their own request."""
         deadline = self._backend.new_deadline()
         if not any("give_back" in operation for operation in operations):
+            if may_wait:
+                return await self._backend.execute_with_next_write(operations, COLLECT_SECONDS)
             return await self._backend.execute(operations, deadline)
         reply = await self._backend.send("group", {"do": operations}, deadline, writes=True)
         results: list[Fields] = reply["results"]

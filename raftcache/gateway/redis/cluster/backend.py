@@ -43,6 +43,7 @@ from .batches import Outcome
 from .command_queue import LEFT_MS, BatchingDelay, CommandQueue, Entry, Lane
 from .database_locks import DatabaseLocks, LockedError, MustWaitError
 from .deadline import Deadline
+from .deferred_writes import DeferredWrites
 from .job_writes import JobWrites
 from .quorum import Quorum
 from .reservations import Reservation, Reservations
@@ -128,8 +129,9 @@ class Backend:
         queue = partial(CommandQueue, self, self._batching_delay)
         self._reads = queue(writes=False)
         self._writes = queue(writes=True)
-        self._job_reads = queue(writes=False)
-        self._job_writes = queue(writes=True)
+        self._job_reads = queue(writes=False, for_jobs=True)
+        self._job_writes = queue(writes=True, for_jobs=True)
+        self._deferred = DeferredWrites(self._writes.add)
         self._large_reads = asyncio.Semaphore(LARGE_READS_MAX)
         self._large_groups = [asyncio.Semaphore(LARGE_GROUPS_MAX) for _ in range(2)]
         """For cache databases, and for job databases, whose writes stay through an outage."""
@@ -232,8 +234,18 @@ class Backend:
         self, earlier: list[Reservation], operations: list[Fields], deadline: Deadline
     ) -> None:
         """Wait until earlier chunked commands have written the keys, and their locks have ended."""
-        if not deadline.waits_for_locks and (earlier or self.locks.blocking(operations)):
-            raise MustWaitError("a large transaction or command has the keys")
+        if not (earlier or self.locks):
+            return
+        until = deadline.waits_for_locks_until
+        try:
+            async with asyncio.timeout(None if until is None else until - monotonic()):
+                await self._wait_for_release(earlier, operations, deadline)
+        except TimeoutError:
+            raise MustWaitError("a large transaction or command has the keys") from None
+
+    async def _wait_for_release(
+        self, earlier: list[Reservation], operations: list[Fields], deadline: Deadline
+    ) -> None:
         queued_at = monotonic()
         for reservation in earlier:
             await reservation.wait({*keys_of(operations)}, prefixes_of(operations))
@@ -264,7 +276,10 @@ class Backend:
             alone = CommandQueue(self, BatchingDelay(), writes=has_writes(entry.operations))
             self.start(alone.send_alone(entry, may_end_early=lane is Lane.POPS))
             return
-        queue.add(entry)
+        if self._deferred and lane is not _READS:
+            queue.add_together([entry, *self._deferred.take()])
+        else:
+            queue.add(entry)
         if batching_delay.awaited:
             batching_delay.count_arrival()
         if entry.count > 1:
@@ -281,14 +296,29 @@ class Backend:
         )
         return future
 
-    async def execute(self, operations: list[Fields], deadline: Deadline) -> list[Fields]:
+    async def execute(
+        self, operations: list[Fields], deadline: Deadline, lane: Lane | None = None
+    ) -> list[Fields]:
         """Execute operations in order and atomically; return their results.
 
         Raises:
             RequestError: The request has failed as a whole.
         """
         size = len(msgspec.msgpack.encode(operations))
-        return await self.results_of(operations, lane_of(operations), size, deadline)
+        return await self.results_of(operations, lane or lane_of(operations), size, deadline)
+
+    async def execute_with_next_write(self, writes: list[Fields], seconds: float) -> list[Fields]:
+        """Execute writes outside the databases with a client's next write, or after ``seconds``.
+
+        Raises:
+            RequestError: The request has failed as a whole.
+        """
+        future: asyncio.Future[list[Fields]] = self._loop.create_future()
+        size = len(msgspec.msgpack.encode(writes))
+        deliver = partial(_resolve, future)
+        entry = Entry(writes, len(writes), size, deliver, self.new_deadline(), False, _WRITES)
+        self._deferred.add(entry, seconds)
+        return await future
 
     async def execute_large(self, operations: list[Fields], deadline: Deadline) -> list[Fields]:
         """Like :meth:`execute`, but many operations do not share their request with others."""
@@ -354,10 +384,8 @@ class Backend:
             except ResultsFull as error:
                 await _pause_after(error)
             except OverQuota as error:
-                # Compatibility with 0.3.0: its nodes have no reserve, and refuse `job_write`.
-                if not (job_operations and error.extra.get("has_job_reserve")):
+                if not (job_operations and self.note_job_reserve(error)):
                     raise
-                self._full_until = monotonic() + FULL_SECONDS
                 if "job_write" in fields:
                     raise self.job_writes.on_refused(callers, job_operations, error) from None
             except RequestError as error:
@@ -370,11 +398,31 @@ class Backend:
         raise self.quorum.report_not_sent()
 
     def send_now(
-        self, op: str, fields: Fields, seconds: float, deliver: Deliver, *, writes: bool
+        self, op: str, fields: Fields, deadline: Deadline, deliver: Deliver, *, writes: bool
     ) -> bool:
         """Send a request without a task, if that is possible; return whether it was sent."""
         kind = _MUTATION if writes else _READ
-        return raw.send_now(self.client, op, fields, kind, seconds=seconds, deliver=deliver)
+        now = monotonic()
+        extend = None
+        if writes and deadline.callers:
+            if now < self._full_until:  # Only `send` names the kind of a write.
+                return False
+            extend = partial(self.quorum.extend, deadline)
+        seconds = deadline.expires_at - now
+        return raw.send_now(
+            self.client, op, fields, kind, seconds=seconds, deliver=deliver, extend_deadline=extend
+        )
+
+    def note_job_reserve(self, error: RequestError) -> bool:
+        """Return whether a refused write of a job database may try to use the reserve.
+
+        If so, such writes name their kind from now on.
+        """
+        # Compatibility with 0.3.0: its nodes have no reserve, and refuse `job_write`.
+        if not (isinstance(error, OverQuota) and error.extra.get("has_job_reserve")):
+            return False
+        self._full_until = monotonic() + FULL_SECONDS
+        return True
 
     async def _probe(self) -> None:
         # An outage is over when the cluster answers in the time that a command has.
@@ -417,6 +465,7 @@ class Backend:
         queues = (self._reads, self._writes, self._job_reads, self._job_writes)
         sending = [future for queue in queues for future in queue.close()]
         self._batching_delay.end()
+        self._deferred.take()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, *sending, return_exceptions=True)

@@ -38,6 +38,7 @@ LEFT_MS: Final = 500
 close its side right after sending, and still read the replies."""
 
 _OPERATIONS: Final = attrgetter("operations")
+_IS_DEFERRED: Final = attrgetter("is_deferred")
 _NEEDS_REVISIONS: Final = attrgetter("needs_revisions")
 
 
@@ -66,6 +67,8 @@ class Entry(msgspec.Struct, gc=False):
     lane: Lane
     deadline_ms: float = 0
     """When the deadline expires. It is set when the entry is queued."""
+    is_deferred: bool = False
+    """Whether it is a background write (``deferred_writes``), which no next command follows."""
 
 
 class Sender(Protocol):
@@ -75,12 +78,15 @@ class Sender(Protocol):
     quorum: Quorum
 
     def send_now(
-        self, op: str, fields: Fields, seconds: float, deliver: Deliver, *, writes: bool
+        self, op: str, fields: Fields, deadline: Deadline, deliver: Deliver, *, writes: bool
     ) -> bool:
         """Send a request without a task, if that is possible; return whether it was sent."""
 
     async def send(self, op: str, fields: Fields, deadline: Deadline, *, writes: bool) -> Fields:
         """Send a request, and return its reply."""
+
+    def note_job_reserve(self, error: RequestError) -> bool:
+        """Return whether a refused write of a job database may try to use the reserve."""
 
     async def retry_when_unlocked(self, batch: list[Entry]) -> None:
         """Queue the commands of a request again that a lock has refused."""
@@ -127,7 +133,9 @@ class CommandQueue(RequestQueue[Entry]):
     failover. The entries of a batch have about the same deadline, and fail at the first one.
     """
 
-    def __init__(self, sender: Sender, batching_delay: BatchingDelay, *, writes: bool) -> None:
+    def __init__(
+        self, sender: Sender, batching_delay: BatchingDelay, *, writes: bool, for_jobs: bool = False
+    ) -> None:
         in_flight = 1 if writes else READS_IN_FLIGHT
         limits = QueueLimits(
             operations=BATCH_OPS_MAX,
@@ -141,10 +149,17 @@ class CommandQueue(RequestQueue[Entry]):
         self._sender = sender
         self._batching_delay = batching_delay
         self._writes = writes
+        self._has_job_writes = writes and for_jobs
         self._may_end_early = False
         self._is_delaying = False
         self._has_backlog = False
         """Whether entries were left out of the last batch because of their work."""
+
+    def add_together(self, entries: list[Entry]) -> None:
+        """Add entries, and do not send the first entry without the rest."""
+        self._expects_more = True
+        for entry in entries:
+            self.add(entry)
 
     def flush_if_enough(self) -> None:
         """Send at once if enough operations wait, and not when all connections had their turn."""
@@ -199,15 +214,11 @@ class CommandQueue(RequestQueue[Entry]):
         )
 
     def _send_now(self, batch: list[Entry]) -> bool:
-        first = batch[0]
-        if first.deadline.callers:  # Only a task can wait for the end of an outage.
-            return False
+        deadline = _deadline_of(batch) if self._has_job_writes else batch[0].deadline
         op, fields = self._request_of(batch)
-        now = monotonic()
         end = self._loop.create_future()
-        deliver = partial(self._on_reply, end, op, now)
-        seconds = first.deadline_ms / 1_000 - now
-        if not self._sender.send_now(op, fields, seconds, deliver, writes=self._writes):
+        deliver = partial(self._on_reply, end, op, monotonic())
+        if not self._sender.send_now(op, fields, deadline, deliver, writes=self._writes):
             return False
         self._in_flight[end] = batch
         return True
@@ -225,11 +236,15 @@ class CommandQueue(RequestQueue[Entry]):
             self._distribute(batch, op, reply, sent)
             if self._waiting and not (self._flush_is_due or self._is_delaying):
                 self._flush_soon()
+            return
+        error = self._sender.failure(reply)
+        if self._has_job_writes and self._sender.note_job_reserve(error):
+            self._start(batch, self._send(batch))
         else:
-            self._start(batch, self._recover(batch, op, self._sender.failure(reply), sent))
+            self._start(batch, self._recover(batch, op, error, sent))
 
     async def _send(self, batch: list[Entry]) -> None:
-        deadline = Deadline.shared([entry.deadline for entry in batch])
+        deadline = _deadline_of(batch)
         op, fields = self._request_of(batch)
         now = monotonic()
         try:
@@ -272,13 +287,13 @@ class CommandQueue(RequestQueue[Entry]):
             return
         if self._has_backlog:
             self._rotate_after(batch)
-        count = len(batch)
+        count = len(batch) - sum(map(_IS_DEFERRED, batch))
         self._expects_more = count > 1
-        if count + len(self._waiting) >= BUSY_CONNECTIONS:
+        if count + len(self._waiting) >= BUSY_CONNECTIONS and count:
             self._is_delaying = self._expects_more = True
             seconds = min(BATCHING_DELAY_SECONDS, monotonic() - sent)
             self._batching_delay.begin(count, seconds, self._end_batching_delay)
-        if count == 1:
+        if len(batch) == 1:
             batch[0].deliver(results)
             return
         again = []
@@ -318,6 +333,10 @@ class CommandQueue(RequestQueue[Entry]):
         self._is_delaying = False
         if self._waiting and not self._flush_is_due:
             self._flush_soon()
+
+
+def _deadline_of(batch: list[Entry]) -> Deadline:
+    return Deadline.shared([entry.deadline for entry in batch])
 
 
 def _operations_of(batch: list[Entry]) -> list[Fields]:

@@ -51,7 +51,7 @@ class Deadline:
         "seconds",
         "sender",
         "started_at",
-        "waits_for_locks",
+        "waits_for_locks_until",
     )
 
     def __init__(self, seconds: float, callers: Callers = ()) -> None:
@@ -61,8 +61,8 @@ class Deadline:
         """The client of a command that needs only one request, in any database."""
         self.extensions = 0
         self.is_shared = False
-        self.waits_for_locks = True
-        """Otherwise, a write that a lock or a reservation would delay gets ``MustWaitError``."""
+        self.waits_for_locks_until: float | None = None
+        """After this time, a write that a lock or a reservation delays gets ``MustWaitError``."""
         self.started_at = now = monotonic()
         self.expires_at = now + seconds
 

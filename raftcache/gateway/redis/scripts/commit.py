@@ -48,7 +48,7 @@ async def commit_group(
     deadline = backend.new_deadline()
     if changes.writes:
         deadline = Deadline.shared([member.deadline for member in group])
-        deadline.waits_for_locks = False
+        deadline.waits_for_locks_until = 0
     conditions = changes.conditions + changes.ranges
     return await _send(backend, first.conditions, conditions, changes.writes, barrier, deadline)
 

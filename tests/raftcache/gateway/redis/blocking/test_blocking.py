@@ -279,10 +279,10 @@ def test_many_waiters_pop_in_order_and_a_few_at_a_time(endpoints, monkeypatch):
     in_flight = [0]
 
     async def count(request):
-        is_pop = "'hold'" in repr(request.fields)
-        in_flight.append(in_flight[-1] + is_pop)
+        pops = repr(request.fields).count("'hold'")
+        in_flight.append(in_flight[-1] + pops)
         reply = await request.send()
-        in_flight.append(in_flight[-1] - is_pop)
+        in_flight.append(in_flight[-1] - pops)
         return reply
 
     intercept_requests(monkeypatch, count)
@@ -477,12 +477,17 @@ def test_an_element_returns_to_a_cache_that_has_become_full(tmp_path, monkeypatc
         nodes.start()
         with RedisGateway(nodes.endpoints) as gateway, gateway.wire() as wire:
             wait_until(lambda: wire.ask("RPUSH", "b", bytes(300_000)).startswith(b":"))
-            with gateway.wire() as waiter:
+            # The writes of the same gateway would queue behind the stopped pop.
+            with (
+                RedisGateway(nodes.endpoints) as other,
+                other.wire() as filler,
+                gateway.wire() as waiter,
+            ):
                 waiter.send(command("BLPOP", "b", 0))
                 assert pops.applied.wait(BOUND_S)
                 for size in (50_000, 1_000, 1):
                     number = 0
-                    while wire.ask("SET", f"{size}-{number}", bytes(size)) == b"+OK\r\n":
+                    while filler.ask("SET", f"{size}-{number}", bytes(size)) == b"+OK\r\n":
                         number += 1
             pops.go.set()
             wait_until(lambda: not holds(nodes.endpoints))

@@ -9,7 +9,7 @@ from raftcache.gateway.redis.blocking import waiters
 from raftcache.gateway.redis.cluster import backend, database_locks
 from raftcache.operations import HELD_PREFIX
 from raftcache.store.apply import transaction_commit
-from tests.support.redis_cluster import OK, Cluster, has_reply, mentions, read, run, send
+from tests.support.redis_cluster import JOBS, OK, Cluster, has_reply, mentions, read, run, send
 from tests.support.waiting import wait_until
 
 
@@ -39,6 +39,35 @@ def test_reader_does_not_wait_for_a_pop_that_waits_for_the_lock(cluster):
     assert cluster.connect().ask("LLEN", "q") == b":1\r\n"
 
     assert "'stat'" not in repr([*filter(mentions("q"), cluster.node.requests)])
+    unlock(cluster)
+    assert cluster.wire.read() == popped(b"q")
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+@pytest.mark.parametrize("text", ["BLPOP q 40", "BLMOVE q r LEFT LEFT 40"])
+def test_blocked_pop_times_out_during_a_lock_and_leaves_its_element(cluster, database, text):
+    worker, producer = cluster.connect(database), cluster.connect(database)
+    cluster.delay(lambda request: request["op"] == "watch")
+    send(worker, text)
+    cluster.await_delayed()
+    run(producer, "RPUSH q a")
+    lock(cluster, database)
+    cluster.recover()
+    await_refusal(cluster)
+
+    assert cluster.advance_until_reply(worker) == b"*-1\r\n"
+
+    unlock(cluster)
+    assert producer.ask("BLPOP", "q", 0) == popped(b"q")
+
+
+def test_pop_does_not_time_out_on_a_list_that_was_never_empty(cluster):
+    run(cluster.wire, "RPUSH q a")
+    lock(cluster)
+    send(cluster.wire, "BLPOP q 0.001")
+    await_refusal(cluster)
+    cluster.advance(10)
+
     unlock(cluster)
     assert cluster.wire.read() == popped(b"q")
 

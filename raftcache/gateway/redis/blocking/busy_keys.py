@@ -1,0 +1,40 @@
+"""Remembers how many elements recent pops have left, so that the next pops need no read.
+
+These lengths are only hints. If another client has taken the elements, a pop finds nothing, and
+the key is forgotten.
+"""
+
+import time
+from typing import Final
+
+from ....client.raw import Fields
+
+FRESH_SECONDS: Final = 1.0
+"""For how long a length counts."""
+KEYS_MAX: Final = 1_000
+"""Only stored keys are remembered, and their names have a few KiB at most."""
+
+
+class BusyKeys:
+    """The lists and sorted sets that had elements after their last blocking pop at this gateway."""
+
+    def __init__(self) -> None:
+        self._lengths: dict[bytes, tuple[int, float]] = {}
+        """Each length with its expiry, the oldest first."""
+
+    def note(self, pop: Fields, result: Fields) -> None:
+        """Record how many elements a pop has left. The result of a failed request is empty."""
+        keys = [pop["key"], *pop.get("others", ())]
+        if result.get("members"):
+            del keys[(result.get("position") or 0) + 1 :]
+        for key in keys:
+            self._lengths.pop(key, None)
+        if length := result.get("length"):
+            self._lengths[keys[-1]] = length, time.monotonic() + FRESH_SECONDS
+        if len(self._lengths) > KEYS_MAX:
+            del self._lengths[next(iter(self._lengths))]
+
+    def length_of(self, key: bytes) -> int:
+        """Return how many elements a key probably has, or 0 if that is unknown."""
+        length, expires_at = self._lengths.get(key, (0, 0))
+        return length if length and time.monotonic() < expires_at else 0
