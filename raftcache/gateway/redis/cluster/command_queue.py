@@ -30,7 +30,7 @@ BYTES_MAX: Final = 256 * 1024
 READS_IN_FLIGHT: Final = 4
 ENOUGH_OPERATIONS: Final = 400
 """This many operations are sent at once. The nodes answer them while more commands are parsed."""
-BUSY_CONNECTIONS: Final = 8
+BUSY_CONNECTIONS: Final = 3
 BATCHING_DELAY_SECONDS: Final = 0.002
 """While this many connections are busy, a request waits this long at most for further commands."""
 LEFT_MS: Final = 500
