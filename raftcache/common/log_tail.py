@@ -4,6 +4,13 @@ from pathlib import Path
 
 READ_BYTES_MAX = 64 * 1024
 """How much is read at a time. A log that grows faster loses lines here, not in its file."""
+WHOLE_FILE = 2**63
+"""The value of ``past_bytes`` with which a file is read from its start."""
+
+
+def rotated_files(path: Path) -> list[Path]:
+    """Return the previous file of a log, which may not exist, and its present file."""
+    return [path.with_name(f"{path.name}.1"), path]
 
 
 class LogTail:

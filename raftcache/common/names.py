@@ -7,6 +7,9 @@ from typing import Final
 CLIENTS: Final = "all clients"
 """The ``peer`` of a fault rule for requests (``in``) and replies (``out``); no name of a node."""
 
+GATEWAY = "gateway"
+"""The name of the gateway among the processes of a cluster."""
+
 
 def name_of(server_id: str) -> str:
     """Return the name of a node without its incarnation, as clients know it."""

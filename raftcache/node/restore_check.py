@@ -36,9 +36,7 @@ class RestoreCheck:
         if self._is_done:
             return
         if self._has_other_data(node):
-            alarm = not_restored(self._path)
-            self.alarms.append(alarm)
-            _log.warning("%s", alarm)
+            self.alarms.append(not_restored(self._path))
         self._is_done = bool(self.alarms) or node.store.last_applied > 0
 
     def _has_other_data(self, node: NodeContext) -> bool:

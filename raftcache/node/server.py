@@ -50,6 +50,7 @@ from .memory.quota import Quota
 from .messages.message_checks import is_plausible
 from .messages.outbox import Outgoing
 from .messages.pending import TRANSFER_OP, ClientOrigin, Origin, PeerOrigin, Pending
+from .monitoring.alarm_log import ALARM_CHECK_MS, AlarmLog
 from .monitoring.events import EventBridge, EventSink
 from .monitoring.histograms import NodeMetrics
 from .raft_driver import RaftDriver
@@ -64,7 +65,7 @@ from .settings_file import SettingsFile
 from .snapshots.coordinator import SnapshotCoordinator
 from .snapshots.setup import SnapshotSetup
 from .startup import log_start
-from .status import status_of
+from .status import status_of, storage_alarms
 from .turn_budget import Budget
 
 FORWARDED_BYTES_PER_TURN = 256 * 1024
@@ -93,6 +94,7 @@ class ServerSetup(NamedTuple):
     live: LiveTopic | None = None
     settings_file: SettingsFile | None = None
     restore_check: RestoreCheck | None = None
+    alarm_log: AlarmLog | None = None
 
 
 class Server(NodeContext):
@@ -157,6 +159,8 @@ class Server(NodeContext):
         )
         self.client_role = setup.client_role
         self._settings_file = setup.settings_file
+        self._alarm_log = setup.alarm_log
+        self._alarms_due_ms = 0
         self._random = random
         self._duplicates = DuplicateFilter()
         self._forwarded: deque[tuple[ServerId, ForwardedRequest]] = deque()
@@ -232,17 +236,26 @@ class Server(NodeContext):
             self,
             router=self.router,
             peers=self.peers,
-            disk=self.disk,
             leadership=self._leadership,
             readiness=self.readiness,
             leases=self._leases,
             snapshots=self.snapshots,
-            data_alarms=[
-                *self.maintenance.state_checker.alarms,
-                *self._quota.alarms(),
-                *self._check_restore(),
-            ],
+            active_alarms=self._check_alarms(),
         ).fields()
+
+    def _check_alarms(self) -> list[str]:
+        """Return the present alarms, and log their changes."""
+        alarms = [
+            *self.peers.alarms(),
+            *storage_alarms(self, self.disk),
+            *self.maintenance.state_checker.alarms,
+            *self._quota.alarms(),
+            *self._check_restore(),
+        ]
+        if self._alarm_log is not None:
+            self._alarm_log.update(alarms)
+            self._alarms_due_ms = self.now_ms + ALARM_CHECK_MS
+        return alarms
 
     def on_client(self, socket: int, frames: list[bytes]) -> None:
         """Take one message from the clients' or the administrators' socket."""
@@ -376,6 +389,8 @@ class Server(NodeContext):
         time = self.maintenance.time
         if time.is_active() and self._quota.evict_excess(time.propose):
             self.scheduler.wake_at_tick(Task.MAINTENANCE)
+        if self._alarm_log is not None and self.now_ms >= self._alarms_due_ms:
+            self._check_alarms()
 
     def _check_restore(self) -> list[str]:
         """Return an alarm if this node was told to restore something, but has other data."""

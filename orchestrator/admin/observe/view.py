@@ -120,13 +120,14 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
         """The number of voters that answer."""
         return sum(node.status is not None for node in self.nodes if node.voter)
 
-    def assess(self, *, has_problem: bool = False) -> Health:
-        """Return the judgement. ``has_problem``: something besides the nodes is wrong."""
+    def assess(self, *, gateway_problem: str = "") -> Health:
+        """Return the judgement. ``gateway_problem`` says why the gateway is not ready."""
+        has_lost_supervisor = self.supervisor_running is False
         return assess(
             [node.observation for node in self.nodes],
             None if self.leader is None else Leader(self.leader, self.term or 0),
             is_local=self.supervisor_running is not None,
-            has_problem=has_problem or self.supervisor_running is False,
+            other_problem="supervisord does not answer" if has_lost_supervisor else gateway_problem,
         )
 
     @property

@@ -3,17 +3,18 @@
 import time
 from typing import Any
 
+from raftcache.common.incidents import SUPERVISOR
 from raftcache.common.program import PROGRAM
 from raftcache.monitoring.narration.elections import Elections, explain
 from raftcache.monitoring.narration.sentences import narrate
 
 from ...admin.links import describe_order, parse_rules
 from ...admin.observe.probe import is_listening
-from ...admin.selectors import HELP, Candidates, resolve
+from ...admin.selectors import HELP, Candidates, resolve, split_selectors
 from ...errors import NoCluster
 from ...hosting.access import observe_once
 from ...hosting.config.spec import GATEWAY
-from ...hosting.folder.logs import SUPERVISOR, follow, last_lines
+from ...hosting.folder.logs import follow, last_lines_with_crashes
 from ...hosting.folder.paths import Paths
 from ...hosting.folder.state import ClusterState, load_existing
 from ..command import CommandCall, argument, command, number, switch, to_seconds
@@ -27,7 +28,7 @@ _COLOURS = ("green", "yellow", "bold", "red", "dim")
         "nodes",
         nargs="*",
         metavar="NODES",
-        help=f"{HELP}; gateway; supervisord (default: all nodes)",
+        help=f"{HELP}; gateway; supervisord (default: all nodes and the gateway)",
     ),
     switch("-f", "--follow", help="print new lines until Ctrl-C"),
     argument(
@@ -39,7 +40,9 @@ _COLOURS = ("green", "yellow", "bold", "red", "dim")
     ),
 )
 def run_logs(call: CommandCall) -> None:
-    """Print the last lines of the nodes' logs.
+    """Print the last lines of the logs, including alarms and crashes.
+
+    With --json, the gateway is included only if it is named.
 
     Examples:
         bin/cluster logs -f
@@ -49,7 +52,7 @@ def run_logs(call: CommandCall) -> None:
     paths = call.paths
     state = load_existing(paths)
     names = _chosen(call, paths, state)
-    found = {name: last_lines(paths.log(name), call.options.n) for name in names}
+    found = last_lines_with_crashes(paths, names, call.options.n)
     if call.console.as_json and not call.options.follow:
         call.console.document(
             logs=[
@@ -67,16 +70,16 @@ def run_logs(call: CommandCall) -> None:
 
 
 def _chosen(call: CommandCall, paths: Paths, state: ClusterState) -> list[str]:
-    texts: list[str] = call.options.nodes
+    texts = [part for text in call.options.nodes for part in split_selectors(text)]
     names = [node.name for node in state.nodes]
     if not texts:
-        return names
+        return [*names, GATEWAY] if state.has_gateway and not call.console.as_json else names
     others = (SUPERVISOR, GATEWAY)
     plain = [text for text in texts if text not in others]
     chosen = [name for name in others if name in texts]
     if not plain:
         return chosen
-    if all(name in names for text in plain for name in text.split(",")):
+    if all(name in names for name in plain):
         # Names need no reply of the nodes: logs matter most when no node answers.
         candidates = Candidates(names, [], [], None, state.old_leader)
     else:

@@ -13,26 +13,30 @@ from raftcache.common.program import PROGRAM
 from ...admin.observe.failover import Failover
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import HELP
+from ...hosting.config.spec import GATEWAY
 from ...hosting.folder.state import load_existing
 from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.lifecycle.differences import compare
+from ...hosting.lifecycle.process_control import without_gateway
 from ...hosting.supervision.gateway import read_status
 from ..command import CommandCall, argument, command, switch, to_seconds
 from ..console import Console
-from ..differences import describe_comparison
+from ..differences import describe_comparison, list_processes
 from ..status_table import view_as_json
 
+_PROCESSES = f"{HELP}; or gateway"
 NODES = argument("nodes", nargs="+", metavar="NODES", help=HELP)
+PROCESSES = argument("nodes", nargs="+", metavar="NODES", help=_PROCESSES)
 DURATION = argument(
     "--for", dest="duration", type=to_seconds, metavar="5s", help="undo it after this time"
 )
 NO_WAIT = switch("--no-wait", help="do not wait for the next leader")
 
 
-@command(NODES, DURATION, NO_WAIT)
+@command(PROCESSES, DURATION, NO_WAIT)
 def run_kill(call: CommandCall) -> None:
-    """Kill nodes with SIGKILL.
+    """Kill nodes or the gateway with SIGKILL.
 
     They stay down until `start`. If the leader is among them, wait up to 2 s (longer after
     `up --slow`) for the next one, and print who leads, in which term, by whose votes, and after how
@@ -43,13 +47,14 @@ def run_kill(call: CommandCall) -> None:
         bin/cluster kill leader --for 5s   # and start it again after 5 s
         bin/cluster kill minority          # as many as the cluster can lose
         bin/cluster kill n1,n3 --no-wait
+        bin/cluster kill gateway           # its clients lose their connections
     """
     _inject(call, "kill", "killed", process_control.kill)
 
 
-@command(NODES, DURATION, NO_WAIT)
+@command(PROCESSES, DURATION, NO_WAIT)
 def run_stop(call: CommandCall) -> None:
-    """Stop nodes with SIGTERM.
+    """Stop nodes or the gateway with SIGTERM.
 
     A leader transfers its leadership first. They stay down until `start`.
 
@@ -60,9 +65,9 @@ def run_stop(call: CommandCall) -> None:
     _inject(call, "stop", "stopped", process_control.stop)
 
 
-@command(NODES, DURATION, NO_WAIT)
+@command(PROCESSES, DURATION, NO_WAIT)
 def run_pause(call: CommandCall) -> None:
-    """Suspend nodes with SIGSTOP.
+    """Suspend nodes or the gateway with SIGSTOP.
 
     They keep their connections but do not answer, as on a host that swaps. The others notice it
     only by the election timeout, so a new leader takes longer than after `kill`. `resume` continues
@@ -87,15 +92,23 @@ def _inject(call: CommandCall, fault: str, done: str, inject: Callable[..., Fail
 
     def undo() -> None:
         undone["for_s"] = options.duration
-        undone.update((_resume if fault == "pause" else _start)(call, nodes))
+        if fault == "pause":
+            undone["resumed"] = without_gateway(_resume(call, nodes))
+        else:
+            started, fields = _start(call, nodes)
+            undone.update(fields, started=without_gateway(started))
 
     with undone_after(options.duration, undo):
         failover = inject(call.paths, nodes, wait=not options.no_wait)
         led = failover.old_leader
         term = f" (led term {failover.old_term})"
         names = [f"{name}{term}" if name == led else name for name in failover.nodes]
-        console.say(f"{done} {', '.join(names)}")
-        for line in who_leads(console, failover, "resume" if fault == "pause" else "start", fault):
+        console.say(f"{done} {list_processes(names)}")
+        back = "resume" if fault == "pause" else "start"
+        if GATEWAY in names:
+            effect = "get no replies" if fault == "pause" else "have lost their connections"
+            console.say(f"  the gateway's clients {effect}:  {PROGRAM} {back}   undoes it")
+        for line in who_leads(console, failover, back, fault):
             console.say(f"  {line}")
     document_failover(console, failover, **undone)
 
@@ -145,7 +158,7 @@ def document_failover(console: Console, failover: Failover, **more: Any) -> None
         if name not in {"up", "alive", "size", "at_ms"}
     }
     console.document(
-        **fields,
+        **fields | _processes_as_json(failover.nodes),
         changed=failover.changed,
         has_quorum=failover.has_quorum,
         nodes_up=failover.alive,
@@ -154,45 +167,62 @@ def document_failover(console: Console, failover: Failover, **more: Any) -> None
     )
 
 
-@command(argument("nodes", nargs="*", default=["paused"], metavar="NODES", help=HELP))
+def _processes_as_json(names: list[str]) -> dict[str, Any]:
+    """Return the field ``nodes``, and the field ``gateway`` if the command has affected it."""
+    return {"nodes": without_gateway(names), **({"gateway": True} if GATEWAY in names else {})}
+
+
+def _named_or(call: CommandCall, selector: str) -> list[str]:
+    """Return the arguments of a command. The default is a selector, and the gateway."""
+    named: list[str] = call.options.nodes
+    has_gateway = load_existing(call.paths).has_gateway and call.paths.settings(GATEWAY).exists()
+    return named or ([selector, GATEWAY] if has_gateway else [selector])
+
+
+@command(argument("nodes", nargs="*", metavar="NODES", help=_PROCESSES))
 def run_resume(call: CommandCall) -> None:
     """Continue paused nodes with SIGCONT; without NODES, all that are paused.
+
+    Without NODES, a paused gateway continues too.
 
     Examples:
         bin/cluster resume
         bin/cluster resume old-leader
     """
-    call.console.document(nodes=_resume(call, call.options.nodes)["resumed"])
+    call.console.document(**_processes_as_json(_resume(call, _named_or(call, "paused"))))
 
 
-def _resume(call: CommandCall, nodes: list[str]) -> dict[str, Any]:
+def _resume(call: CommandCall, nodes: list[str]) -> list[str]:
     resumed = process_control.resume(call.paths, nodes)
-    call.console.say(f"resumed {', '.join(resumed)}" if resumed else "none of these was paused")
-    return {"resumed": resumed}
+    call.console.say(
+        f"resumed {list_processes(resumed)}" if resumed else "none of these was paused"
+    )
+    return resumed
 
 
-@command(argument("nodes", nargs="*", default=["down"], metavar="NODES", help=HELP))
+@command(argument("nodes", nargs="*", metavar="NODES", help=_PROCESSES))
 def run_start(call: CommandCall) -> None:
     """Start nodes, and wait until they have caught up; without NODES, all that are down.
 
-    A start with much data takes a while, and reports its progress every 2 s.
+    A start with much data takes a while, and reports its progress every 2 s. Without NODES, the
+    gateway is started too if it is down.
 
     Examples:
         bin/cluster start
         bin/cluster start n2
     """
-    done = _start(call, call.options.nodes)
-    call.console.document(nodes=done.pop("started"), **done)
+    started, fields = _start(call, _named_or(call, "down"))
+    call.console.document(**_processes_as_json(started), **fields)
 
 
-def _start(call: CommandCall, nodes: list[str]) -> dict[str, Any]:
+def _start(call: CommandCall, nodes: list[str]) -> tuple[list[str], dict[str, Any]]:
     began = time.monotonic()
     started, view = process_control.start(call.paths, nodes, notify=call.console.note)
-    return {"started": started, **_report_started(call.console, "started", started, view, began)}
+    return started, _report_started(call.console, "started", started, view, began)
 
 
 @command(
-    argument("nodes", nargs="*", default=["all"], metavar="NODES", help=HELP),
+    argument("nodes", nargs="*", default=["all"], metavar="NODES", help=_PROCESSES),
     switch(
         "--rolling",
         help="apply cluster.yaml: one node after the other, the leader last, then the gateway",
@@ -202,10 +232,12 @@ def run_restart(call: CommandCall) -> None:
     """Stop nodes and start them again; without NODES, all.
 
     With --rolling, nothing is stopped if cluster.yaml is invalid or has a setting that can't
-    change. The gateway is restarted only if its build or its settings differ.
+    change. The gateway is restarted only if it is named, or for a new build, a new
+    `gateway.redis`, or to turn TLS on or off.
 
     Examples:
         bin/cluster restart n2
+        bin/cluster restart gateway
         bin/cluster restart --rolling   # the cluster stays available
     """
     began = time.monotonic()
@@ -219,7 +251,7 @@ def run_restart(call: CommandCall) -> None:
         compare(call.paths, state, view, read_status(call.paths, state))
     ):
         console.note(line)
-    console.document(nodes=names, **fields)
+    console.document(**_processes_as_json(names), **fields)
 
 
 def _report_started(
@@ -227,12 +259,14 @@ def _report_started(
 ) -> dict[str, Any]:
     """Print which nodes were started; return the fields that the documents have in common."""
     seconds = time.monotonic() - began
-    if names:
-        caught = "has" if len(names) == 1 else "have"
+    if nodes := without_gateway(names):
+        caught = "has" if len(nodes) == 1 else "have"
         console.say(
-            f"{done} {', '.join(names)}: {caught} caught up with {view.leader}, which leads term "
+            f"{done} {', '.join(nodes)}: {caught} caught up with {view.leader}, which leads term "
             f"{view.term}  ({seconds:.1f} s)"
         )
-    else:
+    if GATEWAY in names:
+        console.say(f"{done} the gateway: it accepts connections  ({seconds:.1f} s)")
+    if not names:
         console.say("nothing to do: none of these is down")
     return {"seconds": round(seconds, 3), "view": view_as_json(view)}

@@ -6,13 +6,14 @@ import PyYAML.
 
 from typing import Annotated, Literal
 
+from raftcache.common import names
 from raftcache.settings import SECTIONS as SHARED_SECTIONS
 from raftcache.settings import Setting, SharedSettings
 
 NODES_MAX = 25
 PORT_BAND = 100
 """Distance between the client, peer and event ports of a node."""
-GATEWAY = "gateway"
+GATEWAY = names.GATEWAY
 """Name of the gateway in supervisord and in file names."""
 GATEWAY_OFFSET = 80
 """Default port of the gateway relative to ``base_port``, above all client ports."""

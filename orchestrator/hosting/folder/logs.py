@@ -1,16 +1,19 @@
 """Reads the logs of the nodes, and follows them across rotation."""
 
+import heapq
 import os
 import time
+from collections import deque
 from collections.abc import Iterator
 from pathlib import Path
 
-from raftcache.common.log_tail import LogTail
+from raftcache.common.incidents import CrashParser, Incident, stamp_of
+from raftcache.common.log_tail import LogTail, rotated_files
 
 from .paths import Paths
 
-SUPERVISOR = "supervisord"
 POLL_SECONDS = 0.1
+_SUPERVISOR_LINES = 10_000
 _CHUNK = 65_536
 
 
@@ -32,10 +35,40 @@ def last_lines(path: Path, count: int) -> list[str]:
     return data.decode("utf-8", "replace").splitlines()[-count:]
 
 
+def last_lines_with_crashes(paths: Paths, names: list[str], count: int) -> dict[str, list[str]]:
+    """Return the last lines of each process, including what supervisord knows of its crashes."""
+    parser = CrashParser()
+    files = rotated_files(paths.supervisor_log)
+    lines = [line for file in files for line in last_lines(file, _SUPERVISOR_LINES)]
+    incidents = [*filter(None, map(parser.parse, lines))]
+    found = {}
+    for name in names:
+        crashes = [incident.line for incident in incidents if incident.process == name]
+        # A line without a time sorts first, so it stays with the line before it.
+        merged = heapq.merge(last_lines(paths.log(name), count), crashes, key=stamp_of)
+        found[name] = [*deque(merged, maxlen=count)]
+    return found
+
+
+class CrashFollower:
+    """Reads the crashes and restarts that supervisord logs from now on."""
+
+    def __init__(self, paths: Paths) -> None:
+        self._tail = LogTail(paths.supervisor_log)
+        self._parser = CrashParser()
+
+    def new_incidents(self, names: list[str]) -> list[Incident]:
+        """Return the incidents of these processes since the previous call."""
+        incidents = filter(None, map(self._parser.parse, self._tail.new_lines()))
+        return [incident for incident in incidents if incident.process in names]
+
+
 def follow(paths: Paths, names: list[str]) -> Iterator[tuple[str, str]]:
     """Yield (name, line) for every new line, without an end."""
     tails = [(name, LogTail(paths.log(name))) for name in names]
+    crashes = CrashFollower(paths)
     while True:
+        yield from ((incident.process, incident.line) for incident in crashes.new_incidents(names))
         idle = True
         for name, tail in tails:
             for line in tail.new_lines():

@@ -22,6 +22,7 @@ _PROC = Path("/proc")
 _DELETED = " (deleted)"
 # Of /proc/PID/stat, after the name:
 _STATE_FIELD = 0
+_CPU_FIELDS = slice(11, 13)
 _THREADS_FIELD = 17
 _STARTED_FIELD = 19
 _RESIDENT_FIELD = 21
@@ -43,6 +44,7 @@ class Sample(msgspec.Struct, frozen=True):
     zombie: bool
     """Whether all threads have ended, and only the exit status is left for the parent."""
     resident_bytes: int
+    cpu_seconds: float = 0.0
 
 
 def sample(pid: int) -> Sample | None:
@@ -62,6 +64,7 @@ def sample(pid: int) -> Sample | None:
         paused=state in {b"T", b"t"},
         zombie=state in {b"Z", b"X"} and is_alone,
         resident_bytes=int(fields[_RESIDENT_FIELD]) * os.sysconf("SC_PAGE_SIZE"),
+        cpu_seconds=sum(map(int, fields[_CPU_FIELDS])) / os.sysconf("SC_CLK_TCK"),
     )
 
 

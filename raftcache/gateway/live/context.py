@@ -7,6 +7,7 @@ from ..access.guard import Guard
 from ..api.context import Context
 from ..settings import Settings
 from .events import LiveEvents
+from .incidents import Incidents
 from .last_hour import LastHour
 
 
@@ -15,8 +16,9 @@ class LiveContext(Context):
 
     def __init__(self, settings: Settings, guard: Guard, client: AsyncClient) -> None:
         super().__init__(settings, guard, client)
-        self.events = LiveEvents(self)
-        self.last_hour = LastHour(self)
+        self.incidents = Incidents(self)
+        self.events = LiveEvents(self, self.incidents)
+        self.last_hour = LastHour(self, self.incidents)
         self.scan_turn = asyncio.Lock()
         """Many pages together load the cluster with one scan at a time."""
         self.recording_turn = asyncio.Lock()

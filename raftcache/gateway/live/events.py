@@ -21,7 +21,9 @@ from ...monitoring.narration.stream import Narrator, order_of, time_of
 from ...status import Status
 from ..api.context import Context
 from ..settings import NodeAddress
-from .logs import LogFollower
+from .incidents import Incidents
+from .logs import LogFollower, log_paths
+from .own_process import OwnProcess
 from .processes import UNKNOWN, ProcessChange, ProcessState, ProcessWatch
 
 TOPICS = (b"raft", b"live")
@@ -91,9 +93,9 @@ class _History:
 class LiveEvents:
     """The events of all nodes of a cluster. It asks them for what events do not tell."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, incidents: Incidents) -> None:
         self.processes = ProcessWatch()
-        self._collector = _Collector(context, self.processes)
+        self._collector = _Collector(context, self.processes, incidents)
         self._history = _History()
         self._news = asyncio.Condition()
         self._followers = 0
@@ -157,7 +159,9 @@ class LiveEvents:
 class _Collector:
     """Receives the events, and completes them. What it knows stays while it is disconnected."""
 
-    def __init__(self, context: Context, processes: ProcessWatch) -> None:
+    def __init__(self, context: Context, processes: ProcessWatch, incidents: Incidents) -> None:
+        self._incidents = incidents
+        self._own_process = OwnProcess()
         self._context = context
         self._cluster = context.settings.cluster
         self._times = EventTimes() if context.settings.is_remote else None
@@ -186,7 +190,8 @@ class _Collector:
             self._nodes = nodes
             known = {log.node: log for log in self._logs}
             self._logs = [
-                known.get(node.id) or LogFollower(node.id, node.log) for node in nodes if node.log
+                known.get(name) or LogFollower(name, str(path))
+                for name, path in log_paths(nodes).items()
             ]
             self._members_ms = 0.0
 
@@ -201,6 +206,7 @@ class _Collector:
         """Ask again and again: clocks diverge, and not every node publishes its state."""
         while True:
             await asyncio.gather(*map(self._ask_node, self._context.nodes))
+            await self._incidents.read_logs()
             await asyncio.sleep(ASK_SECONDS)
 
     async def _ask_node(self, node: NodeAddress) -> None:
@@ -321,4 +327,10 @@ class _Collector:
         ]
         wall_ms = round(time.time() * 1_000 - (now_ms - at_ms))
         shown = {"t_ms": at_ms, "kind": "members", "cluster": self._cluster, "nodes": nodes}
-        return {**shown, "wall_ms": wall_ms, "has_logs": bool(self._logs)}
+        return {
+            **shown,
+            "wall_ms": wall_ms,
+            "has_logs": bool(self._logs),
+            "gateway": self._own_process.describe(self._context.settings),
+            "incidents": self._incidents.count,
+        }

@@ -10,6 +10,7 @@ import msgspec
 from aiohttp.web import StreamResponse
 from msgspec import Meta
 
+from ...monitoring.health.history import Line
 from ..api import watch_route
 from ..http.call import RouteCall
 from ..http.event_streams import Events, StreamEvent
@@ -46,6 +47,12 @@ async def events(context: LiveContext, call: RouteCall) -> StreamResponse:
 async def last_hour(context: LiveContext, _: RouteCall) -> list[msgspec.Raw]:
     """Return the samples that the gateway takes also while no page is open."""
     return context.last_hour.events
+
+
+async def incidents(context: LiveContext, _: RouteCall) -> list[Line]:
+    """Return the latest alarms and crashes, also from before the start of the gateway."""
+    await context.incidents.read_logs()
+    return context.incidents.lines()
 
 
 async def _frames(context: LiveContext, after: int, prefix: bytes | None) -> Events:

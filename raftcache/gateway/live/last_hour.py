@@ -23,6 +23,7 @@ from ...monitoring.health.observations import (
 from ...monitoring.health.verdict import assess
 from ...status import Status
 from ..api.context import Context
+from .incidents import Incidents
 from .processes import ProcessWatch
 
 KEPT_MS: Final = 3_600_000
@@ -42,7 +43,8 @@ _log = logging.getLogger("raftcache.gateway")
 class LastHour:
     """The events ``health`` and ``load`` of the last hour, every few seconds."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, incidents: Incidents) -> None:
+        self._incidents = incidents
         self._context = context
         self._is_local = not context.settings.is_remote
         self._meter = LoadMeter()
@@ -80,11 +82,13 @@ class LastHour:
         if nodes := self._context.nodes:
             at_ms = time.monotonic() * 1_000
             replies = await asyncio.gather(*map(self._context.status_of, nodes))
-            self.add(at_ms, {node.id: reply for node, reply in zip(nodes, replies, strict=True)})
+            by_node = {node.id: reply for node, reply in zip(nodes, replies, strict=True)}
+            self.add(at_ms, by_node)
+            await self._incidents.on_sample(_statuses_in(by_node))
 
     def add(self, at_ms: float, replies: Mapping[str, Mapping[str, Any] | None]) -> None:
         """Add a sample, given each node's reply to ``status``; None: it has not answered."""
-        statuses = {name: Status.of(reply) for name, reply in replies.items() if reply is not None}
+        statuses = _statuses_in(replies)
         absent = self._states_of_absent(at_ms, [*replies], statuses)
         nodes = [Observation(name, state_of(status), status) for name, status in statuses.items()]
         nodes += [Observation(name, state) for name, state in absent.items()]
@@ -113,3 +117,7 @@ class LastHour:
         self._processes.look(names, at_ms)
         states = self._processes.states
         return {name: _PROCESS_STATES.get(states[name].state, SILENT) for name in absent}
+
+
+def _statuses_in(replies: Mapping[str, Mapping[str, Any] | None]) -> dict[str, Status]:
+    return {name: Status.of(reply) for name, reply in replies.items() if reply is not None}

@@ -1,37 +1,49 @@
-"""Follows the log files of the nodes."""
+"""Follows the log files of the nodes, the gateway and supervisord."""
 
-import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from ...common.incidents import STAMP_LENGTH, SUPERVISOR, CrashParser, monotonic_ms
 from ...common.log_tail import LogTail
+from ...common.names import GATEWAY
+from ..settings import NodeAddress
 
 PAST_BYTES = 16 * 1024
 """How much of the end of a log is read first."""
-_TIME_FORMAT = "%Y-%m-%d %H:%M:%S"
-_TIME_LENGTH = len("2026-01-31 23:59:59,999")
+
+
+def log_paths(nodes: Sequence[NodeAddress]) -> dict[str, Path]:
+    """Return the log of each process. All logs are in one folder, if they are on this host."""
+    paths = {node.id: Path(node.log) for node in nodes if node.log}
+    if paths:
+        folder = next(iter(paths.values())).parent
+        paths |= {name: folder / f"{name}.log" for name in (GATEWAY, SUPERVISOR)}
+    return paths
 
 
 class LogFollower:
-    """Reads what is added to the log of one node, also after the file was rotated."""
+    """Reads what is added to the log of one process, also after the file was rotated."""
 
     def __init__(self, node: str, path: str) -> None:
         self.node = node
         self._tail = LogTail(Path(path), PAST_BYTES)
         self._last_ms = 0.0
+        self._crashes = CrashParser()
 
     def new_events(self) -> Iterator[dict[str, Any]]:
-        """Return an event for each new line."""
-        return map(self._event, self._tail.new_lines())
+        """Return an event for each new line. From supervisord, return only the incidents."""
+        lines = self._tail.new_lines()
+        if self.node != SUPERVISOR:
+            return (self._event(self.node, line) for line in lines)
+        incidents = filter(None, map(self._crashes.parse, lines))
+        return (self._event(incident.process, incident.line) for incident in incidents)
 
-    def _event(self, line: str) -> dict[str, Any]:
+    def _event(self, process: str, line: str) -> dict[str, Any]:
         """Return a line with its time. Lines without one belong to the line before."""
-        stamp, text = line[:_TIME_LENGTH], line[_TIME_LENGTH + 1 :]
+        stamp, text = line[:STAMP_LENGTH], line[STAMP_LENGTH + 1 :]
         try:
-            whole = time.mktime(time.strptime(stamp[:-4], _TIME_FORMAT))
-            wall_ms = whole * 1_000 + int(stamp[-3:])
-            self._last_ms = wall_ms - (time.time() - time.monotonic()) * 1_000
+            self._last_ms = monotonic_ms(stamp)
         except ValueError:
             text = line
-        return {"t_ms": self._last_ms, "node": self.node, "kind": "log", "line": text}
+        return {"t_ms": self._last_ms, "node": process, "kind": "log", "line": text}

@@ -88,6 +88,14 @@ LIVE_ROUTES: Final = (
         responses={OK: Content("An array of the events `health` and `load`, oldest first.")},
     ),
     Route(
+        "GET",
+        "/api/v1/events/incidents",
+        events_route.incidents,
+        "List the latest alarms and crashes",
+        role=Role.READ,
+        responses={OK: Content("An array with the fields of the event `history`, oldest first.")},
+    ),
+    Route(
         "POST",
         "/api/v1/events/judge",
         recordings.post,

@@ -128,6 +128,7 @@ class Joiner(NodeWithoutState):
             self._peers = sorted({*self.target.others, *endpoints})
         if answer.verdict == "granted" and received is not None and answer.incarnation > 0:
             self.granted = answer
+            self._alarm_log.update([])
             self.events.publish("joined", 0, incarnation=answer.incarnation)
         elif answer.message:
             self._publish_progress(answer.message)
@@ -146,3 +147,4 @@ class Joiner(NodeWithoutState):
         if alarm and alarm != self._alarm:
             self.events.publish("data_is_gone", 0, reason=sentence_of(alarm))
         self._alarm = alarm
+        self._alarm_log.update([alarm] if alarm else [])

@@ -19,6 +19,7 @@ from ..interfaces import Effects
 from ..messages.outbox import Outgoing
 from ..messages.pending import ClientOrigin, Pending
 from ..messages.replies import ReplySender
+from ..monitoring.alarm_log import AlarmLog
 from ..monitoring.histograms import NodeMetrics
 from ..scheduler import TIMERS, Task
 
@@ -58,6 +59,7 @@ class NodeWithoutState(BaseNode):
         self.scheduler.actions[Task.TICK] = self.on_tick
         self._message = ""
         self._alarm = ""
+        self._alarm_log = AlarmLog(self.info.node_id)
         self._asked_ms = 0
         self._outgoing: list[Outgoing] = []
         self._endpoints: dict[ServerId, str] = {}

@@ -11,6 +11,7 @@ from orchestrator.hosting.config.spec import GATEWAY, Spec
 from orchestrator.hosting.config.table import SETTINGS
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import ClusterState, new_state
+from orchestrator.hosting.lifecycle.start import _require_usable_addresses
 from orchestrator.hosting.supervision import gateway
 from raftcache.gateway.settings import Report, Settings, SettingsError, read_settings
 
@@ -237,3 +238,13 @@ def test_certificates_are_compared_by_their_absolute_paths(paths: Paths) -> None
 
     assert compared["gateway.tls.certificate"] == str(folder / "a.pem")
     assert compared["gateway.tls.key"] == "/etc/a.key"
+
+
+def test_a_taken_address_of_another_interface_is_refused_before_a_restart() -> None:
+    state = state_of(SPEC)
+    with socket.create_server(("127.0.0.2", 0)) as taken:
+        state.redis = f"127.0.0.2:{taken.getsockname()[1]}"
+
+        _require_usable_addresses(state, held={state.redis})
+        with pytest.raises(BadConfiguration, match=r"gateway\.redis: .* is in use"):
+            _require_usable_addresses(state, held=set())

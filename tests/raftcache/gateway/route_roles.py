@@ -6,6 +6,7 @@ READING = {
     "GET /api/v1/keys",
     "GET /api/v1/watch",
     "GET /api/v1/events",
+    "GET /api/v1/events/incidents",
     "GET /api/v1/events/last-hour",
     "POST /api/v1/events/judge",
     "GET /api/v1/cluster",

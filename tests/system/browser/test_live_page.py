@@ -51,7 +51,8 @@ def test_a_killed_leader_is_replaced_and_the_election_explained(page: LivePage) 
     page.verdict("degraded")
     page.see("#summary", "one more failure would stop writes")
     assert (
-        "crashed" not in page.see('#feed [data-what="down"]', f"{former} was killed").inner_text()
+        "crashed"
+        not in page.see('#feed .history[data-what="down"]', f"{former} was killed").inner_text()
     )
     page.see("#feed .election", f"{page.leader()} leads in term")
     page.see("#feed .election", "because")

@@ -43,7 +43,8 @@ EFFECTS = {"kill": "down", "stop": "down", "pause": "paused"}
 READ_PAGE = """() => ({
   ...document.querySelector("[data-verdict]").dataset,
   nodes: [...document.querySelectorAll("#ring [data-node]")].map((node) => ({ ...node.dataset })),
-  history: [...document.querySelectorAll("[data-what]")].map((line) => line.textContent),
+  history: [...document.querySelectorAll("[data-what]:not(.incident)")]
+    .map((line) => line.textContent),
 })"""
 
 

@@ -7,10 +7,13 @@ import subprocess
 import sys
 import urllib.error
 import urllib.request
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from orchestrator.cli.commands.status import _name_of
+from orchestrator.cli.commands.top.terminal import Monitor
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.folder.state import save
 from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes
@@ -138,6 +141,53 @@ def test_a_gateway_that_is_killed_is_started_again(running: Shell) -> None:
 
     wait_until(lambda: seen(running).pid not in {None, pid}, "it is started again")
     wait_until(lambda: seen(running).state == "ready", "it works again")
+
+
+@pytest.mark.parametrize(
+    ("fault", "state", "undo"),
+    [("kill", "down", "start"), ("stop", "down", "start"), ("pause", "paused", "resume")],
+)
+def test_a_fault_of_the_gateway_lasts_until_it_is_undone(running, fault, state, undo):
+    running.settled("gateway")
+    node = running.pids()["n1"]
+
+    done = running.document(fault, "gateway")
+
+    assert (done["nodes"], done["gateway"]) == ([], True)
+    assert "gateway" not in running.document(undo, "all"), "`all` means the nodes"
+    problem = f"the gateway is {state}"
+    wait_until(lambda: f"ready, but {problem}" in running("status")[1], "status names it")
+    wait_until(lambda: problem in running("wait", "--timeout", "100ms")[2], "wait fails")
+    if fault == "kill":
+        assert "the gateway was killed by a command" in running("logs")[1]
+    assert running.document(undo)["gateway"]
+    running.document("wait", "--timeout", f"{BOUND_S}s")
+    assert running.pids()["n1"] == node
+
+
+def test_the_gateway_can_be_restarted_alone(running):
+    before = running.pids()
+
+    running.document("restart", "gateway")
+
+    assert [name for name, pid in running.pids().items() if pid != before[name]] == ["gateway"]
+
+
+def test_ps_names_a_command_that_the_gateway_runs():
+    command = "python -P -m orchestrator.cli --state .. --json kill n1"
+
+    assert _name_of(command) == "command of the gateway: kill n1"
+
+
+def test_top_has_a_row_for_the_gateway(running):
+    with closing(Monitor(Cluster.at(running.folder / "cluster.yaml"))) as monitor:
+        monitor.refresh()
+        monitor.move(1)
+
+        [row] = [line.text for line in monitor.screen.lines(79, 24) if line.is_chosen]
+
+    assert row.startswith("> gateway")
+    assert row.endswith("MiB")
 
 
 def test_a_taken_port_is_found_before_anything_is_started(shell: Shell) -> None:

@@ -1,5 +1,6 @@
 """A node that is told to restore something says whether its data comes from there."""
 
+import re
 import shutil
 from contextlib import closing
 
@@ -31,7 +32,9 @@ def complains(host, source, *arguments):
     host.start(*arguments, "--restore", str(source))
     wait_until(lambda: host.status().get("caught_up"), "it has its data", pause_s=0.1)
     alarms = [alarm for alarm in host.status()["alarms"] if alarm.startswith("not_restored:")]
-    assert host.log.read_text().count("WARNING not_restored:") == len(alarms)
+    assert len(
+        re.findall(r"WARNING alarm started on \S+: not_restored:", host.log.read_text())
+    ) == len(alarms)
     return bool(alarms)
 
 

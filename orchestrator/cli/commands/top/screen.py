@@ -11,6 +11,8 @@ import msgspec
 from raftcache.monitoring.health.load import Load, LoadStats
 from raftcache.monitoring.health.model import Health, NodeHealth
 
+from ....hosting.config.spec import GATEWAY
+from ....hosting.supervision.gateway import GatewayView
 from ....units import format_size
 from .usage import Usage, panels
 
@@ -30,7 +32,7 @@ KEYS = (
 """Each key with its name in the last line, where there is room, and with its help."""
 _LAST_KEYS = "? help  q quit"
 _HELP = (
-    "↑ ↓  choose a node",
+    "↑ ↓  choose a node or the gateway",
     *(f"{key}    {text}" for key, _, text in KEYS),
     "?    show this help; any key but q closes it",
     "q    quit",
@@ -71,6 +73,8 @@ class Screen(msgspec.Struct, kw_only=True):
     """The node that keys apply to."""
     interval_seconds: float = REFRESH_SECONDS
     """The mean time between those moments. It is longer while nodes answer slowly."""
+    gateway: GatewayView | None = None
+    gateway_cpu_percent: float | None = None
     usage: Usage = Usage()
     events: Sequence[str] = ()
     log: Sequence[str] | None = None
@@ -149,6 +153,10 @@ class Screen(msgspec.Struct, kw_only=True):
         nodes = self.health.nodes
         heads = ("node", "state", "role", "term", "behind", "ops/s", "p99", "CPU", "memory")
         rows = [heads, *(self._row(node) for node in nodes)]
+        styles = {node.id: _style(node) for node in nodes}
+        if self.gateway is not None:
+            rows.append(self._gateway_row(self.gateway))
+            styles[GATEWAY] = "" if self.gateway.state == "ready" else "bad"
         widths = [max(len(row[column]) for row in rows) for column in range(len(heads))]
         gap = "  " if sum(widths) + 2 * len(widths) <= width else " "
         head, *texts = [
@@ -159,10 +167,10 @@ class Screen(msgspec.Struct, kw_only=True):
             for row in rows
         ]
         parts = [
-            Part(f"> {text}", _style(node), is_chosen=True)
-            if node.id == self.chosen
-            else Part(f"  {text}", _style(node))
-            for node, text in zip(nodes, texts, strict=True)
+            Part(f"> {text}", style, is_chosen=True)
+            if name == self.chosen
+            else Part(f"  {text}", style)
+            for (name, style), text in zip(styles.items(), texts, strict=True)
         ]
         if len(parts) >= height:
             count = height - 2
@@ -182,9 +190,19 @@ class Screen(msgspec.Struct, kw_only=True):
             _number(node.lag),
             _number(load.operations),
             _time(load.p99_ms),
-            "-" if load.cpu_percent is None else f"{load.cpu_percent:.0f}%",
-            "-" if load.memory_bytes is None else format_size(load.memory_bytes),
+            *_resources(load.cpu_percent, load.memory_bytes),
         )
+
+    def _gateway_row(self, gateway: GatewayView) -> tuple[str, ...]:
+        resources = _resources(self.gateway_cpu_percent, gateway.resident_bytes)
+        return (GATEWAY, gateway.state, "", "", "", "", "", *resources)
+
+
+def _resources(cpu_percent: float | None, memory_bytes: int | None) -> tuple[str, str]:
+    return (
+        "-" if cpu_percent is None else f"{cpu_percent:.0f}%",
+        "-" if memory_bytes is None else format_size(memory_bytes),
+    )
 
 
 def _style(node: NodeHealth) -> str:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from functools import partial
 
+from raftcache.common.incidents import monotonic_ms
 from raftcache.monitoring.health.history import History
 from raftcache.monitoring.health.load import Load, LoadMeter
 from raftcache.monitoring.health.model import Health
@@ -22,9 +23,11 @@ from ....admin.observe.probe import Prober
 from ....errors import OrchestratorError
 from ....hosting.access import observe
 from ....hosting.cluster import Cluster
-from ....hosting.folder.logs import last_lines
+from ....hosting.config.spec import GATEWAY
+from ....hosting.folder.logs import CrashFollower, last_lines
 from ....hosting.membership.commands import begin
-from ....hosting.supervision.gateway import read_status
+from ....hosting.processes.process import Sample, sample
+from ....hosting.supervision.gateway import problem_of, read_status
 from ...console import ROLE_COLOURS
 from .screen import HISTORY, REFRESH_SECONDS, Screen
 from .usage import collect
@@ -56,6 +59,8 @@ class Monitor:
         self._refreshed: deque[float] = deque([time.monotonic()], maxlen=HISTORY)
         self._history = History()
         self._meter = LoadMeter()
+        self._crashes = CrashFollower(cluster.paths)
+        self._gateway_sample: Sample | None = None
         self._asked_ms = time.monotonic() * 1_000
         self._done_ms = float("inf")
         """When the command of the last key has ended. A later change outdates its message."""
@@ -90,6 +95,7 @@ class Monitor:
         times = self._refreshed
         times.append(time.monotonic())
         screen.interval_seconds = (times[-1] - times[0]) / (len(times) - 1)
+        self._refresh_gateway(times[-1] - times[-2])
         self.move(0)
         offset_s = time.time() - time.monotonic()
         screen.events = [
@@ -99,6 +105,18 @@ class Monitor:
         path = self._cluster.paths.log(screen.chosen)
         screen.log = last_lines(path, _LOG_LINES) if self._shows_log else None
 
+    def _refresh_gateway(self, elapsed_seconds: float) -> None:
+        """Update the row of the gateway, and add its crashes to the events."""
+        gateway = self.screen.gateway = self._gateway
+        before = self._gateway_sample
+        seen = self._gateway_sample = sample(gateway.pid) if gateway and gateway.pid else None
+        self.screen.gateway_cpu_percent = None
+        if before and seen and before.created == seen.created:
+            used_seconds = seen.cpu_seconds - before.cpu_seconds
+            self.screen.gateway_cpu_percent = 100 * used_seconds / elapsed_seconds
+        for incident in self._crashes.new_incidents([GATEWAY]):
+            self._events.append((monotonic_ms(incident.stamp), incident.text))
+
     def _assess(self) -> tuple[Health, Load]:
         paths = self._cluster.paths
         state = self._state
@@ -107,8 +125,8 @@ class Monitor:
         since_ms, self._asked_ms = self._asked_ms, time.monotonic() * 1_000
         view = observe(paths, state, self._prober)
         self._answering = [*view.statuses]
-        gateway = read_status(paths, state)
-        health = view.assess(has_problem=gateway is not None and gateway.state != "ready")
+        self._gateway = read_status(paths, state)
+        health = view.assess(gateway_problem=problem_of(self._gateway))
         self._history.add(since_ms, health)
         for line in self._history.take(since_ms):
             self._events.append((line.t_ms, line.text))
@@ -119,6 +137,8 @@ class Monitor:
     def move(self, by: int) -> None:
         """Choose another node."""
         names = [node.id for node in self.screen.health.nodes]
+        if self.screen.gateway is not None:
+            names.append(GATEWAY)
         at = names.index(self.screen.chosen) if self.screen.chosen in names else 0
         self.screen.chosen = names[(at + by) % len(names)]
 
@@ -141,7 +161,9 @@ class Monitor:
             "h": ("heal", cluster.heal),
             "t": (f"transfer {name}", lambda: self._transfer(name)),
         }
-        if key in actions:
+        if name == GATEWAY and key in {"i", "t"}:
+            self.screen.message = "this key applies only to nodes"
+        elif key in actions:
             threading.Thread(target=self._carry_out, args=actions[key], daemon=True).start()
 
     def _transfer(self, name: str) -> None:

@@ -6,6 +6,8 @@ import { countUntil } from "./search.js";
 import { icon } from "./signs.js";
 
 const SHOWN = 60;
+const SAME_CRASH_MS = 2000;
+const SAME_INCIDENT_MS = 12000; // the gateway logs some changes of alarms only after two samples
 const STEP_SECONDS = 2;
 const MARGIN_MS = 2;
 /* The messages whose ways a replay shows in full, and the end at which the winner is. */
@@ -22,16 +24,18 @@ export class Feed {
   draw(t) {
     const { recording, player } = this.page;
     const until = player.script ? Infinity : t;
-    const events = recording.feed.slice(0, countUntil(recording.feed, until)).slice(-SHOWN).reverse();
+    const live = recording.feed.slice(0, countUntil(recording.feed, until)).slice(-SHOWN);
+    const logged = recording.incidents.filter((incident) => incident.t_ms <= until);
+    const events = [...live, ...logged.filter((incident) => !isDescribed(incident, live))].sort((a, b) => a.t_ms - b.t_ms).reverse();
     reconcile(this.list, new Map(events.map((event) => [event, event])), (event) => this.item(event), (item, event) => {
-      write(item.querySelector("time"), recording.clock(event.t_ms));
+      write(item.querySelector("time"), recording.clockWithDate(event.t_ms));
       item.classList.toggle("later", event.t_ms > t);
     });
   }
 
   item(event) {
     const more = element("div", { class: "more" }, element("time"));
-    const [tone, sign] = event.kind !== "history" ? ["", "star"] : event.is_fault ? ["bad", "alert"] : ["good", "check"];
+    const [tone, sign] = event.is_fault === undefined ? ["", "star"] : event.is_fault ? ["bad", "alert"] : ["good", "check"];
     const text = event.text ?? `${event.node} transfers the leadership to ${event.target}`;
     const item = element("li", { class: `${event.kind} ${tone}`, "data-what": event.what ?? event.kind }, icon(sign), element("p", {}, text), more);
     if (event.kind === "election") this.explain(event, item, more);
@@ -49,6 +53,12 @@ export class Feed {
     if (election.began_ms >= this.page.recording.first_ms) more.append(replay);
     item.append(reasons);
   }
+}
+
+/* Tells whether live events already describe an incident from the log files. */
+function isDescribed({ t_ms, what, nodes }, live) {
+  const near = live.filter((event) => event.what === what && Math.abs(event.t_ms - t_ms) < (what === "down" ? SAME_CRASH_MS : SAME_INCIDENT_MS));
+  return nodes.every((name) => near.some((event) => event.nodes.includes(name)));
 }
 
 /* A failover lasts from the loss of a leader, so it includes the time that the others need to notice that. */

@@ -26,3 +26,13 @@ export const NODE_FIELDS = {
   alarms: whileUp((node) => node.alarms.join("\n") || (node.status ? "none" : UNKNOWN)),
   clients: whileUp((node) => node.client_faults || "no injected faults"),
 };
+
+/* The fields that also apply to a gateway. */
+export const GATEWAY_FIELDS = {
+  state: NODE_FIELDS.state,
+  address: NODE_FIELDS.address,
+  version: (gateway) => gateway.build,
+  memory: whileUp((gateway) => bytes(gateway.memory_bytes)),
+  CPU: whileUp((gateway) => percent(gateway.cpu_percent)),
+  uptime: whileUp((gateway) => duration(gateway.uptime_ms)),
+};

@@ -1,7 +1,7 @@
-/* The table of all nodes. */
+/* The table of all nodes, and of the gateway that serves the page. */
 
 import { element, reconcile, set, write } from "./dom.js";
-import { NODE_FIELDS } from "./node_fields.js";
+import { GATEWAY_FIELDS, NODE_FIELDS } from "./node_fields.js";
 import { signOfCondition } from "./signs.js";
 
 const COLUMNS = ["state", "role", "address", "version", "term", "lag", "keys", "memory", "CPU", "uptime", "alarms"];
@@ -20,19 +20,21 @@ export class NodeTable {
   }
 
   draw(view) {
-    reconcile(this.body, new Map(view.nodes.map((node) => [node.id, node])), (node) => this.row(node.id), (row, node) => {
+    const gateways = view.gateway ? [{ ...view.gateway, id: "gateway", isGateway: true, role: null, condition: view.gateway.isUp ? "ready" : "unknown" }] : [];
+    reconcile(this.body, new Map([...view.nodes, ...gateways].map((node) => [node.id, node])), (node) => this.row(node), (row, node) => {
       const cell = (name) => row.cells[COLUMNS.indexOf(name) + 1].firstChild;
-      for (const name of COLUMNS) write(cell(name), NODE_FIELDS[name](node));
+      const fields = node.isGateway ? GATEWAY_FIELDS : NODE_FIELDS;
+      for (const name of COLUMNS) write(cell(name), fields[name]?.(node) ?? "");
       set(cell("state"), { class: `badge ${signOfCondition(node.condition).tone}` });
       set(cell("role"), { "data-role": node.role });
       set(cell("alarms"), { class: node.alarms?.length ? "bad" : null });
     });
   }
 
-  row(id) {
+  row({ id, isGateway }) {
     const button = element("button", { type: "button", class: "quiet", title: "Select it in the picture" }, id);
     button.addEventListener("click", () => this.onChoose(id));
     const cells = COLUMNS.map((name) => element("td", { class: classOf(name), "data-label": name }, element("span")));
-    return element("tr", {}, element("th", { scope: "row" }, button), ...cells);
+    return element("tr", {}, element("th", { scope: "row" }, isGateway ? element("span", {}, id) : button), ...cells);
   }
 }

@@ -96,6 +96,7 @@ export class PageContext {
   take(events) {
     this.recording.addAll(events);
     this.recording.trim();
+    this.updateIncidents();
     if (this.recording.last_ms !== null) this.player.synchronize(this.recording.last_ms);
     if (this.access.isUnanswered) this.access.check();
     for (const listener of this.eventListeners) listener(events);
@@ -112,11 +113,25 @@ export class PageContext {
     }
   }
 
+  /* Loads the alarms and crashes when the gateway has counted a new incident. */
+  async updateIncidents() {
+    const count = this.recording.members.at(-1)?.incidents;
+    if (count === undefined || count === this.incidentCount) return;
+    this.incidentCount = count;
+    try {
+      const incidents = count ? await ask(this.access, "GET", "events/incidents") : [];
+      if (!this.isRecording && count === this.incidentCount) this.recording.incidents = incidents.map((line) => ({ ...line, kind: "incident" }));
+    } catch (error) {
+      if (!(error instanceof Failure)) throw error; // otherwise the next connection tries again
+    }
+  }
+
   setState(state) {
     if (state === this.connectionState) return;
     this.connectionState = state;
     if (state === "connected") this.access.check(); // a gateway that has restarted may have other tokens
     if (state === "connected") this.addLastHour();
+    else this.incidentCount = undefined;
     this.changed();
   }
 

@@ -13,6 +13,7 @@ const DETAILS_KEPT_MS = 10 * 60 * 1000;
 const SUMMARIES = new Set(["health", "load", "members", "history", "election", "transfer"]); // all else is a detail
 const NEAR_MS = 1500; // a sample is not needed this near to a live event of its kind
 export const VALID_MS = 5000; // the gateway repeats `health` and `load` every second
+const DATE = new Intl.DateTimeFormat("en", { month: "short", day: "numeric" });
 const LOG_ENTRIES = 12; // as many as a state has
 const CANDIDATES = new Set(["candidate", "pre_candidate"]);
 const LISTS = { health: "healths", load: "loads", members: "members", vote_granted: "votes", history: "feed", election: "feed", transfer: "feed" };
@@ -28,6 +29,7 @@ export class Recording {
   constructor() {
     this.events = [];
     this.logs = [];
+    this.incidents = []; // from the log files, so they may be much older than all events
     for (const name of Object.values(LISTS)) this[name] = [];
     this.nodes = new Map();
     this.messages = new Messages();
@@ -123,6 +125,12 @@ export class Recording {
     return `${((t - this.first_ms) / 1000).toFixed(digits)} s`;
   }
 
+  /* Returns a time as text, with its date unless it is on the day of the last event. */
+  clockWithDate(t) {
+    const dateOf = (at) => DATE.format(at + this.wallOffset_ms);
+    return this.wallOffset_ms === null || dateOf(t) === dateOf(this.last_ms) ? this.clock(t) : `${dateOf(t)}, ${this.clock(t)}`;
+  }
+
   /* Returns the cluster as it was at a time. Unless `isKnown`, it only has the names of the nodes. */
   at(t, isKnown = true) {
     const last = lastUntil(this.healths, t);
@@ -138,7 +146,8 @@ export class Recording {
       address: members?.nodes.find(({ id }) => id === node.id)?.address,
       load: (node.role !== null && load?.nodes[node.id]) || {},
     }));
-    return { ...(health ?? NO_HEALTH), t, nodes, load: (health && load) || {}, leader: nodes.find((node) => node.id === health?.leader) ?? null };
+    const gateway = members?.gateway && { ...members.gateway, isUp: isKnown && Math.abs(t - members.t_ms) < VALID_MS };
+    return { ...(health ?? NO_HEALTH), t, nodes, gateway, load: (health && load) || {}, leader: nodes.find((node) => node.id === health?.leader) ?? null };
   }
 
   /* Adds to the judgement of a node what it has last reported. */

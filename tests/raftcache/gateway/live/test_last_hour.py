@@ -16,7 +16,7 @@ LISTS = [{"database": number, "type": "list", "elements": 4, "longest": 3} for n
 
 
 def recorder(*, is_remote=False):
-    return LastHour(Mock(nodes=NAMES, settings=Mock(is_remote=is_remote)))
+    return LastHour(Mock(nodes=NAMES, settings=Mock(is_remote=is_remote)), Mock())
 
 
 def replies(at_ms, leader="n1", term=1):

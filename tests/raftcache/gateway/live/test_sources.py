@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from raftcache.gateway.live import events, logs, processes
+from raftcache.gateway.live.incidents import Incidents
 from raftcache.gateway.live.logs import LogFollower
 from raftcache.gateway.live.processes import ProcessChange, ProcessState, ProcessWatch
 from raftcache.gateway.settings import NodeAddress, Settings
@@ -111,7 +112,7 @@ def test_events_are_collected_exactly_while_somebody_follows_them(monkeypatch):
 
     async def follow():
         context = SimpleNamespace(settings=settings)
-        live, last = events.LiveEvents(context), 0
+        live, last = events.LiveEvents(context, Incidents(context)), 0
         for name in ("n1", "n2"):
             context.nodes = [NodeAddress(name, "")]
             frames = live.frames(last)

@@ -1,0 +1,117 @@
+"""Incidents in log files: the start and end of each alarm, and the crashes of processes.
+
+Nodes and gateways log alarms. A process that crashes cannot log that, so crashes are read from
+the log of supervisord.
+"""
+
+import re
+import time
+from typing import Final, Literal, NamedTuple
+
+from .names import GATEWAY
+
+SUPERVISOR: Final = "supervisord"
+STAMP_LENGTH: Final = len("2026-01-31 23:59:59,999")
+
+_STAMP: Final = r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3})"
+_ALARM: Final = re.compile(rf"{_STAMP} \w+ alarm (started|ended) on (\S+): (.+)")
+_SPAWNED: Final = re.compile(rf"{_STAMP} \w+ spawned: '(\S+)'")
+_ENDED: Final = re.compile(rf"{_STAMP} \w+ (exited|stopped): (\S+) \(([^;()]+)")
+_GAVE_UP: Final = re.compile(rf"{_STAMP} \w+ gave up: (\S+)")
+_ORDERLY_ENDS: Final = frozenset({"exit status 0", "terminated by SIGTERM"})
+_REFUSED_START: Final = "exit status 78"
+
+
+class Incident(NamedTuple):
+    """Something that has happened to a node or to the gateway."""
+
+    stamp: str
+    """The local time, as log lines have it."""
+    process: str
+    what: Literal["alarm", "alarm ended", "down", "started"]
+    detail: str
+    """The alarm, or the rest of a sentence that begins with the name of the process."""
+
+    @property
+    def is_fault(self) -> bool:
+        """Whether a fault begins."""
+        return self.what in {"alarm", "down"}
+
+    @property
+    def text(self) -> str:
+        """The incident as a sentence."""
+        if self.what in {"alarm", "alarm ended"}:
+            return alarm_text(self.process, self.detail, has_started=self.is_fault)
+        return f"{'the ' if self.process == GATEWAY else ''}{self.process} {self.detail}"
+
+    @property
+    def line(self) -> str:
+        """The incident as a line of a log."""
+        return f"{self.stamp} {'WARNING' if self.is_fault else 'INFO'} {self.text}"
+
+
+def present_stamp() -> str:
+    """Return the present time, as log lines have it."""
+    seconds, milliseconds = divmod(time.time_ns() // 1_000_000, 1_000)
+    return f"{time.strftime('%Y-%m-%d %H:%M:%S', time.localtime(seconds))},{milliseconds:03}"
+
+
+def stamp_of(line: str) -> str:
+    """Return the time at the beginning of a log line; empty if the line has no time."""
+    return line[:STAMP_LENGTH] if re.match(_STAMP, line) else ""
+
+
+def monotonic_ms(stamp: str) -> float:
+    """Convert the time of a log line to the monotonic clock. Raise ``ValueError`` if invalid."""
+    seconds = time.mktime(time.strptime(stamp[:-4], "%Y-%m-%d %H:%M:%S"))
+    return round((seconds - time.time() + time.monotonic()) * 1_000) + int(stamp[-3:])
+
+
+def alarm_text(node: str, alarm: str, *, has_started: bool) -> str:
+    """Return the log message for the start or the end of an alarm."""
+    return f"alarm {'started' if has_started else 'ended'} on {node}: {alarm}"
+
+
+def parse_alarm(line: str) -> Incident | None:
+    """Return the incident in a log line of a node or a gateway, if there is one."""
+    if (found := _ALARM.match(line)) is None:
+        return None
+    stamp, verb, node, alarm = found.groups()
+    return Incident(stamp, node, "alarm" if verb == "started" else "alarm ended", alarm)
+
+
+class CrashParser:
+    """Finds crashes, kills and the following starts in the consecutive lines of supervisord."""
+
+    def __init__(self) -> None:
+        self._running: set[str] = set()
+        self._down: set[str] = set()
+
+    def parse(self, line: str) -> Incident | None:
+        """Return the incident in the next line, if there is one."""
+        if found := _SPAWNED.match(line):
+            return self._on_start(*found.groups())
+        if found := _ENDED.match(line):
+            return self._on_end(*found.groups())
+        if found := _GAVE_UP.match(line):
+            return Incident(found[1], found[2], "down", "stays down, because it fails at its start")
+        return None
+
+    def _on_start(self, stamp: str, name: str) -> Incident | None:
+        if name in self._running:
+            return Incident(stamp, name, "down", "starts after a crash of supervisord or the host")
+        self._running.add(name)
+        if name not in self._down:
+            return None
+        self._down.remove(name)
+        return Incident(stamp, name, "started", "was started again")
+
+    def _on_end(self, stamp: str, verb: str, name: str, cause: str) -> Incident | None:
+        self._running.discard(name)
+        if cause in _ORDERLY_ENDS:
+            return None
+        self._down.add(name)
+        if verb == "stopped":
+            return Incident(stamp, name, "down", "was killed by a command")
+        failure = "has refused to start" if cause == _REFUSED_START else "has crashed"
+        return Incident(stamp, name, "down", f"{failure} ({cause.strip()})")
