@@ -13,7 +13,7 @@ from raftcache.client import Client, RequestError
 from raftcache.common.names import join_names
 from raftcache.monitoring.narration.elections import Election
 
-from ...display import shorten
+from ...display import counted, shorten
 from ...progress import polling
 from ..checker.check import Judgement as Verified
 from ..checker.history import UNCHANGING, Operation
@@ -34,6 +34,7 @@ GAPS_PER_WINDOW = 10
 """Gaps are only reported if they are this many times longer than the median gap."""
 _CAUSE_BEFORE_MS = 1_000.0
 """A fault this long before the last acknowledgement may still be the cause of a gap."""
+LATER_FAULTS_NAMED = 8
 _ANSWERS = frozenset({"conflict", "fenced", "aborted", "wrong_type"})
 """Errors that are the answer to a condition, and no failure of the request."""
 
@@ -46,11 +47,13 @@ class Window(msgspec.Struct, frozen=True, kw_only=True):
     """None: until the end of the load."""
     ms: float
     cause: str
-    """The fault that caused it, in words; empty if there is none."""
+    """The fault that began it and the faults that followed, in words; empty if there is none."""
     fault: int | None
-    """The number of that fault."""
+    """The number of the first fault."""
     elected_ms: float | None
-    """From the fault to the next leader, if there was an election in between."""
+    """From the first fault to the next leader, if there was an election in between."""
+    last_election_s: float | None = None
+    """When the last election of this time was won."""
 
 
 def longest_gap_ms(operations: Iterable[Operation], began_ms: float, ended_ms: float) -> float:
@@ -105,9 +108,10 @@ def find_windows(
                 begin_s=round((before - began_ms) / 1_000, 3),
                 end_s=None if after == gaps[-1][1] else round((after - began_ms) / 1_000, 3),
                 ms=round(after - before, 1),
-                cause=cause,
+                cause=cause + _later_faults(faults, fault, before, after),
                 fault=None if fault is None else fault.number,
                 elected_ms=round(min(won) - moment_ms, 1) if fault is not None and won else None,
+                last_election_s=round((max(won) - began_ms) / 1_000, 3) if won else None,
             )
         )
     return windows
@@ -118,15 +122,16 @@ def _cause(
 ) -> tuple[Fault | None, float, str, bool]:
     """Return the fault of a gap, its time, its description, and whether it began or ended then.
 
-    That is the fault injected nearest to the start of the gap, else the one undone nearest to it,
-    else one that disturbed the links or changed the members during the gap.
+    That is the fault injected nearest to the start of the gap, else the fault undone nearest to it,
+    else a fault that disturbed the links or changed the members, else the first fault in the gap.
     """
     injected = [fault for fault in faults if not fault.skipped]
     starts = [(fault.at_ms, fault, describe(fault)) for fault in injected]
+    early_starts = [start for start in starts if start[0] <= begin_ms + _CAUSE_BEFORE_MS]
     undos = [
-        (fault.undone_ms, fault, describe_end(fault))
+        (fault.undone_ms, fault, f"{_relation(fault.undone_ms, begin_ms)}: {describe(fault)}")
         for fault in injected
-        if fault.undone_ms is not None
+        if fault.undone_ms is not None and fault.at_ms < begin_ms
     ]
     lasting = [
         (begin_ms, fault, f"during: {describe(fault)}")
@@ -134,7 +139,7 @@ def _cause(
         if (fault.action in LINK_FAULTS or fault.done_ms)
         and fault.at_ms < begin_ms < (fault.undone_ms or fault.done_ms or float("inf"))
     ]
-    for moments in (starts, undos, lasting):
+    for moments in (early_starts, undos, lasting, starts):
         near = [
             (abs(at_ms - begin_ms), fault.number, at_ms, fault, words)
             for at_ms, fault, words in moments
@@ -144,6 +149,25 @@ def _cause(
             _, _, at_ms, fault, words = min(near, key=lambda item: item[:2])
             return fault, at_ms, words, moments is not lasting
     return None, begin_ms, "", False
+
+
+def _relation(undone_ms: float, begin_ms: float) -> str:
+    """Say whether a gap began during a fault. Its last write may precede it by a moment."""
+    return "during" if undone_ms > begin_ms + WINDOW_MS_MIN else "after the end of"
+
+
+def _later_faults(
+    faults: Sequence[Fault], first: Fault | None, begin_ms: float, end_ms: float
+) -> str:
+    """Name the other faults that were injected during a gap, which may have prolonged it."""
+    later = [
+        describe(fault)
+        for fault in faults
+        if fault is not first and not fault.skipped and begin_ms <= fault.at_ms < end_ms
+    ]
+    if len(later) > LATER_FAULTS_NAMED:
+        later[LATER_FAULTS_NAMED:] = [counted(len(later) - LATER_FAULTS_NAMED, "more fault")]
+    return "".join(f"; then {words}" for words in later)
 
 
 def describe(fault: Fault) -> str:

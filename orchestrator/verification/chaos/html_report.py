@@ -41,7 +41,7 @@ def write_chaos_report(
         expectations=results.expectations,
         output=output,
         blamed=blamed,
-        facts=_facts(results),
+        facts=_facts(results, ended_ms),
         nodes=[f"n{number}" for number in range(1, results.nodes + 1)],
         began_ms=began_ms,
         ended_ms=ended_ms,
@@ -96,8 +96,11 @@ def _kind(fault: InjectedFault) -> str:
     return ""
 
 
-def _facts(results: Results) -> list[tuple[str, str]]:
+def _facts(results: Results, ended_ms: float) -> list[tuple[str, str]]:
     healed = "no" if results.healed_s is None else f"{results.healed_s:.1f} s"
+    duration = f"{(ended_ms - results.began_ms) / 1_000:.0f} s"
+    if duration != (under_load := f"{results.seconds:.0f} s"):
+        duration += f" ({under_load} under load)"
     return [
         ("operations", f"{results.judgement.operations:,}"),
         *([("less load than planned", results.shortfall)] if results.shortfall else []),
@@ -106,5 +109,5 @@ def _facts(results: Results) -> list[tuple[str, str]]:
         ("unknown outcome", f"{results.writes.unknown:,}"),
         ("longest time without a write", f"{results.longest_gap_ms:,.0f} ms"),
         ("recovered after", healed),
-        ("duration", f"{results.seconds:.0f} s"),
+        ("duration", duration),
     ]

@@ -215,7 +215,8 @@ def summary_rows(results: Results, windows_max: int | None = None) -> list[str]:
 def _cause(window: Window) -> str:
     until = " until the end" if window.end_s is None else ""
     cause = window.cause or "no fault was near"
-    leader = "" if window.elected_ms is None else f"; a new leader after {window.elected_ms:.0f} ms"
+    elected_s = window.last_election_s
+    leader = "" if elected_s is None else f"; a new leader at {elected_s:.3f} s"
     return f"from {window.begin_s:.3f} s{until}: {cause}{leader}"
 
 

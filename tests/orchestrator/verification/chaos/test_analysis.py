@@ -1,5 +1,6 @@
 """Times without an acknowledged write, each with the fault that caused it."""
 
+import pytest
 from msgspec.structs import replace
 
 from orchestrator.verification.chaos.analysis import find_windows, gaps_ms
@@ -58,6 +59,26 @@ def test_outage_window_is_attributed_to_an_addition_until_that_is_complete() -> 
     windows = find_windows(map(at, times), [added], [], began_ms=10_000, ended_ms=20_000)
 
     assert [window.cause for window in windows] == ["during: add n4", ""]
+
+
+def test_outage_window_names_all_its_faults_and_the_election_that_ended_it() -> None:
+    faults = [replace(kill(1, 10.01), action="pause", leader="n1"), kill(2, 14), kill(3, 15.02)]
+
+    [window] = find_windows(
+        [at(15)], faults, [won(11), won(14.3)], began_ms=10_000, ended_ms=15_050
+    )
+
+    assert window.cause == "pause n2; then kill n2 (the leader of term 4)"
+    assert (window.fault, window.last_election_s) == (1, 4.3)
+
+
+@pytest.mark.parametrize(("undone_s", "relation"), [(9.9, "after the end of"), (12, "during")])
+def test_outage_window_is_attributed_to_a_fault_and_not_to_its_end(undone_s, relation) -> None:
+    faults = [replace(kill(1, 2, undone_s), action="isolate", leader="n1"), kill(2, 14)]
+
+    [window] = find_windows([], faults, [], began_ms=10_000, ended_ms=15_000)
+
+    assert window.cause == f"{relation}: isolate n2; then kill n2 (the leader of term 4)"
 
 
 def test_outage_window_without_a_fault_has_no_cause() -> None:
