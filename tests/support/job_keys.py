@@ -1,5 +1,9 @@
 """Keys that job systems write, and similar keys of a cache: name, type and an element."""
 
+from raftcache.client.requests.routing import Kind
+from raftcache.client.requests.specs import RequestSpec
+from raftcache.store.collections.actions import Push
+
 SIDEKIQ_JOB = b'{"retry":true,"queue":"default","class":"Mail","args":[],"jid":"b4a577edbccf"}'
 
 JOB_KEYS = [
@@ -38,3 +42,9 @@ CACHE_KEYS = [
     (b"map:17:marker", "zset", b"harbour"),
     (b"recent", "list", b"/home"),
 ]
+
+
+def push_job(client, key, job=b"job"):
+    """Append a job to a list, with a Python client."""
+    fields = {"key": key, "type": "list", "action": Push([job])}
+    client._perform(RequestSpec("collection", fields, Kind.MUTATION, dict), None)

@@ -58,6 +58,8 @@ class LossyNode(MemoryNode):
         seen = []
 
         def loses(request):
+            if request["op"] == "redis_workers":  # A timer sends it, at any position.
+                return False
             if (content := _content(request)) not in seen:
                 seen.append(content)
             return seen.index(content) == position

@@ -253,8 +253,7 @@ class _Collector(Collector):
         yield from self._requests()
         yield from self._peers()
         yield from self._jobs()
-        if self._longest:
-            yield from _named_backlogs(self._longest)
+        yield from _named_backlogs(self._longest)
         for field, count in self._redis.items():
             family, name, text = _REDIS[field]
             yield family(name, text, value=count)

@@ -9,6 +9,7 @@ from raftcache import Client
 from raftcache.common.job_keys import JOBS
 from raftcache.gateway.live.jobs import CHANGED_AT_ONCE, ROWS
 from raftcache.node.inspection import REASONS_SHOWN
+from tests.support.job_keys import push_job
 from tests.support.shell import Shell
 from tests.support.waiting import BOUND_S
 
@@ -47,6 +48,16 @@ def test_failed_jobs_are_read_retried_and_discarded(page: LivePage, cache: Clien
     page.button("Discard").click()
     page.see("#verdict button", "1 failed job")
     assert ([job.id for job in queue.failed()], queue.stats().waiting) == ([1], 1)
+
+
+def test_jobs_in_a_cache_database_have_a_warning(page: LivePage, cache: Client) -> None:
+    push_job(cache, b"redis/0/celery")
+
+    page.see("#verdict button", "Jobs at risk").click()
+
+    page.see("#job-warning", "never_evict: [0")
+    cache.delete(b"redis/0/celery")
+    page.tab.locator("#warning-badge").wait_for(state="hidden")
 
 
 def test_many_jobs_have_pages_and_are_discarded_together(page: LivePage, cache: Client) -> None:

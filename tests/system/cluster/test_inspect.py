@@ -3,6 +3,7 @@
 import asyncio
 import io
 import os
+import re
 import shlex
 import sys
 from base64 import b64decode
@@ -19,17 +20,19 @@ from raftcache.gateway.settings import NodeAddress
 from raftcache.limits import KEY_BYTES_MAX
 from raftcache.monitoring.inspection import topics
 from tests.support import hidden_problems as hidden
+from tests.support.job_keys import push_job
 from tests.support.shell import SMALL_LOG, cluster_in
 from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes
 
 CLIENT = f"{os.uname().nodename}:{os.getpid()}"
+SETTINGS = "base_port: auto\ncache: {never_evict: [15]}\n"
 
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory):
-    with cluster_in(tmp_path_factory.mktemp("running"), SMALL_LOG + "base_port: auto\n") as shell:
+    with cluster_in(tmp_path_factory.mktemp("running"), SMALL_LOG + SETTINGS) as shell:
         yield shell
 
 
@@ -155,6 +158,36 @@ def test_failed_jobs_are_retried_or_discarded_and_a_queue_is_cleared(running, cl
     fail_jobs(queue, 2)
     assert change("discard") == (2, 3, 0)
     assert change("clear") == (3, 0, 0)
+
+
+@pytest.mark.parametrize("name", [b"celery", b"celery\x06\x163", b"\xff", b"long" * 50])
+def test_a_backlog_is_shown_under_the_name_that_is_listed(running, client, name, request):
+    push_job(client, b"redis/15/" + name)
+    request.addfinalizer(lambda: client.delete(b"redis/15/" + name))
+    [listed] = re.findall(r" list +15 +(.+)", screen(running, "queue"))
+
+    code, _, err = running("queue", listed, "clear")
+    [backlog] = running.document("queue", listed)["backlog"]
+
+    assert (code, "nothing was deleted" in err) == (1, True)
+    assert (backlog["length"], backlog["waiting_workers"]) == (1, 0)
+
+
+def test_a_queue_needs_its_namespace_only_for_a_change(running, client, request):
+    client.namespace("only:").queue("unique").put("job")
+    request.addfinalizer(lambda: client.delete_range("only:"))
+
+    assert running.document("queue", "unique")["failed"] == 0
+    code, _, err = running("queue", "unique", "clear")
+    assert (code, "--namespace=only:" in err) == (1, True)
+
+
+def test_status_warns_of_jobs_in_a_cache_database_and_stays_ok(running, client, request):
+    push_job(client, b"redis/0/celery")
+    request.addfinalizer(lambda: client.delete(b"redis/0/celery"))
+
+    wait_until(lambda: "\n  never_evict: [0, 15]\n" in running("status")[1])
+    wait_until(lambda: running.status("ok")["assessment"]["warnings"])
 
 
 def test_queues_and_their_failed_jobs_are_listed(running, client, monkeypatch):

@@ -54,6 +54,8 @@ CHANGES = {
         {"job_bytes": "81x30", "job_limit_bytes": "100x30", "evicted_keys_total": "0+9x30"},
         ["JobMemoryAlmostFull"],
     ),
+    "backlog at its limit": ({"backlog_unserved_seconds,key=celery": "600x30"}, []),
+    "backlog not served": ({"backlog_unserved_seconds,key=celery": "601x30"}, ["BacklogNotServed"]),
     "alarm": ({"alarms": "1x30"}, ["NodeAlarm"]),
     "two alarms": ({"alarms": "2x30", "over_quota": "1x30"}, ["NodeAlarm", "RefusesWrites"]),
     "no leader": ({"has_leader": "0x30"}, ["NoLeader"]),
