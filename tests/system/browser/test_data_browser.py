@@ -9,6 +9,7 @@ from raftcache.client import Client, Set
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.store.collections.actions import Push
+from tests.support.job_keys import push_job
 from tests.support.sample_collections import ACTIONS, write
 from tests.support.waiting import BOUND_S, wait_until
 
@@ -273,6 +274,15 @@ def test_locks_are_shown_with_their_holders_and_waiters(page, cache):
         found.locator(".held", has_text=re.compile(r"^\d+ (s|min)$")).wait_for()
         cache.delete_range("lock/report/0-")
     page.see("#lock-list .empty", "Nobody holds a lock")
+
+
+def test_a_long_element_is_shortened_until_it_is_expanded(page, cache):
+    push_job(cache, b"messages", b"x" * 993 + b"the end")
+    open_key(page, "messages")
+
+    assert "the end" not in page.see("#browser .elements", "1,000 B in all").inner_text()
+    button(page, "More").click()
+    page.see("#browser .elements", "the end")
 
 
 def test_collection_is_shown_page_by_page_as_text(page, cache):

@@ -14,6 +14,7 @@ const TYPES = {
   stream: { name: "stream", noun: "element", headings: ["ID", "Fields"] },
 };
 
+const PREVIEW_CHARACTERS = 80;
 const NARROW = { Index: "index", Field: "third", ID: "third", Score: "third" }; // the classes of columns
 
 /* Returns the type and the length of a collection in words. */
@@ -60,8 +61,19 @@ export class CollectionView {
   }
 }
 
+/* A long element shows only its beginning until it is expanded, so that it does not fill the pane. */
 function makeCell({ text, size }) {
-  const shown = fromJson(text);
-  const rest = shown.length < size ? [element("span", { class: "hint" }, ` … ${bytes(size)} in all`)] : [];
-  return element("td", {}, escaped(shown), ...rest);
+  const received = fromJson(text);
+  const whole = escaped(received);
+  const characters = [...whole];
+  if (characters.length <= PREVIEW_CHARACTERS) return element("td", {}, whole);
+  const [content, rest] = [element("span"), element("span", { class: "hint" })];
+  const toggle = button("", () => draw(toggle.getAttribute("aria-expanded") === "false"), { class: "quiet" });
+  function draw(isExpanded) {
+    write(content, isExpanded ? whole : characters.slice(0, PREVIEW_CHARACTERS).join(""));
+    write(rest, isExpanded && received.length === size ? " " : ` … ${bytes(size)} in all `);
+    write(toggle, isExpanded ? "Less" : "More").setAttribute("aria-expanded", isExpanded);
+  }
+  draw(false);
+  return element("td", {}, content, rest, toggle);
 }

@@ -155,7 +155,7 @@ export class KeyEditor {
   drawFacts(lifetime) {
     const { value, mod_rev, type } = this.record;
     const size = value.length < 1024 ? bytes(value.length) : `${bytes(value.length)} (${count(value.length)} bytes)`;
-    write(this.facts, `${type ? `${describeCollection(this.record)} · ${bytes(this.record.size)}` : size} · revision ${mod_rev} · expires: ${describeLifetime(lifetime)}`);
+    write(this.facts, `${type ? `${describeCollection(this.record)} · ${bytes(this.record.size)} in memory` : size} · revision ${mod_rev} · expires: ${describeLifetime(lifetime)}`);
   }
 
   /* Takes the entry that a list has for the key that is shown. */
