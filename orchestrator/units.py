@@ -2,6 +2,8 @@
 
 import re
 
+from raftcache.common.sizes import format_size as format_size  # noqa: PLC0414 - exported
+
 from .display import shorten
 
 _DURATIONS_MS = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000}
@@ -59,14 +61,6 @@ def parse_size_bytes(text: str) -> int:
     if rest:
         raise ValueError(f"{text} is not a whole number of bytes")
     return size
-
-
-def format_size(size: int) -> str:
-    """Format a size in the largest unit that is not larger than it."""
-    for unit in ("GiB", "MiB", "KiB"):
-        if size >= _SIZES[unit]:
-            return f"{size / _SIZES[unit]:.1f}".removesuffix(".0") + unit
-    return f"{size}B"
 
 
 def write_size(size: int) -> str:

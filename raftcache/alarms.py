@@ -10,6 +10,7 @@ from typing import Final, Self
 
 from .common.program import PROGRAM
 
+CACHE_IS_FULL: Final = "the cache is full"
 _SEPARATOR: Final = ": "
 
 
@@ -46,6 +47,17 @@ def code_of(alarm: str) -> str:
 def sentence_of(alarm: str) -> str:
     """Return an alarm without its code."""
     return alarm.partition(_SEPARATOR)[2]
+
+
+def memory_problem_of(alarm: str) -> str | None:
+    """Return an alarm about memory in a few words. It concerns the cluster, and not one node."""
+    match Alarm.of(alarm):
+        case Alarm.OVER_QUOTA:
+            return CACHE_IS_FULL if CACHE_IS_FULL in alarm else "the memory for jobs is full"
+        case Alarm.JOBS_ALMOST_FULL:
+            return "the memory for jobs is almost full"
+        case _:
+            return None
 
 
 def _alarm(kind: Alarm, sentence: str) -> str:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from raftcache.common.program import PROGRAM
 from raftcache.common.upgrades import UPGRADE_PATH, is_too_old
 from raftcache.status import Status
 
@@ -78,7 +79,7 @@ def describe_excess(view: ClusterView) -> list[str]:
     above = f"the data is {format_size(excess)} above cache.max_bytes"
     if evictable < excess:
         few = f"too few keys may be evicted ({format_size(evictable)})"
-        return [f"{above}, and {few}: delete keys, raise the limit, or change cache.eviction"]
+        return [f"{above}, and {few}:  {PROGRAM} inspect memory"]
     return [f"{above}: keys are evicted in the background"]
 
 

@@ -3,6 +3,7 @@
 from typing import Any, Final
 
 from ...alarms import jobs_almost_full
+from ...common.sizes import format_size
 from ...operations import JobWrite
 from ...settings import JOB_SHARE_SETTING
 from ...store.model.commands import RESERVING
@@ -47,9 +48,9 @@ class JobShare:
         """The reason that refused writes are given."""
         limits = self._node.limits
         return (
-            f"the job databases may use only {limits.job_bytes_max} bytes ({JOB_SHARE_SETTING}: "
-            f"{limits.max_job_percent}): start more workers, delete old jobs and results, or "
-            "raise that setting or cache.max_bytes"
+            f"the job databases may use only {format_size(limits.job_bytes_max)} "
+            f"({JOB_SHARE_SETTING}: {limits.max_job_percent}). Start more workers, remove "
+            "finished jobs and results, or raise that setting or cache.max_bytes"
         )
 
     def warnings(self) -> list[str]:

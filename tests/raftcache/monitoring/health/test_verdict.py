@@ -136,6 +136,12 @@ def test_a_fault_on_the_path_of_clients_is_no_link_between_nodes(directions, tex
             "links to clients are disturbed",
         ),
         ({"alarms": ["slow_disk: a sync took 2 s"]}, "n2 reports slow_disk"),
+        ({"alarms": ["over_quota: because the cache is full"]}, "the cache is full"),
+        ({"alarms": ["jobs_almost_full: 80%"]}, "the memory for jobs is almost full"),
+        (
+            {"alarms": ["jobs_almost_full: 80%", "over_quota: the share", "slow_disk: 2 s"]},
+            "the memory for jobs is full, and n2 reports slow_disk",
+        ),
     ],
 )
 def test_the_summary_says_why_a_cluster_of_ready_nodes_is_degraded(changes, reason):
