@@ -21,7 +21,7 @@ def job_warnings(statuses: Iterable[Status]) -> tuple[str, ...]:
     line = never_evict_line(databases, newest.settings.get("never_evict", ()))
     warning = (
         f"{findings}. In a cache database, jobs can be evicted, and a short outage can stop "
-        f"workers and lose jobs. Put this line under `cache:` in cluster.yaml, and run "
+        f"workers and lose jobs. Use this setting under `cache:` in cluster.yaml, and run "
         f"`{PROGRAM} up`:\n  {line}"
     )
     return (warning,)

@@ -19,7 +19,7 @@ export class KeyTable {
     this.rows = new Map();
     this.measured = 0;
     this.body = element("tbody");
-    this.element = table(this.body, ["Name"], ["Keys", "number"], ["Value memory", "number"], ["Expires", "expires"]);
+    this.element = table(this.body, ["Name"], ["Keys", "number"], ["Value memory", "number memory"], ["Expires", "expires"]);
     this.element.tHead.rows[0].cells[2].title = "The memory of the values, without their keys. For a collection, it includes the structure that holds the elements.";
   }
 

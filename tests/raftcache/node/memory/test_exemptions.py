@@ -91,7 +91,7 @@ def test_error_names_pinned_keys_if_there_are_any(key):
 
     message = cluster.ask(leader, **write(b"x", 0))["message"]
 
-    assert ("~pinned and do not expire, take 300 bytes" in message) == (key != b"k")
+    assert ("pinned keys (*~pinned) take 300B" in message) == (key != b"k")
 
 
 def test_full_disk_accepts_locks_claims_and_transactions_that_shrink_the_data():
