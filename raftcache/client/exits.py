@@ -1,8 +1,9 @@
-"""Runs functions at the orderly end of a process.
+"""Runs cleanup functions when the process exits normally.
 
 ``atexit`` is not enough: a child of ``multiprocessing`` may end with ``os._exit``, and a ``Pool``
-kills its workers. Threads and other exit functions can also run after these functions, so whoever
-begins background work asks :func:`may_end_unnoticed` and finishes that work at once if so.
+kills its workers. Threads and other exit handlers can also start new work after the cleanup. Code
+that starts background work must therefore call :func:`may_end_unnoticed`, and finish the work
+immediately if the result is True.
 """
 
 import atexit
@@ -14,7 +15,7 @@ from typing import Any, Final
 from .forks import generation, process_lock
 
 _LAST: Final = -1_000
-"""The priority of a finalizer of ``multiprocessing`` that runs after those of the program."""
+"""This priority makes our ``multiprocessing`` finalizer run after the application's finalizers."""
 
 
 class _Exit:
@@ -38,7 +39,7 @@ class _Exit:
 
 
 _exits: Final[dict[int, _Exit]] = {}
-"""By the generation of the process."""
+"""Keyed by fork generation, so that a child does not run the functions of its parent."""
 
 
 def _own() -> _Exit:
@@ -49,7 +50,10 @@ def _own() -> _Exit:
 
 
 def register(function: Callable[[], None]) -> None:
-    """Call ``function`` at the end of this process, but not in its children. Maybe repeatedly."""
+    """Call ``function`` at the exit of this process, but not at the exit of its children.
+
+    The function may be called more than once.
+    """
     with process_lock():
         _own().functions[function] = None
 
@@ -60,7 +64,7 @@ def unregister(function: Callable[[], None]) -> None:
 
 
 def may_end_unnoticed() -> bool:
-    """Return whether this process can end in an orderly way without calling the functions again."""
+    """Return whether the process may exit normally without running the cleanup functions again."""
     return _own().is_unreliable
 
 
@@ -73,4 +77,4 @@ def _run() -> None:
 
 atexit.register(_run)
 if threading.current_thread() is threading.main_thread() and not threading.main_thread().is_alive():
-    _run()  # an exit function has imported this module, and Python calls no new ones
+    _run()  # imported by an exit handler, so it is too late to register with atexit

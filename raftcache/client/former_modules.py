@@ -1,4 +1,4 @@
-"""Lets pickles of earlier releases load. They name the modules that defined the classes then."""
+"""Provides the former module names that pickles from earlier releases refer to."""
 
 import sys
 from importlib import import_module
@@ -26,7 +26,7 @@ _SUCCESSORS: Final = {
     "recipes.queues": "recipes",
     "requests.values": "requests.value_codecs",
 }
-"""For each former module of this package, the one that has its names now."""
+"""Maps each former module of this package to the module that now defines its names."""
 _RENAMED: Final = {"Numbers": "SequenceNumbers"}
 
 
@@ -34,7 +34,7 @@ class _FormerModule(ModuleType):
     """Imports its successor when one of its names is needed."""
 
     def __getattr__(self, name: str) -> Any:
-        if name.startswith("__"):  # Tools look for these in all modules.
+        if name.startswith("__"):  # Tools probe every module for dunder attributes.
             raise AttributeError(name)
         successor = _SUCCESSORS[self.__name__.removeprefix(f"{__package__}.")]
         return getattr(import_module(f".{successor}", __package__), _RENAMED.get(name, name))

@@ -8,7 +8,7 @@ T = TypeVar("T")
 
 
 class SharedWeakSet(Generic[T]):
-    """Unlike ``weakref.WeakSet``, it can be iterated while another thread adds to it.
+    """A weak set that, unlike ``weakref.WeakSet``, can be iterated while a thread adds to it.
 
     It needs no lock, so signal handlers and destructors can use it, too.
     """

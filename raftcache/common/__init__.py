@@ -1,8 +1,10 @@
-"""What nodes, clients, gateways and tools share.
+"""Code that nodes, clients, gateways and tools share.
 
-- Formats that several programs read: ``inspect_replies``, ``job_keys``, ``key_files``,
-  ``job_systems``, ``redis_state`` and ``names``.
+- Formats that several programs read: ``inspect_replies``, ``job_keys``, ``job_systems``,
+  ``key_files``, ``lock_keys``, ``names``, ``redis_databases``, ``redis_state`` and
+  ``stream_entries``.
 - Addresses and socket options: ``address_family``, ``lost_hosts`` and ``monitors``.
-- What a process knows of itself: ``build``, ``environment``, ``log_tail``, ``parent_watch``,
-  ``program`` and ``progress``. ``logs`` sets up its log, and ``malloc`` frees its memory.
+- Versions: ``build`` and ``upgrades``.
+- Process utilities: ``environment``, ``log_tail``, ``logs``, ``malloc``, ``parent_watch``,
+  ``program`` and ``progress``.
 """

@@ -1,7 +1,7 @@
-"""Finds the addresses of endpoints, so that ZeroMQ is never given a host name to connect to.
+"""Resolves the host names in endpoints, so that ZeroMQ connects only to IP addresses.
 
-libzmq looks a name up in its I/O thread, and handles no other connection meanwhile. It also looks
-only for IPv4 or only for IPv6 addresses, and does not report that it has found none.
+libzmq resolves names in its I/O thread, which blocks all other connections. It also looks for only
+one address family, IPv4 or IPv6, and does not report a failed lookup.
 """
 
 import ipaddress
@@ -13,7 +13,7 @@ from threading import Thread
 from typing import Any, Final
 
 REFRESH_SECONDS: Final = 1.0
-"""How old the address of a host may be that is not connected."""
+"""The minimum interval between lookups of the same host name."""
 
 
 def needs_ipv6(endpoint: str) -> bool:
@@ -22,7 +22,7 @@ def needs_ipv6(endpoint: str) -> bool:
 
 
 class Resolver:
-    """Looks up host names, each in a thread that ends with its answer."""
+    """Resolves host names without blocking. Each lookup runs in its own short-lived thread."""
 
     def __init__(self) -> None:
         self._addresses: dict[str, str] = {}
@@ -31,9 +31,9 @@ class Resolver:
         self._pending: set[str] = set()
 
     def resolve(self, endpoint: str) -> str | None:
-        """Return an endpoint with the last known address of its host. None: it is not known yet.
+        """Return the endpoint with its host's cached address, or None if there is none yet.
 
-        If the address is old, it is looked up again for a later call.
+        If the address is missing or stale, start a lookup whose result a later call will see.
         """
         host = _host_of(endpoint)
         if _is_address(host):
@@ -45,7 +45,7 @@ class Resolver:
         return self.last_known(endpoint)
 
     def last_known(self, endpoint: str) -> str | None:
-        """Return the same as :meth:`resolve`, and begin no lookup."""
+        """Return the same as :meth:`resolve`, but without starting a lookup."""
         host = _host_of(endpoint)
         if _is_address(host):
             return endpoint
@@ -61,14 +61,14 @@ class Resolver:
             self._pending.add(host)
             self._looked_up[host] = self._now_s()
             self._start(partial(self._look_up, host), f"DNS {host}")
-        except BaseException:  # there may be no thread, and the name would stay pending forever
+        except BaseException:  # if the thread did not start, the name would stay pending forever
             self._pending.discard(host)
             raise
 
     def _look_up(self, host: str) -> None:
         try:
             found = self._getaddrinfo(host)
-        except (OSError, UnicodeError) as error:  # the latter for an empty or long part of a name
+        except (OSError, UnicodeError) as error:  # UnicodeError: a label is empty or too long
             # Keep the last address: the name server may have failed, not the host.
             self._on_result(host, error)
         else:
@@ -89,11 +89,11 @@ class Resolver:
         return socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
 
     def _on_result(self, host: str, error: Exception | None) -> None:
-        """Receive the outcome of each lookup."""
+        """Handle the outcome of a lookup. Subclasses can override this hook."""
 
 
 def _host_of(endpoint: str) -> str:
-    """Return the host of a TCP endpoint; empty for others."""
+    """Return the host of a TCP endpoint, or an empty string for other transports."""
     scheme, _, address = endpoint.partition("://")
     return address.rpartition(":")[0].strip("[]") if scheme == "tcp" else ""
 

@@ -10,13 +10,14 @@ from ..version import __version__
 
 PACKAGE: Final = Path(__file__).resolve().parents[1]
 _SUFFIXES: Final = (".py", ".lua", ".js", ".css", ".html", ".svg")
-"""The files that count. Bytecode and the backups of editors do not."""
+"""The file types in the checksum. Bytecode and editor backups are excluded."""
 
 
 def build_in(package: Path = PACKAGE) -> str:
     """Return the version and a checksum of the present code, as in ``0.3.0+5d41402a``.
 
-    It depends only on names and contents, so a clone and its wheel have the same one on any host.
+    The checksum covers only file names and contents, so it is the same for a clone and for its
+    wheel, on any host.
     """
     checksum = 0  # hashlib would load OpenSSL into each node.
     top = str(package)

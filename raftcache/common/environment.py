@@ -1,4 +1,4 @@
-"""Reads environment variables as people and their platforms write them."""
+"""Reads environment variables, tolerating empty values and trailing line endings."""
 
 import os
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""The replies to the operation ``inspect``, and how keys form folders. For nodes and tools."""
+"""The reply types of the ``inspect`` operation, and the rules that group keys into folders."""
 
 import re
 from os.path import commonprefix
@@ -8,10 +8,10 @@ from urllib.parse import unquote_to_bytes
 import msgspec
 
 SLOW_MS: Final = 10
-"""A request is slow if a node has needed this long for it."""
+"""A request counts as slow if a node takes at least this long to answer it."""
 LOCK_KINDS: Final = (b"lock", b"semaphore", b"election")
 LOCK_KEY: Final = re.compile(rb"(%b)/(/?[^/]+)/[0-9a-f]+-[0-9a-f]+\Z" % b"|".join(LOCK_KINDS))
-"""The end of the key of a client that holds a place or waits for one: the kind and the name."""
+"""Matches the key of a lock holder or waiter, and captures the lock's kind and name."""
 
 _SEPARATOR: Final = re.compile(rb"[/:]")
 _QUEUE: Final = re.compile(rb"(.*)queue/(/?[^/]+)/", re.DOTALL)
@@ -33,7 +33,7 @@ def common_folder(first: bytes, last: bytes) -> bytes:
 
 
 def recipe_name(folder: bytes) -> bytes:
-    """Return the name of a lock or a queue, given the part of its keys that stands for it."""
+    """Decode the name of a lock or a queue from the corresponding segment of its keys."""
     return unquote_to_bytes(folder[1:]) if folder.startswith(b"/") else folder
 
 
@@ -45,13 +45,13 @@ class QueueName(msgspec.Struct, frozen=True):
 
 
 def queue_name(prefix: bytes) -> QueueName | None:
-    """Return the work queue with this prefix; None: it is not the prefix of one."""
+    """Return the work queue with this prefix, or None if it is not a queue's prefix."""
     found = _QUEUE.fullmatch(prefix)
     return found and QueueName(recipe_name(found[2]), found[1])
 
 
 class Usage(msgspec.Struct):
-    """The memory of some keys with a prefix, as ``cache.max_bytes`` counts it."""
+    """The memory usage of keys with a common prefix, as counted for ``cache.max_bytes``."""
 
     prefix: bytes
     keys: int = 0
@@ -62,7 +62,7 @@ class Usage(msgspec.Struct):
     bound_bytes: int = 0
 
     def add(self, other: "Usage") -> None:
-        """Count the keys of ``other`` too."""
+        """Add the counts of ``other`` to these counts."""
         for name in self.__struct_fields__[1:]:
             setattr(self, name, getattr(self, name) + getattr(other, name))
 
@@ -81,19 +81,19 @@ class KeySize(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class MemoryPage(msgspec.Struct, frozen=True):
-    """The memory of the keys up to ``next``; None: up to the last one."""
+    """One page of a memory report. It ends at the key ``next``, which is None on the last page."""
 
     folders: list[Usage]
-    """In the order of keys. Each has the deepest folder that contains its keys."""
+    """In key order. Each entry's prefix is the deepest folder that contains all its keys."""
     direct: Usage
-    """The keys that are in no folder below the prefix."""
+    """The keys directly under the prefix, outside any subfolder."""
     largest: list[KeySize]
-    """The largest keys, and the sum of each work queue, which the next page may continue."""
+    """The largest keys, and a total for each work queue. A queue may continue on the next page."""
     count: int | None
     """How many keys have the prefix; only in the first page."""
     next: bytes | None
     used_bytes: int
-    """Of the whole cache, like the next two."""
+    """This field, ``max_bytes`` and ``eviction`` describe the whole cache."""
     max_bytes: int
     eviction: str
 
@@ -117,16 +117,16 @@ class Sample(msgspec.Struct, frozen=True):
 
 
 class SlowRequest(msgspec.Struct, frozen=True):
-    """A slow request. If it has many operations, ``op`` and ``key`` are those of a large one."""
+    """A slow request. If it has several operations, ``op`` and ``key`` describe a large one."""
 
     unix_ms: int
-    """When it was answered. A node sends how long ago that was, as a negative number."""
+    """The time of the reply. A node sends it as a negative offset from the current time."""
     duration_ms: int
     op: str
     key: bytes | None
-    """Of a range: where it starts."""
+    """For a range, the start key."""
     size_bytes: int = msgspec.field(name="bytes")
-    """The request and its reply."""
+    """The combined size of the request and its reply."""
     client: str | None
     node: str
     within: str | None
@@ -136,7 +136,7 @@ class SlowRequest(msgspec.Struct, frozen=True):
 
     @property
     def kind(self) -> tuple[str, int]:
-        """The operation and the order of the size: up to 255 bytes, up to 4 KiB, and so on."""
+        """The operation and its size class: below 256 bytes, below 4 KiB, and so on."""
         return self.op, max(1, (self.size_bytes.bit_length() - 1) // 4)
 
 
@@ -148,7 +148,7 @@ class BoundKey(msgspec.Struct, frozen=True):
 
 
 class LockHolder(msgspec.Struct, frozen=True):
-    """How long ago the first client of a lock has asked for it, and got it. None: unknown."""
+    """How long ago a lock's holder requested the lock and acquired it. None means unknown."""
 
     create_rev: int
     asked_ms: int | None
@@ -164,11 +164,11 @@ class SessionInfo(msgspec.Struct, frozen=True):
     ttl_ms: int
     bound_count: int
     bound: list[BoundKey]
-    """Its keys of locks, and the first of the others."""
+    """The session's lock keys, and the first few of its other bound keys."""
 
 
 class FailureReason(msgspec.Struct):
-    """The jobs with this last error (None: unknown) that have failed, and that are tried again."""
+    """Counts the failed jobs and the retried jobs whose last error is ``error`` (None: unknown)."""
 
     error: str | None
     failed: int = 0
@@ -188,5 +188,5 @@ class QueueInfo(msgspec.Struct, frozen=True):
     oldest_ms: int | None
     """The age of the oldest job that has not failed; None: there is none, or it is unknown."""
     reasons: list[FailureReason]
-    """The most frequent errors of the newest jobs that have one."""
+    """The most frequent errors among the newest jobs that have an error."""
     has_more_reasons: bool

@@ -1,20 +1,22 @@
 """The keys of a work queue and their values, for clients, nodes and tools.
 
-After the prefix of the queue:
+Each key begins with the prefix of the queue, followed by:
 
-- ``last~pinned`` counts the jobs. Their IDs define the order.
-- ``data/ID~pinned`` has the value of a job.
-- ``state/jobs/ID~pinned`` has its attempts and the end of its delay. A job with data and without
-  this key is set aside.
-- ``state/claims/ID`` is bound to the session of the worker, and is the fence of its writes.
-- ``errors/ID~pinned`` has the last exception. The attempts of a job that is set aside are the
-  version of this key, unless its value ends with another number.
+- ``last~pinned``: the counter for job IDs. Jobs are ordered by ID.
+- ``data/ID~pinned``: the job's payload.
+- ``state/jobs/ID~pinned``: the job's number of attempts and its due time. A job that has a payload
+  but no state has failed and is *set aside*, as in a dead-letter queue.
+- ``state/claims/ID``: the worker's claim. It is bound to the worker's session, and fences the
+  worker's writes.
+- ``errors/ID~pinned``: the last exception. For a failed job, the version of this key is the number
+  of attempts, unless the value ends with ``(attempts: N)``.
 
 The store removes the claim and the error of a job whose data is deleted.
 
-Compatibility with 0.1.0: its workers read a state with ``int()``, and delete no keys but the data,
-the state and the claim. So the end of a delay is a part of the state, in the form of white space.
-It is there even without a delay, so that a full cache has room for one.
+Compatibility with 0.1.0: its workers parse the state with ``int()``, and delete only the payload,
+the state and the claim. The due time is therefore encoded in the state as trailing white space,
+which ``int()`` ignores. Jobs without a delay also have this field, so that adding a delay needs no
+memory in a full cache.
 """
 
 import re
@@ -29,11 +31,11 @@ JOBS: Final = STATE + b"jobs/"
 CLAIMS: Final = STATE + b"claims/"
 ERRORS: Final = b"errors/"
 IMPORT_PROGRESS: Final = STATE + b"import" + PINNED_SUFFIX
-"""A queue has this key while `import` writes it, and after that was interrupted."""
+"""This key exists while `import` writes the queue, and remains if the import is interrupted."""
 ID_DIGITS: Final = 19
 
 DUE: Final = 1
-"""The end of a delay that has passed. A claim replaces it with 0, and a release sets it again."""
+"""The due time for an elapsed delay. Claiming the job sets it to 0, and releasing restores it."""
 
 _END: Final = re.compile(
     rb"/(?:(data/|state/jobs/|errors/)(\d{19})~pinned|(state/claims/)(\d{19}))\Z"
@@ -43,7 +45,7 @@ _END_BYTES: Final = 1 + len(JOBS) + ID_DIGITS + len(PINNED_SUFFIX)
 _STATE: Final = re.compile(rb"(\d{6})([ \t\n\r]{22})?")
 _ATTEMPTS: Final = re.compile(rb"\n\(attempts: (\d{1,6})\)\Z")
 _SPACES: Final = b" \t\n\r"
-"""The digits of base 4."""
+"""The four white space characters that encode the due time in base 4."""
 _TO_DIGITS: Final = bytes.maketrans(_SPACES, b"0123")
 
 
@@ -54,7 +56,7 @@ def job_key(queue: bytes, folder: bytes, job_id: int) -> bytes:
 
 
 def parse_key(key: bytes) -> tuple[bytes, bytes, int] | None:
-    """Return the arguments of :func:`job_key` for a key; None: it is not that of a job."""
+    """Split a key into the arguments of :func:`job_key`. Return None if it is not a job's key."""
     match = _END.search(key, max(0, len(key) - _END_BYTES))
     if match is None or b"queue/" not in key:
         return None
@@ -71,7 +73,7 @@ def prefix_of_queue(key: bytes) -> bytes:
 
 
 def encode_state(attempts: int, due_ms: int) -> bytes:
-    """Return the state of a job that is not claimed before the cluster time ``due_ms``."""
+    """Encode the state of a job that can't be claimed before the cluster time ``due_ms``."""
     return b"%06d" % attempts + bytes([_SPACES[due_ms >> bit & 3] for bit in range(42, -1, -2)])
 
 
@@ -82,12 +84,12 @@ def parse_state(value: bytes) -> tuple[int, int] | None:
 
 
 def replace_state(value: bytes, attempts: int, due_ms: int) -> bytes:
-    """Return a state of the same length as ``value``, which may have no room for a delay."""
+    """Encode a state with the same length as ``value``. It has a due time only if ``value`` has."""
     return encode_state(attempts, due_ms)[: len(value)]
 
 
 def encode_error(error: bytes, attempts: int, version: int) -> bytes:
-    """Return the value in ``errors/`` of a job that is set aside, for a key with this version."""
+    """Encode the ``errors/`` value of a failed job. ``version`` is the version of that key."""
     if error and parse_error(error, version) == (error, attempts):
         return error
     return b"%b\n(attempts: %d)" % (error, attempts)

@@ -1,6 +1,6 @@
 """Recognizes the keys of Celery, RQ, Dramatiq, Huey, BullMQ and Sidekiq.
 
-All names are those that Redis clients use, without the prefix of a database.
+Key names in this module are as Redis clients see them, without the database prefix.
 """
 
 import re
@@ -17,13 +17,13 @@ class KeyPattern(NamedTuple):
     system: str
     type: str
     marker: bytes
-    """A part of every such name, for a fast search."""
+    """A substring of every matching key name, used as a fast filter."""
     before: bytes = b""
     """A regular expression for the text before the marker."""
     after: bytes = b""
     """A regular expression for the text after the marker."""
     element: bytes = b""
-    """A regular expression that is found in each element, if the name alone is too common."""
+    """A regular expression that elements must match, for key names that are too generic."""
 
     def matches(self, name: bytes, key_type: str, element: bytes) -> bool:
         """Return whether a key is of this kind."""
@@ -63,9 +63,9 @@ MARKERS: Final = tuple(dict.fromkeys(pattern.marker for pattern in KEY_PATTERNS)
 """Each recognized name contains a marker. With default settings, most names begin with it."""
 
 DRAMATIQ_MESSAGES_SUFFIX: Final = b".msgs"
-"""Beside each list of Dramatiq is a hash with this suffix. Its workers poll instead of waiting."""
+"""Each Dramatiq list has a hash with this suffix. Dramatiq's workers poll instead of blocking."""
 REPORTED_BYTES_MAX: Final = 64 << 10
-"""The total size of the names in a gateway's report of waiting workers."""
+"""The maximum total size of the key names in a gateway's report of waiting workers."""
 _CELERY_PRIORITY: Final = b"\x06\x16"
 _BOOKKEEPING_LISTS: Final = re.compile(
     rb":(active|paused|logs|intermediate|rtt|metrics:\w+:data)\Z"
@@ -107,7 +107,7 @@ def queue_of_waiter(name: bytes, key_type: str) -> tuple[bytes, str]:
 
 
 def limit_report(waiting: Iterable[WaitingCount]) -> list[WaitingCount]:
-    """Return the first counts of waiting workers that fit into the report of one gateway."""
+    """Truncate a gateway's report of waiting workers to the limits for its count and size."""
     kept = []
     size = 0
     for database, name, key_type, workers in islice(waiting, REDIS_ENTRIES_MAX):

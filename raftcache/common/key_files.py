@@ -4,9 +4,9 @@
 - ``node-NAME.json``: the secret keys of a node: its own, and that of the cluster
 - ``client-NAME.json``: the key pair of a client, and the public keys of the cluster
 
-The keys are CurveZMQ keys in Z85, a text of 40 characters. All nodes use the same key pair as
-servers, so a client needs one public key for all of them. While that pair is replaced there are
-two.
+The keys are CurveZMQ keys, encoded as 40 characters of Z85. All nodes share one server key pair,
+the cluster key, so a client needs only one public key to reach any node. While the cluster key is
+being rotated, the files contain both the old and the new key.
 """
 
 import hashlib
@@ -48,7 +48,7 @@ class KeyPair(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ClientKeys(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The content of ``client-NAME.json``. ``cluster`` has one public key, or two."""
+    """The content of ``client-NAME.json``. ``cluster`` has two public keys during a rotation."""
 
     format: int
     name: str
@@ -76,7 +76,7 @@ class NodeKeys(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class TrustedClient(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The role of a client, and its public keys: two while its key is replaced."""
+    """The role and the public key of a client. It has two keys during a rotation."""
 
     role: ClientRole
     keys: list[Key]
@@ -91,7 +91,7 @@ class Trusted(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     clients: dict[str, TrustedClient]
 
     def digest(self) -> str:
-        """Return a text that is the same for the same keys, names and roles, in any order."""
+        """Return a hash of the keys, names and roles that does not depend on their order."""
         nodes = {name: sorted(keys) for name, keys in self.nodes.items()}
         clients = {
             name: (client.role, sorted(client.keys)) for name, client in self.clients.items()
@@ -104,7 +104,7 @@ def read_client_keys(path: str | Path) -> ClientKeys:
     """Read the file of a client.
 
     Raises:
-        KeyFileError: It is missing, other users can read it, or it is no such file.
+        KeyFileError: The file is missing or malformed, or other users can read it.
     """
     return _read(Path(path), ClientKeys)
 
@@ -131,7 +131,7 @@ def read_trusted(folder: str | Path) -> Trusted:
     """Read which keys are trusted.
 
     Raises:
-        KeyFileError: The file is missing, other users can change it, or it is no such file.
+        KeyFileError: The file is missing or malformed, or other users can change it.
     """
     return _read(Path(folder) / TRUSTED_FILE, Trusted)
 
@@ -140,7 +140,7 @@ def require_keys(endpoints: Iterable[str], folder: str) -> None:
     """Check that a node has credentials, or listens only where no other host can connect.
 
     Raises:
-        KeyFileError: It has none and needs some. The message has the command that creates them.
+        KeyFileError: Credentials are required but missing. The message says how to create them.
     """
     for endpoint in endpoints:
         if not folder and not is_local(endpoint):
@@ -175,7 +175,7 @@ def client_file(name: str) -> str:
 
 
 def encrypt(socket: "zmq.Socket[bytes]", own: KeyPair | ClientKeys | NodeKeys, server: str) -> None:
-    """Make a socket use CurveZMQ for its next connections, to nodes with this public key."""
+    """Enable CurveZMQ for a socket's future connections. ``server`` is the nodes' public key."""
     socket.setsockopt(zmq.CURVE_PUBLICKEY, own.public.encode())
     socket.setsockopt(zmq.CURVE_SECRETKEY, own.secret.encode())
     socket.setsockopt(zmq.CURVE_SERVERKEY, server.encode())
@@ -222,7 +222,8 @@ def _read(path: Path, kind: type[T]) -> T:
 def _check_access(path: Path, status: os.stat_result, *, is_secret: bool) -> None:
     """Raise an error if other users can use a file.
 
-    Mounted secrets belong to root, and their group is that of the process.
+    A file that belongs to root may be group-readable, because that is how secrets are mounted in
+    containers.
     """
     if not stat.S_ISREG(status.st_mode):
         raise KeyFileError(f"{path} is not a file")

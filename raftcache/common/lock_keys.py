@@ -1,4 +1,4 @@
-"""The key in which a lock with a delay names its last holder, for clients and nodes."""
+"""Recognises the key that records the last holder of a lock with a lock delay."""
 
 import re
 from typing import Final
@@ -7,10 +7,10 @@ DELAY_FOLDER: Final = b"lock-held/"
 
 
 def is_delay_key(key: bytes, stored: bytes) -> bool:
-    """Return whether a whole key tells the next holder of a lock that it has to wait.
+    """Return whether a key is the marker that makes a lock's next holder wait for the delay.
 
-    Its value is the key of the last holder, in the same namespace. This is part of version 7 of
-    the commands.
+    ``key`` includes the namespace. The marker's value, ``stored``, is the key of the last holder in
+    the same namespace. This rule is part of command version 7, so it must not change.
     """
     starts = [match.start() for match in re.finditer(DELAY_FOLDER, key)]
     return any(stored.startswith(key[:start] + b"lock/") for start in starts)

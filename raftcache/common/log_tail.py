@@ -3,7 +3,7 @@
 from pathlib import Path
 
 READ_BYTES_MAX = 64 * 1024
-"""How much is read at a time. A log that grows faster loses lines here, not in its file."""
+"""The maximum size of one read. If the log grows faster than it is read, the reader lags behind."""
 WHOLE_FILE = 2**63
 """The value of ``past_bytes`` with which a file is read from its start."""
 
@@ -16,7 +16,7 @@ def rotated_files(path: Path) -> list[Path]:
 class LogTail:
     """Reads new lines of one file; after a rotation, it reads the new file from its start.
 
-    It begins ``past_bytes`` before the present end.
+    Reading starts ``past_bytes`` before the current end of the file.
     """
 
     def __init__(self, path: Path, past_bytes: int = 0) -> None:

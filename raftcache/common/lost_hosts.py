@@ -1,14 +1,15 @@
-"""Ends a TCP connection whose other host has vanished.
+"""Detects dead TCP peers: hosts that have disappeared without closing their connections.
 
-Keepalive probes cover an idle connection. The other host's kernel answers them, so a program that
-is paused keeps its idle connections.
+Idle connections use TCP keepalive. The peer's kernel answers the probes, so a paused program keeps
+its idle connections.
 
-For a connection to a node, ``TCP_USER_TIMEOUT`` covers unsent data. That option also ends a
-connection whose receive window stays full, although the other host answers. A busy client would
-lose its replies, so servers do not set it for clients. They call :func:`is_lost` regularly instead.
+Connections to a node also set ``TCP_USER_TIMEOUT``, which applies while data is outstanding. But
+that option also closes the connection of a live peer whose receive window stays full. A busy client
+would lose its replies, so servers do not set the option on client connections. They call
+:func:`is_lost` periodically instead.
 
-The heartbeats of ZeroMQ can't do this. None is sent while the send buffer is full, and libzmq
-aborts the process if one is due on a broken connection whose receive queue is full.
+ZeroMQ's heartbeats are not an alternative. They are not sent while the send buffer is full, and
+libzmq aborts the process if a heartbeat is due on a broken connection with a full receive queue.
 """
 
 import socket
@@ -19,20 +20,20 @@ from typing import Final
 import zmq
 
 SILENCE_SECONDS: Final = 30
-"""For how long the other host may acknowledge neither data nor probes."""
+"""A peer is considered dead if it acknowledges neither data nor probes for this long."""
 KERNEL_BACKOFF_SECONDS: Final = 120
-"""Linux's default for the longest pause between retransmissions, or probes of a full window."""
+"""Linux's default maximum interval between retransmissions or zero-window probes."""
 
 _KEEPALIVE_PROBES: Final = 4
 _UNANSWERED_MIN: Final = 3
-"""Fewer unanswered packets prove nothing: one may be lost, and the last may be under way."""
+"""Two unanswered packets prove nothing: the first may be lost, and the second still in flight."""
 _TCP_RTO_MAX_MS: Final = 44
 _TCP_INFO: Final = struct.Struct("=2xBB52xI")
 """``tcpi_retransmits``, ``tcpi_probes`` and ``tcpi_last_ack_recv`` of Linux's ``tcp_info``."""
 
 
 def limit_silence(zmq_socket: "zmq.Socket[bytes]", seconds: int | None = None) -> None:
-    """Set the limit for all connections that a ZeroMQ socket makes or accepts from now on."""
+    """Set the dead-peer timeout for all future connections of a ZeroMQ socket."""
     zmq_socket.setsockopt(zmq.TCP_KEEPALIVE, 1)
     zmq_socket.setsockopt(zmq.TCP_KEEPALIVE_IDLE, probe_seconds(seconds))
     zmq_socket.setsockopt(zmq.TCP_KEEPALIVE_INTVL, probe_seconds(seconds))
@@ -41,12 +42,12 @@ def limit_silence(zmq_socket: "zmq.Socket[bytes]", seconds: int | None = None) -
 
 
 def keep_busy_clients(zmq_socket: "zmq.Socket[bytes]") -> None:
-    """Let the clients of a ZeroMQ socket leave data unread. Check them with :func:`is_lost`."""
+    """Keep clients connected even if they stop reading. Detect dead peers with :func:`is_lost`."""
     zmq_socket.setsockopt(zmq.TCP_MAXRT, 0)
 
 
 def probe_accepted(listener: socket.socket) -> None:
-    """Probe all connections that a listening socket accepts. Check them with :func:`is_lost`."""
+    """Enable keepalive on a listener's connections. Detect dead peers with :func:`is_lost`."""
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, probe_seconds())
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, probe_seconds())
@@ -55,7 +56,7 @@ def probe_accepted(listener: socket.socket) -> None:
 
 
 def limit_backoff(tcp_socket: socket.socket, seconds: int) -> None:
-    """Limit the pause between the probes of a full window. Linux before 6.15 keeps its default."""
+    """Limit the interval between zero-window probes. This has no effect before Linux 6.15."""
     with suppress(OSError):
         tcp_socket.setsockopt(socket.IPPROTO_TCP, _TCP_RTO_MAX_MS, seconds * 1_000)
 

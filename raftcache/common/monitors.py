@@ -1,4 +1,4 @@
-"""Opens the socket that reports the connections of a ZeroMQ socket, for nodes and clients."""
+"""Opens ZeroMQ socket monitors, which report connection events to nodes and clients."""
 
 from itertools import count
 from typing import TypeAlias
@@ -11,10 +11,10 @@ _numbers = count()
 
 
 def open_monitor(context: zmq.Context[Socket], socket: Socket, events: int) -> Socket:
-    """Return a socket that receives these events of another socket.
+    """Return a monitor socket that receives the given ``events`` of ``socket``.
 
-    Call it before that socket binds or connects, so that it misses nothing. Disable the monitor on
-    the monitored socket before closing this one.
+    Call this before ``socket`` binds or connects, so that no event is missed. Disable monitoring on
+    ``socket`` before closing the monitor socket.
     """
     # Names are not reused, because libzmq releases them some time after the socket is closed.
     address = f"inproc://monitor-{next(_numbers)}"

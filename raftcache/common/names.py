@@ -5,7 +5,10 @@ from collections.abc import Iterable
 from typing import Final
 
 CLIENTS: Final = "all clients"
-"""The ``peer`` of a fault rule for requests (``in``) and replies (``out``); no name of a node."""
+"""The ``peer`` of a fault rule that affects client requests (``in``) or replies (``out``).
+
+No node can have this name.
+"""
 
 GATEWAY = "gateway"
 """The name of the gateway among the processes of a cluster."""

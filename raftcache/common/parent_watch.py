@@ -1,7 +1,7 @@
-"""A server process never outlives the one that started it: nobody would be left to stop it.
+"""Ends a server process when its parent dies, because nothing else would stop it.
 
-On Linux the kernel sees to that; elsewhere the process looks now and then. Imports nothing heavy,
-so that the very first moments of a process are covered.
+On Linux, the kernel kills the process. On other systems, the process checks periodically. This
+module has no slow imports, so that the protection starts as early as possible.
 """
 
 import ctypes
@@ -21,7 +21,7 @@ class ParentWatch:
         self._parent = os.getppid()
         if sys.platform.startswith("linux"):
             ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
-        self.check()  # It may have died before the kernel was asked.
+        self.check()  # The parent may have died before the call to prctl.
 
     def check(self) -> None:
         """End this process at once if the parent is gone."""

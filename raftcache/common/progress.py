@@ -1,8 +1,9 @@
-"""Lets long computations report that they advance, so that a busy node can send heartbeats.
+"""Lets long computations report progress, so that a busy node can still send heartbeats.
 
 Decoding, applying and answering one request can take longer than an election timeout. Every loop
-whose length a request determines therefore reports its progress. Code that hangs reports nothing.
-The listener is called in the middle of such work, so it must not read or change the store.
+whose length depends on the request therefore reports progress. Code that hangs reports nothing, so
+a hung leader is still replaced. The listener is called in the middle of the work, so it must not
+read or change the store.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -12,9 +13,9 @@ from itertools import chain
 from typing import Final, TypeVar
 
 ITEMS_PER_REPORT: Final = 32
-"""An item that can take more than a fraction of a millisecond must report by itself."""
+"""If one item can take more than a fraction of a millisecond, report progress for each item."""
 REPORTED_BYTES: Final = 1024 * 1024
-"""Copying and hashing a frame or an entry takes that long above this size."""
+"""Copying and hashing a frame or entry above this size is slow enough to need a progress report."""
 
 _T = TypeVar("_T")
 _listener: ContextVar[Callable[[], None]] = ContextVar("listener", default=lambda: None)
@@ -22,7 +23,7 @@ _listener: ContextVar[Callable[[], None]] = ContextVar("listener", default=lambd
 
 @contextmanager
 def listen_to_progress(listener: Callable[[], None]) -> Iterator[None]:
-    """Call ``listener`` for each report of this thread within the block."""
+    """Call ``listener`` whenever this thread reports progress inside the ``with`` block."""
     token = _listener.set(listener)
     try:
         yield
@@ -36,7 +37,7 @@ def report_progress() -> None:
 
 
 def with_progress(items: Sequence[_T]) -> Iterable[_T]:
-    """Return the items for one iteration, which reports its progress if they are many."""
+    """Wrap a sequence so that iterating over it reports progress. Iterate only once."""
     return items if len(items) <= ITEMS_PER_REPORT else chain.from_iterable(_slices(items))
 
 

@@ -1,4 +1,4 @@
-"""What the nodes know of the keys of the Redis gateway: databases for jobs, and channels."""
+"""The parts of the Redis gateway's key layout that nodes need: job databases and channels."""
 
 import json
 from collections.abc import Iterable
@@ -7,11 +7,11 @@ from typing import Final
 from ..operations import REDIS_PREFIXES
 
 CHANNELS_PREFIX: Final = b"redis/channels/"
-"""The prefix of the keys whose changes are published messages."""
+"""Publishing a message is recorded as a change of a key with this prefix."""
 
 
 def job_databases_of(never_evict: Iterable[str]) -> list[int]:
-    """Return the numbers of the databases whose keys all have one of these prefixes."""
+    """Return the numbers of the databases that the ``never_evict`` prefixes cover entirely."""
     prefixes = tuple(map(str.encode, never_evict))
     return [number for number, start in enumerate(REDIS_PREFIXES) if start.startswith(prefixes)]
 

@@ -1,9 +1,11 @@
-"""What Redis keeps per server besides the keys: loaded scripts, and the cursors of ``SCAN``.
+"""The Redis server state outside the keyspace: loaded scripts and ``SCAN`` cursors.
 
-Each gateway has a copy in its memory, and gives new entries to all nodes, where other gateways find
-them. Nothing of this is in the log or among the keys. So it needs neither the role write nor room
-in the cache, and any node that knows it suffices. A process begins without entries: a gateway lists
-those of the nodes, and restores them at a new node.
+Each gateway keeps a copy in memory and sends new entries to all nodes, where other gateways can
+look them up. This state is neither in the Raft log nor in the store. Adding an entry therefore
+needs neither the ``write`` role nor free cache memory, and any node that has an entry can serve it.
+
+Every process starts with an empty copy. A gateway fetches the nodes' entries with ``redis_list``,
+and sends its entries to a newly started node with ``redis_restore``.
 """
 
 import itertools
@@ -16,24 +18,25 @@ from typing import Any, Final, TypeAlias
 from ..operations import RedisEntryKind
 
 SCRIPTS_MAX: Final = 5_000
-"""How many scripts of ``SCRIPT LOAD`` are kept, and as many of ``EVAL``."""
+"""The maximum number of scripts. ``SCRIPT LOAD`` and ``EVAL`` each have this limit."""
 CURSORS_MAX: Final = 10_000
-"""How many unused cursors are kept, and as many used ones."""
+"""The maximum number of cursors. Unused and used cursors each have this limit."""
 BYTES_MAX: Final = 16 << 20
-"""The size of each kind of scripts, and of the keys in each kind of cursors."""
+"""The size limit of each table: loaded scripts, ``EVAL`` scripts, unused and used cursors."""
 LIST_BYTES: Final = 64 << 10
 """The size of a page of ``redis_list``."""
 _ENTRY_BYTES: Final = 64
-"""What an entry adds to a message besides its value."""
+"""The overhead of an entry in a message, in addition to its value."""
 
 Entry: TypeAlias = tuple[RedisEntryKind, str, bytes]
-"""Its kind, name and value. Scripts of ``EVAL`` are no entries: their callers have the text."""
+"""A kind, a name and a value. ``EVAL`` scripts are not listed: their callers have the source."""
 
 
 class RecentValues:
-    """Values by name. Beyond the limits, the one that was unused longest is forgotten.
+    """An LRU cache of values by name, limited in count and in bytes.
 
-    A new value gets the next of the ``numbers``, negated if it is older than all others.
+    Each new value gets a sequence number from ``numbers``, so that :meth:`after` can list
+    additions. :meth:`put_oldest` negates the number, which sorts its value before all others.
     """
 
     def __init__(self, count_max: int, numbers: Iterator[int]) -> None:
@@ -44,11 +47,11 @@ class RecentValues:
         self._newest = 0
 
     def __contains__(self, name: str) -> bool:
-        """Return whether there is such a value, which does not count as a use."""
+        """Return whether the name is present, without marking it as recently used."""
         return name in self._values
 
     def get(self, name: str) -> bytes | None:
-        """Return a value, which counts as a use."""
+        """Return a value, and mark it as recently used."""
         if name not in self._values:
             return None
         self._values.move_to_end(name)
@@ -61,7 +64,7 @@ class RecentValues:
         return value
 
     def put(self, name: str, value: bytes) -> None:
-        """Keep a value."""
+        """Store a value, evicting the least recently used values if necessary."""
         if self.get(name) == value:
             return
         self.pop(name)
@@ -72,7 +75,7 @@ class RecentValues:
         self._bytes += len(value)
 
     def put_oldest(self, name: str, value: bytes) -> None:
-        """Keep a value that is missing, unless it would displace another."""
+        """Add a missing value as the least recently used, unless that would need an eviction."""
         if name not in self._values and self._has_room(value):
             self._values[name] = -next(self._numbers), value
             self._values.move_to_end(name, last=False)
@@ -84,7 +87,7 @@ class RecentValues:
         self._bytes = 0
 
     def after(self, position: float) -> list[tuple[int, str, bytes]]:
-        """Return the values with higher numbers than this, with their numbers and names."""
+        """Return (number, name, value) for each value whose number is above ``position``."""
         items = self._values.items() if position < self._newest else ()
         return [(number, name, value) for name, (number, value) in items if number > position]
 
@@ -93,20 +96,20 @@ class RecentValues:
 
 
 class ScriptTable:
-    """The texts of scripts by their digests. Those of ``EVAL`` never displace loaded ones."""
+    """Script sources by digest. Scripts from ``EVAL`` never evict scripts from ``SCRIPT LOAD``."""
 
     def __init__(self, numbers: Iterator[int]) -> None:
         self.loaded = RecentValues(SCRIPTS_MAX, numbers)
         self._evaluated = RecentValues(SCRIPTS_MAX, numbers)
         self.generation = 0
-        """Rises with each flush."""
+        """Increases with each ``SCRIPT FLUSH``."""
 
     def get(self, digest: str) -> bytes | None:
         """Return a script."""
         return (self.loaded if digest in self.loaded else self._evaluated).get(digest)
 
     def put(self, digest: str, source: bytes, *, is_loaded: bool = False) -> None:
-        """Keep a script. Once it is loaded, it stays so."""
+        """Store a script. A loaded script stays loaded even if it is later sent with ``EVAL``."""
         if is_loaded or digest in self.loaded:
             self._evaluated.pop(digest)
             self.loaded.put(digest, source)
@@ -119,7 +122,7 @@ class ScriptTable:
         self._evaluated.clear()
 
     def advance(self, generation: int) -> bool:
-        """Begin a generation, without scripts, if it is a later one; return whether it is."""
+        """If ``generation`` is newer, adopt it and drop all scripts. Return whether it was."""
         if is_later := generation > self.generation:
             self.generation = generation
             self.clear()
@@ -127,10 +130,10 @@ class ScriptTable:
 
 
 class CursorTable:
-    """The name after which each cursor continues.
+    """Maps each cursor to the name after which its scan continues.
 
-    Used cursors are kept apart, for a client that repeats a command. So a long scan does not
-    displace the cursor of a slow one.
+    A cursor is kept after use, in case the client retries the command. Used cursors have their own
+    table, so that a long scan does not evict the cursor that a slow scan has yet to use.
     """
 
     def __init__(self, numbers: Iterator[int]) -> None:
@@ -138,7 +141,7 @@ class CursorTable:
         self.used = RecentValues(CURSORS_MAX, numbers)
 
     def get(self, cursor: str) -> bytes | None:
-        """Return the name of a cursor, which is a used one from now on."""
+        """Return the name after which a cursor continues, and mark the cursor as used."""
         if (name := self.unused.pop(cursor)) is not None:
             self.used.put(cursor, name)
         return self.used.get(cursor)
@@ -150,7 +153,10 @@ class CursorTable:
 
 
 class RedisState:
-    """The copy of a node or a gateway. ``operations`` return the fields of a node's replies."""
+    """One node's or gateway's copy of the scripts and cursors.
+
+    ``operations`` maps each protocol operation to a handler that returns the fields of the reply.
+    """
 
     def __init__(self) -> None:
         numbers = itertools.count(1)
@@ -163,7 +169,7 @@ class RedisState:
         }
         self._instance = secrets.token_hex(8)
         self._caught_up_to: int | None = None
-        """The generation of a flush that was made up for, and whose request may still arrive."""
+        """The last flush generation applied by catching up. Its original request is ignored."""
         self.operations: dict[str, Callable[..., dict[str, Any]]] = {
             "redis_cursor": self._cursor,
             "redis_script": self._script,
@@ -192,7 +198,7 @@ class RedisState:
                 self.cursors.get(name)
 
     def _cursor(self, name: str, used: str, value: bytes | None = None) -> dict[str, Any]:
-        """Store a cursor that follows a ``used`` one, or look one up."""
+        """Store a cursor and mark its predecessor as ``used``. Without ``value``, look it up."""
         if value is None:
             return {"value": self.cursors.get(name)}
         self.cursors.get(used)
@@ -207,7 +213,7 @@ class RedisState:
         *,
         loaded: bool = False,
     ) -> dict[str, Any]:
-        """Store a script, unless it is of a ``generation`` that was flushed, or look one up."""
+        """Store a script, unless its ``generation`` was flushed. Without ``value``, look it up."""
         if value is not None and (generation is None or generation >= self.scripts.generation):
             self.scripts.put(name, value, is_loaded=loaded)
         found = self.scripts.get(name) if value is None else None
@@ -226,7 +232,7 @@ class RedisState:
         return {"generation": self.scripts.generation}
 
     def _list(self, instance: str = "", after: int = 0) -> dict[str, Any]:
-        """Return a page of the entries, the oldest first, that are new since an earlier reply."""
+        """Return a page of the entries added since position ``after``, oldest first."""
         position = after if instance == self._instance else -math.inf
         numbered = sorted(
             (number, (kind, name, value))
@@ -243,7 +249,7 @@ class RedisState:
         }
 
     def _restore(self, entries: Iterable[Entry], generation: int) -> dict[str, Any]:
-        """Store entries that are older than the present ones, the newest first."""
+        """Add entries, given newest first, as older than all existing entries."""
         for kind, name, value in entries:
             is_flushed = kind == "script" and generation < self.scripts.generation
             is_used = kind == "cursor" and name in self.cursors.used
@@ -253,7 +259,7 @@ class RedisState:
 
 
 def pages_of(entries: Iterable[Entry], bytes_max: int) -> Iterator[list[Entry]]:
-    """Divide entries among messages of this size. A larger entry gets a message of its own."""
+    """Split entries into pages of at most ``bytes_max``. A larger entry gets its own page."""
     page: list[Entry] = []
     size = 0
     for entry in entries:

@@ -1,4 +1,4 @@
-"""How the tools show the entries of a stream, which the store keeps as plain bytes."""
+"""Decodes stream entries for display in tools. The store keeps them as opaque bytes."""
 
 from typing import Final
 
@@ -13,7 +13,7 @@ def id_text(entry_id: bytes) -> str:
 
 
 def fields_of(value: bytes) -> list[bytes] | None:
-    """Return the fields and values of an entry in turn; None: no Redis gateway has written it."""
+    """Return an entry's alternating fields and values, or None if it has another format."""
     try:
         return _decode_fields(value)
     except msgspec.DecodeError:

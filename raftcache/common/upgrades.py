@@ -1,4 +1,4 @@
-"""Which releases of nodes this release works with, and how to upgrade the other releases."""
+"""The oldest node release that this release supports, and the upgrade path to it."""
 
 import re
 from typing import Final

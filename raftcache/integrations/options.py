@@ -1,4 +1,4 @@
-"""Reads the options of a backend, and warns of each one that has no effect."""
+"""Parses the options of a cache backend, and warns about options that have no effect."""
 
 from collections.abc import Callable, Mapping
 from difflib import get_close_matches
@@ -15,7 +15,7 @@ _SIZE_LIMITS: Final = frozenset({"max_entries", "cull_frequency", "threshold"})
 
 
 class _InvalidError(ValueError):
-    """Says which values an option takes."""
+    """An option has an invalid value. The message says which values are allowed."""
 
 
 def _seconds(value: Any) -> float:
@@ -39,10 +39,13 @@ _COMMON: Final[dict[str, Parse]] = {"timeout": _seconds, "ignore_exc": _flag, "w
 
 
 def read_options(given: Mapping[str, Any], own: Mapping[str, Parse]) -> dict[str, Any]:
-    """Return the options by their names in lower case, without those that are None.
+    """Return the parsed options by lower-case name, omitting options whose value is None.
 
-    ``own`` has the options that only this backend has. Settings are often kept from another
-    backend, so an invalid value is an error only under the exact name, which also has priority.
+    ``own`` has the parsers for the options that are specific to this backend.
+
+    Settings are often left over from another backend. An invalid value is therefore an error only
+    under the exact option name, such as ``timeout``. Under another spelling, such as ``TIMEOUT``,
+    it causes a warning. If both spellings are given, the exact name wins.
 
     Raises:
         ValueError: A value is not valid.

@@ -1,6 +1,7 @@
 """Tells ``inspect`` for how long locks have been held.
 
-A client holds a lock from the creation of its key, or from the deletion of the last key before it.
+A client acquires a lock when it creates its key or, if it has to wait, when the last key ahead of
+it in the lock's queue is deleted.
 """
 
 from collections import defaultdict
@@ -18,7 +19,7 @@ CHANGES_MAX: Final = 20_000
 
 
 def lock_holders(keyspace: Keyspace, namespace: bytes, time_ms: int) -> list[LockHolder]:
-    """Return the first client of each lock, semaphore and election of a namespace."""
+    """Return the oldest holder of each lock, semaphore and election in a namespace."""
     return [
         holder for kind in LOCK_KINDS for holder in _holders(keyspace, namespace, kind, time_ms)
     ]
@@ -54,10 +55,10 @@ def _folder(key: bytes) -> bytes:
 
 
 def _held_from(create_rev: int, changes: list[Change], kind: bytes) -> int | None:
-    """Return the revision at which a key got its place, given the changes of its queue."""
+    """Return the revision at which a key acquired the lock, given the changes in its queue."""
     since = [change for change in changes if change.rev >= create_rev]
     deletions = [change for change in since if change.kind != SET]
     if kind == b"semaphore" and deletions:
-        return None  # Only its clients know which of these have made room for it.
+        return None  # Only clients know the semaphore's size, and so which deletion freed a slot.
     later = {change.key for change in since if change.kind == SET}
     return max((change.rev for change in deletions if change.key not in later), default=create_rev)

@@ -1,7 +1,7 @@
-"""Notices that a node was told to restore something, but has other data.
+"""Raises an alarm if a node was started with ``--restore`` but its data has a different origin.
 
-A service starts its node with the same settings each time, so data that comes from that restore is
-no reason for an alarm. Neither is data whose origin can't be known.
+A service manager passes the same options at every start, so there is no alarm if the existing data
+came from the requested restore. There is also no alarm if the origin can't be determined.
 """
 
 import logging
@@ -17,7 +17,7 @@ _log = logging.getLogger("raftcache.node")
 
 
 class RestoreCheck:
-    """Compares the data of the node with this identity to the snapshot or folder at ``path``."""
+    """Compares the origin of a node's data with the snapshot or data folder at ``path``."""
 
     def __init__(self, path: str, identity: Identity) -> None:
         self.alarms: list[str] = []
@@ -25,14 +25,14 @@ class RestoreCheck:
         self._identity = identity
         self._is_done = False
         self._source: RestoreSource | None = None
-        """None: it can't be read. It may have been deleted after the restore."""
+        """None if the source can't be read. It may have been deleted after the restore."""
         try:
             self._source = read_source(path)
         except RaftCacheError as error:
             _log.info("the data of this node can't be compared with %s: %s", path, error)
 
     def update(self, node: NodeContext) -> None:
-        """Decide as soon as that is possible: a node that has just joined has no data yet."""
+        """Run the check until it is conclusive. A node that has just joined has no data yet."""
         if self._is_done:
             return
         if self._has_other_data(node):
@@ -49,7 +49,8 @@ class RestoreCheck:
             return True
         if source is None:
             return False
-        # A restore creates another cluster, which continues the log and the revisions.
+        # A restored cluster has a new id, and its log index and revision are at least as high as in
+        # the source.
         applied = node.store.last_applied
         store_rev = node.store.store_rev
         is_older = applied > 0 and (applied < source.last_index or store_rev < source.store_rev)
@@ -58,8 +59,9 @@ class RestoreCheck:
     def _began_empty(self, node: NodeContext) -> bool:
         """Return whether a cluster of an earlier release is known to have begun without data.
 
-        A restored one begins with a snapshot instead of the first entry. It also begins with a
-        single member, unless `snapshot restore` has made it, which skips revisions.
+        The log of a restored cluster starts with a snapshot instead of entry 1. A restored cluster
+        also starts with a single member, unless it was created by `snapshot restore`. In that case,
+        its revision is at least ``REVISION_GAP``.
         """
         log = node.raft.state.log
         identity = self._identity

@@ -1,6 +1,6 @@
 """Converts the requests on collections to commands and queries.
 
-An action is the same array in a request as in the log. In JSON, its bytes are base64.
+An action is encoded as the same array in a request and in the log. JSON uses base64 for bytes.
 """
 
 from collections.abc import Callable
@@ -35,7 +35,7 @@ _DECODERS: Final = {
 
 
 def collection_read(wire: CollectionReadWire[Any, Any], *, json: bool) -> CollectionRead:
-    """Return the query of a ``collection_read``."""
+    """Convert a ``collection_read`` request to a query."""
     key = key_of(wire.key, json=json)
     action = _action(wire.action, wire.type, writes=False, json=json)
     reader = None if wire.reader is UNSET else wire.reader
@@ -50,9 +50,10 @@ def collection_write(
     *,
     json: bool,
 ) -> CollectionWrite | CollectionReturn:
-    """Return the command of a ``collection``.
+    """Convert a ``collection`` request to a command.
 
-    ``check_length`` gets its longest element, and by how much that may exceed ``limits.value``.
+    ``check_length`` is called with the longest element, and with the number of bytes by which that
+    element may exceed ``limits.value``.
     """
     if wire.give_back:
         if wire.action:
@@ -116,7 +117,7 @@ def _held_key(raw: Any, *, json: bool, name: str) -> bytes:
 def _action(raw: msgspec.Raw, kind: CollectionType | None, *, writes: bool, json: bool) -> Any:
     try:
         action = _DECODERS[writes, json](raw)
-        if json:  # Its integers may have more than the 64 bits of those in the log.
+        if json:  # JSON integers can exceed the 64 bits that the log supports.
             msgspec.msgpack.encode(action)
         check(kind, action)
     except UNDECODABLE as error:

@@ -1,9 +1,9 @@
 """A faster decoder for the common operations and conditions of a MessagePack group.
 
-One typed step decodes and checks an operation together with its action. An operation that is
-invalid, or has other fields, uses the general decoder, which gives the same result and also
-explains errors. The other operations of its group still use the fast path. Tests compare the two
-decoders.
+A single typed msgspec call decodes and validates an operation together with its action. An
+operation that is invalid or has additional fields falls back to the general decoder, which also
+produces the error messages. The rest of its group still uses the fast path. Tests check that both
+decoders give the same results.
 """
 
 from typing import Annotated, Final, Literal

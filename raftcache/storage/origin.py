@@ -1,8 +1,8 @@
-"""Says what a cluster of standalone nodes began with: nothing, a snapshot, or the folder of a node.
+"""Records whether a standalone cluster started empty, from a snapshot, or from a node's folder.
 
-The id of the cluster records that, because every member knows the id from its first moment, also
-one of an earlier release. It consists of 16 random digits, 8 for the origin, and 8 that check the
-others. The ids of earlier releases are wholly random, so the check fails for them.
+This *origin* is encoded in the cluster id, because every member knows the id from the start, even
+if it runs an earlier release. The id consists of 16 random hex digits, 8 digits for the origin, and
+an 8-digit checksum. Ids from earlier releases are entirely random, so they fail the checksum.
 """
 
 from contextlib import closing
@@ -25,16 +25,16 @@ _DIGITS: Final = len(EMPTY)
 
 
 class RestoreSource(NamedTuple):
-    """A snapshot, or the folder of a node. It is the same under any path and on any host."""
+    """Identifies a snapshot or a node's data folder, regardless of its path and host."""
 
     origin: str
-    """What the id of a cluster that is restored from it says."""
+    """The origin digits in the id of a cluster that is restored from this source."""
     cluster_id: str
-    """The cluster whose data it has."""
+    """The id of the cluster that wrote the data."""
     last_index: Index = 0
-    """Its data includes this entry at least."""
+    """A lower bound for the last log index in the data."""
     store_rev: int = 0
-    """Its data has reached this revision at least."""
+    """A lower bound for the revision of the data."""
 
 
 def read_source(path: str) -> RestoreSource:

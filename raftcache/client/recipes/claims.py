@@ -1,7 +1,7 @@
-"""The claims of ``@cached``. Those that are left at the orderly end of a process are deleted.
+"""Tracks the claims of ``@cached``, and deletes any that remain when the process exits normally.
 
-Otherwise they would last as long as their session, and other callers would wait that long. That
-concerns computations of daemon threads, and claims whose deletion continues in the background.
+A claim can remain if a daemon thread is still computing, or if its deletion is still running in the
+background. Without this cleanup, other callers would wait until the claim's session expires.
 """
 
 from collections import deque
@@ -21,9 +21,9 @@ from ..requests.sessions import Session, State
 from ..requests.steps import REQUESTS
 
 DELETE_MS: Final = 1_000
-"""How long the end of a process waits for a request that deletes claims."""
+"""The timeout of each request that deletes claims at exit."""
 ABANDONED_MAX: Final = 1_000
-"""How many claims are remembered that have probably been deleted in the background."""
+"""How many claims are still tracked after their deletion was handed to the background."""
 _BATCH_CLAIMS: Final = 250
 
 
@@ -32,19 +32,19 @@ class Claim(msgspec.Struct, frozen=True):
 
     key: bytes
     token: bytes
-    """The value of the key. It is unique, so that no client deletes another one's claim."""
+    """The value of the key. It is unique, so that no client deletes another client's claim."""
     session: Session
 
     @property
     def deletion(self) -> Delete:
-        """The operation that deletes this claim, and no later one."""
+        """The operation that deletes this claim, but not a later claim with the same key."""
         return Delete(self.key, if_value=self.token)
 
 
 class OpenClaims:
-    """The claims of one process that may exist, each with the routing of its client.
+    """The claims of this process that may still exist, each with the routing of its client.
 
-    It uses only atomic operations, because an interrupted call could leave a lock locked.
+    It uses atomic operations instead of a lock, which an interrupted call could fail to release.
     """
 
     def __init__(self) -> None:
@@ -86,7 +86,7 @@ def _delete(claims: list[Claim], known: Routing) -> None:
     with closing(BlockingTransport(routing, lambda: True)) as transport, suppress(RequestError):
         for start in range(0, len(due), _BATCH_CLAIMS):
             batch = REQUESTS.batch(due[start : start + _BATCH_CLAIMS])
-            call = RoutedCall(routing, Kind.READ, now_ms() + DELETE_MS)  # repeated like a read
+            call = RoutedCall(routing, Kind.READ, now_ms() + DELETE_MS)  # retried like a read
             transport.send(call, batch.op, batch.fields)
 
 
@@ -94,6 +94,6 @@ _by_generation: Final[dict[int, OpenClaims]] = {}
 
 
 def open_claims() -> OpenClaims:
-    """Return the claims of this process, without those that it has inherited."""
+    """Return the claims of this process, excluding claims inherited through a fork."""
     own = generation()
     return _by_generation.get(own) or _by_generation.setdefault(own, OpenClaims())

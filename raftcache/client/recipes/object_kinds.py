@@ -1,4 +1,4 @@
-"""Recognises the classes whose objects ``@cached`` can take apart, without importing them."""
+"""Recognises the classes that ``@cached`` can serialise, without importing their libraries."""
 
 import datetime as dt
 import inspect
@@ -43,18 +43,21 @@ def _cached_properties(kind: type) -> set[str]:
 
 
 def is_secret(kind: type) -> bool:
-    """Return whether a class is one of the secrets of Pydantic, whose text hides the value."""
+    """Return whether a class is a Pydantic secret type, whose ``str`` hides the value."""
     return kind.__module__ == "pydantic.types" and hasattr(kind, "get_secret_value")
 
 
 def is_text(kind: type) -> bool:
-    """Return whether ``str`` describes objects completely: paths, IP addresses and URLs."""
+    """Return whether instances can be rebuilt from their ``str``: paths, IP addresses and URLs."""
     is_url = kind.__module__.startswith("pydantic_core") and kind.__name__.endswith("Url")
     return is_url or kind.__module__ in _TEXT_MODULES
 
 
 def zone_of(moment: dt.datetime | dt.time) -> Any:
-    """Return the name of a time zone, or else the zone. Those of Pydantic become standard ones."""
+    """Return the IANA name of a value's time zone, or the ``tzinfo`` if it has no such name.
+
+    Pydantic's time zones are converted to ``datetime.timezone``.
+    """
     zone: Any = moment.tzinfo
     if type(zone).__module__ == "zoneinfo" and zone.key is not None:
         return zone.key
@@ -68,7 +71,7 @@ def fields_of(kind: Any) -> Iterable[str] | None:
     if issubclass(kind, tuple):
         return getattr(kind, "_fields", None)
     if issubclass(kind, list | dict | set | frozenset | str | bytes | int | float):
-        return None  # its content is more than its fields
+        return None  # its fields do not cover the content of the built-in base class
     if hasattr(kind, "__attrs_attrs__"):
         return [attribute.name for attribute in kind.__attrs_attrs__]
     if is_model(kind):

@@ -1,8 +1,9 @@
-"""Converts a result to plain data that name its types, and back.
+"""Converts a result to plain data that is tagged with type names, and back.
 
-A value is a scalar of MessagePack, or a list of the name of its class and its content. Unlike
-pickle, this imports nothing that the data name, and creates only the kinds of objects below. No
-validator or serialiser of a model runs, so none can change or leave out a field.
+A converted value is either a MessagePack scalar or a list ``[class name, *content]``. Unlike
+pickle, decoding never imports a module that the data names, and creates only the kinds of objects
+that this module supports. A model's validators and serialisers do not run, so they can't change or
+omit a field.
 """
 
 import dataclasses
@@ -27,9 +28,9 @@ _INTEGERS: Final = range(-(2**63), 2**64)
 _FACTORIES: Final = {
     kind.__name__: kind for kind in (list, set, dict, int, float, str, bool, decimal.Decimal)
 }
-"""Those that a ``defaultdict`` keeps. Any other is code, which is not stored."""
+"""The ``defaultdict`` factories that are preserved. Storing any other would mean storing code."""
 _Conversion = tuple[Callable[[Any], Any], Callable[[Any], Any]]
-"""Returns the parts of a value, and creates the value from a list of them."""
+"""A function that splits a value into parts, and a function that rebuilds it from the parts."""
 
 
 def _moment(kind: type[dt.datetime] | type[dt.time]) -> _Conversion:
@@ -77,7 +78,7 @@ class TaggedValues:
 
     def __init__(self) -> None:
         self._classes: dict[str, type] = {_tag_of(kind): kind for kind in _STANDARD}
-        """By their tags. Local and generic classes can't be found in their modules."""
+        """Known classes by tag. Local and generic classes can't be looked up in their modules."""
 
     def learn(self, kind: type) -> str:
         """Remember a class that results may contain, and return its tag."""
@@ -86,10 +87,10 @@ class TaggedValues:
         return tag
 
     def to_data(self, value: Any, kinds: set[type]) -> Any:
-        """Return the data of a value, and add the classes in it to ``kinds``.
+        """Convert a value to tagged data, and add the classes that it contains to ``kinds``.
 
         Raises:
-            TypeError: It contains an object that can't be taken apart.
+            TypeError: The value contains an object of an unsupported type.
         """
         kind: Any = type(value)
         if kind in _SCALARS or (kind is int and value in _INTEGERS):
@@ -99,7 +100,7 @@ class TaggedValues:
         return [self.learn(kind), *[self.to_data(part, kinds) for part in parts_of(value)]]
 
     def from_data(self, data: Any) -> Any:
-        """Return the value of data. This raises an error if a class is unknown or has changed."""
+        """Rebuild a value from tagged data. Raise an error if a class is unknown or has changed."""
         if type(data) is not list:
             return data
         tag, *parts = data

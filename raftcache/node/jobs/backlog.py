@@ -1,4 +1,4 @@
-"""The topic ``backlog`` of ``inspect``: lengths, waiting workers, and when keys were served."""
+"""The ``backlog`` topic of ``inspect``: queue lengths, waiting workers and last-served times."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -29,7 +29,7 @@ class BacklogReport:
         return [*map(self._describe, items)]
 
     def idle(self, count: int, name: bytes) -> list[CollectionLength]:
-        """Return the empty queues with the most waiting workers, and with this name."""
+        """Return the empty queues with the most waiting workers, plus any called ``name``."""
         empty: Counter[CollectionLength] = Counter()
         for (database, awaited, key_type), workers in self._workers.items():
             queue = CollectionLength(database, *queue_of_waiter(awaited, key_type), length=0)

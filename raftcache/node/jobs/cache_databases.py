@@ -1,8 +1,8 @@
 """Finds the keys of job systems in cache databases, where they can be evicted.
 
-Writes do no work for this. Each search looks up the names that job systems use by default, and
-scans a bounded number of further keys for names with a custom prefix. The next search continues
-the scan.
+The search adds no cost to writes. Each search looks up the default key names of the job systems. To
+find names with a custom prefix, it also scans a bounded number of keys, starting where the previous
+search stopped.
 """
 
 from collections.abc import Collection, Iterator
@@ -22,7 +22,7 @@ SCANNED_KEYS: Final = 2_000
 EXAMINED_KEYS: Final = 50
 """The scan of a database pauses after this many names that contain a marker."""
 _PROBED_KEYS: Final = 4
-"""How many of the first and of the last names that begin with a marker are examined."""
+"""How many keys are examined at each end of the range of names that begin with a marker."""
 _ELEMENT_BYTES: Final = 2_048
 """How much of each end of an element is examined."""
 
@@ -59,10 +59,10 @@ class _DatabaseSearch:
         self.span = Span(prefix, prefix_end(prefix))
         self._cursor = prefix
         self._found: dict[str, bytes] = {}
-        """A key of each system that the last search has found."""
+        """One key for each job system that the last search found. The next search rechecks it."""
 
     def systems(self, keyspace: Keyspace, scanned_keys: int) -> list[str]:
-        """Return the job systems of which an existing key is known."""
+        """Continue the search, and return the job systems that have keys in this database."""
         keys = [*self._probe(keyspace), *self._scan(keyspace, scanned_keys), *self._found.values()]
         self._found = {
             system: key for key in dict.fromkeys(keys) if (system := self._system_of(keyspace, key))
@@ -77,7 +77,7 @@ class _DatabaseSearch:
                 yield from islice(keyspace.keys_in(span, reverse=True), _PROBED_KEYS)
 
     def _scan(self, keyspace: Keyspace, count: int) -> list[bytes]:
-        """Advance the cursor, and return the passed keys that contain a marker."""
+        """Scan up to ``count`` keys from the cursor, and return the keys that contain a marker."""
         keys = [*islice(keyspace.keys_in(Span(self._cursor, self.span.end)), count)]
         all_keys = b"".join(keys)
         markers = [marker for marker in MARKERS if marker in all_keys]

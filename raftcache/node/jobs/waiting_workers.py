@@ -26,7 +26,7 @@ class WaitingWorkers:
 
     def __init__(self) -> None:
         self._reports: dict[str, _Report] = {}
-        """By gateway, the oldest first."""
+        """Keyed by gateway instance, with the oldest report first."""
 
     def update(self, now_ms: int, instance: str, waiting: Iterable[WaitingCount]) -> None:
         """Replace the report of a gateway."""
@@ -37,7 +37,7 @@ class WaitingWorkers:
             del self._reports[next(iter(self._reports))]
 
     def counts(self, now_ms: int) -> Counter[tuple[int, bytes, str]]:
-        """Return the workers of all gateways, by the database, the name and the type of a key."""
+        """Return the number of workers across all gateways, by (database, key name, key type)."""
         counts: Counter[tuple[int, bytes, str]] = Counter()
         for report in self._valid_reports(now_ms):
             for database, name, key_type, workers in report.waiting:

@@ -1,7 +1,8 @@
-"""Records what the admission of an entry assumes about the store.
+"""Records the key sizes that the leader assumed when it checked that an entry fits in memory.
 
-The leader admits an entry before the earlier entries are applied. Those entries may evict, delete
-or shorten a key whose memory the new entry counts on. That memory must not be given away twice.
+The leader admits an entry before the earlier entries are applied. For example, it assumes that
+overwriting a string reuses the string's memory. But an earlier entry may evict, delete or shorten
+that string, and the freed memory must not be counted twice.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -16,7 +17,7 @@ from ...store.model.records import Record
 class Assumptions:
     """The view of the store from which the growth of one entry is estimated.
 
-    ``chosen`` has the size of each key whose eviction is not yet applied.
+    ``chosen`` maps each key with a pending eviction to its size.
     """
 
     def __init__(self, store: StateMachine, chosen: Mapping[bytes, int]) -> None:
@@ -24,14 +25,14 @@ class Assumptions:
         self._chosen = chosen
         self._last_applied = store.last_applied
         self._replaced: dict[bytes, int] = {}
-        """The size of each string that an estimate has read. Its write needs only the rest."""
+        """The size of each string that an estimate read. Overwriting it reuses this memory."""
         self.record_bytes = store.keyspace.record_bytes
         self.commands: list[Any] = []
-        """The writes that were offered for the entry."""
+        """The writes that were considered for the entry."""
 
     @cached_property
     def keys(self) -> set[bytes]:
-        """The keys that the writes name or commit. They stay until the entry is applied."""
+        """The keys that the writes use. They must not be evicted until the entry is applied."""
         keys = keys_of(self.commands)
         if self._store.keyspace.transactions:
             for command in self.commands:
@@ -39,7 +40,7 @@ class Assumptions:
         return keys
 
     def staged_keys(self, command: Any, steps: Collection[type] = RESERVING) -> Collection[bytes]:
-        """Return the staged keys of a large transaction, if a command is one of these steps."""
+        """If a command is one of the given ``steps``, return its transaction's staged keys."""
         step: Any = command.op if type(command) is IdempotentCommand else command
         return self._staged_by(step.number) if type(step) in steps else ()
 

@@ -1,4 +1,4 @@
-"""Keeps the result of the last dry run.
+"""Caches the result of the last dry run, which measures a write's memory without applying it.
 
 A dry run of a large write can take so long that the client retries meanwhile. If each retry needed
 its own dry run, the retries would arrive faster than the leader can refuse them.
@@ -12,14 +12,14 @@ from ...store.model.commands import IdempotentBatch, IdempotentCommand
 
 
 class DryRuns:
-    """Runs a numbered write only once while no key changes."""
+    """Reuses the dry run of an exactly-once write for its retries, as long as no key changes."""
 
     def __init__(self) -> None:
         self._inputs: object = None
         self._effect = Effect(0, {})
 
     def effect_of(self, command: Any, store: StateMachine) -> Effect:
-        """Return what a write would do to the memory if it were applied next."""
+        """Return how a write would change the memory usage if it were applied next."""
         if type(command) not in {IdempotentCommand, IdempotentBatch}:
             return store.dry_run(command)
         inputs = (command, store.keyspace.store_rev, store.data_bytes)

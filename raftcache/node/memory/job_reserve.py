@@ -1,8 +1,8 @@
-"""The memory above a limit with which workers drain the job databases.
+"""The memory reserve that lets workers drain the job databases after a limit is reached.
 
-The gateway tells the kind of each write (``gateway.redis.cluster.job_writes``). Each kind may use
-a larger part of the reserve than the previous kind. So producers are refused first, and no kind
-can use up the memory that the next kind needs.
+The gateway classifies each write (``gateway.redis.cluster.job_writes``), and ``USABLE_PERCENT``
+says how much of the reserve each kind of write may use. Producers are refused first and workers
+last, so a write with a lower priority can't use up the memory that workers need.
 """
 
 from typing import Final
@@ -11,9 +11,9 @@ from ...operations import JobWrite
 from ...settings import MIB, LimitSettings
 
 RESERVE_PERCENT: Final = 25
-"""The size of the reserve, relative to its limit."""
+"""The size of the reserve, as a percentage of the limit that it extends."""
 VALUES_IN_RESERVE: Final = 8
-"""The reserve above the cache needs room for no more than this many of the largest values."""
+"""The reserve above ``cache.max_bytes`` is capped at this many values of the maximum size."""
 USABLE_PERCENT: Final[dict[JobWrite | None, int]] = {
     "delayed_job": 25,
     "follow_up": 50,
@@ -31,8 +31,9 @@ def cache_reserve_bytes(limits: LimitSettings) -> int:
 class JobReserve:
     """The reserve above one limit.
 
-    It usually begins at the limit. If the limit was lowered below the data, the reserve begins at
-    the end of the data, and moves down to the limit as the data shrinks.
+    The reserve normally starts at the limit. If the limit is lowered below the current usage, the
+    reserve starts at the current usage instead, so that workers can continue. Its start then moves
+    down to the limit as the data shrinks.
     """
 
     def __init__(self, limit: int) -> None:
@@ -43,7 +44,7 @@ class JobReserve:
         self._used = 0
 
     def update(self, *, limit: int, size: int, used: int) -> None:
-        """Take the present limit, the size of the reserve, and the memory in use."""
+        """Record the current limit, reserve size and memory usage, in bytes."""
         # Data beyond the reserve shows that the limit was lowered before this node started.
         is_lowered = limit < self._limit or (self._is_new and used > limit + size)
         self._is_new = False
@@ -51,7 +52,7 @@ class JobReserve:
         self._limit, self._size, self._used = limit, size, used
 
     def room(self, kind: JobWrite | None, request_bytes: int) -> int:
-        """Return how much a write of this kind may add; negative if too much is used already."""
+        """Return how many bytes a write of this kind may add; negative if over its limit."""
         is_producer = kind not in USABLE_PERCENT or kind == "delayed_job"
         start = self._limit if is_producer else self._start
         room = start + self._size * USABLE_PERCENT.get(kind, 0) // 100 - self._used

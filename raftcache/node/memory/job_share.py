@@ -15,11 +15,11 @@ from .job_reserve import RESERVE_PERCENT, JobReserve
 WARNING_PERCENT: Final = 80
 """There is an alarm when the job databases use more than this part of their share."""
 KEPT_FREE_PERCENT: Final = 10
-"""Beyond their reserve, workers may use the free memory of the cache, except for this part."""
+"""Workers may exceed their reserve as long as this percentage of the cache stays free."""
 
 
 class JobShare:
-    """The memory that the job databases of a node use, and may use."""
+    """Tracks the memory usage and the memory limit of a node's job databases."""
 
     def __init__(self, node: NodeContext, dry_runs: DryRuns) -> None:
         self._dry_runs = dry_runs
@@ -28,7 +28,7 @@ class JobShare:
 
     @property
     def is_limited(self) -> bool:
-        """Whether the job databases may use less than the whole cache."""
+        """Whether job databases exist and are limited to less than the whole cache."""
         return self._node.limits.max_job_percent < 100 and bool(self._prefixes)
 
     @property
@@ -45,7 +45,7 @@ class JobShare:
 
     @property
     def why_full(self) -> str:
-        """The reason that refused writes are given."""
+        """The error message for writes that are refused because the share is full."""
         limits = self._node.limits
         return (
             f"the job databases may use only {format_size(limits.job_bytes_max)} "
@@ -62,10 +62,10 @@ class JobShare:
         return []
 
     def room(self, kind: JobWrite | None) -> int:
-        """Return how much a write of this kind may add to the applied state."""
+        """Return how many bytes a write of this kind may add to the applied state."""
         limits = self._node.limits
         table = self._node.store.keyspace.table
-        # The place of the reserve is kept only once all keys are counted.
+        # Until all keys are counted, the usage is too low to fix the start of the reserve.
         reserve = JobReserve(limits.job_bytes_max) if table.protected.uncounted else self._reserve
         size = limits.job_bytes_max * RESERVE_PERCENT // 100
         reserve.update(limit=limits.job_bytes_max, size=size, used=self._used_bytes)
@@ -76,9 +76,10 @@ class JobShare:
         return max(room, usable - self._node.store.data_bytes)
 
     def growth(self, command: Any, more_growth: int = 0) -> int:
-        """Return the most that a write adds to the job databases, apart from deadlines.
+        """Return an upper bound for the bytes that a write adds to the job databases.
 
-        ``more_growth`` is what its copies and appends add because of writes before them.
+        The memory for expiry deadlines is not included. ``more_growth`` is the extra memory that
+        the write's copies and appends need because earlier writes change their keys.
         """
         store, prefixes = self._node.store, self._prefixes
         total = 0

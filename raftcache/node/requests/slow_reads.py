@@ -1,7 +1,8 @@
 """Keeps expensive reads from making a node look unavailable.
 
-A node answers nothing else while it executes a read. A client takes that silence for a failure, and
-sends the read again. So a read has a time limit, and the copies of a slow read are not executed.
+A node answers nothing else while it executes a read. The client interprets the silence as a failure
+and retries, which would keep the node busy even longer. Reads therefore have a time limit, and
+retries that queued up during a slow read are refused.
 """
 
 from collections import deque
@@ -14,11 +15,11 @@ from ...store.model.results import Failure, Result
 from ..context import NodeContext
 
 SLOW_US: Final = 75_000
-"""Clients wait at least this long before they send a request again."""
+"""A read is slow if it takes this long, which is the minimum time before a client retries."""
 COPIES_US: Final = 100_000
-"""For this long after a slow read, an equal read is taken for a copy."""
+"""For this long after a slow read, an identical read is treated as a retry."""
 OPERATION_US_MAX: Final = 500_000
-"""One operation counts at most this much. More means that the process was paused."""
+"""The most time charged to one operation. A longer time means that the process was paused."""
 REMEMBERED_MAX: Final = 4
 
 _COPY: Final = Failure(

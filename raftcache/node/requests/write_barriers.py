@@ -4,9 +4,10 @@ Only the leader knows the barriers. They are not needed for safety, because the 
 has conditions. One barrier is active at a time, in order of arrival. The writes that a barrier has
 delayed enter the log before the next barrier begins, so neither scripts nor other writers starve.
 
-Keys still expire or are evicted. If a barrier has lasted from its reply until its commit, nothing
-else can have removed keys. The commit may then find fewer keys in the ranges that it counts.
-Compatibility with 0.3.0: only its gateways ask for that, with ``hold_index``.
+Keys can still expire or be evicted under a barrier. If the barrier was active from its reply until
+the script's commit, no other write can have removed keys. The commit's conditions on the number of
+keys in a range can then accept a lower count. Compatibility with 0.3.0: only its gateways request
+this, by sending ``hold_index``.
 
 The protocol calls a write barrier a ``hold``.
 """
@@ -158,7 +159,10 @@ def as_received(pending: Pending) -> Pending:
 
 
 def _allowing_fewer_keys(command: Any, prefixes: tuple[bytes, ...]) -> Any:
-    """Return a commit whose counts within the prefixes are upper bounds. Its digest stays."""
+    """Relax a commit's key counts within ``prefixes`` from "equal to" to "at most".
+
+    The command keeps its digest, so that a retry is still recognized.
+    """
     if type(command) is IdempotentCommand:
         return replace(command, op=_allowing_fewer_keys(command.op, prefixes))
     if type(command) is Group:

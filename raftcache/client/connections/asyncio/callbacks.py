@@ -1,7 +1,7 @@
-"""Callbacks of the event loop that an exception from a signal handler can't prevent.
+"""Event loop callbacks that still run if a signal handler raises an exception.
 
-Such an exception can end a callback before its first line, where no ``try`` catches it. So these
-callbacks are scheduled twice, and they must be safe to repeat.
+An exception such as ``KeyboardInterrupt`` can abort a callback before its first line, where no
+``try`` catches it. These callbacks are therefore scheduled twice, and must be idempotent.
 """
 
 import asyncio

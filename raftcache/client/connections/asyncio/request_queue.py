@@ -1,8 +1,9 @@
 """Decides when waiting operations are sent, and which of them share a request.
 
-For a node, a message costs about ten times as much as an operation in it. So all entries of one
-event loop iteration are sent as one batch, and further ones are collected while a batch is in
-flight. The busier the sender, the larger its batches; a lone entry is sent at once.
+A node spends about ten times as much on a message as on each operation in it. All entries that are
+queued in one event loop iteration are therefore sent as one batch. While that batch is in flight,
+new entries accumulate for the next batch. Batches grow with the load, and an idle queue sends an
+entry immediately.
 
 The asyncio client queues its calls here (:mod:`.batching`), and the Redis gateway its commands.
 """
@@ -17,41 +18,43 @@ from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 from .direct_calls import is_last_callback
 
 COLLECT_MS: Final = 20
-"""The maximum time that an entry waits for a batch in flight, which may be stuck. Smaller: more and
-smaller batches. Larger: a node that hangs delays more entries."""
+"""The maximum batching delay: how long an entry waits for a batch in flight, which may be stuck.
+
+A lower value gives more and smaller batches. A higher value lets a hung node delay more entries.
+"""
 
 _COUNT: Final = attrgetter("count")
 
 
 class QueueEntry(Protocol):
-    """Operations that are never divided between requests."""
+    """Operations that must be sent in the same request."""
 
     @property
     def count(self) -> int:
-        """How many they are."""
+        """The number of operations."""
 
     @property
     def size(self) -> int:
-        """About their length in bytes."""
+        """The approximate size of the operations in bytes."""
 
     @property
     def deadline_ms(self) -> float:
-        """When their caller stops waiting."""
+        """The time at which the caller stops waiting."""
 
 
 class QueueLimits(NamedTuple):
-    """How much a queue sends at once. A larger entry is sent in a batch of its own."""
+    """The limits for batches. An entry that exceeds them is sent in a batch of its own."""
 
     operations: int
-    """In a batch."""
+    """The maximum number of operations in a batch."""
     size_bytes: int
-    """Of a batch."""
+    """The maximum size of a batch."""
     batches_in_flight: int
     operations_in_flight: int
     enough_operations: int
-    """This many are sent at once, even if other batches are in flight."""
+    """When this many operations are queued, they are sent without waiting for earlier batches."""
     deadlines_ms: float = math.inf
-    """By how much the deadlines in a batch may differ."""
+    """How much later an entry's deadline may be than the deadline of the batch's first entry."""
 
 
 _Entry = TypeVar("_Entry", bound=QueueEntry)
@@ -60,7 +63,8 @@ _Entry = TypeVar("_Entry", bound=QueueEntry)
 class RequestQueue(Generic[_Entry]):
     """Collects entries and starts their batches. A subclass sends them, and delivers the results.
 
-    An exception from a signal handler may interrupt any line, and must leave no entry waiting.
+    An exception from a signal handler may interrupt any line. Every queued entry must still be sent
+    afterwards.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, limits: QueueLimits) -> None:
@@ -68,11 +72,11 @@ class RequestQueue(Generic[_Entry]):
         self._limits = limits
         self._waiting: deque[_Entry] = deque()
         self._waiting_count = 0
-        """About how many operations wait."""
+        """The approximate number of queued operations."""
         self._in_flight: dict[asyncio.Future[Any], list[_Entry]] = {}
-        """By the task of each batch, or a future for one that has no task."""
+        """The batches in flight, keyed by their task, or by a future if they have no task."""
         self._expects_more = False
-        """Whether other entries will soon follow the next one, so that it is not sent alone."""
+        """Whether more entries are expected soon, so the next entry should not be sent alone."""
         self._flush_is_due = False
         self._collecting: asyncio.TimerHandle | None = None
 
@@ -97,7 +101,7 @@ class RequestQueue(Generic[_Entry]):
         raise NotImplementedError
 
     def _drops(self, entry: _Entry) -> bool:
-        """Return whether an entry is not sent, because nobody waits for it any more."""
+        """Return whether to drop an entry because its caller has stopped waiting."""
         raise NotImplementedError
 
     def _drop_ended(self) -> None:
@@ -140,7 +144,7 @@ class RequestQueue(Generic[_Entry]):
             self._collecting = None
 
     def _flush_overdue(self) -> None:
-        """Send a batch that has waited long enough, even if others are in flight."""
+        """Send a batch whose batching delay is over, even if other batches are in flight."""
         try:
             self._collecting = None
             if len(self._in_flight) < self._limits.batches_in_flight:
@@ -177,7 +181,7 @@ class RequestQueue(Generic[_Entry]):
             raise
 
     def _take(self, batch: list[_Entry]) -> None:
-        """Remove the next batch from the queue; it is empty while too much is in flight."""
+        """Move the next entries from the queue into ``batch``, as far as the limits allow."""
         waiting = self._waiting
         limits = self._limits
         sent = sum([sum(map(_COUNT, other)) for other in self._in_flight.values()])
@@ -198,12 +202,12 @@ class RequestQueue(Generic[_Entry]):
         self._waiting_count -= most - room
 
     def _put_back(self, entries: list[_Entry]) -> None:
-        """Let these entries be the next that are sent."""
+        """Requeue entries at the front of the queue."""
         self._waiting.extendleft(reversed(entries))
         self._waiting_count += sum(map(_COUNT, entries))
 
     def _on_end(self, _task: asyncio.Task[None]) -> None:
         self._drop_ended()
         if self._waiting and not self._flush_is_due:
-            # Not at once, so that tasks whose calls have just ended can add their next calls.
+            # Defer the flush, so that tasks whose calls just ended can queue their next calls.
             self._flush_soon()

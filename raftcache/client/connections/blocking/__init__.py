@@ -1,1 +1,1 @@
-"""The connections of the blocking client, and the queue of writes that do not wait."""
+"""The connections of the blocking client, and the queue for writes with ``wait=False``."""

@@ -18,7 +18,7 @@ from .session import BlockingSessionManager
 from .transport import BlockingTransport
 
 _BYTES_PER_MS: Final = 5_000
-"""A large request gets more time, as if it were sent at this speed."""
+"""The transfer rate that is assumed when extending the deadline of a large request."""
 
 
 class _Transport(BlockingTransport):
@@ -38,7 +38,7 @@ class _Transport(BlockingTransport):
 
 
 class WriteSender:
-    """The connections of the write queue. Only its thread sends, but any may read the state."""
+    """The write queue's connections. Only the queue's thread sends; any thread may read state."""
 
     def __init__(self, known: Routing, ttl_ms: int, *, exactly_once: bool) -> None:
         routing = Routing(known.endpoints, leader=known.leader, key=known.key)
@@ -50,7 +50,7 @@ class WriteSender:
         self.is_unanswered = False
         """Whether the last request got no answer in time."""
         self.deadline_ms = -math.inf
-        """That of the current or last request."""
+        """The deadline of the current or most recent request."""
 
     @property
     def is_outage(self) -> bool:
@@ -64,9 +64,10 @@ class WriteSender:
     def send(
         self, ops: Sequence[Fields], timeout_ms: float, *, in_last_session: bool = False
     ) -> list[RequestError | None]:
-        """Send a batch, and return the error of each operation. An empty one is only a probe.
+        """Send a batch, and return each operation's error or None. An empty batch is a probe.
 
-        Once a batch ``in_last_session`` is answered, no earlier one can take effect any more.
+        With ``in_last_session``, the batch uses the same session as the previous batch. Once its
+        reply arrives, no earlier batch can take effect any more.
 
         Raises:
             RequestError: The whole batch has failed.

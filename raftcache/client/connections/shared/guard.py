@@ -1,4 +1,4 @@
-"""Keeps the threads and tasks of a client running after an exception, which no caller can catch."""
+"""Keeps a client's background threads and tasks running after an unexpected exception."""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -8,13 +8,14 @@ from typing import Final
 from ...requests.listeners import logger
 
 RESTART_S: Final = 0.1
-"""The pause before background work that has failed is repeated."""
+"""The delay before failed background work is retried."""
 
 
 class Guard:
-    """A context manager that logs and suppresses exceptions, except those that ``passes`` accepts.
+    """A context manager that logs and suppresses exceptions.
 
-    ``what`` names the work in the log. A failure that repeats the previous one is not logged.
+    An exception propagates if ``passes`` returns True for it. ``what`` names the work in the log.
+    If consecutive attempts raise the same type of exception, only the first is logged.
     """
 
     def __init__(
@@ -39,6 +40,6 @@ class Guard:
         if error is None or self._passes(error):
             return False
         if not is_repeated:
-            with suppress(BaseException):  # the handlers and filters are the program's
+            with suppress(BaseException):  # the application's log handlers and filters may raise
                 logger().error("%s failed; the client continues", self._what, exc_info=error)
         return True

@@ -1,4 +1,4 @@
-"""Finds out what listens at an endpoint at which the handshake fails."""
+"""Identifies the service behind an endpoint whose handshake fails, for the error message."""
 
 from contextlib import suppress
 from functools import partial
@@ -9,21 +9,21 @@ from ...requests.specs import CLIENT_PORT_ADVICE
 from .threads import original, start
 
 _VALID_MS: Final = 10_000
-"""For how long an endpoint is not asked again, and its answer counts."""
+"""How long the result of probing an endpoint is cached."""
 _ANSWER_S: Final = 2.0
 _PING: Final = b"PING\r\n\r\n"
 """Redis answers it, and an HTTP server refuses it. ZeroMQ sends its greeting in any case."""
 _GREETING: Final = b"\xff\0\0\0\0\0\0\0\1\x7f\3\0NULL".ljust(64, b"\0")
-"""That of ZMTP 3.0. The other side answers with its own, and then names its type of socket."""
+"""The ZMTP 3.0 greeting. The peer replies with its own greeting, followed by its socket type."""
 _EVENTS_SOCKET: Final = b"Socket-Type\0\0\0\4XPUB"
 
 _asked_ms: Final[dict[str, float]] = {}
 _found: Final[dict[str, tuple[float, str]]] = {}
-"""By address: when it was found to be a wrong port, and the explanation."""
+"""Maps the address of each wrong port to the time of detection and the explanation."""
 
 
 def examine(address: str) -> None:
-    """Identify a resolved endpoint in another thread, unless that was just done."""
+    """Probe a resolved endpoint in a background thread, unless it was probed recently."""
     is_recent = address in _asked_ms and now_ms() - _asked_ms[address] < _VALID_MS
     if address.startswith("tcp://") and not is_recent:
         _asked_ms[address] = now_ms()
