@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import Any, NamedTuple
 
-from orchestrator.verification.chaos.redis_connection import Words
+from orchestrator.verification.chaos.load.redis_connection import Words
 
 from .expected import VALUE_BYTES_MIN, value_of
 

@@ -6,7 +6,7 @@ from itertools import islice
 from random import Random
 from typing import Any
 
-from orchestrator.verification.chaos.redis_connection import RedisConnection, Words
+from orchestrator.verification.chaos.load.redis_connection import RedisConnection, Words
 from raftcache.errors import IndefiniteError
 from raftcache.settings import MIB
 

@@ -4,8 +4,8 @@ import time
 from contextlib import closing, suppress
 from random import Random
 
-from orchestrator.verification.chaos.gateways import GATEWAYS, Gateways
-from orchestrator.verification.chaos.job_clients import (
+from orchestrator.verification.chaos.jobs.gateways import GATEWAYS, Gateways
+from orchestrator.verification.chaos.jobs.job_clients import (
     LISTS,
     SORTED,
     JobClient,
@@ -13,8 +13,8 @@ from orchestrator.verification.chaos.job_clients import (
     send_recorded,
     value_of,
 )
-from orchestrator.verification.chaos.queue_load import JOB_BYTES_MAX, draw_job_bytes
-from orchestrator.verification.chaos.redis_connection import RedisConnection
+from orchestrator.verification.chaos.jobs.queue_load import JOB_BYTES_MAX, draw_job_bytes
+from orchestrator.verification.chaos.load.redis_connection import RedisConnection
 from orchestrator.verification.chaos.scenario import JOB_DATABASE
 from orchestrator.verification.checker.redis_jobs import (
     Delivery,

@@ -1,6 +1,6 @@
 """The base of the clients that use a Redis gateway."""
 
-from orchestrator.verification.chaos.redis_connection import RedisConnection
+from orchestrator.verification.chaos.load.redis_connection import RedisConnection
 
 from .clients import Worker
 from .findings import Findings

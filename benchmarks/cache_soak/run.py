@@ -13,8 +13,8 @@ from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.render.sizes import disk_bytes, disk_gib, memory_bytes
 from orchestrator.hosting.temporary import NODES, TemporaryCluster
-from orchestrator.verification.chaos.gateways import GATEWAYS, Gateways
-from orchestrator.verification.chaos.large_transactions import LargeTransactions
+from orchestrator.verification.chaos.jobs.gateways import GATEWAYS, Gateways
+from orchestrator.verification.chaos.jobs.large_transactions import LargeTransactions
 from orchestrator.verification.chaos.scenario import JOB_DATABASE
 from orchestrator.verification.checker.large_transactions import check_large_transactions
 from raftcache.errors import RequestError

@@ -1,7 +1,7 @@
 """Runs large transactions in the job database, beside the clients that push and pop there."""
 
-from orchestrator.verification.chaos.large_transactions import LargeTransactions
-from orchestrator.verification.chaos.redis_connection import RedisConnection
+from orchestrator.verification.chaos.jobs.large_transactions import LargeTransactions
+from orchestrator.verification.chaos.load.redis_connection import RedisConnection
 
 from .findings import Findings
 from .redis_worker import RedisWorker

@@ -9,7 +9,7 @@ from typing import Final
 
 import psutil
 
-from orchestrator.verification.chaos.redis_connection import RedisConnection
+from orchestrator.verification.chaos.load.redis_connection import RedisConnection
 from raftcache.client import Client, RequestError
 
 from ..peers.cluster import JOB_DATABASE

@@ -12,8 +12,8 @@ import psutil
 
 from orchestrator.hosting.config import FILE_NAME
 from orchestrator.hosting.temporary import TemporaryCluster
-from orchestrator.verification.chaos.gateways import Gateways
-from orchestrator.verification.chaos.redis_connection import RedisConnection
+from orchestrator.verification.chaos.jobs.gateways import Gateways
+from orchestrator.verification.chaos.load.redis_connection import RedisConnection
 from raftcache.client import Client
 
 from ..peers.cluster import JOB_DATABASE, redis_port

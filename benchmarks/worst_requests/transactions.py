@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from itertools import chain, repeat
 from typing import Final, NamedTuple
 
-from orchestrator.verification.chaos.redis_connection import Words
+from orchestrator.verification.chaos.load.redis_connection import Words
 from raftcache.gateway.redis.limits import (
     TRANSACTION_BYTES_MAX,
     TRANSACTION_COMMANDS_MAX,

@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Any
 
 from ..files import open_private
-from ..verification.chaos.recording import HistoryRecorder, Recordable, Text
-from ..verification.chaos.recording import RecordingClient as _RecordingClient
+from ..verification.chaos.load.recording import HistoryRecorder, Recordable, Text
+from ..verification.chaos.load.recording import RecordingClient as _RecordingClient
 from ..verification.checker.check import Judgement, judge
 from ..verification.checker.history import History, HistoryWriter
 from ..verification.checker.linearizability import Verdict

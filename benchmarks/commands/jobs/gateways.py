@@ -15,7 +15,7 @@ from itertools import cycle
 from statistics import median
 from typing import Final
 
-from orchestrator.verification.chaos.gateways import Gateways
+from orchestrator.verification.chaos.jobs.gateways import Gateways
 
 from ...options import add_selection, add_shared_options
 from ...peers.cluster import JOB_DATABASE, JOB_SETTINGS, running_cluster

@@ -9,8 +9,8 @@ from ...display import counted
 from ...documentation import find_page
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, UsageError
 from ...verification.chaos.parser import read_scenario
-from ...verification.chaos.printer import Printer, timeline
-from ...verification.chaos.results import Results, runs_beside
+from ...verification.chaos.reporting.printer import Printer, timeline
+from ...verification.chaos.reporting.results import Results, runs_beside
 from ...verification.chaos.runner import run_scenario
 from ...verification.chaos.scenario import SHIPPED, Scenario, find, plan, shipped
 from ..command import CommandCall, argument, command, number, switch

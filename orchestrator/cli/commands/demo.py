@@ -9,8 +9,8 @@ from raftcache.common.program import PROGRAM
 
 from ...display import from_here
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, BadConfiguration, UsageError
-from ...verification.chaos.html_report import REPORT
-from ...verification.chaos.results import WIDTH, make_folder, runs_beside
+from ...verification.chaos.reporting.html_report import REPORT
+from ...verification.chaos.reporting.results import WIDTH, make_folder, runs_beside
 from ...verification.demo import demo
 from ...verification.report.report import write_report
 from ..command import CommandCall, argument, command, exclusive, switch

@@ -180,7 +180,7 @@ def _report(
     call: CommandCall, faults: "CommandFaults", command: list[str], code: int, output: str
 ) -> str | None:
     """Write the report of the faults; return its path. A full disk changes no exit code."""
-    from ...verification.chaos.results import runs_beside
+    from ...verification.chaos.reporting.results import runs_beside
 
     try:
         path = faults.write_report(runs_beside(call.paths_if_any), command, code, output)

@@ -13,7 +13,7 @@ from raftcache.common.program import PROGRAM
 from ...display import counted, from_here
 from ...documentation import find_page
 from ...errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_OK, UsageError
-from ...verification.chaos.results import create_runs, runs_beside
+from ...verification.chaos.reporting.results import create_runs, runs_beside
 from ...verification.simulation.aliases import alias_of, name_of, renamed
 from ...verification.simulation.nemesis.all_faults import KINDS
 from ...verification.simulation.nemesis.crash_points import POINTS

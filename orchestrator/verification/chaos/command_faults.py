@@ -10,13 +10,13 @@ from typing import Self
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.temporary import TemporaryCluster
 from ..report.report import Expectation, Run, write_report
-from .analysis import compare, describe, describe_end, describe_expectation
-from .event_log import EventLog
-from .faults import Fault, FaultInjector, drive
-from .html_report import REPORT, faults_of_report, skipped_steps
-from .results import make_folder
+from .injection.faults import Fault, FaultInjector, drive
+from .injection.step_commands import StepCommands
+from .reporting.analysis import compare, describe, describe_end, describe_expectation
+from .reporting.event_log import EventLog
+from .reporting.html_report import REPORT, faults_of_report, skipped_steps
+from .reporting.results import make_folder
 from .scenario import REPAIRS, Scenario, plan, random_for_targets
-from .step_commands import StepCommands
 
 _NO_FAULTS = {*REPAIRS, "run"}
 

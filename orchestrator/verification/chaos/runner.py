@@ -20,8 +20,15 @@ from ...hosting.temporary import TemporaryCluster
 from ..checker.check import judge as verify
 from ..checker.history import Header, History, Operation
 from ..checker.linearizability import Budget
-from . import results as files
-from .analysis import (
+from .injection.faults import Fault, FaultInjector, drive, whole_ms_now
+from .injection.step_commands import StepCommands
+from .jobs.job_load import JobLoad, JobVerdict
+from .jobs.queue_load import QueueLoad, QueueVerdict
+from .load.near_load import NearLoad, NearVerdict
+from .load.recording import HistoryRecorder
+from .load.workload import Workload, read_back
+from .reporting import results as files
+from .reporting.analysis import (
     compare,
     compare_states,
     count_failed,
@@ -29,18 +36,11 @@ from .analysis import (
     judge,
     longest_gap_ms,
 )
-from .event_log import EventLog
-from .faults import Fault, FaultInjector, drive, whole_ms_now
-from .html_report import write_chaos_report
-from .job_load import JobLoad, JobVerdict
-from .near_load import NearLoad, NearVerdict
-from .printer import Printer
-from .queue_load import QueueLoad, QueueVerdict
-from .recording import HistoryRecorder
-from .results import Results
+from .reporting.event_log import EventLog
+from .reporting.html_report import write_chaos_report
+from .reporting.printer import Printer
+from .reporting.results import Results
 from .scenario import Scenario, plan, random_for_targets
-from .step_commands import StepCommands
-from .workload import Workload, read_back
 
 AFTER_HEAL_SECONDS = 1.0
 """How long the load continues after the cluster has recovered."""

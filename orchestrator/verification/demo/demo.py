@@ -11,11 +11,11 @@ from raftcache.monitoring.narration.elections import Election
 from raftcache.monitoring.narration.sentences import Line, Rules, narrate
 
 from ...errors import OrchestratorError, TryAgain
-from ..chaos.faults import Fault, whole_ms_now
-from ..chaos.html_report import REPORT
-from ..chaos.printer import Printer
-from ..chaos.recording import HistoryRecorder
-from ..chaos.results import WIDTH, Results
+from ..chaos.injection.faults import Fault, whole_ms_now
+from ..chaos.load.recording import HistoryRecorder
+from ..chaos.reporting.html_report import REPORT
+from ..chaos.reporting.printer import Printer
+from ..chaos.reporting.results import WIDTH, Results
 from ..chaos.runner import run_scenario
 from ..chaos.scenario import Load, Scenario, Step
 

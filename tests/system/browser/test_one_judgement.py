@@ -16,9 +16,9 @@ import pytest
 
 from orchestrator.cli.commands.top.terminal import Monitor
 from orchestrator.hosting.cluster import Cluster
-from orchestrator.verification.chaos.event_log import EventLog
-from orchestrator.verification.chaos.faults import FaultInjector
-from orchestrator.verification.chaos.html_report import faults_of_report
+from orchestrator.verification.chaos.injection.faults import FaultInjector
+from orchestrator.verification.chaos.reporting.event_log import EventLog
+from orchestrator.verification.chaos.reporting.html_report import faults_of_report
 from orchestrator.verification.chaos.scenario import ScheduledStep, Step
 from orchestrator.verification.report.report import Run, render
 from tests.support.effort import scaled

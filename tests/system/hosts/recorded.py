@@ -3,9 +3,9 @@
 from contextlib import contextmanager
 
 from orchestrator.testing.recording import assert_linearizable
-from orchestrator.verification.chaos.recording import HistoryRecorder
+from orchestrator.verification.chaos.load.recording import HistoryRecorder
+from orchestrator.verification.chaos.load.workload import Workload, read_back
 from orchestrator.verification.chaos.scenario import Load
-from orchestrator.verification.chaos.workload import Workload, read_back
 from orchestrator.verification.checker.history import History
 from tests.support.waiting import wait_until
 

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from orchestrator.verification.chaos.recording import HistoryRecorder
+from orchestrator.verification.chaos.load.recording import HistoryRecorder
 from tests.released.releases import SUPPORTED_RELEASES, check_out
 from tests.support.pages import files
 from tests.support.paths import ROOT

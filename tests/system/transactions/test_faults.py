@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.verification.chaos import gateways
+from orchestrator.verification.chaos.jobs import gateways
 from orchestrator.verification.chaos.scenario import JOB_DATABASE
 from tests.support.nodes import Nodes, write_settings
 from tests.support.shell import SMALL_LOG, cluster_in

@@ -4,8 +4,8 @@ import textwrap
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import nullcontext
 
-from ...chaos.analysis import States, judge
-from ...chaos.results import WIDTH
+from ...chaos.reporting.analysis import States, judge
+from ...chaos.reporting.results import WIDTH
 from ...checker.check import judge as verify
 from ...checker.history import Header, History
 from ...report.run import LessonStep, LogEntry, NodeState, Run

@@ -2,8 +2,10 @@
 
 import pytest
 
-from orchestrator.verification.chaos import analysis, faults, runner, step_commands
-from orchestrator.verification.chaos.printer import Printer
+from orchestrator.verification.chaos import runner
+from orchestrator.verification.chaos.injection import faults, step_commands
+from orchestrator.verification.chaos.reporting import analysis
+from orchestrator.verification.chaos.reporting.printer import Printer
 from tests.support.waiting import BOUND_S
 
 

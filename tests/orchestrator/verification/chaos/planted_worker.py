@@ -1,6 +1,6 @@
 """A worker whose queue has three planted bugs, each for the jobs with some IDs."""
 
-from orchestrator.verification.chaos import queue_worker
+from orchestrator.verification.chaos.jobs import queue_worker
 from raftcache.client.recipes import AsyncJob, AsyncWorkQueue, Job, WorkQueue
 
 

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from orchestrator.verification.chaos.analysis import find_windows, gaps_ms
-from orchestrator.verification.chaos.faults import Fault
+from orchestrator.verification.chaos.injection.faults import Fault
+from orchestrator.verification.chaos.reporting.analysis import find_windows, gaps_ms
 from orchestrator.verification.checker.history import Operation
 from raftcache.monitoring.narration.elections import Election
 from tests.orchestrator.verification.checker.builders import op

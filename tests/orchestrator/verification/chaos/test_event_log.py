@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from orchestrator.verification.chaos import event_log
-from orchestrator.verification.chaos.event_log import EventLog
+from orchestrator.verification.chaos.reporting import event_log
+from orchestrator.verification.chaos.reporting.event_log import EventLog
 from tests.support.waiting import wait_until
 
 

@@ -10,8 +10,8 @@ import pytest
 
 from orchestrator.admin.selectors import Candidates
 from orchestrator.errors import TryAgain
-from orchestrator.verification.chaos import faults as module
-from orchestrator.verification.chaos.faults import Fault, FaultInjector, drive
+from orchestrator.verification.chaos.injection import faults as module
+from orchestrator.verification.chaos.injection.faults import Fault, FaultInjector, drive
 from orchestrator.verification.chaos.scenario import ScheduledStep, Step
 
 NAMES = ["n1", "n2", "n3"]

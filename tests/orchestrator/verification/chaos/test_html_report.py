@@ -2,8 +2,8 @@
 
 import pytest
 
-from orchestrator.verification.chaos.faults import Fault
-from orchestrator.verification.chaos.html_report import faults_of_report
+from orchestrator.verification.chaos.injection.faults import Fault
+from orchestrator.verification.chaos.reporting.html_report import faults_of_report
 
 ALL = ["n1", "n2", "n3"]
 

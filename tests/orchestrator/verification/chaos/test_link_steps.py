@@ -10,11 +10,11 @@ from orchestrator.admin.links import LinkFault, LinkState, cuts_around
 from orchestrator.admin.selectors import Candidates
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.lifecycle.link_control import LinkPlan
-from orchestrator.verification.chaos import link_faults as module
-from orchestrator.verification.chaos.analysis import describe, describe_end
-from orchestrator.verification.chaos.faults import Fault
-from orchestrator.verification.chaos.link_faults import Links, plan
+from orchestrator.verification.chaos.injection import link_faults as module
+from orchestrator.verification.chaos.injection.faults import Fault
+from orchestrator.verification.chaos.injection.link_faults import Links, plan
 from orchestrator.verification.chaos.parser import parse_scenario
+from orchestrator.verification.chaos.reporting.analysis import describe, describe_end
 from orchestrator.verification.chaos.scenario import Step
 from raftcache.monitoring.health.links import cuts_between
 from raftcache.protocol.fault_rules import FaultRule

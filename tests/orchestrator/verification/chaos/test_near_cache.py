@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.verification.chaos import near_load
+from orchestrator.verification.chaos.load import near_load
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.checker.near_cache import Change, NearCacheCall, check_near_caches
 from raftcache.client.near.memory import Memory

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from orchestrator.verification.chaos.workload import Workload
+from orchestrator.verification.chaos.load.workload import Workload
 
 
 @pytest.mark.parametrize(

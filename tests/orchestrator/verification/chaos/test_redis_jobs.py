@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.verification.chaos import gateways, job_load
-from orchestrator.verification.chaos.job_clients import receive, value_of
+from orchestrator.verification.chaos.jobs import gateways, job_load
+from orchestrator.verification.chaos.jobs.job_clients import receive, value_of
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.checker.redis_jobs import (
     Delivery,

@@ -7,11 +7,11 @@ import pytest
 
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.processes.output import KEPT_BYTES, CopiedOutput
-from orchestrator.verification.chaos import step_commands
-from orchestrator.verification.chaos.analysis import compare, count_failed
+from orchestrator.verification.chaos.injection import step_commands
+from orchestrator.verification.chaos.injection.step_commands import StepCommands
 from orchestrator.verification.chaos.parser import parse_scenario
+from orchestrator.verification.chaos.reporting.analysis import compare, count_failed
 from orchestrator.verification.chaos.scenario import SHIPPED, Limits
-from orchestrator.verification.chaos.step_commands import StepCommands
 from raftcache.client import Client, OutcomeUnknown
 from tests.orchestrator.verification.checker.builders import op
 from tests.support.reports import embedded

@@ -5,7 +5,7 @@ import math
 import pytest
 from msgspec.structs import replace
 
-from orchestrator.verification.chaos import faults
+from orchestrator.verification.chaos.injection import faults
 from orchestrator.verification.chaos.parser import read_scenario
 from orchestrator.verification.chaos.scenario import EDITS, REVERSIBLE_FAULTS, SHIPPED, shipped
 from orchestrator.verification.checker.history import ON_COLLECTIONS

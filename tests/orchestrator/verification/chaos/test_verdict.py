@@ -2,7 +2,7 @@
 
 import msgspec
 
-from orchestrator.verification.chaos.analysis import Judgement, States, judge
+from orchestrator.verification.chaos.reporting.analysis import Judgement, States, judge
 from orchestrator.verification.checker.check import judge as verify
 from orchestrator.verification.checker.history import Header, History, Operation
 from orchestrator.verification.checker.summary import Summary, Writes

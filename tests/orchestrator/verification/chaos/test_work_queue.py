@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.verification.chaos import worker_pool
+from orchestrator.verification.chaos.jobs import worker_pool
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.checker.work_queue import (
     Attempt,

@@ -5,7 +5,7 @@ import random
 import msgspec
 import pytest
 
-from orchestrator.verification.chaos.edits import draw_edit, result_of_reply
+from orchestrator.verification.chaos.load.edits import draw_edit, result_of_reply
 from orchestrator.verification.chaos.scenario import EDITS
 from orchestrator.verification.checker import marks
 from orchestrator.verification.checker.check import judge

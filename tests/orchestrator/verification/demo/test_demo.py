@@ -15,7 +15,7 @@ import pytest
 
 from orchestrator.hosting.processes.process import processes_of_run
 from orchestrator.hosting.temporary import TemporaryCluster
-from orchestrator.verification.chaos import faults
+from orchestrator.verification.chaos.injection import faults
 from orchestrator.verification.demo.demo import DemoPrinter, as_json, run_demo
 from tests.support.waiting import BOUND_S, wait_until
 

@@ -13,21 +13,19 @@ from contextlib import AbstractContextManager, closing, nullcontext
 
 import msgspec
 
-from ...admin.cluster import endpoints
-from ...admin.membership.operation import NewNode
-from ...admin.observe.probe import Prober
-from ...admin.observe.view import ClusterView
-from ...admin.selectors import resolve
-from ...errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain, UsageError
-from ...hosting.access import observe
-from ...hosting.cluster import Cluster
-from ...hosting.folder.paths import Paths
-from ...hosting.lifecycle import process_control
-from ...hosting.lifecycle.link_control import LinkPlan
-from ...hosting.membership.commands import begin, try_resolve_interrupted
-from .link_faults import Links, plan
-from .process_pool import ProcessPool
-from .scenario import (
+from ....admin.cluster import endpoints
+from ....admin.membership.operation import NewNode
+from ....admin.observe.probe import Prober
+from ....admin.observe.view import ClusterView
+from ....admin.selectors import resolve
+from ....errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain, UsageError
+from ....hosting.access import observe
+from ....hosting.cluster import Cluster
+from ....hosting.folder.paths import Paths
+from ....hosting.lifecycle import process_control
+from ....hosting.lifecycle.link_control import LinkPlan
+from ....hosting.membership.commands import begin, try_resolve_interrupted
+from ..scenario import (
     ADMIN_ACTIONS,
     LINK_FAULTS,
     PROCESS_FAULTS,
@@ -36,6 +34,8 @@ from .scenario import (
     Step,
     is_on_load,
 )
+from .link_faults import Links, plan
+from .process_pool import ProcessPool
 
 LEADER_SECONDS_MAX = 1.0
 """How long a step on the leader waits for an election."""

@@ -16,14 +16,14 @@ import msgspec
 from raftcache.common.program import PROGRAM
 from raftcache.monitoring.narration.elections import Election
 
-from ...display import shell_word
-from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, BadConfiguration
-from ...files import format_json, write_private
-from ...hosting.folder.paths import Paths
-from ..checker.summary import Writes
-from ..report.report import Expectation
+from ....display import shell_word
+from ....errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, BadConfiguration
+from ....files import format_json, write_private
+from ....hosting.folder.paths import Paths
+from ...checker.summary import Writes
+from ...report.report import Expectation
+from ..injection.faults import Fault
 from .analysis import Judgement, Window, describe, describe_expectation
-from .faults import Fault
 
 SCHEMA = 1
 WIDTH = 79

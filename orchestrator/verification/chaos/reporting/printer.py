@@ -16,14 +16,14 @@ from typing import Any
 from raftcache.common.names import join_names
 from raftcache.monitoring.narration.elections import Election
 
-from ...display import counted, from_here
-from ..report.narration import after_fault
+from ....display import counted, from_here
+from ...report.narration import after_fault
+from ..injection.faults import Fault, whole_ms_now
+from ..load.recording import HistoryRecorder
+from ..scenario import REVERSIBLE_FAULTS, Scenario, ScheduledStep
 from .analysis import Judgement, describe, describe_end, describe_expectation
-from .faults import Fault, whole_ms_now
 from .html_report import REPORT, faults_of_report
-from .recording import HistoryRecorder
 from .results import WIDTH, Results, summary_row, summary_rows
-from .scenario import REVERSIBLE_FAULTS, Scenario, ScheduledStep
 
 WINDOWS_SHOWN = 15
 _INDENT = 11

@@ -13,11 +13,11 @@ from contextlib import closing, contextmanager, suppress
 
 from raftcache.client import Client, RequestError
 
+from ..scenario import Load
 from .operations import RandomOperations
 from .recording import HistoryRecorder, RecordingClient
 from .redis_connection import RedisConnection
 from .redis_operations import RedisOperations
-from .scenario import Load
 
 _RATE_SHARE_MIN = 0.8
 

@@ -17,8 +17,8 @@ import msgspec
 
 from raftcache.client import Client, NearCache, RequestError
 
-from ..checker.near_cache import Change, NearCacheCall, check_near_caches
-from .scenario import Load
+from ...checker.near_cache import Change, NearCacheCall, check_near_caches
+from ..scenario import Load
 
 PREFIX: Final = "near/"
 KEYS: Final = 8

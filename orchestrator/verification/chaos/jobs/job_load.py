@@ -16,20 +16,20 @@ import msgspec
 from raftcache.client.requests.sessions import TTL_S
 from raftcache.errors import RequestError
 
-from ..checker.large_transactions import check_large_transactions
-from ..checker.redis_jobs import (
+from ...checker.large_transactions import check_large_transactions
+from ...checker.redis_jobs import (
     Delivery,
     Interruption,
     JobHistory,
     check_redis_jobs,
     missing_elements,
 )
-from .faults import Fault
+from ..injection.faults import Fault
+from ..load.redis_connection import RedisConnection, Words
+from ..scenario import JOB_DATABASE, LINK_FAULTS, Load
 from .gateways import ANSWER_S, GATEWAYS, Gateways
 from .job_clients import DONE, LISTS, SORTED, JobClient, receive
 from .large_transactions import LargeTransactions
-from .redis_connection import RedisConnection, Words
-from .scenario import JOB_DATABASE, LINK_FAULTS, Load
 
 LOST_S: Final = 60.0
 """An element is lost if none at all is delivered for this long."""

@@ -11,13 +11,13 @@ from typing import Any, Final
 
 from raftcache.errors import DefiniteError, RequestError
 
-from ..checker.collection_model import COMMANDS
-from ..checker.history import Arguments, Part, Result, text
-from .collection_commands import TYPES_IN_MIX, WHOLE_READS, draw_command
+from ...checker.collection_model import COMMANDS
+from ...checker.history import Arguments, Part, Result, text
+from ..collection_commands import TYPES_IN_MIX, WHOLE_READS, draw_command
+from ..scenario import Load
 from .operations import TTLS_MS, draw_key, draw_kind, unique_values
 from .recording import HistoryRecorder
 from .redis_connection import RedisConnection
-from .scenario import Load
 
 PREFIX: Final = "redis/0/"
 """The prefix of the keys of database 0 (docs/guides/redis.md)."""

@@ -12,8 +12,8 @@ from raftcache.client import Client
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.specs import RequestSpec
 
-from ..checker.history import Result
-from ..generator import Fields
+from ...checker.history import Result
+from ...generator import Fields
 from .recording import as_text
 
 _AS_THEY_ARE = ("found", "mod_rev", "created", "size", "copied", "changed", "mark", "succeeded")

@@ -12,8 +12,8 @@ from typing import Any, BinaryIO, Literal, Protocol, TypeAlias, TypeVar
 
 from raftcache.client import Conflict, DefiniteError, IndefiniteError, Record, Written
 
-from ..checker import history
-from ..checker.history import UNCHANGING, Arguments, Header, HistoryWriter, Operation, Result, text
+from ...checker import history
+from ...checker.history import UNCHANGING, Arguments, Header, HistoryWriter, Operation, Result, text
 
 Text: TypeAlias = str | bytes
 T = TypeVar("T")

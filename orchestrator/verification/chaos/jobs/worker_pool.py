@@ -6,8 +6,8 @@ from typing import Final
 
 import msgspec
 
-from ..checker.work_queue import Attempt
-from .process_pool import ProcessPool
+from ...checker.work_queue import Attempt
+from ..injection.process_pool import ProcessPool
 
 KINDS: Final = {"blocking-worker": "blocking", "asyncio-worker": "asyncio"}
 """The client of each worker, by its name."""

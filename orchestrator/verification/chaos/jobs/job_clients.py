@@ -10,9 +10,9 @@ from typing import Final
 
 from raftcache.errors import DefiniteError, OverQuota, RequestError
 
-from ..checker.redis_jobs import Delivery, JobHistory, Sent, Subscription
+from ...checker.redis_jobs import Delivery, JobHistory, Sent, Subscription
+from ..load.redis_connection import RedisConnection, Words
 from .queue_load import FULL_PAUSE_S, JOB_BYTES_MIN, draw_job_bytes
-from .redis_connection import RedisConnection, Words
 
 LISTS: Final = ("waiting", "moved")
 SORTED: Final = "scheduled"

@@ -5,12 +5,12 @@ from typing import Any
 
 from raftcache.common.names import CLIENTS
 
-from ..checker.history import Operation, read_history
-from ..report.report import Fault, Run, write_report
+from ...checker.history import Operation, read_history
+from ...report.report import Fault, Run, write_report
+from ..injection.faults import Fault as InjectedFault
+from ..scenario import PROCESS_FAULTS, REVERSIBLE_FAULTS
 from .analysis import describe
-from .faults import Fault as InjectedFault
 from .results import HISTORY, Results
-from .scenario import PROCESS_FAULTS, REVERSIBLE_FAULTS
 
 REPORT = "report.html"
 

@@ -8,10 +8,10 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import IO
 
-from ...display import shorten
-from ...hosting.processes.output import KEPT_BYTES
-from ...progress import polling
-from ..report.report import Expectation
+from ....display import shorten
+from ....hosting.processes.output import KEPT_BYTES
+from ....progress import polling
+from ...report.report import Expectation
 
 END_SECONDS_MAX = 60.0
 """How long the commands may go on after the last step."""

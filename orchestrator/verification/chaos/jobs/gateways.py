@@ -13,11 +13,11 @@ from raftcache.errors import RequestError
 from raftcache.gateway.settings import SETTINGS_FORMAT, Address, NodeAddress, Settings
 from raftcache.operations import REDIS_PREFIXES
 
-from ...errors import BadConfiguration, TryAgain
-from ...hosting.processes.ports import reserve_ports
-from .process_pool import ProcessPool
-from .redis_connection import RedisConnection
-from .scenario import JOB_DATABASE
+from ....errors import BadConfiguration, TryAgain
+from ....hosting.processes.ports import reserve_ports
+from ..injection.process_pool import ProcessPool
+from ..load.redis_connection import RedisConnection
+from ..scenario import JOB_DATABASE
 
 GATEWAYS: Final = ("first-gateway", "second-gateway")
 PROGRAM: Final = ("-m", "raftcache.gateway")

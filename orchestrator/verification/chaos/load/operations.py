@@ -28,12 +28,12 @@ from raftcache.client import (
 )
 from raftcache.client import Operation as ClientOperation
 
-from ..checker.history import Arguments, Part, Result, text
-from ..checker.model import bytes_of
-from ..generator import Fields, RequestGenerator, arguments_of
+from ...checker.history import Arguments, Part, Result, text
+from ...checker.model import bytes_of
+from ...generator import Fields, RequestGenerator, arguments_of
+from ..scenario import EDITS, MIXED, Load
 from .edits import draw_edit, send_edit
 from .recording import HistoryRecorder, result_of, written_result
-from .scenario import EDITS, MIXED, Load
 
 LOCKS = 2
 TTLS_MS = (300, 1_000, 3_000)

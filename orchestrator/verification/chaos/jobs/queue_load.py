@@ -20,9 +20,9 @@ import msgspec
 
 from raftcache.client import AsyncClient, Client, Compacted, DefiniteError, OverQuota, RequestError
 
-from ..checker.work_queue import Put, QueueHistory, check_work_queue
+from ...checker.work_queue import Put, QueueHistory, check_work_queue
+from ..scenario import Load
 from .queue_worker import MAX_ATTEMPTS, QUEUE, RESULTS, RETRY_DELAY_S, job_value, name_of
-from .scenario import Load
 from .worker_pool import KINDS, WorkerPool
 
 JOB_BYTES_MIN: Final = 100

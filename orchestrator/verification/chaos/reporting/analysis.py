@@ -13,18 +13,18 @@ from raftcache.client import Client, RequestError
 from raftcache.common.names import join_names
 from raftcache.monitoring.narration.elections import Election
 
-from ...display import counted, shorten
-from ...progress import polling
-from ..checker.check import Judgement as Verified
-from ..checker.history import UNCHANGING, Operation
-from ..checker.linearizability import Verdict
-from ..checker.summary import Summary
-from ..report.report import Expectation
-from .faults import Fault
-from .job_load import JobVerdict
-from .near_load import NearVerdict
-from .queue_load import QueueVerdict
-from .scenario import LINK_FAULTS, Limits
+from ....display import counted, shorten
+from ....progress import polling
+from ...checker.check import Judgement as Verified
+from ...checker.history import UNCHANGING, Operation
+from ...checker.linearizability import Verdict
+from ...checker.summary import Summary
+from ...report.report import Expectation
+from ..injection.faults import Fault
+from ..jobs.job_load import JobVerdict
+from ..jobs.queue_load import QueueVerdict
+from ..load.near_load import NearVerdict
+from ..scenario import LINK_FAULTS, Limits
 
 WINDOW_MS_MIN = 100.0
 """Shorter gaps between acknowledged writes are not reported."""

@@ -5,10 +5,10 @@ import time
 from threading import Event
 from typing import Final
 
-from ..checker.large_transactions import Observation, TransactionHistory
-from ..checker.redis_jobs import Sent
+from ...checker.large_transactions import Observation, TransactionHistory
+from ...checker.redis_jobs import Sent
+from ..load.redis_connection import RedisConnection, Words
 from .job_clients import send_recorded
-from .redis_connection import RedisConnection, Words
 
 MEMBERS: Final = 3_000
 """A ``ZADD`` of this many members has too much work for one log entry."""

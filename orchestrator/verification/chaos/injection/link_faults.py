@@ -10,13 +10,13 @@ from collections.abc import Collection, Iterable, Sequence
 from raftcache.common.names import in_order
 from raftcache.monitoring.health.links import Pair
 
-from ...admin.links import LinkState, describe_rule
-from ...admin.selectors import Candidates
-from ...hosting.folder.paths import Paths
-from ...hosting.lifecycle import link_control as control
-from ...hosting.lifecycle.link_control import LinkPlan
-from .parser import ends_of
-from .scenario import Step
+from ....admin.links import LinkState, describe_rule
+from ....admin.selectors import Candidates
+from ....hosting.folder.paths import Paths
+from ....hosting.lifecycle import link_control as control
+from ....hosting.lifecycle.link_control import LinkPlan
+from ..parser import ends_of
+from ..scenario import Step
 
 _NAMED_MAX = 5
 

@@ -19,7 +19,7 @@ from raftcache.client import AsyncClient, Client, Incr, OverQuota, RequestError
 from raftcache.client.recipes import AsyncJob, AsyncWorkQueue, Job, WorkQueue
 from raftcache.common.parent_watch import ParentWatch
 
-from ..checker.work_queue import Attempt
+from ...checker.work_queue import Attempt
 
 QUEUE: Final = "chaos"
 RESULTS: Final = "results/"

@@ -17,8 +17,8 @@ from raftcache.monitoring.health.tracker import DECISIVE
 from raftcache.monitoring.narration.elections import Election, Elections
 from raftcache.monitoring.narration.stream import order_of
 
-from ...admin.observe.events import EventQueue, subscribe
-from .faults import Fault
+from ....admin.observe.events import EventQueue, subscribe
+from ..injection.faults import Fault
 
 _POLL_MS = 10
 _HOLD_MS = 500.0

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from ...hosting.processes.environment import program_environment
+from ....hosting.processes.environment import program_environment
 
 
 class ProcessPool:

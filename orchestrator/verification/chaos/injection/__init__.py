@@ -1,0 +1,1 @@
+"""Injects the faults of a scenario, and runs the commands of its steps."""

@@ -1,0 +1,1 @@
+"""Clients that perform random operations, and record them as a history."""
