@@ -97,7 +97,7 @@ def _backlog(node: NodeContext, name: bytes, time_ms: int) -> dict[str, Any]:
     index = node.store.keyspace.table.backlog(node.limits.protected_prefixes)
     if index is None:
         return {"items": None}
-    report = BacklogReport(node, index, time_ms)
+    report = BacklogReport(node.store, index, node.waiting_workers.counts(node.now_ms), time_ms)
     return {
         "items": report.longest(LONGEST_COLLECTIONS, name),
         "idle": report.idle(LONGEST_COLLECTIONS, name),

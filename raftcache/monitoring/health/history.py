@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from ...alarms import code_of
+from ...alarms import code_of, memory_problem_of, sentence_of
 from ...common.names import in_order, join_names
 from .links import Pair, cuts_of, describe_cuts, partition_of
 from .model import Health, Link, NodeHealth
@@ -114,11 +114,14 @@ class _NodeHistory:
         self._alarms = {code_of(alarm): alarm for alarm in node.alarms}
         for word, alarm in self._alarms.items():
             if word not in before:
-                yield _Change("alarm", f"reports {alarm}", f"report {alarm}")
-        for word in before:
+                text = f"that {sentence_of(alarm)}" if memory_problem_of(alarm) else alarm
+                yield _Change("alarm", f"reports {text}", f"report {text}")
+        for word, alarm in before.items():
             if word not in self._alarms:
+                problem = memory_problem_of(alarm)
+                text = f"that {problem}" if problem else word
                 yield _Change(
-                    "alarm ended", f"no longer reports {word}", f"no longer report {word}"
+                    "alarm ended", f"no longer reports {text}", f"no longer report {text}"
                 )
 
 

@@ -8,18 +8,24 @@ import msgspec
 from ...common.job_systems import DRAMATIQ_MESSAGES_SUFFIX, marker_of, queue_of_waiter
 from ...operations import REDIS_PREFIXES
 from ...status import CollectionLength
+from ...store.machine import StateMachine
 from ...store.model.records import Record
 from ...store.state.backlog import BACKLOG_TYPES, BacklogIndex
-from ..context import NodeContext
 
 
 class BacklogReport:
     """Describes the lists and sorted sets of the job databases at the cluster time ``time_ms``."""
 
-    def __init__(self, node: NodeContext, index: BacklogIndex, time_ms: int) -> None:
-        self._keyspace = node.store.keyspace
-        self._served = node.store.served_times
-        self._workers = node.waiting_workers.counts(node.now_ms)
+    def __init__(
+        self,
+        store: StateMachine,
+        index: BacklogIndex,
+        workers: Counter[tuple[int, bytes, str]],
+        time_ms: int,
+    ) -> None:
+        self._keyspace = store.keyspace
+        self._served = store.served_times
+        self._workers = workers
         self._index = index
         self._time_ms = time_ms
 

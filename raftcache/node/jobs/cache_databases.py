@@ -5,7 +5,7 @@ find names with a custom prefix, it also scans a bounded number of keys, startin
 search stopped.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Container, Iterator
 from itertools import islice
 from typing import Final
 
@@ -14,6 +14,7 @@ from ...operations import REDIS_PREFIXES
 from ...status import UnprotectedJobs
 from ...store.collections.pages import items_of
 from ...store.collections.tree import page_at_rank
+from ...store.collections.values import Collection
 from ...store.model.records import Span, prefix_end
 from ...store.state.keyspace import Keyspace
 
@@ -34,7 +35,7 @@ class JobSearch:
         self._databases = [*map(_DatabaseSearch, REDIS_PREFIXES)]
 
     def search(
-        self, keyspace: Keyspace, protected: tuple[bytes, ...], with_workers: Collection[int]
+        self, keyspace: Keyspace, protected: tuple[bytes, ...], with_workers: Container[int]
     ) -> list[UnprotectedJobs]:
         """Return the cache databases that have keys of job systems, or waiting workers."""
         in_use = {
@@ -93,7 +94,7 @@ class _DatabaseSearch:
         if record is None:
             return None
         name = key.removeprefix(self.prefix)
-        if isinstance(record.value, bytes):
+        if not isinstance(record.value, Collection):
             return job_system_of(name, "string")
         element = b""
         if record.value.type in ("list", "zset") and record.value.root is not None:

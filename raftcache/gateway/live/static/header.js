@@ -24,7 +24,7 @@ export function drawHeader(page, view) {
   drawWarnings(page, view);
 }
 
-/* Recordings of earlier releases have no warnings. */
+/* A recording may lack the field `warnings`. */
 function drawWarnings(page, { warnings = [] }) {
   const text = warnings.map((warning) => `Warning: ${warning.replaceAll("`", '"')}`).join("\n");
   write(byId("job-warning"), text).hidden = !text;

@@ -38,6 +38,10 @@ def test_history_omits_faults_from_before_the_first_judgement():
             [{"alarms": ["slow_disk: 3 s"]}, {"alarms": ["slow_disk: 4 s"]}],
             ["n2 reports slow_disk: 3 s", "n2 no longer reports slow_disk"],
         ),
+        (
+            [{"alarms": ["over_quota: the cache is full"]}],
+            ["n2 reports that the cache is full", "n2 no longer reports that the cache is full"],
+        ),
     ],
 )
 @pytest.mark.parametrize("step_ms", [1, SETTLE_MS])
