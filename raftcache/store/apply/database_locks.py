@@ -1,8 +1,9 @@
 """Refuses the writes to databases that a large transaction has locked; part of version 8.
 
-A gateway merges the commands of many connections into one numbered group or batch. Its refusal is
-saved in the reply cache, so that the gateway can safely regroup the commands under new numbers.
-Any other client simply retries its request.
+A gateway merges the commands of many connections into one group or batch with one sequence number.
+The refusal of such a request is stored in the reply cache, so a delayed duplicate can't be applied
+later. The gateway can then safely regroup the commands under new sequence numbers. Other clients
+simply retry the same request.
 """
 
 from dataclasses import replace
@@ -40,7 +41,7 @@ _RETRY: Final = Failure("overloaded", f"{_REASON}; try again", retry_after_ms=RE
 _RENUMBER: Final = Failure(
     "results_full", f"{_REASON}; send it again with a new `seq`", retry_after_ms=RETRY_AFTER_MS
 )
-"""This is the only code after which the gateways of all releases retry with a new number."""
+"""``results_full`` is the only error that gateways of every release retry with a new ``seq``."""
 _REFUSING: Final[dict[type, Handler]] = dict.fromkeys(
     (Batch, Group), lambda _context, _command: _RENUMBER
 )

@@ -1,7 +1,7 @@
 """Executes the commands and queries on the elements of collections.
 
-The functions of ``collections`` compute a new value and leave the old one as it is. So a command
-computes everything first, and stores it only if nothing has refused it.
+The functions in ``collections`` return a new value without modifying the old value. A command
+therefore computes all its results first, and stores them only if every check has passed.
 """
 
 from collections.abc import Mapping
@@ -57,14 +57,14 @@ _TOO_MANY_READERS: Final = Failure(
 
 
 class _RefusedError(Exception):
-    """Ends a command that has changed nothing, with its result."""
+    """Aborts a command before it has changed anything. ``failure`` becomes its result."""
 
     def __init__(self, failure: Failure) -> None:
         self.failure = failure
 
 
 def _handler(function: Handler) -> Handler:
-    """Return a handler for which a refusal is a result, and which ends a batch that is full."""
+    """Wrap a handler to enforce the batch's result size limit and turn refusals into results."""
 
     def handle(context: ExecutionContext, command: object) -> SingleResult:
         if context.element_bytes >= BATCH_BYTES_MAX:
@@ -84,7 +84,7 @@ def _handler(function: Handler) -> Handler:
 
 
 def _read(context: ExecutionContext, query: CollectionRead) -> SingleResult:
-    # A new cluster has version 1 for a moment, in which a missing key is the true answer.
+    # A new cluster is briefly at version 1. It has no collections yet, so "missing" is correct.
     if 1 < context.keyspace.command_version < CollectionRead.since:
         return _UNSUPPORTED
     if context.is_query and context.has_time is not None and not context.has_time():
@@ -123,7 +123,7 @@ def _read_too_large(context: ExecutionContext) -> Failure:
 def _collection_to_read(
     context: ExecutionContext, query: CollectionRead, reader: int | None
 ) -> tuple[Collection | None, int]:
-    """Return the collection of a read and its revision, and count the use of its key."""
+    """Return the collection to read and its revision, and record the hit or miss."""
     record = context.view.get(query.key)
     mod_rev = 0 if record is None else record.mod_rev
     if query.mod_rev is not None and query.mod_rev != mod_rev:
@@ -216,7 +216,7 @@ def _requeue_pop(context: ExecutionContext, command: CollectionReturn) -> Single
 
 
 def _collection_of(record: Record | None, wanted: CollectionType | None) -> Collection | None:
-    """Return the collection in a record, if that has the wanted type; None: any type."""
+    """Return a record's collection, or refuse a wrong type. ``wanted=None`` accepts any type."""
     if record is None:
         return None
     value = record.value
@@ -236,7 +236,7 @@ def _remaining_bytes(context: ExecutionContext) -> int:
 
 
 def _returned(context: ExecutionContext, command: CollectionWrite, outcome: Outcome) -> Outcome:
-    """Return the outcome of a write, which must fit in the size limit of the result."""
+    """Return the outcome to send to the client, or refuse the write if it is too large."""
     if outcome.members is None and outcome.values is None:
         return outcome
     if command.quiet:
@@ -252,7 +252,7 @@ def _returned(context: ExecutionContext, command: CollectionWrite, outcome: Outc
 def _store(
     context: ExecutionContext, key: bytes, after: Collection | None, before: Record | None
 ) -> int:
-    """Give a key its new collection, or remove it if there is none; return its revision."""
+    """Store a collection and return its revision. If ``after`` is None, delete the key."""
     if before is not None and context.served_times is not None and _is_served(before, after):
         context.served_times.record(key, context.keyspace.time_ms)
     if after is None:

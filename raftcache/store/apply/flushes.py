@@ -1,8 +1,9 @@
 """Executes flushes, which remove any number of keys at one revision.
 
-A flush of few keys is an ordinary deletion. A large flush removes its range from the key index and
-frees the records later (``state.flushed_keys``). *Special* keys are spared or deleted at once. A
-key is special if the flush may have to keep it, or if a session or the job index refers to it.
+A small flush is an ordinary deletion. A large flush removes its range from the key index and frees
+the records later (``state.flushed_keys``). *Special* keys can't be freed lazily, so each is either
+kept or deleted immediately. A key is special if the flush may have to keep it, or if a session or
+the job index refers to it.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -23,7 +24,7 @@ from .transactions import DELETED_MAX
 from .unacknowledged_pops import drop_unacknowledged
 
 LISTED_MAX: Final = DELETED_MAX
-"""A flush of more keys does not list them in the history; part of command version 7."""
+"""The most keys whose deletion a flush records in the history; part of command version 7."""
 
 _PART_KEYS: Final = 1_000
 _TOO_MANY: Final = Failure(
@@ -40,7 +41,7 @@ def flush(context: ExecutionContext, command: Flush) -> SingleResult:
     if view.count(span, {}) <= min(context.delete_budget, LISTED_MAX):
         items = [item for item in view.scan(span, {}) if not _stays(command, *item)]
         result = _delete(context, items)
-    elif view is not context.keyspace:  # A dry run counts on no memory that is freed later.
+    elif view is not context.keyspace:  # A dry run must not count memory that is freed later.
         return _TOO_MANY
     else:
         result = _flush_many(context, command, span)
@@ -71,7 +72,7 @@ def _flush_many(context: ExecutionContext, command: Flush, span: Span) -> Single
 
 
 def _special_keys(keyspace: Keyspace, span: Span, *, keeps_recipes: bool) -> dict[bytes, None]:
-    """Return the ephemeral keys of a range, and the keys of either recipes or work queues."""
+    """Return a range's ephemeral and work queue keys; with ``keeps_recipes``, all recipe keys."""
     named: Iterable[bytes] = ()
     if keeps_recipes:
         named = _with_recipe_names(keyspace, span)
@@ -93,7 +94,7 @@ def _with_recipe_names(keyspace: Keyspace, span: Span) -> Iterator[bytes]:
 
 
 def _is_of_queue(keyspace: Keyspace, key: bytes) -> bool:
-    """Return whether a key is pinned, and a counter of jobs or a part of a job."""
+    """Return whether a key is a work queue's pinned job counter, or a pinned key of a job."""
     is_named = key.endswith(PINNED_SUFFIX) and (key.endswith(COUNTER) or parse_key(key) is not None)
     return is_named and not _record(keyspace, key).deadline_ms
 

@@ -1,8 +1,9 @@
 """Decides whether an operation of a nested group has exceeded a limit; part of version 8.
 
-A failed operation does not stop a group, as in a transaction of Redis. But Redis does not have our
-limits. A transaction that reads a list and then deletes it would lose the elements if only the read
-failed. So a nested group in which an operation exceeds a limit fails as a whole.
+As in a Redis transaction, a failed operation normally does not stop a group. But Redis clients do
+not expect failures from our limits. If a transaction reads a list and then deletes it, and only the
+read fails, the elements are lost. A nested group therefore fails as a whole if any of its
+operations exceeds a limit.
 """
 
 from collections.abc import Sequence
@@ -63,7 +64,7 @@ def exceeded_limit(op: Any, result: SingleResult) -> str | None:
             is_read = type(op) in READS or type(op) is RejectedOperation
             return f"{result.message}; nothing was changed" if is_read else result.message
     elif isinstance(result, RangeResult):
-        if result.more and op.limit == RANGE_LIMIT_MAX:  # The largest page asks for all keys.
+        if result.more and op.limit == RANGE_LIMIT_MAX:  # The maximum limit means "all keys".
             return (
                 f"one operation lists at most {RANGE_LIMIT_MAX} keys, and 1 MiB of them: nothing "
                 "was changed; scan the keys in smaller pages"

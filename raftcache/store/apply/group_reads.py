@@ -1,7 +1,8 @@
 """Refuses a group that writes if its reads exceed the result's size limit; part of version 7.
 
-A failed operation does not stop a group. One that reads a list and then deletes it would otherwise
-lose the elements. The reads are tried on the state before the group.
+A failed operation does not stop a group. Without this check, a group that reads a list and then
+deletes it would lose the elements if the read were too large. The check runs the reads in advance,
+against the state before the group.
 """
 
 from collections.abc import Sequence
@@ -36,14 +37,14 @@ def read_too_much(context: ExecutionContext, ops: Sequence[Any]) -> bool:
             reads.append((op, value))
     remaining = RESULT_BYTES_MAX - context.element_bytes
     if sum(value.size + 2 * ITEM_BYTES * value.length for _, value in reads) < remaining:
-        return False  # There is room for all that they could read.
+        return False  # Even the entire collections would fit.
     for op, value in reads:
         if remaining <= 0:
             return True
         try:
             _, outcome = execute(op.collection_type, value, op.action, remaining)
         except RefusedActionError:
-            continue  # It returns nothing.
+            continue  # A refused read returns no elements.
         remaining -= result_bytes(outcome)
         if outcome.more:
             return True

@@ -1,8 +1,8 @@
 """Executes the steps of transactions that span several log entries; part of command version 8.
 
-A chunk executes its operations until it has done a bounded amount of work, and returns their
-results. The client sends the remaining operations again. An operation that is too large fails,
-changes nothing and ends the chunk, so that the client can divide it.
+A chunk executes operations until it reaches its work limit, and returns their results. The client
+sends the remaining operations in the next chunk. If a single operation is too large, it fails
+without changing anything and ends the chunk, so that the client can split the operation.
 """
 
 from collections.abc import Mapping, Sequence
@@ -128,7 +128,7 @@ def _check_writes(transaction: OpenTransaction, ops: Sequence[Any]) -> None:
 def _execute_some(
     outer: ExecutionContext, transaction: OpenTransaction, ops: Sequence[Any]
 ) -> list[SingleResult]:
-    """Execute the first operations, up to the work of a chunk, and return their results."""
+    """Execute operations in order until the chunk's work limit, and return their results."""
     view = TransactionView(outer.keyspace, transaction)
     context = replace(outer, view=view, now_ms=view.time_ms)
     results: list[SingleResult] = []
@@ -142,7 +142,7 @@ def _execute_some(
         result, result_bytes = _execute(context, op)
         results.append(result)
         if type(result) is Failure and result.error == "too_large":
-            if type(op) is Group and op.changes():  # Its first writes are staged.
+            if type(op) is Group and op.changes():  # Its earlier writes can't be unstaged.
                 raise AbortError(result.error, result.message)
             break
         work += own_work + result_bytes // RESULT_BYTES_PER_WORK
@@ -150,8 +150,8 @@ def _execute_some(
 
 
 def _execute(context: ExecutionContext, op: Any) -> tuple[SingleResult, int]:
-    """Execute an operation with the limits of a request; return its result and that size."""
-    # The reply cache keeps the results of a chunk, so large reads are left to queries.
+    """Execute an operation with fresh request limits; return the result and its size in bytes."""
+    # A chunk's results go into the reply cache, so large reads must be sent as queries instead.
     is_cached_read = type(op) is CollectionRead and not context.is_query
     start = RESULT_BYTES_MAX - CHUNK_WORK * RESULT_BYTES_PER_WORK if is_cached_read else 0
     context.element_bytes = start
@@ -168,7 +168,7 @@ def _is_divisible(op: Any) -> bool:
 
 
 def _work_of(view: TransactionView, op: Any) -> int:
-    """Return the work of an operation on the present keys of its transaction."""
+    """Estimate the work of an operation, given the keys as the transaction currently sees them."""
     if isinstance(op, CollectionWrite | CollectionRead):
         return action_work(op.collection_type, op.action, _collection_of(view, op))
     if type(op) is Group:

@@ -1,6 +1,7 @@
 """Limits the time for which one group or transaction searches lists; part of version 7.
 
-It can't stop halfway, so each search counts with the whole size that its list has at the start.
+A group can't be stopped halfway, so the limit is checked in advance. Each search is charged the
+full size that its list has before the group starts.
 """
 
 from collections.abc import Iterator, Sequence
@@ -15,7 +16,7 @@ from ..model.results import CollectionResult, Failure, SingleResult
 from .context import ExecutionContext
 
 SEARCHED_BYTES_MAX: Final = 1024 * 1024 * 1024
-"""A single search is allowed whatever its size."""
+"""The maximum total size of the searched lists. A single search is always allowed."""
 
 TOO_MANY_SEARCHES: Final = Failure(
     "too_large",
@@ -24,9 +25,10 @@ TOO_MANY_SEARCHES: Final = Failure(
 )
 
 COMPARED_ELEMENTS_MAX: Final = 10_000_000
-"""The elements that the ``Find`` actions of a nested group compare; part of version 8.
+"""The most elements that the ``Find`` actions of a nested group may compare; part of version 8.
 
-A search skips the pages without a match. With many matches, it is slower than its size suggests.
+A search skips pages without a match, but must decode every page with a match. A search with many
+matches is therefore slower than the size of its list suggests.
 """
 TOO_MANY_COMPARISONS: Final = Failure(
     "too_large",
@@ -38,7 +40,7 @@ _MAY_SEARCH: Final = frozenset({CollectionRead, CollectionWrite, Group})
 
 
 def search_too_much(context: ExecutionContext, ops: Sequence[Any]) -> bool:
-    """Return whether these operations exceed the limit."""
+    """Return whether these operations search more than ``SEARCHED_BYTES_MAX`` of lists."""
     if _MAY_SEARCH.isdisjoint(map(type, ops)):
         return False
     records = map(context.view.get, _searched_keys(ops))
@@ -47,7 +49,7 @@ def search_too_much(context: ExecutionContext, ops: Sequence[Any]) -> bool:
 
 
 def compared_elements(op: CollectionRead, result: SingleResult) -> int:
-    """Return how many elements the pages with the matches of a ``Find`` have at most."""
+    """Return an upper bound for the number of elements that a ``Find`` has compared."""
     if type(op.action) is not Find or type(result) is not CollectionResult:
         return 0
     matches = op.action.offset + result.outcome.count

@@ -1,8 +1,9 @@
 """Packs the messages of a large commit into few changes; part of command version 8.
 
-A published message sets and deletes the key of its channel. Many thousands of messages would push
-each other out of the history before a gateway has read them. So a *message batch* takes the place
-of a single message in the history, and a watch of all channels gets an event for each message.
+Publishing a message sets and then deletes the key of its channel, and gateways watch these keys. A
+commit with many thousands of messages would overflow the history before a gateway has read them. A
+*message batch* therefore stores many messages in the history as if they were one message. A watch
+of all channels still gets a separate event for each message.
 """
 
 from collections.abc import Iterable, Iterator
@@ -56,7 +57,7 @@ def _batches(messages: Iterable[tuple[bytes, Record]]) -> Iterator[list[tuple[by
 
 
 def changes_in_batch(batch: Record | None) -> list[tuple[Change, Record | None]]:
-    """Return the changes that a message batch stands for, each with the record after it."""
+    """Expand a message batch into individual changes, each paired with the resulting record."""
     assert batch is not None, "the deletion of a batch follows it in the history"
     assert isinstance(batch.value, bytes), "a batch is a string"
     report_progress()

@@ -159,8 +159,9 @@ def _page(
 ) -> tuple[list[Item], bool]:
     """Return the items of a page, and whether the range has more.
 
-    Compatibility with 0.2.0: its client takes an item without a value for an empty string, so a
-    page with values has collections only on request. That client also ends at an empty page.
+    Compatibility with 0.2.0: its client treats an item without a value as an empty string. A page
+    with values therefore includes collections only if the request asks for them. That client also
+    stops at the first empty page, so a page must not be empty while more items follow.
     """
     skips_collections = not query.keys_only and type(query) is Range
     size_max = min(context.limits.page_bytes, context.reply_budget)
@@ -183,7 +184,7 @@ def _page(
         else:
             items.append(Item(key, value, record.mod_rev, record.create_rev, record.key_version))
     if len(items) == 1 and context.fits_reply(value := items[0].value):
-        used -= ITEM_OVERHEAD_BYTES + len(value or b"")  # It may be the value that is not counted.
+        used -= ITEM_OVERHEAD_BYTES + len(value or b"")  # fits_reply has accounted for the value.
     context.reply_budget -= used
     return items, more
 

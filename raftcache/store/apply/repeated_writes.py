@@ -34,7 +34,7 @@ _ON_ONE_RECORD: Final = frozenset(
 
 
 def split_for_staging(ops: Sequence[Any]) -> list[tuple[Sequence[Any], bool]]:
-    """Split operations into consecutive parts, each with whether it should be staged."""
+    """Split operations into consecutive runs, and return pairs of (run, should be staged)."""
     kinds = {*map(type, ops)}
     if commands.CollectionWrite not in kinds:
         return [(ops, False)]

@@ -1,10 +1,14 @@
-"""Limits the elements in the results of writes, which sessions must always save.
+"""Limits the size of the collection elements that writes return.
 
-A session that has too many gets no more until it acknowledges them, and neither does a batch that
-has returned too many. The rest of that batch is refused too, so that the client can send it again
-in the same order. A group or a transaction is refused only as a whole.
+A popped element exists only in its result, so the reply cache must always keep that result. If a
+session's reply cache is full, further operations on collections are refused until the client
+acknowledges earlier replies.
 
-All limits are part of version 7 of the commands.
+The results of a batch are limited too. Once an operation is refused, the rest of its batch is also
+refused, so that the client can retry in the original order. A group or a transaction is refused
+only as a whole.
+
+All these limits are part of command version 7.
 """
 
 from typing import Any, Final
@@ -14,13 +18,16 @@ from ..model.results import Failure
 from .context import ExecutionContext
 
 RESULT_BYTES_MAX: Final = 16 * 1024 * 1024
-"""The elements in the result of one operation, group or transaction, unless there is only one."""
+"""The maximum size of the elements that one operation, group or transaction returns.
+
+A result with a single element may be larger.
+"""
 BATCH_BYTES_MAX: Final = 4 * 1024 * 1024
-"""After results with elements of this size, a batch executes no other operation on a collection."""
+"""Once a batch has returned this many bytes of elements, it refuses operations on collections."""
 SEARCH_DIVISOR: Final = 16
-"""In a batch, searching a list counts like returning this part of it, which limits the time."""
+"""To limit a batch's duration, a list search is charged the list's size divided by this number."""
 RETRY_REPLY_BYTES_MAX: Final = 2 * RESULT_BYTES_MAX
-"""How much of the cached replies one command may return: more than a session can have."""
+"""The most bytes of cached replies that one command returns. No session can cache this much."""
 
 RESULTS_FULL: Final = Failure(
     "results_full",
@@ -30,9 +37,10 @@ RESULTS_FULL: Final = Failure(
 
 
 def refuse_rest(context: ExecutionContext) -> Failure:
-    """Return the refusal of an operation, and let the rest of its batch get the same."""
+    """Return ``RESULTS_FULL``, and make the remaining operations of the batch fail likewise."""
     if context.is_in_batch:
-        # A write with a number still goes to its session, which may have its result or saves this.
+        # A write with a sequence number still goes through the reply cache, which either returns
+        # its earlier result or stores this refusal.
         context.handlers = {
             kind: handler if kind is IdempotentCommand else _refuse
             for kind, handler in context.handlers.items()

@@ -18,7 +18,7 @@ class StagedRevisions(StagedChanges):
         super().__init__(keyspace)
         self._changes: list[Change] = []
         self._touched: list[tuple[bytes, Record]] = []
-        """The records that got a new deadline before the first change of their key."""
+        """The records whose deadline was changed before their key was first set or deleted."""
 
     @property
     def store_rev(self) -> int:

@@ -1,8 +1,9 @@
 """Publishes the staged records of a large transaction at one revision, and then its messages.
 
-The changes of a *bulk commit* would replace the whole history, and would not fit in the reply to a
-watch. Like the deletions of a large flush, they are left out of the history. Watches of the changed
-keys get ``compacted``, and all other watches go on. The limits are part of command version 8.
+A *bulk commit* has so many changes that they would displace the whole history, and would not fit in
+a watch reply. Like the deletions of a large flush, these changes are not recorded in the history.
+Watches of the changed keys get ``compacted``, and all other watches continue. The limits are part
+of command version 8.
 """
 
 from bisect import bisect_left
@@ -74,7 +75,7 @@ def _publish_in_bulk(
 def _publish_slice(
     keyspace: Keyspace, keys: list[bytes], staged: dict[bytes, Record | None], rev: int
 ) -> list[bytes]:
-    """Like :func:`_publish_record` for sorted keys; return the keys that take the revision."""
+    """Like :func:`_publish_record`, for many sorted keys. Return the keys changed at ``rev``."""
     existing = {*filter(keyspace.has, keys)}
     stored: dict[bytes, Record] = {}
     changed, touched = [], []
@@ -101,6 +102,6 @@ def _publish_slice(
 
 
 def _has_expired(keyspace: Keyspace, record: Record) -> bool:
-    """Return whether the deadline or the session of a record has ended since the begin."""
+    """Return whether a record or its session has expired since the transaction began."""
     is_orphan = bool(record.session) and record.session not in keyspace.sessions
     return is_orphan or 0 < record.deadline_ms <= keyspace.time_ms

@@ -15,7 +15,10 @@ from ..state.open_transactions import STAGED_REV, OpenTransaction
 from .context import StagedChanges
 
 WRITTEN_BYTES_MAX: Final = 128 * 1024 * 1024
-"""The strings and messages of a transaction. Copies and offsets may exceed what it carries."""
+"""The maximum total size of the strings and messages that a transaction writes.
+
+Copies and writes at an offset can make this total much larger than the transaction's requests.
+"""
 
 
 class AbortError(Exception):
@@ -69,7 +72,7 @@ class TransactionView(StagedChanges):
         self._stage(key, None, before)
 
     def touch(self, key: bytes, before: Record, deadline_ms: int, ttl_ms: int = 0) -> None:
-        """Stage another deadline."""
+        """Stage a new deadline."""
         self._stage(key, with_lifetime(before, deadline_ms, ttl_ms, before.session), before)
 
     def _stage(self, key: bytes, record: Record | None, before: Record | None) -> None:
@@ -77,7 +80,7 @@ class TransactionView(StagedChanges):
         if key in transaction.pre_images and key not in self.records:
             growth = size_of(key, record)  # The store has freed the old record.
         elif record is not None and record.mod_rev != STAGED_REV:
-            growth = 0  # A full cache accepts deadlines, which make keys evictable.
+            growth = 0  # Allowed in a full cache, because a deadline makes a key evictable.
         else:
             growth = size_of(key, record) - size_of(key, before)
         # Flushing a database also drops its unacknowledged pops.

@@ -64,7 +64,7 @@ _OPERATORS: Final[dict[str, Callable[[Any, Any], bool]]] = {"=": eq, "!=": ne, "
 
 
 def execute_batch(context: ExecutionContext, command: Batch) -> BatchResult:
-    """Execute operations in order, each on its own."""
+    """Execute operations in order. Each operation succeeds or fails independently."""
     ops = command.ops
     if are_plain(ops):
         return BatchResult(context.keyspace.put_all(ops))
@@ -78,7 +78,7 @@ def execute_batch(context: ExecutionContext, command: Batch) -> BatchResult:
 
 
 def execute_group(context: ExecutionContext, command: Group) -> SingleResult:
-    """Execute operations in order, each on its own, if the conditions hold."""
+    """If the conditions hold, execute the operations in order. A failure does not stop them."""
     if (refusal := _refusal_of_group(context, command)) is not None:
         return refusal
     if read_too_much(context, command.ops):
@@ -110,8 +110,8 @@ def _execute_staged(context: ExecutionContext, ops: Sequence[Any]) -> list[Singl
 
 
 def _refusal_of_group(context: ExecutionContext, group: Group) -> SingleResult | None:
-    """Return the result of a group whose operations must not be executed."""
-    report_progress()  # Nested groups may be many, although each is short.
+    """Return a group's result if a condition fails or it searches too much; otherwise None."""
+    report_progress()  # Each nested group may be short, but there can be many.
     if not all(_is_met(context.view, compare) for compare in with_progress(group.compares)):
         return TxnResult(False, [])
     return TOO_MANY_SEARCHES if search_too_much(context, group.ops) else None
@@ -137,7 +137,7 @@ def execute_fenced(context: ExecutionContext, command: Fenced) -> Result:
 
 
 def execute_txn(context: ExecutionContext, command: Txn) -> SingleResult:
-    """Execute one branch of a transaction as a whole, or nothing of it."""
+    """Execute one branch of a transaction atomically."""
     keyspace = context.keyspace
     succeeded = all(_is_met(keyspace, compare) for compare in command.compares)
     ops = command.then if succeeded else command.otherwise
@@ -163,7 +163,7 @@ def execute_txn(context: ExecutionContext, command: Txn) -> SingleResult:
 
 
 def _execute_step(context: ExecutionContext, op: object) -> SingleResult:
-    # How much history can be read is a limit of each server, and may not decide a transaction.
+    # The readable history can differ between servers, so a transaction must not depend on it.
     if isinstance(op, Range) and op.at_rev is not None:
         return Failure("bad_request", "a txn reads the present state: leave out `at_rev`")
     if type(op) is Group and not context.is_query and is_all_or_nothing(context.keyspace, op):
@@ -191,7 +191,7 @@ def _execute_all_or_nothing(context: ExecutionContext, group: Group) -> SingleRe
 
 
 def execute_within_limits(context: ExecutionContext, op: Any) -> SingleResult:
-    """Execute an operation or a group on staged changes, up to the first limit that it exceeds.
+    """Execute an operation or a group on staged changes, and stop if it exceeds a limit.
 
     The result is then the failure ``too_large``, and the caller must discard the changes.
     """

@@ -4,9 +4,9 @@ The elements are stored in an ephemeral key under ``HELD_PREFIX``, which belongs
 the pop. Deleting that key acknowledges the pop. The elements are requeued on request, or when the
 session ends.
 
-The value of the key is a list, so that the history does not keep the elements. The first element
-describes the pop, and the popped elements follow. No request can write the elements of such a key.
-All of this is part of version 7.
+The key's value is a list rather than a string, because the history does not keep the contents of
+collections. The first element is the encoded :class:`Origin`, and the popped elements follow.
+Clients can't write to such a list. These rules are part of command version 7.
 """
 
 from typing import Final
@@ -55,7 +55,7 @@ def unacknowledged_list(origin: Origin, elements: list[bytes]) -> Collection:
 def requeue(view: Keyspace | StagedChanges, popped: Record) -> int:
     """Requeue the elements of a pop and return their number. The caller removes the pop's key.
 
-    They are dropped if their key has another type now, or would have expired.
+    The elements are dropped if their original key now has a different type, or would have expired.
     """
     origin = origin_of(popped)
     if origin is None or not isinstance(popped.value, Collection):
@@ -101,7 +101,7 @@ def drop_unacknowledged(view: Keyspace | StagedChanges, span: Span) -> None:
 
 
 def origin_of(popped: Record) -> Origin | None:
-    """Return the first element of a record; None: a client has put something else there."""
+    """Decode the origin of an unacknowledged pop. Return None if the record is not such a pop."""
     value = popped.value
     if not popped.session or not isinstance(value, Collection):
         return None

@@ -11,7 +11,7 @@ class UndoableChanges(StagedChanges):
     def __init__(self, keyspace: Keyspace) -> None:
         super().__init__(keyspace)
         self._replaced: dict[bytes, Record | None] = {}
-        """The records at the savepoint of the keys that have changed since."""
+        """For each key that has changed since the savepoint, its record at the savepoint."""
         self._counts = (0, 0)
         """The lengths of ``records`` and ``_kinds`` at the savepoint."""
 
