@@ -1,7 +1,8 @@
 """The actions that read or change a collection.
 
-An action is an array that begins with its number, in requests and in the log alike. The numbers,
-fields and meanings are part of version 7 of the commands.
+In both requests and the log, an action is encoded as an array that begins with a numeric tag. The
+tags, fields and semantics are part of command version 7. The docstrings below also name the fields
+of ``Outcome`` in which each action returns its result.
 
 A *member* identifies an element: it is the field of a hash, the member of a set or a sorted set,
 or the ID of an entry of a stream. For a list, it is the element itself.
@@ -15,8 +16,10 @@ CollectionType: TypeAlias = Literal["list", "hash", "set", "zset", "stream"]
 COLLECTION_TYPES: Final[tuple[CollectionType, ...]] = get_args(CollectionType)
 
 ELEMENTS_MAX: Final = 10_000
-"""One action names at most this many elements, and pops or samples at most this many. It also
-removes at most this many from a sorted set, whose two orders must both be searched."""
+"""The most elements that one action can name, pop or sample.
+
+It also limits range removals from a sorted set, because each member is removed from two trees.
+"""
 
 Natural: TypeAlias = Annotated[int, msgspec.Meta(ge=0)]
 
@@ -33,7 +36,7 @@ class Ranks(_Array, frozen=True, tag=1):
 
 
 class Scores(_Array, frozen=True, tag=2):
-    """The members of a sorted set with scores from ``low`` to ``high``; open: without that one."""
+    """Selects sorted set members by score, from ``low`` to ``high``. Open bounds are exclusive."""
 
     low: float
     high: float
@@ -54,16 +57,16 @@ Selection: TypeAlias = Ranks | Scores | Members
 
 
 class Count(_Array, frozen=True, tag=1):
-    """Return the ``count`` of the selected elements; None: only the length."""
+    """Return the ``count`` of the selected elements, or of all elements without a selection."""
 
     selection: Selection | None = None
 
 
 class Slice(_Array, frozen=True, tag=2):
-    """Return selected elements in order, without the first ``offset``, and at most ``limit``.
+    """Return the selected elements in order, skipping ``offset`` and returning up to ``limit``.
 
-    ``reverse`` begins at the last one, and then :class:`Ranks` count from the end too. Without
-    ``values``, only ``members`` are returned.
+    With ``reverse``, the result starts at the last element, and :class:`Ranks` also count from the
+    end. If ``values`` is False, only ``members`` are returned.
     """
 
     selection: Selection
@@ -76,8 +79,11 @@ class Slice(_Array, frozen=True, tag=2):
 class LookUp(_Array, frozen=True, tag=3):
     """Return one item for each member, or None for a missing member. Not for lists.
 
-    ``values`` returns ``values``, or ``scores`` from a sorted set. ``sizes`` returns the lengths
-    of the values and ``ranks`` the positions, both as ``numbers``.
+    ``wanted`` selects what is returned:
+
+    - ``"values"``: the values in ``values``, or for a sorted set the scores in ``scores``
+    - ``"sizes"``: the lengths of the values, in ``numbers``
+    - ``"ranks"``: the positions of the members, in ``numbers``
     """
 
     members: list[bytes]
@@ -110,7 +116,7 @@ class Sample(_Array, frozen=True, tag=5):
 class Wanted(_Array, frozen=True):
     """The pages of tree number ``tree`` that contain the ranks ``start`` to ``stop - 1``.
 
-    With a ``key``, it is only the page among them where that key belongs.
+    If ``key`` is given, only the page within that range where the key belongs is wanted.
     """
 
     tree: Annotated[int, msgspec.Meta(ge=0, le=1)]
@@ -122,8 +128,8 @@ class Wanted(_Array, frozen=True):
 class ReadPages(_Array, frozen=True, tag=6):
     """Return ``trees`` for a partial copy, with gaps in place of the pages that are not wanted.
 
-    The ``ahead`` pages on either side of a wanted page are added. With nothing wanted, it returns
-    the pages at both ends.
+    ``ahead`` prefetches that many pages on either side of each wanted page. If ``wanted`` is empty,
+    the first and the last page are returned.
     """
 
     wanted: list[Wanted] = []
@@ -131,7 +137,7 @@ class ReadPages(_Array, frozen=True, tag=6):
 
 
 class Push(_Array, frozen=True, tag=16):
-    """Add elements to the end of a list, or one after another to its start."""
+    """Add elements to a list, like ``RPUSH``, or like ``LPUSH`` if ``left`` is set."""
 
     elements: list[bytes]
     left: bool = False
@@ -139,7 +145,10 @@ class Push(_Array, frozen=True, tag=16):
 
 
 class Pop(_Array, frozen=True, tag=17):
-    """Remove the first or the ``last`` elements, and return them in that order if ``returns``."""
+    """Remove ``count`` elements from the start, or from the end if ``last`` is set.
+
+    If ``returns`` is set, the elements are returned in the order of their removal.
+    """
 
     count: Natural = 1
     last: bool = False
@@ -157,7 +166,8 @@ class PopRandom(_Array, frozen=True, tag=18):
 class Put(_Array, frozen=True, tag=19):
     """Add members to a set, or store ``values`` under the fields of a hash.
 
-    ``count`` is the number of new members. ``only_new`` keeps the values that exist.
+    The outcome's ``count`` is the number of new members. With ``only_new``, existing values are not
+    overwritten.
     """
 
     members: list[bytes]
@@ -166,11 +176,14 @@ class Put(_Array, frozen=True, tag=19):
 
 
 class PutScores(_Array, frozen=True, tag=20):
-    """Give members of a sorted set their scores, one after another.
+    """Set the scores of sorted set members in the given order, like ``ZADD``.
 
-    ``count`` is the number of new members, and ``updated`` that of changed scores. ``only`` limits
-    this to new or existing members, and ``change`` to greater or smaller scores. ``increment`` adds
-    the score to that of the one member, and returns the sum in ``scores`` if it was stored.
+    ``only`` restricts the action to new or existing members (``NX``, ``XX``). ``change`` allows
+    only greater or smaller scores (``GT``, ``LT``). ``increment`` adds to the score of a single
+    member (``INCR``), and returns the sum in ``scores`` if it was stored.
+
+    In the outcome, ``count`` is the number of new members, and ``updated`` is the number of changed
+    scores.
     """
 
     members: list[bytes]
@@ -197,10 +210,10 @@ class Remove(_Array, frozen=True, tag=22):
 
 
 class RemoveRange(_Array, frozen=True, tag=23):
-    """Remove the selected elements from the first on, at most ``limit``; return their ``count``.
+    """Remove the first ``limit`` selected elements, or all of them, and return their ``count``.
 
-    ``more``: the limit has left some. Unless the collection becomes empty, the count is rounded
-    down to a multiple of ``multiple_of``.
+    The outcome's ``more`` is set if a limit left selected elements in place. The number of removed
+    elements is rounded down to a multiple of ``multiple_of``, unless the collection becomes empty.
     """
 
     selection: Selection
@@ -222,7 +235,7 @@ class Replace(_Array, frozen=True, tag=25):
 
 
 class Insert(_Array, frozen=True, tag=26):
-    """Insert into a list before or ``after`` the first ``pivot``. ``count`` is 1 if it has one."""
+    """Insert into a list before or ``after`` the first ``pivot``. ``count`` is 1 on success."""
 
     pivot: bytes
     element: bytes
@@ -240,8 +253,9 @@ class RemoveEqual(_Array, frozen=True, tag=27):
 class AddEntry(_Array, frozen=True, tag=28):
     """Add an entry to a stream, and then ``trim`` it. ``count`` is 1, and ``last_id`` its ID.
 
-    Without a ``sequence``, it is the next one for ``time_ms``. With ``at_least``, a time before
-    that of the last ID is replaced by that one.
+    If ``sequence`` is None, the entry gets the next sequence number for ``time_ms``. With
+    ``at_least``, a ``time_ms`` that is older than the stream's last ID is raised to that ID's time,
+    as in ``XADD key *``.
     """
 
     value: bytes

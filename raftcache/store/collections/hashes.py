@@ -42,7 +42,7 @@ def increment(collection: Collection, action: Increment) -> tuple[Collection, Ou
 
 
 def sum_bytes_max(collection: Collection | None, member: bytes, by: bytes) -> int:
-    """Return the most length of a sum of floats. A number as short as ``1e4900`` makes it long."""
+    """Return the maximum length of a float sum. A short input like ``1e4900`` gives a long sum."""
     found = look_up(None if collection is None else collection.root, [member])
     return max(map(long_double.sum_bytes_max, [by, *[value for _, _, value in found]]))
 

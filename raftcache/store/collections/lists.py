@@ -57,7 +57,7 @@ def replace(collection: Collection, action: Replace) -> tuple[Collection, Outcom
 
 
 def insert(collection: Collection, action: Insert) -> tuple[Collection, Outcome]:
-    """Insert an element beside another."""
+    """Insert an element before or after the first occurrence of the pivot."""
     rank = next(_matches(collection.root, action.pivot, reverse=False), None)
     if collection.root is None or rank is None:
         return collection, collection.outcome()

@@ -1,8 +1,8 @@
-"""Pages, the leaves of a tree: a few elements in one ``bytes``, and how they are divided.
+"""Encodes and splits pages: the leaves of a tree, which pack several elements into ``bytes``.
 
-A page of a list has one item for each element. A page of a sorted tree has two, a key and a value.
-Digests and memory are sums over pages, so the encoding, the limits and the rule for dividing are
-part of version 7 of the commands.
+In a list, each element is one *item* of a page. In a sorted tree, each element is two items: a key
+and a value. A collection's digest and memory usage are sums over its pages, and must be equal on
+all nodes. The encoding, the limits and the splitting rule are therefore part of command version 7.
 """
 
 from typing import ClassVar, Final, Literal, TypeAlias
@@ -17,18 +17,21 @@ Width: TypeAlias = Literal[1, 2]
 
 PAGE_ITEMS_MAX = 256
 PAGE_BYTES_MAX = 4096
-"""The items of a page have at most this many bytes, unless they are those of a single element."""
+"""The maximum total size of a page's items. A page with a single element may be larger."""
 PAGE_BYTES: Final = 240
-"""The memory of a page besides its data and its first key, with its share of the branches."""
+"""The memory overhead of a page, including its share of the branches."""
 
 SEPARATOR: Final = b"\xff"
-"""It occurs in no UTF-8 text, and no MessagePack array begins with it."""
+"""This byte never occurs in UTF-8 text, and no MessagePack array begins with it."""
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(list[bytes]).decode
 
 
 class Page(msgspec.Struct, frozen=True, gc=False):
-    """``count`` elements that take ``size`` bytes of memory. ``first`` is empty in a list."""
+    """A leaf with ``count`` elements that uses ``size`` bytes of memory.
+
+    ``first`` is the first key, or empty for a list.
+    """
 
     count: int
     size: int
@@ -69,10 +72,10 @@ def page_from(data: bytes, width: Width) -> Page:
 
 
 def pages_with(items: list[bytes], width: Width, *, fill: bool = False) -> list[Page]:
-    """Return the pages for these items: none, one if they fit, or else several.
+    """Pack items into as many pages as they need.
 
-    With ``fill``, all but the last are full, which suits the end of a tree that grows there.
-    Otherwise they have room for later insertions.
+    With ``fill``, every page except the last is filled completely, which suits appends. Otherwise a
+    split fills pages to two thirds, leaving space for later insertions.
     """
     joined = _joined_if_fitting(items)
     if joined is not None:
@@ -81,7 +84,7 @@ def pages_with(items: list[bytes], width: Width, *, fill: bool = False) -> list[
 
 
 def pages_filled_from_the_end(elements: list[bytes]) -> list[Page]:
-    """Return the pages for the start of a list that grows there: all but the first are full."""
+    """Pack list elements after a push to the head: every page except the first is full."""
     joined = _joined_if_fitting(elements)
     if joined is not None:
         return [_packed(elements, joined, 1)]
@@ -118,10 +121,10 @@ def _divided(items: list[bytes], width: Width, *, fill: bool) -> list[list[bytes
 
 
 def _packed(items: list[bytes], joined: bytes, width: Width) -> Page:
-    """Encode items: each after a separator, or as a MessagePack array if one contains it."""
+    """Build a page from the joined items, or use MessagePack if an item contains the separator."""
     data = joined
     if data.count(SEPARATOR) != len(items):
-        data = bytes(memoryview(_encode(items)))  # The encoder keeps spare room in its result.
+        data = bytes(memoryview(_encode(items)))  # Copy it: the encoder over-allocates.
     report_progress()
     return _page(data, items, width)
 

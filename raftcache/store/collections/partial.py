@@ -1,8 +1,9 @@
 """Partial copies: trees with the pages that a script needs, and gaps for all other pages.
 
-A node answers :class:`ReadPages` with all leaves of such a tree. An action that reaches a gap
-raises ``GapError``; the gateway reads the wanted pages from the same revision of the collection,
-fills them in, and executes the action again.
+A node answers :class:`ReadPages` with the requested pages and the gaps between them. The gateway
+executes the script's actions on this copy. If an action reaches a gap, it raises ``GapError``. The
+gateway then fetches the missing pages from the same revision of the collection, fills them in, and
+retries the action.
 """
 
 from bisect import bisect_left
@@ -37,7 +38,7 @@ def read_pages(collection: Collection, action: ReadPages, room_bytes: int) -> Ou
 
 
 def _wanted(trees: Sequence[Node], wanted: list[Wanted]) -> Iterator[tuple[int, int, Page | Gap]]:
-    """Yield the index of the tree, the first rank and the page."""
+    """Yield (tree index, rank of the first element, page) for each wanted page."""
     for pages in wanted:
         root = trees[pages.tree]
         rank = pages.start
@@ -55,7 +56,10 @@ def _wanted(trees: Sequence[Node], wanted: list[Wanted]) -> Iterator[tuple[int, 
 def _around(
     trees: Sequence[Node], found: list[dict[int, Page]], ahead: int
 ) -> Iterator[tuple[int, int, Page | Gap]]:
-    """Yield the neighbours of the pages in ``found``, nearest first, as the caller adds them."""
+    """Yield the neighbours of the pages in ``found``, nearest first.
+
+    The caller adds each yielded page to ``found``, so that no page is yielded twice.
+    """
     newest = [(tree, *entry) for tree, pages in enumerate(found) for entry in pages.items()]
     while ahead and newest:
         ahead -= 1
@@ -92,7 +96,7 @@ def copy_of(outcome: Outcome) -> Collection | None:
 
 
 def filled(copy: Collection, outcome: Outcome) -> Collection:
-    """Return a copy, which may have changed since, with more pages of its original."""
+    """Fill gaps in a partial copy with fetched pages, keeping any changes made to the copy."""
     trees = []
     for tree, (root, outline) in enumerate(zip(copy.trees, outcome.trees or (), strict=False)):
         fetched = _leaves(tree, outline, copy.width)
@@ -113,7 +117,7 @@ def _leaves(tree: int, outline: list[Leaf], width: Width) -> list[Page | Gap]:
 
 
 def _in_place_of(gap: Gap, fetched: list[Page | Gap], starts: list[int]) -> Iterator[Page | Gap]:
-    """Yield the fetched leaves that cover a gap. Those that are gaps are cut to its bounds."""
+    """Yield the fetched leaves that replace ``gap``. Fetched gaps are clipped to its bounds."""
     stop = gap.start + gap.count
     for index in range(bisect_left(starts, gap.start + 1) - 1, bisect_left(starts, stop)):
         leaf = fetched[index]

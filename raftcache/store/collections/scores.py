@@ -1,8 +1,8 @@
 """How the two trees of a sorted set store a score.
 
-The tree of members has it as a value: a double in eight bytes. In the other tree, the key is eight
-bytes that sort like the score, followed by the member. There -0 sorts like 0, and the value, which
-is otherwise empty, keeps its sign.
+The *member tree* maps each member to its score, an 8-byte double. In the *score tree*, each key is
+an order-preserving 8-byte encoding of the score, followed by the member. That encoding is the same
+for -0 and 0. The value in the score tree is therefore ``-`` for a score of -0, and otherwise empty.
 """
 
 from struct import Struct as Packer
@@ -18,13 +18,13 @@ pack_score: Final = _DOUBLE.pack
 
 
 def unpack_score(value: bytes) -> float:
-    """Return the score in a value of the tree of members."""
+    """Decode the score from a value of the member tree."""
     score: float = _DOUBLE.unpack(value)[0]
     return score
 
 
 def score_prefix(score: float, *, after: bool = False) -> bytes:
-    """Return the start of the keys with this score, or the first key ``after`` all of them."""
+    """Return a score's key prefix in the score tree; with ``after``, the next higher prefix."""
     bits = int.from_bytes(pack_score(score + 0.0))
     return ((bits ^ _ALL_BITS if bits & _SIGN else bits | _SIGN) + after).to_bytes(_SCORE_BYTES)
 
@@ -35,12 +35,12 @@ def element_by_score(member: bytes, value: bytes) -> tuple[bytes, bytes]:
 
 
 def member_in(key: bytes) -> bytes:
-    """Return the member of an element in the order of scores."""
+    """Return the member from a key of the score tree."""
     return key[_SCORE_BYTES:]
 
 
 def score_in(key: bytes, value: bytes) -> float:
-    """Return the score of an element in the order of scores."""
+    """Return the score from a key and value of the score tree."""
     if value:
         return -0.0
     bits = int.from_bytes(key[:_SCORE_BYTES])

@@ -13,7 +13,7 @@ from .values import Collection
 def with_scores_changed(
     collection: Collection, members: Sequence[bytes], decide: Decide
 ) -> Collection:
-    """Return a sorted set with the packed scores that ``decide`` gives to sorted members."""
+    """Update the packed scores of ``members``, which must be sorted, by calling ``decide``."""
     by_score: dict[bytes, bytes | None] = {}
 
     def decide_in_both(member: bytes, old: bytes | None) -> bytes | None:

@@ -1,4 +1,4 @@
-"""Searches and changes a tree whose elements are keys with values, in the order of the keys."""
+"""Searches and updates a tree of key-value pairs that is sorted by key."""
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
@@ -11,7 +11,7 @@ from .pages import Gap, Page, items_of, pages_with
 from .tree import GapError, Node, Path, first_rank, key_after, leaf_at_key, replaced, with_page
 
 Decide: TypeAlias = Callable[[bytes, bytes | None], bytes | None]
-"""Gets a key and its value, and returns its next value. None stands for a missing key."""
+"""Takes a key and its old value, and returns the new value. None means that the key is absent."""
 
 
 def rank_of(root: Node, key: bytes) -> int:
@@ -52,7 +52,10 @@ def value_of(root: Node | None, key: bytes) -> bytes | None:
 def with_value(
     root: Node | None, key: bytes, value: bytes | None
 ) -> tuple[Node | None, bytes | None]:
-    """Return the same tree as :func:`updated` for one key, and the old value of the key."""
+    """Set one key, or delete it if ``value`` is None. Return the new tree and the old value.
+
+    The tree is the same as :func:`updated` would return.
+    """
     if root is not None:
         path, leaf = leaf_at_key(root, key)
         if type(leaf) is Page and splices.can_splice(leaf, key):
@@ -70,7 +73,7 @@ def with_value(
 
 
 def with_key_replaced(root: Node | None, old_key: bytes, key: bytes, value: bytes) -> Node | None:
-    """Return the same tree as :func:`updated`, without an existing key and with a new key."""
+    """Remove ``old_key`` and add ``key``. The tree is the same as :func:`updated` would return."""
     assert root is not None, "the old key exists"
     path, old_leaf = leaf_at_key(root, old_key)
     _, leaf = leaf_at_key(root, key)
@@ -98,7 +101,7 @@ def _search(items: list[bytes], key: bytes) -> tuple[int, bytes | None]:
 
 
 def updated(root: Node | None, keys: Sequence[bytes], decide: Decide) -> Node | None:
-    """Return the tree with the values that ``decide`` gives to distinct, sorted keys.
+    """Return the tree with new values from ``decide``. ``keys`` must be sorted and distinct.
 
     Each page is rewritten at most once. If no value changes, the result is ``root`` itself.
     """
@@ -140,7 +143,7 @@ def _page_for(root: Node, keys: Sequence[bytes], position: int) -> tuple[Path, l
     """Return the path and the items of the page for ``keys[position]``.
 
     Raises:
-        GapError: The page is missing. The pages for all later keys are wanted with it.
+        GapError: The page is missing. The error also lists the missing pages of all later keys.
     """
     path, leaf = leaf_at_key(root, keys[position])
     if not isinstance(leaf, Gap):

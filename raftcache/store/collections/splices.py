@@ -1,8 +1,8 @@
 """Reads or changes one element directly in the data of a page, without packing the page again.
 
-This works on pages whose items are joined by separators. A new page is the same, bit for bit, as
-the page that ``pages`` builds from the items. A function that returns None in place of a page
-leaves the change to ``pages``, because the page must be divided or needs the other encoding.
+This works on pages whose items are joined by separators. The resulting page is identical to the
+page that the ``pages`` module would build. If the page must be split or needs the MessagePack
+encoding, a function returns None instead of a page, and the caller falls back to ``pages``.
 """
 
 from bisect import bisect_left
@@ -15,7 +15,7 @@ _SEPARATOR_BYTE: Final = SEPARATOR[0]
 
 
 def can_splice(page: Page, item: bytes = b"") -> bool:
-    """Return whether the other functions can handle this page, and a key or element for it.
+    """Return whether this module can handle ``page`` with the key or element ``item``.
 
     A page with one element is excluded, because it may be very large or become empty.
     """
@@ -39,7 +39,7 @@ def find(page: Page, key: bytes) -> tuple[int, int, bytes] | None:
 
 
 def with_value(page: Page, key: bytes, value: bytes | None) -> tuple[Page | None, bytes | None]:
-    """Return a sorted page in which a key has this value (None: removed), and the old value."""
+    """Set a key, or delete it if ``value`` is None. Return the new page and the old value."""
     data = page.data
     found = find(page, key)
     old = None if found is None else found[2]

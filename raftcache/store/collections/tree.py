@@ -1,8 +1,9 @@
 """An immutable B-tree over pages, in which an element is found by its rank or by its key.
 
-A change builds a new page and the branches above it, and shares everything else with the old tree.
-All leaves have the same depth. Empty pages are dropped, and none are merged. No result depends on
-the shape of the branches, so a tree that is rebuilt from its pages is the same tree.
+The tree is copy-on-write: a change builds a new page and the branches above it, and shares
+everything else with the old tree. All leaves have the same depth. Empty pages are dropped, but
+pages are never merged. No result depends on the shape of the branches, so a tree that is rebuilt
+from its pages is equivalent to the original.
 """
 
 from bisect import bisect_right
@@ -40,13 +41,13 @@ class GapError(Exception):
     """An action on a partial copy needs the ``wanted`` pages. It has changed nothing."""
 
     def __init__(self, wanted: list[Wanted]) -> None:
-        """Keep what is wanted."""
+        """Store the pages that must be fetched."""
         super().__init__("a partial copy of a collection lacks pages")
         self.wanted = wanted
 
 
 def wanted_from(gap: Gap, start: int, stop: int) -> Wanted:
-    """Return the request for the elements of a gap between two of its own positions."""
+    """Return a request for part of a gap. ``start`` and ``stop`` are relative to the gap."""
     return Wanted(gap.tree, gap.start + start, gap.start + stop)
 
 
@@ -103,7 +104,7 @@ def key_after(path: Path) -> bytes | None:
 
 
 def replaced(path: Path, nodes: Sequence[Node]) -> Node | None:
-    """Return the tree with these leaves in place of the one that a path leads to."""
+    """Return a tree in which ``nodes`` replace the leaf at the end of ``path``."""
     for branch, index in reversed(path):
         if len(nodes) == 1:
             nodes = (_with_child(branch, index, nodes[0]),)
@@ -121,7 +122,7 @@ def with_page(path: Path, page: Page) -> Node:
 
 
 def tree_of(nodes: Sequence[Node]) -> Node | None:
-    """Return the root of the tree over nodes of one height; None if there are none."""
+    """Build a tree over nodes of equal height. Return its root, or None if there are no nodes."""
     while len(nodes) > 1:
         nodes = _branches(nodes)
     root = nodes[0] if nodes else None
@@ -144,7 +145,7 @@ def items_between(
 ) -> Iterator[list[bytes]]:
     """Yield the items with the ranks ``start`` to ``stop - 1``, a page at a time.
 
-    ``reverse`` turns the order of the pages, but not that within them.
+    ``reverse`` reverses the order of the pages, but not the order of the items within a page.
     """
     for page, low, high in pages_between(root, start, stop, reverse=reverse):
         yield items_of(page.data)[low * width : high * width]
@@ -153,7 +154,7 @@ def items_between(
 def pages_between(
     root: Node, start: int, stop: int, *, reverse: bool
 ) -> Iterator[tuple[Page, int, int]]:
-    """Yield the pages with these ranks, each with the start and the stop among its elements."""
+    """Yield each page in a range of ranks, with the range's start and stop within that page."""
     while start < stop:
         _, leaf, leaf_start = leaf_at_rank(root, stop - 1 if reverse else start)
         low = max(start - leaf_start, 0)
@@ -192,7 +193,10 @@ def items_at(root: Node, ranks: Sequence[int], width: Width) -> dict[int, list[b
 def without_end(
     root: Node | None, count: int, width: Width, *, last: bool
 ) -> tuple[Node | None, list[bytes], list[bytes]]:
-    """Return the tree without its first or last elements, and their first and their last items."""
+    """Remove ``count`` elements from one end. Return the new tree and their keys and values.
+
+    For a list, both the keys and the values are the removed elements.
+    """
     keys: list[bytes] = []
     values: list[bytes] = []
     step = -1 if last else 1
@@ -266,7 +270,7 @@ def _with_child(branch: Branch, index: int, new: Node) -> Branch:
 
 
 def _branches(nodes: Sequence[Node]) -> list[Branch]:
-    """Return as few branches as can hold the nodes, with equal shares."""
+    """Distribute nodes evenly over as few branches as possible."""
     number = -(-len(nodes) // CHILDREN_MAX)
     return [
         _branch(tuple(nodes[len(nodes) * part // number : len(nodes) * (part + 1) // number]))

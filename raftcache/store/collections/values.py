@@ -1,7 +1,8 @@
 """A collection: its type and its trees.
 
-A list is one tree of elements. A hash, a set and a stream are each one sorted tree, whose values
-are empty for a set. A sorted set has its scores as values, and a second tree ordered by score.
+A list is one tree of elements. A hash, a set and a stream are each one sorted tree of keys and
+values; in a set, the values are empty. A sorted set has two trees: the first maps members to
+scores, and the second is ordered by score.
 """
 
 from collections.abc import Iterator, Sequence
@@ -20,7 +21,7 @@ COLLECTION_BYTES: Final = 48
 
 
 class Collection(msgspec.Struct, frozen=True, gc=False):
-    """The value of a key. Only a stream has a ``last_id``, and it may exist without elements."""
+    """The value of a key. Only a stream has a ``last_id``, and only a stream can be empty."""
 
     type: CollectionType
     root: Node | None = None
@@ -28,7 +29,7 @@ class Collection(msgspec.Struct, frozen=True, gc=False):
     last_id: bytes | None = None
 
     def __len__(self) -> int:
-        """Return the memory, so that ``len`` is the size in bytes of any value of a record."""
+        """Return the memory usage in bytes, so that ``len`` works as it does for a string value."""
         root, by_score = self.root, self.by_score
         if root is None:
             return COLLECTION_BYTES
@@ -41,7 +42,7 @@ class Collection(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def exists(self) -> bool:
-        """Whether a key may have it as its value."""
+        """Whether the key exists. As in Redis, empty collections are deleted, except streams."""
         return self.root is not None or self.last_id is not None
 
     @property
@@ -63,18 +64,18 @@ class Collection(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def digest(self) -> int:
-        """A number below 2**64 that is equal on all nodes."""
+        """A 64-bit checksum of the contents, which is the same on all nodes."""
         digest = crc32(self.last_id or b"", crc32(self.type.encode()))
         for root in self.trees:
             digest += root.digest
         return digest
 
     def with_root(self, root: Node | None) -> "Collection":
-        """Return it with another first tree, or itself if that is the same."""
+        """Return a collection with ``root`` as its only tree, or self if the root is unchanged."""
         return self if root is self.root else Collection(self.type, root, None, self.last_id)
 
     def outcome(self, count: int = 0, **fields: Any) -> Outcome:
-        """Return the outcome of an action that leaves this collection."""
+        """Return the outcome of an action that results in this collection."""
         return Outcome(self.length, self.type, count, last_id=self.last_id, **fields)
 
 

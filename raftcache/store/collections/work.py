@@ -1,7 +1,7 @@
 """Estimates how long an action on a collection takes; part of command version 8.
 
-The unit of work is one write of a short string. The estimate assumes that each member of a sorted
-tree is on another page.
+The unit of work is one write of a short string. The estimate assumes the worst case, in which each
+affected member of a sorted tree is on a different page.
 """
 
 from typing import Any, Final
@@ -13,7 +13,7 @@ from .reads import select
 from .values import Collection
 
 CHUNK_WORK: Final = 2_500
-"""A log entry of a large transaction executes no further operation after this much work."""
+"""The work limit for one chunk of a large transaction."""
 ACTION_WORK: Final = 2
 """The work of an action besides its elements."""
 SEARCHED_BYTES_PER_WORK: Final = 2_048
@@ -24,7 +24,7 @@ _ELEMENTS: Final = 4
 REMOVALS: Final = frozenset({actions.Pop, actions.PopRandom, actions.RemoveRange})
 """The actions whose work a client can't know in advance."""
 REMOVAL_WORK_MAX: Final = actions.ELEMENTS_MAX * _ELEMENT_WORK["zset"] // _ELEMENTS
-"""Together, the removals of a nested group may do the work of the largest single removal."""
+"""The total work limit for a nested group's removals. It equals the largest single removal."""
 SEARCHES: Final = frozenset({actions.Find, actions.Insert, actions.RemoveEqual})
 
 
@@ -34,7 +34,7 @@ def elements_per_chunk(kind: CollectionType) -> int:
 
 
 def action_work(kind: CollectionType | None, action: Any, found: Collection | None = None) -> int:
-    """Return the work of an action. Without its collection, only its own fields count."""
+    """Estimate an action's work. Without the collection ``found``, use only the action's fields."""
     if type(action) in SEARCHES and found is not None:
         return ACTION_WORK + found.size // SEARCHED_BYTES_PER_WORK
     count = _element_count(action, found)
@@ -44,7 +44,7 @@ def action_work(kind: CollectionType | None, action: Any, found: Collection | No
 
 
 def removal_work(action: Any, outcome: Outcome) -> int:
-    """Return the work that an action has done to remove members that it does not name."""
+    """Return the work that a pop or a range removal has done, based on its outcome."""
     kind = outcome.collection_type
     if type(action) is actions.RemoveRange and not (kind == "zset" and outcome.length):
         return 0  # Other ranges, and a whole sorted set, are dropped at once.
