@@ -1,1 +1,1 @@
-"""The commands, results and records, whose formats are released."""
+"""Commands, results and records. Their released formats must never change."""

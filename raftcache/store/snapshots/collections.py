@@ -1,7 +1,8 @@
-"""Collections in a snapshot: their pages are written as they are, and the trees are built again.
+"""Writes collections to snapshots as raw pages, and rebuilds their trees on loading.
 
-In a slice of records, the value of a collection is a :class:`_Stored`. A small collection has its
-pages in there. Those of a large one precede the slice, so that no step handles a whole tree.
+In a slice of records, a collection's value is a :class:`_Stored`. The pages of a small collection
+are stored inline. The pages of a large collection are stored in separate slices before its record,
+so that no single step has to process a whole tree.
 """
 
 from collections.abc import Iterator
@@ -15,11 +16,11 @@ from ..collections.values import Collection, from_pages, pages_of, width_of
 from ..model.records import CollectionSummary, Value
 
 PAGE_OVERHEAD_BYTES: Final = 5
-"""The size of a page in a slice, without its data."""
+"""The encoding overhead of a page in a slice."""
 
 
 class _Stored(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
-    """A collection, with those pages of each tree that do not precede its slice."""
+    """A collection with the inline pages of each tree. Other pages are in preceding slices."""
 
     type: CollectionType
     last_id: bytes | None
@@ -32,7 +33,7 @@ decode_summary: Final = msgspec.msgpack.Decoder(CollectionSummary).decode
 
 
 def encode_value(value: Value, *, with_pages: bool = True) -> bytes:
-    """Return any value as a slice has it. That is never longer than the ``len`` of the value."""
+    """Encode any value for a slice. The result is never longer than ``len(value)``."""
     if isinstance(value, Collection):
         trees = [[page.data for page in pages] for pages in pages_of(value)] if with_pages else []
         return _encode(_Stored(value.type, value.last_id, trees))
@@ -55,11 +56,11 @@ class CollectionLoader:
 
     @property
     def has_pages(self) -> bool:
-        """Whether pages wait for the record of their collection."""
+        """Whether pages have been loaded whose record has not arrived yet."""
         return self._type is not None
 
     def add_pages(self, collection_type: CollectionType, tree: int, pages: list[bytes]) -> None:
-        """Take the next pages of a tree of the next collection."""
+        """Append pages to one tree of the collection that is being loaded."""
         if self._type not in {None, collection_type} or tree >= len(self._trees):
             raise ValueError("its pages do not belong to one collection")
         self._type = collection_type
@@ -67,7 +68,7 @@ class CollectionLoader:
         self._trees[tree] += [page_from(data, width) for data in pages]
 
     def finish(self, value: bytes) -> Collection:
-        """Return the collection with the pages so far and those in the value of its record."""
+        """Build the collection from the pages added so far and the inline pages in ``value``."""
         stored = _decode(value)
         self.add_pages(stored.type, 0, [])
         for tree, pages in enumerate(stored.trees):

@@ -1,4 +1,4 @@
-"""Open transactions in a snapshot. The usual slices of records follow the row of each."""
+"""Stores each open transaction in a snapshot as a ``TransactionRow`` followed by record slices."""
 
 from collections.abc import Iterator
 from itertools import chain
@@ -53,7 +53,7 @@ class TransactionLoader:
         )
 
     def add(self, keys: list[bytes], records: list[Record]) -> None:
-        """Take the next records."""
+        """Load the next records. Staged records come first, then pre-images, then messages."""
         transaction = self.transaction
         transaction.unindexed.update(keys)
         for key, record in zip(keys, records, strict=True):

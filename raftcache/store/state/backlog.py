@@ -1,6 +1,7 @@
-"""The lists and sorted sets in the job databases, in the order of their lengths.
+"""An index of the lists and sorted sets in the job databases, ordered by length.
 
-Job systems keep a hash for each job, so a search for the few long lists would be too slow.
+Job systems store a hash for each job, so scanning all keys for the few long lists would be too
+slow.
 """
 
 from collections import Counter, defaultdict
@@ -17,7 +18,7 @@ BACKLOG_TYPES: Final = ("list", "zset")
 
 
 class BacklogIndex:
-    """Covers the Redis databases whose keys all have one of the ``prefixes``."""
+    """Indexes the Redis databases that ``prefixes`` cover entirely."""
 
     def __init__(self, prefixes: tuple[bytes, ...]) -> None:
         self.databases = {
@@ -41,7 +42,7 @@ class BacklogIndex:
                 self._elements[group] += sign * length
 
     def totals(self) -> list[JobCollections]:
-        """Return the figures of each database and type."""
+        """Return the total and the maximum length for each database and type."""
         groups = [(number, kind) for number in self.databases.values() for kind in BACKLOG_TYPES]
         return [
             JobCollections(*group, self._elements[group], self._greatest_length(group))
@@ -49,14 +50,14 @@ class BacklogIndex:
         ]
 
     def longest(self, count: int) -> Iterator[CollectionLength]:
-        """Yield up to this many of each database and type."""
+        """Yield the ``count`` longest collections of each database and type."""
         for (database, kind), entries in self._by_length.items():
             for length, key in islice(reversed(entries), count):
                 name = key.removeprefix(REDIS_PREFIXES[database])
                 yield CollectionLength(database, name, kind, length)
 
     def free(self, count: int) -> bool:
-        """Free some entries of an index that is no longer used; True: all are freed."""
+        """Free some entries of a discarded index. Return True when all entries are freed."""
         for entries in self._by_length.values():
             entries.drop_greatest(count)
         return not any(self._by_length.values())

@@ -10,11 +10,11 @@ from ..collections.tree import Branch, Node
 from ..collections.values import Collection
 
 STEP_BYTES: Final = 1024 * 1024
-"""A part of a tree of this size is freed at once."""
+"""A subtree of up to this size is freed in one step."""
 
 
 class DiscardedTrees:
-    """Keeps trees that the store no longer has until the end of the log entry."""
+    """Keeps the trees of removed collections alive until the current log entry is applied."""
 
     def __init__(self) -> None:
         self.nodes: list[Node] = []
@@ -25,7 +25,7 @@ class DiscardedTrees:
             self.nodes += value.trees
 
     def free(self) -> None:
-        """Release all trees. Nodes that are shared with other trees stay in memory."""
+        """Release all trees. Subtrees that are shared with live trees stay in memory."""
         nodes = self.nodes
         while nodes:
             node = nodes.pop()

@@ -1,11 +1,12 @@
 """The keys that large flushes have removed, until their memory is freed.
 
-- A *flushed* key is gone for every command, but its record is still in the table. It counts for the
-  memory and the digest, and is in snapshots. The log decides when it is freed.
-- Whether a key is flushed follows from its name, its revision and its session, which only a write
-  can change. So a snapshot needs no list of these keys.
-- A bulk commit is left out of the history too. It is recorded as a finished flush of the range from
-  its first to its last key.
+- A *flushed* key is invisible to all commands, but its record is still in the table. The record
+  counts towards the memory usage and the digest, and is included in snapshots. All nodes free it at
+  the same log entry.
+- Whether a key is flushed can be derived from its name, revision and session, which only a write
+  can change. Snapshots therefore need no list of flushed keys.
+- Like a large flush, a bulk commit is not recorded in the history. It is tracked here as a finished
+  flush of the range from its first key to its last key.
 """
 
 from bisect import bisect_left
@@ -21,13 +22,13 @@ from .history import CHANGED_KEY_BYTES
 from .reply_cache import mixed
 
 FLUSHES_KEPT: Final = 64
-"""How many large flushes are remembered. The history before an older one is compacted."""
+"""How many large flushes are tracked. Dropping an older flush compacts the history up to it."""
 COMMITTED_KEYS_BYTES_MAX: Final = 16 * 1024 * 1024
-"""The memory for the keys of the last bulk commits. Of earlier commits, only the range is known."""
+"""The memory limit for the keys of recent bulk commits. Older commits keep only their range."""
 
 
 def may_be_of_recipe(key: bytes) -> bool:
-    """Return whether a key has the name of a pinned key, or of the delay of a lock."""
+    """Return whether a key is named like a pinned key or like the marker of a lock delay."""
     return key.endswith(PINNED_SUFFIX) or DELAY_FOLDER in key
 
 
@@ -39,7 +40,7 @@ class LargeFlush:
     rev: int
     keeps_recipes: bool
     keys: OrderedKeys = field(default_factory=OrderedKeys)
-    """Its keys that are not freed yet."""
+    """The flushed keys that are not freed yet."""
     committed: list[bytes] = field(default_factory=list)
     """The sorted keys of a recent bulk commit. They are not replicated."""
     committed_bytes: int = 0
@@ -65,9 +66,9 @@ class FlushedKeys:
     def __init__(self) -> None:
         self.flushes: list[LargeFlush] = []
         self.unfinished: list[LargeFlush] = []
-        """Those that still have keys."""
+        """The flushes that still have keys to free."""
         self.count = 0
-        """The number of these keys."""
+        """The number of flushed keys that are not freed yet."""
         self.digest = 0
 
     def add(self, flush: LargeFlush, *, is_finished: bool = False) -> None:
@@ -91,7 +92,7 @@ class FlushedKeys:
                 flush.committed = []
 
     def forget_oldest(self) -> int:
-        """Forget finished flushes if they are too many; return the revision of the last, or 0."""
+        """Drop finished flushes above the limit. Return the last dropped revision, or 0."""
         rev = 0
         while len(self.flushes) > FLUSHES_KEPT and not self.flushes[0].keys:
             rev = self.flushes[0].rev
@@ -99,16 +100,17 @@ class FlushedKeys:
         return rev
 
     def flush_of(self, key: bytes, mod_rev: int, session: int) -> LargeFlush | None:
-        """Return the flush that has removed a key of the table; None: the key exists."""
+        """Return the flush that removed a key in the table, or None if the key is live."""
         for flush in self.unfinished:
             if flush.covers(key, mod_rev, session):
                 return flush
         return None
 
     def last_rev_in(self, span: Span, after_rev: int, *, is_query: bool = True) -> int:
-        """Return the revision of the last flush in ``span``; 0: none is after ``after_rev``.
+        """Return the revision of the last flush in ``span`` after ``after_rev``, or 0.
 
-        Only the result for a query may differ between servers.
+        A query ignores bulk commits that are known to have changed no key in ``span``. That
+        knowledge is not replicated, so log commands must pass ``is_query=False``.
         """
         for flush in reversed(self.flushes):
             if flush.rev <= after_rev:
@@ -143,7 +145,7 @@ class FlushedKeys:
         return [key for key in keys if key not in taken] if taken else keys
 
     def free(self, count: int) -> bool:
-        """Free about this many keys of a state that is no longer used; True: all are freed."""
+        """Free about ``count`` keys of a discarded state. Return True when all keys are freed."""
         if self.unfinished:
             self.unfinished[-1].keys.drop_greatest(count)
             if not self.unfinished[-1].keys:

@@ -1,8 +1,9 @@
 """The large transactions that have begun and not ended; part of command version 8.
 
-A large transaction spans several log entries, and sees its Redis databases as they were at its
-begin. So it keeps the *pre-image* of each key that changes meanwhile. A transaction that writes
-also locks its databases, where keys can then only expire or be evicted. Any other change aborts it.
+A large transaction spans several log entries, and sees its Redis databases as they were when it
+began. For each key that changes in the meantime, it keeps the old record, called the *pre-image*. A
+transaction that writes also locks its databases. Keys in a locked database can still expire or be
+evicted, but any other change aborts the transaction.
 """
 
 from collections.abc import Iterable
@@ -19,8 +20,11 @@ STAGED_REV: Final = 2**53 - 1
 """In a staged record, this stands for the revision of the commit."""
 READ_ONLY_TRANSACTIONS_MAX: Final = 8
 PRE_IMAGE_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Above this total, the transaction with the largest pre-images is aborted. The elements of a
-collection count only if its first change removes the key."""
+"""The size limit for all pre-images. Above it, the transaction with the most is aborted.
+
+A collection's elements count only if the first change to its key is a removal. Otherwise the
+pre-image shares most of its pages with the live collection.
+"""
 PRE_IMAGE_OVERHEAD_BYTES: Final = 256
 
 
@@ -32,17 +36,17 @@ class OpenTransaction:
     databases: tuple[int, ...]
     is_read_only: bool
     time_ms: int
-    """The cluster time of its begin. Its own clock stands still."""
+    """The cluster time at which it began. Time is frozen at this value inside the transaction."""
     renewed_ms: int
     growth: dict[bytes, int]
     """How much memory a commit would add, by the prefix of each database."""
     reserved: dict[bytes, int]
-    """The growth at the beginning of the last chunk. It counts as data."""
+    """The value of ``growth`` when the last chunk started. It counts as used memory."""
     written_bytes: int = 0
     """The size of the strings and messages that it has staged."""
     pre_image_bytes: int = 0
     has_waiters: bool = False
-    """Whether a request was refused because of a lock since its begin."""
+    """Whether a database lock has blocked any request since this transaction began."""
     staged: dict[bytes, Record | None] = field(default_factory=dict)
     pre_images: dict[bytes, Record | None] = field(default_factory=dict)
     messages: list[tuple[bytes, Record]] = field(default_factory=list)
@@ -50,8 +54,11 @@ class OpenTransaction:
     hidden: OrderedKeys = field(default_factory=OrderedKeys)
     added: OrderedKeys = field(default_factory=OrderedKeys)
     unindexed: set[bytes] = field(default_factory=set)
-    """For ranges, two indexes have the keys that exist only outside and only inside the
-    transaction. They are not up to date for these keys, and are not replicated."""
+    """The keys for which ``hidden`` and ``added`` are out of date.
+
+    These two indexes serve range reads, and are not replicated. ``hidden`` has the keys that exist
+    only outside the transaction, and ``added`` has the keys that exist only inside it.
+    """
 
     @property
     def prefixes(self) -> tuple[bytes, ...]:
@@ -64,7 +71,7 @@ class OpenTransaction:
         return min(self.renewed_ms + TRANSACTION_IDLE_MS, self.time_ms + TRANSACTION_MS_MAX)
 
     def grow(self, key: bytes, size: int) -> bool:
-        """Add to the growth of the database of a key. Return False if it has no such database."""
+        """Add ``size`` to the growth of a key's database. Return False for a foreign database."""
         prefix = key[: key.find(b"/", len(b"redis/")) + 1]
         if prefix not in self.growth:
             return False
@@ -88,7 +95,7 @@ class OpenTransactions(dict[int, OpenTransaction]):
 
     @property
     def next_deadline_ms(self) -> int:
-        """The first deadline of a transaction."""
+        """The earliest deadline of any open transaction."""
         return min([transaction.deadline_ms for transaction in self.values()], default=NEVER)
 
     def reserved_bytes(self, prefixes: Iterable[bytes] = REDIS_PREFIXES) -> int:
@@ -102,7 +109,7 @@ class OpenTransactions(dict[int, OpenTransaction]):
         return max(0, _total(transaction.growth, prefixes) - _total(transaction.reserved, prefixes))
 
     def digest(self) -> int:
-        """Return a digest of the totals. Staged records count in full once they are committed."""
+        """Return a digest of counts and sizes. Staged values are digested only at the commit."""
         return sum(
             mixed(each.number, each.deadline_ms, len(each.staged), sum(each.growth.values()))
             + len(each.pre_images)
@@ -143,7 +150,7 @@ class OpenTransactions(dict[int, OpenTransaction]):
             del self[max(self.values(), key=lambda each: each.pre_image_bytes).number]
 
     def on_flush(self, span: Span) -> None:
-        """Abort the transactions that overlap a large flush, which reports no single keys."""
+        """Abort the transactions that overlap a large flush, which bypasses :meth:`on_change`."""
         for transaction in [*self.values()]:
             if any(span.overlaps(Span(start, prefix_end(start))) for start in transaction.prefixes):
                 del self[transaction.number]

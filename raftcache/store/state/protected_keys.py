@@ -1,7 +1,8 @@
 """The number and the size of the keys under the prefixes of ``cache.never_evict``.
 
-They are no part of the replicated state: each node has its own setting, which can change at any
-time. So the keys that exist are counted in steps, and changes count as far as these have come.
+These totals are not replicated, because each node has its own setting, which can change at any
+time. After a change, a background scan counts the existing keys in steps. A write updates the
+totals only if the scan has already passed its key.
 """
 
 from collections.abc import Sequence
@@ -18,7 +19,7 @@ class ProtectedKeys:
     def __init__(self, prefixes: tuple[bytes, ...] = ()) -> None:
         self.prefixes = prefixes
         self.counts, self.payloads = [0, 0], [0, 0]
-        """Of the keys without a deadline, and of those with one."""
+        """Index 0 is for keys without a deadline, and index 1 for keys with a deadline."""
         self.backlog = BacklogIndex(prefixes)
         self.job_prefixes = tuple(self.backlog.databases)
         self.job_counts, self.job_payload = [0, 0], 0
@@ -31,7 +32,7 @@ class ProtectedKeys:
         """The ranges whose keys are not in the totals yet, in order."""
 
     def count(self, key: bytes, size: int, sign: int, *, timed: bool) -> None:
-        """Count a key before the uncounted ones that is added (1) or removed (-1)."""
+        """Count a key that is added (1) or removed (-1) in the range that was already scanned."""
         self.counts[timed] += sign
         self.payloads[timed] += sign * size
         if key.startswith(self.job_prefixes):
@@ -59,7 +60,7 @@ class ProtectedKeys:
                 self.backlog.count(key, value, 1)
 
     def advance(self, keys: Sequence[bytes], *, is_last: bool) -> None:
-        """Let the first keys of the first uncounted range count from now on."""
+        """Advance the scan past ``keys``, the first keys of the first uncounted range."""
         if is_last:
             del self.uncounted[0]
         else:

@@ -1,7 +1,7 @@
 """A session and its reply cache.
 
-The replies to a batch with consecutive numbers are cached as one range, and dropped together after
-the last one is acknowledged. This saves memory and time.
+The replies to a batch with consecutive sequence numbers are cached as one range, which saves memory
+and time. The whole range is dropped when its last reply is acknowledged.
 """
 
 from collections import deque
@@ -41,13 +41,13 @@ class CachedReply(msgspec.Struct, frozen=True, gc=False):
     """The reply to an executed mutation."""
 
     digest: int
-    """A 64-bit digest of the mutation, which detects a ``seq`` that is used for another one."""
+    """A 64-bit digest of the mutation, to detect reuse of its ``seq`` for a different mutation."""
     reply: bytes
-    """The encoded result; empty: it was too large to keep."""
+    """The encoded result, or empty if it was too large to cache."""
     share: int
     """What this adds to the table's digest."""
     element_bytes: int
-    """Its size if it has the result of an operation on a collection, otherwise 0."""
+    """The reply's size if it contains the result of an operation on a collection, otherwise 0."""
 
 
 class CachedReplyRange(msgspec.Struct, frozen=True, gc=False):
@@ -55,7 +55,7 @@ class CachedReplyRange(msgspec.Struct, frozen=True, gc=False):
 
     first_seq: int
     digests: bytes
-    """8 bytes for each."""
+    """The 8-byte digests of the mutations, concatenated."""
     reply: bytes
     """The encoded list of their results."""
     share: int
@@ -87,9 +87,9 @@ class Session:
     replies: dict[int, CachedReply] = field(default_factory=dict)
     """The cached replies above ``ack``, by ``seq``."""
     runs: deque[CachedReplyRange] = field(default_factory=deque)
-    """The ranges of cached replies that end above ``ack``, in order. No reply is in both."""
+    """The cached ranges that end above ``ack``, in order. They never overlap with ``replies``."""
     top: int = 0
-    """No ``seq`` above both this and ``ack`` was executed."""
+    """No ``seq`` above ``max(top, ack)`` has been executed."""
     reply_cache_bytes: int = 0
     element_bytes: int = 0
     """The part of ``reply_cache_bytes`` for operations on collections, which has its own limit."""
@@ -97,7 +97,7 @@ class Session:
     """The ephemeral keys. Snapshots leave them out, because the records have the session."""
     share: int = 0
     client: str | None = None
-    """The name that its client has given. It is for operators, and in no digest."""
+    """The name that the client reported. It is shown to operators, and excluded from digests."""
     opened_ms: int = 0
     """The cluster time at which a session with a name was opened."""
 
@@ -113,7 +113,7 @@ class Session:
 
 
 def has_elements(results: Sequence[Result]) -> bool:
-    """Return whether any result, including nested results, is of a collection or a chunk."""
+    """Return whether any result, at any depth, comes from a collection operation or a chunk."""
     if MAY_HAVE_ELEMENTS.isdisjoint(map(type, results)):
         return False
     return any(
@@ -125,7 +125,7 @@ def has_elements(results: Sequence[Result]) -> bool:
 
 
 def run_with(runs: deque[CachedReplyRange], seq: int) -> CachedReplyRange | None:
-    """Return the range that contains a number; None: there is none."""
+    """Return the cached range that contains ``seq``, or None."""
     for run in reversed(runs):
         if run.first_seq <= seq:
             return run if seq <= run.last_seq else None

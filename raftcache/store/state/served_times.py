@@ -1,7 +1,8 @@
 """When the lists and sorted sets of the Redis databases were last served.
 
-A key is *served* when a command removes elements from it. Each node records that while it applies
-the log, so it needs no log entry. The times are for operators, and are in no snapshot or digest.
+A key is *served* when a command removes elements from it. Each node records the time while it
+applies the command, so no extra log entry is needed. The times are only for monitoring, and are
+excluded from snapshots and digests.
 """
 
 from collections import OrderedDict, defaultdict
@@ -12,7 +13,7 @@ from ...operations import REDIS_PREFIXES
 KEYS_MAX: Final = 2_000
 """How many keys of each database are remembered."""
 _DATABASE: Final = slice(len(REDIS_PREFIXES[0]))
-"""This part of a key differs between any two databases."""
+"""This prefix of a key is long enough to identify its database."""
 _DATABASES: Final = frozenset(prefix[_DATABASE] for prefix in REDIS_PREFIXES)
 
 
@@ -22,7 +23,7 @@ class ServedTimes:
     def __init__(self, start_ms: int = 0) -> None:
         self._start_ms = start_ms
         self._times: defaultdict[bytes, OrderedDict[int, int]] = defaultdict(OrderedDict)
-        """For each database, the times by the hashes of the keys, the oldest first."""
+        """For each database, maps the hash of a key to its last-served time, oldest first."""
         self._forgotten_ms: dict[bytes, int] = {}
 
     def record(self, key: bytes, time_ms: int) -> None:
@@ -37,7 +38,7 @@ class ServedTimes:
             _, self._forgotten_ms[database] = times.popitem(last=False)
 
     def time_of(self, key: bytes) -> int | None:
-        """Return when a key was last served; None: not after :meth:`known_since`."""
+        """Return when a key was last served, or None if not since :meth:`known_since`."""
         return self._times[key[_DATABASE]].get(hash(key))
 
     def known_since(self, key: bytes) -> int:

@@ -1,8 +1,8 @@
 """WATCH tokens, which tell a client whether a key has changed since the client watched it.
 
-A revision cannot show this: a new deadline takes no revision, and neither is there a revision for a
-key that was created and deleted again. A token is a number that belongs to a key, whether the key
-exists or not, until its next change. No number is used twice. The tokens are replicated state. The
+Comparing revisions is not enough. Changing a deadline does not create a revision, and a key that
+was created and then deleted has no revision to compare. A token is a unique number that stays
+attached to a key, even a missing key, until the key next changes. Tokens are replicated state. The
 protocol, the log and snapshots call a token a ``mark``.
 """
 
