@@ -5,6 +5,7 @@ Gauges are fields of ``status.Status``, and ``node.monitoring.histograms`` measu
 """
 
 from bisect import bisect_left
+from dataclasses import dataclass, field
 from typing import Annotated, Final, get_args
 
 import msgspec
@@ -26,7 +27,7 @@ class Counters(msgspec.Struct):
 
 def counter_descriptions() -> dict[str, str]:
     """Return the description of each counter by its name."""
-    return {field.name: get_args(field.type)[1] for field in msgspec.structs.fields(Counters)}
+    return {item.name: get_args(item.type)[1] for item in msgspec.structs.fields(Counters)}
 
 
 BOUNDS_SECONDS: Final = (
@@ -73,3 +74,20 @@ class Histogram:
     def durations(self) -> Durations:
         """Return what has been counted so far."""
         return Durations([*self.counts], round(self.sum_seconds, 6))
+
+
+@dataclass(slots=True)
+class CommandCounts:
+    """What was counted for a Redis command. A rejected call is not among the calls."""
+
+    name: str
+    durations: Histogram = field(default_factory=Histogram)
+    calls_in_scripts: int = 0
+    """These calls have no durations of their own."""
+    failed: int = 0
+    rejected: int = 0
+
+    @property
+    def calls(self) -> int:
+        """How often the command was executed, with or without success."""
+        return sum(self.durations.counts) + self.calls_in_scripts

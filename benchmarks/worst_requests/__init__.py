@@ -275,6 +275,8 @@ def _without_keys(size: int) -> Iterator[Case]:
             "instance": "gateway",
             "waiting": [(15, b"%d" % number, "list", 1) for number in range(1_000)],
         },
+        "a long report": {"op": "redis_report", "gateway": "1", "report": b"-" * size},
+        "a new gateway": {"op": "redis_subscriptions", "gateway": "1"},
         "a hold": {"op": "redis_hold", "hold": 1, "hold_ms": 1, "databases": [*range(16)]},
         "too many rules": {"op": "fault_set", "rules": [{"peer": "n9", "direction": "in"}] * size},
     }

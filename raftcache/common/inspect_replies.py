@@ -8,7 +8,9 @@ from urllib.parse import unquote_to_bytes
 import msgspec
 
 SLOW_MS: Final = 10
-"""A request counts as slow if a node takes at least this long to answer it."""
+"""A request counts as slow if a node or a gateway takes at least this long to answer it."""
+REPORT_SECONDS: Final = 3
+"""A Redis gateway reports its counts at least this often."""
 LOCK_KINDS: Final = (b"lock", b"semaphore", b"election")
 LOCK_KEY: Final = re.compile(rb"(%b)/(/?[^/]+)/[0-9a-f]+-[0-9a-f]+\Z" % b"|".join(LOCK_KINDS))
 """Matches the key of a lock holder or waiter, and captures the lock's kind and name."""
@@ -138,6 +140,28 @@ class SlowRequest(msgspec.Struct, frozen=True):
     def kind(self) -> tuple[str, int]:
         """The operation and its size class: below 256 bytes, below 4 KiB, and so on."""
         return self.op, max(1, (self.size_bytes.bit_length() - 1) // 4)
+
+
+class CommandTotals(msgspec.Struct):
+    """The counts of a Redis command. The calls include the failed calls, but not the rejected."""
+
+    command: str
+    calls: int = 0
+    failed: int = 0
+    rejected: int = 0
+    duration_us: int = 0
+
+    @property
+    def rank(self) -> tuple[bool, int]:
+        """Sorts the commands with errors first, and then by their total duration."""
+        return not (self.failed or self.rejected), -self.duration_us
+
+
+class GatewayReport(msgspec.Struct, frozen=True):
+    """What a Redis gateway has measured. The times of its slow commands are relative to now."""
+
+    commands: list[CommandTotals]
+    slow: list[SlowRequest]
 
 
 class BoundKey(msgspec.Struct, frozen=True):

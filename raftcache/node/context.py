@@ -25,6 +25,7 @@ from .jobs.waiting_workers import WaitingWorkers
 from .messages.outbox import Outbox
 from .messages.replies import ReplySender
 from .monitoring.events import EventBridge
+from .monitoring.gateway_reports import GatewayReports
 from .monitoring.histograms import NodeMetrics
 from .scheduler import Scheduler
 from .turn_budget import Budget
@@ -85,6 +86,7 @@ class NodeContext(BaseNode):
     replies: ReplySender = field(init=False)
     waiting_workers: WaitingWorkers = field(default_factory=WaitingWorkers)
     job_search: JobSearch = field(default_factory=JobSearch)
+    gateway_reports: GatewayReports = field(default_factory=GatewayReports)
     _header_leader: ServerId | None = field(default=None, init=False)
 
     def __post_init__(self, metrics: NodeMetrics, on_refused: Callable[[bytes], None]) -> None:

@@ -81,7 +81,10 @@ def answer_inspect(node: NodeContext, pending: Pending) -> None:
         case "locks":
             found = {"items": lock_holders(keyspace, prefix, time_ms)}
         case "slow":
-            found = {"items": log.slow_requests(node.now_ms)}
+            found = {
+                "items": log.slow_requests(node.now_ms),
+                "gateways": node.gateway_reports.recent(node.now_ms),
+            }
         case _:
             if "sample_ms" in arguments:
                 log.start_sample(arguments["sample"], node.now_ms + arguments["sample_ms"])

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from ..common.key_files import ClientRole
 from ..errors import MalformedFrames
 from ..metrics import Histogram
-from ..operations import ADMIN_OPS
+from ..operations import ADMIN_OPS, SUBSCRIPTIONS_OP
 from ..protocol.join import is_join_frame
 from ..protocol.peer import ForwardedRequest, PeerFrame, decode_peer_frame
 from ..protocol.refusals import Refused
@@ -70,7 +70,7 @@ from .turn_budget import Budget
 
 FORWARDED_BYTES_PER_TURN = 256 * 1024
 """How many bytes of forwarded requests one turn takes. The rest waits for the next one."""
-LEADER_OPS = MEMBER_OPS | {TRANSFER_OP, BARRIER_OP}
+LEADER_OPS = MEMBER_OPS | {TRANSFER_OP, BARRIER_OP, SUBSCRIPTIONS_OP}
 """Requests about the cluster, not about one node: followers forward them to the leader."""
 SLOW_TURN_MS = 20.0
 """A turn of this length is published as an event. It is two ticks by default, and much shorter than
@@ -479,6 +479,8 @@ class Server(NodeContext):
             self.transfers.start(pending)
         elif pending.request.op == BARRIER_OP:
             self.router.barriers.add(pending)
+        elif pending.request.op == SUBSCRIPTIONS_OP:
+            self.router.subscriptions.add(pending)
         else:
             self.membership.start(pending)
 

@@ -91,6 +91,7 @@ def in_batch(row):
 PROTOCOL_ONLY = {"set_deadline", "mark", "stat", "group", "get_many"}
 PROTOCOL_ONLY |= {"redis_cursor", "redis_script", "redis_script_flush"}
 PROTOCOL_ONLY |= {"redis_list", "redis_restore", "redis_hold", "redis_transaction", "redis_workers"}
+PROTOCOL_ONLY |= {"redis_report", "redis_subscriptions"}
 PROTOCOL_ONLY |= {"collection", "collection_read"}
 """The Redis gateway sends these itself."""
 OF_QUEUES = {"claim_job", "next_job"}

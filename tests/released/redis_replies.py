@@ -86,6 +86,8 @@ def is_compatible(command, was, now):
     """Tell whether a client that expects the reply ``was`` can use ``now``."""
     if command.startswith("COMMAND DOCS"):
         was, now = (SUMMARY.sub("", reply) for reply in (was, now))
+    if command.startswith("SLOWLOG") and was.startswith("-ERR 'slowlog' is not supported"):
+        return now.startswith("*")
     if not command.startswith("~"):
         return now == was
     old, new = ({*re.findall(r"[A-Za-z_]+", reply)} for reply in (was, now))

@@ -18,6 +18,15 @@ Fields: TypeAlias = dict[str, Any]
 Script: TypeAlias = Callable[["FakeNode", Request], Fields | None]
 """Returns the fields of the reply to a request, or None to leave it unanswered for now."""
 
+BACKGROUND_OPS = {
+    "redis_list",
+    "redis_restore",
+    "redis_workers",
+    "redis_report",
+    "redis_subscriptions",
+}
+"""A gateway sends these requests by itself, and not for a command."""
+
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder().decode
 

@@ -64,7 +64,7 @@ class Store:
                 "caught_up": True,
                 "alarms": [],
             }
-        if request["op"] == "inspect":
+        if request["op"] in ("inspect", "redis_report", "redis_subscriptions"):
             return refusal("unsupported")
         with self._lock:
             reply: Fields = msgspec.msgpack.decode(self._reply(request))

@@ -16,6 +16,7 @@ from raftcache.errors import DefiniteError, RequestError
 from raftcache.operations import HELD_PREFIX
 from raftcache.store.collections.actions import Ranks, Slice
 
+from .fake_node import BACKGROUND_OPS
 from .memory_node import MemoryNode
 from .waiting import BOUND_S, wait_until
 
@@ -58,7 +59,7 @@ class LossyNode(MemoryNode):
         seen = []
 
         def loses(request):
-            if request["op"] == "redis_workers":  # A timer sends it, at any position.
+            if request["op"] in BACKGROUND_OPS:
                 return False
             if (content := _content(request)) not in seen:
                 seen.append(content)

@@ -15,7 +15,7 @@ from raftcache import AsyncClient, Client
 from raftcache.client.requests.routing import Kind
 from raftcache.gateway.settings import Address
 from tests.support import programs
-from tests.support.fake_node import Fields
+from tests.support.fake_node import BACKGROUND_OPS, Fields
 from tests.support.gateway import Running
 from tests.support.nodes import Nodes
 from tests.support.waiting import BOUND_S, wait_until
@@ -128,8 +128,7 @@ def intercept_requests(monkeypatch: Any, handle: Callable[[Request], Awaitable[F
         return handle(Request(spec.op, spec.fields, spec.kind is not Kind.READ, seconds, send))
 
     def intercept(client, spec, seconds):
-        is_background = spec.op in ("redis_list", "redis_restore", "redis_workers")
-        if spec.read is not dict or is_background:  # not for a command
+        if spec.read is not dict or spec.op in BACKGROUND_OPS:
             return perform(client, spec, seconds)
         return handled(perform, client, spec, seconds)
 

@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from ...client import AsyncClient, RequestError
+from ...metrics import CommandCounts
 from ..access.guard import Guard
 from ..http.event_streams import EventStreams
 from ..settings import NodeAddress, Settings
@@ -25,6 +26,7 @@ class Context:
         self.streams = EventStreams(settings.streams)
         self.command = ClusterCommand(settings.node_routes.command)
         self.redis_metrics: Callable[[], Mapping[str, int]] = dict
+        self.redis_commands: Callable[[], Sequence[CommandCounts]] = list
         """Returns what the Redis gateway has counted; nothing if there is none."""
         self.ready_read: asyncio.Task[RequestError | None] | None = None
         """The last read of ``/readyz``."""

@@ -21,7 +21,7 @@ from prometheus_client.registry import Collector
 
 from ...alarms import Alarm
 from ...common.job_systems import needs_workers
-from ...metrics import BOUNDS_SECONDS, Durations, counter_descriptions
+from ...metrics import BOUNDS_SECONDS, CommandCounts, Durations, counter_descriptions
 from ...monitoring.health.observations import Observation, alarms_of, state_of
 from ...operations import WRITE_OPS
 from ...status import CollectionLength, Status
@@ -370,16 +370,51 @@ def _by_labels(items: Sequence[CollectionLength]) -> dict[tuple[str, str, str], 
     return found
 
 
+class _CommandCollector(Collector):
+    """Converts what the Redis gateway of this process has counted by command."""
+
+    def __init__(self, commands: Sequence[CommandCounts]) -> None:
+        self._commands = commands
+
+    def collect(self) -> Iterable[Metric]:
+        """Return the calls, the errors and the durations."""
+        calls = CounterMetricFamily(
+            "raftcache_redis_command_calls",
+            "Executed calls of a Redis command, also in transactions and scripts.",
+            labels=["command"],
+        )
+        errors = CounterMetricFamily(
+            "raftcache_redis_command_errors",
+            "Calls of a Redis command that have failed, or were rejected before their execution.",
+            labels=["command", "kind"],
+        )
+        durations = HistogramMetricFamily(
+            "raftcache_redis_command_duration_seconds",
+            "From the turn of a Redis command to its reply, without the wait of a blocked client.",
+            labels=["command"],
+        )
+        for counts in self._commands:
+            calls.add_metric([counts.name], counts.calls)
+            errors.add_metric([counts.name, "failed"], counts.failed)
+            errors.add_metric([counts.name, "rejected"], counts.rejected)
+            if any((measured := counts.durations).counts):
+                durations.add_metric([counts.name], _buckets(measured.counts), measured.sum_seconds)
+        return calls, errors, durations
+
+
 def exposition(
     nodes: Mapping[str, Status | None],
     *,
     is_gateway: bool = False,
     redis: Mapping[str, int] | None = None,
+    commands: Sequence[CommandCounts] = (),
     longest: Sequence[CollectionLength] = (),
 ) -> bytes:
     """Return the metrics of these nodes and of this process in the text format of Prometheus."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(_Collector(nodes, redis or {}, longest))
+    if redis:
+        registry.register(_CommandCollector(commands))
     ProcessCollector(registry=registry)
     if is_gateway:
         Info(

@@ -54,7 +54,11 @@ async def metrics(context: Context, _: RouteCall) -> Response:
     found = await collect(context, backlog(answered))
     longest = [*(found.longest or ()), *found.idle]
     body = prometheus.exposition(
-        nodes, is_gateway=True, redis=context.redis_metrics(), longest=longest
+        nodes,
+        is_gateway=True,
+        redis=context.redis_metrics(),
+        commands=context.redis_commands(),
+        longest=longest,
     )
     return responses.content(body, prometheus.CONTENT_TYPE)
 

@@ -99,9 +99,20 @@ CONNECTIONS_BYTES_MAX: Final = 256 * MIB
 """The commands and replies of all connections. Above it, the largest connections are closed."""
 REMOVED_BYTES_MAX: Final = 512 * MIB
 """With this many unread bytes of removed data in all connections, no more data is removed."""
+REMOTE_SUBSCRIPTIONS_BYTES_MAX: Final = 128 * MIB
+"""The channels and patterns of other gateways that are counted."""
 ANONYMOUS_ARGUMENT_BYTES_MAX: Final = 4 * KIB
 """The length of an argument on a connection without a token."""
 ANONYMOUS_COMMAND_BYTES_MAX: Final = 8 * KIB
 """The size of a command on a connection without a token."""
 ARGUMENT_LIMIT_BYTES_MIN: Final = MIB
 """An argument may have this length even if ``limits.value`` is lower. Scripts are arguments too."""
+
+# Monitoring
+
+SLOW_LOG_ENTRIES_MAX: Final = 128
+"""The entries of the slow log."""
+UNKNOWN_NAMES_MAX: Final = 64
+"""The unknown commands and subcommands that are counted under their own names."""
+ERROR_CODES_MAX: Final = 128
+"""The error codes that are counted. Further codes count as ``ERR``."""

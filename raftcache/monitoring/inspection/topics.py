@@ -17,6 +17,7 @@ from ...client.requests.steps import Pause
 from ...common.inspect_replies import (
     LOCK_KEY,
     SLOW_MS,
+    CommandTotals,
     KeyCount,
     KeySize,
     MemoryPage,
@@ -32,6 +33,7 @@ from ...common.inspect_replies import (
 )
 from ...status import CollectionLength, Status
 from ..job_warnings import job_warnings
+from .gateway_reports import command_totals, slow_commands
 from .steps import Ask, Collection, PageReader, ask_all, ask_statuses
 
 LARGEST_KEYS: Final = 10
@@ -197,7 +199,7 @@ class Hot(msgspec.Struct, frozen=True):
 
 
 class Slow(msgspec.Struct, frozen=True):
-    """The slow requests that the nodes have kept."""
+    """The slow requests of the nodes, and the commands of the Redis gateways."""
 
     threshold_ms: int
     requests: list[SlowRequest]
@@ -205,6 +207,7 @@ class Slow(msgspec.Struct, frozen=True):
     slowest: list[SlowRequest]
     """The slowest of each kind, in descending order."""
     unknown: dict[str, str]
+    redis_commands: list[CommandTotals] = []
 
 
 class Place(msgspec.Struct, frozen=True):
@@ -279,11 +282,12 @@ def slow() -> Collection[Slow]:
         for reply in replies.values()
         for item in reply["items"]
     ]
+    requests += slow_commands(replies.values(), now_ms)
     slowest: dict[tuple[str, int], SlowRequest] = {}
     for request in sorted(requests, key=attrgetter("duration_ms"), reverse=True):
         slowest.setdefault(request.kind, request)
     requests.sort(key=attrgetter("unix_ms"), reverse=True)
-    return Slow(SLOW_MS, requests, [*slowest.values()], unknown)
+    return Slow(SLOW_MS, requests, [*slowest.values()], unknown, command_totals(replies.values()))
 
 
 def clients() -> Collection[Clients]:

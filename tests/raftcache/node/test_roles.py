@@ -15,6 +15,7 @@ from tests.support.protocol_page import examples
 from tests.support.simulated_nodes import elected
 
 READING = {"get", "stat", "range", "next_job", "watch", "ping", "status", "members", "hash"}
+READING |= {"redis_report", "redis_subscriptions"}
 READING |= {"redis_cursor", "redis_script", "redis_list", "redis_restore", "inspect"}
 READING |= {"collection_read", "get_many"}
 WRITING = {"set", "delete", "delete_range", "incr", "expire", "batch", "txn", "group"}

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from raftcache.common.inspect_replies import (
+    CommandTotals,
     KeyCount,
     KeySize,
     QueueInfo,
@@ -107,7 +108,7 @@ def print_hot(console: Console, report: Hot, _limit: int) -> None:
 
 
 def print_slow(console: Console, report: Slow, limit: int) -> None:
-    """Print the slowest request of each kind, and the latest ones."""
+    """Print the slowest request of each kind, the latest ones, and the Redis commands."""
     head = ["time", "duration", "size", "node", "client", "operation", "key"]
     if report.requests:
         latest = f"\nthe latest that took {report.threshold_ms} ms or more"
@@ -119,7 +120,22 @@ def print_slow(console: Console, report: Slow, limit: int) -> None:
             console.table(head, [*map(_slow_row, requests[:limit])], "lrrllll")
     else:
         console.say(f"no request has taken {report.threshold_ms} ms or more")
+    if report.redis_commands:
+        console.say(console.paint("\nRedis commands since the start of the gateways", "bold"))
+        head = ["command", "calls", "failed", "rejected", "total", "average"]
+        console.table(head, [*map(_command_row, report.redis_commands[:limit])], "lrrrrr")
     _print_unknown(console, report.unknown)
+
+
+def _command_row(totals: CommandTotals) -> list[str]:
+    duration_ms = totals.duration_us / 1_000
+    return [
+        _cell(totals.command.upper().replace("|", " ").encode()),
+        f"{totals.calls:,}",
+        *(f"(red){count:,}" if count else "0" for count in (totals.failed, totals.rejected)),
+        f"{duration_ms:,.0f} ms" if duration_ms else "-",
+        f"{duration_ms / max(totals.calls, 1):,.2f} ms" if duration_ms else "-",
+    ]
 
 
 def _slow_row(request: SlowRequest) -> list[str]:

@@ -3,11 +3,11 @@
 import { MemoryPanel } from "./cache_memory.js";
 import { bar, grid, keyOrQueue, keyText, load, nothing, Panel } from "./cache_panel.js";
 import { byId, element, write } from "./dom.js";
-import { bytes, count, elapsed, share, timeOfDay, UNKNOWN } from "./format.js";
+import { bytes, count, elapsed, milliseconds, share, timeOfDay, UNKNOWN } from "./format.js";
 import { Poll } from "./requests.js";
 import { button, counted } from "./widgets.js";
 
-const [HOT_SHOWN, SLOW_SHOWN] = [5, 12];
+const [HOT_SHOWN, SLOW_SHOWN, COMMANDS_SHOWN] = [5, 12, 20];
 
 export function mountCacheLists(place, page) {
   const [left, right] = [element("div"), element("div")];
@@ -60,13 +60,24 @@ class HotPanel {
 }
 
 /* Under load, the latest slow requests are mostly small ones that have waited for a large one. */
-function describeSlow({ threshold_ms, slowest }) {
+function describeSlow({ threshold_ms, slowest, redis_commands }) {
   const sentence = `The slowest recent one of each kind. Slow means ${elapsed(threshold_ms)} or more.`;
-  if (!slowest.length) return [sentence, nothing("No slow request is recorded.")];
+  const requests = slowest.length ? slowTable(slowest) : nothing("No slow request is recorded.");
+  return redis_commands?.length ? [sentence, requests, commandTable(redis_commands)] : [sentence, requests];
+}
+
+/* Commands with errors come first, and then the commands that have taken the most time. */
+function commandTable(commands) {
+  const row = ({ command, calls, failed, rejected, duration_us }) => [element("b", {}, command.toUpperCase().replace("|", " ")),
+    count(calls + rejected), count(failed + rejected), duration_us ? milliseconds(duration_us / calls / 1000) : UNKNOWN];
+  return grid([["Redis command", "name"], ["Calls", "number"], ["Errors", "number"], ["Average", "number"]], commands.slice(0, COMMANDS_SHOWN).map(row));
+}
+
+function slowTable(slowest) {
   const request = ({ op, key, within, operations, result }) => element("span", {},
     element("b", {}, op), " ", element("span", { class: "mono" }, key === null ? "" : keyText(key)),
     element("span", { class: "hint" }, `${within && operations > 1 ? ` in a ${within} of ${count(operations)}` : ""}${["ok", "forwarded"].includes(result) ? "" : ` (${result})`}`));
   const client = (slow) => element("span", { title: `${slow.client ?? "unknown"}, at ${slow.node}` }, slow.client ?? UNKNOWN);
-  return [sentence, grid([["Request", "name"], ["Took", "number"], ["Bytes", "number"], ["Client", "client extra"], ["Time", "number extra"]],
-    slowest.slice(0, SLOW_SHOWN).map((slow) => [request(slow), elapsed(slow.duration_ms), bytes(slow.bytes), client(slow), timeOfDay(slow.unix_ms, 0)]))];
+  return grid([["Request", "name"], ["Took", "number"], ["Bytes", "number extra"], ["Client", "client"], ["Time", "number extra"]],
+    slowest.slice(0, SLOW_SHOWN).map((slow) => [request(slow), elapsed(slow.duration_ms), bytes(slow.bytes), client(slow), timeOfDay(slow.unix_ms, 0)]));
 }

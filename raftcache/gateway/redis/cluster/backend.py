@@ -50,6 +50,7 @@ from .reservations import Reservation, Reservations
 
 OPERATIONS_MAX: Final = 500
 """The chunk size of a large command. Larger chunks would delay other clients more."""
+REQUEST_BYTES_MIN: Final = 4_096
 LARGE_GROUPS_MAX: Final = 2
 """How many writes with many operations are in flight. All other requests queue behind them."""
 RESULTS_PAUSE_SECONDS: Final = 0.002
@@ -136,6 +137,11 @@ class Backend:
         self._large_groups = [asyncio.Semaphore(LARGE_GROUPS_MAX) for _ in range(2)]
         """For cache databases, and for job databases, whose writes stay through an outage."""
         self._tasks: set[asyncio.Task[Any]] = set()
+
+    @property
+    def request_bytes(self) -> int:
+        """A size that ``limits.request`` is never below."""
+        return max(self.value_bytes, REQUEST_BYTES_MIN)
 
     def new_deadline(self) -> Deadline:
         """Return a deadline for background work, which does not wait through an outage."""

@@ -47,6 +47,7 @@ class Deadline:
         "callers",
         "expires_at",
         "extensions",
+        "idle_seconds",
         "is_shared",
         "seconds",
         "sender",
@@ -60,6 +61,8 @@ class Deadline:
         self.sender: Caller | None = None
         """The client of a command that needs only one request, in any database."""
         self.extensions = 0
+        self.idle_seconds = 0.0
+        """How long a blocking command has waited for data. That is no part of its duration."""
         self.is_shared = False
         self.waits_for_locks_until: float | None = None
         """After this time, a write that a lock or a reservation delays gets ``MustWaitError``."""

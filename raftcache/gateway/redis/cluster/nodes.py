@@ -2,15 +2,17 @@
 
 import asyncio
 import math
+import secrets
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from ....client import AsyncClient
-from ....client.raw import Fields, ask_node
+from ....client import AsyncClient, raw
+from ....client.raw import Fields, Kind, ask_node
 from ....common.redis_state import RedisState
 from ....errors import Forbidden, RequestError, Unreachable
+from ....limits import GATEWAY_MESSAGE_BYTES_MAX
 from ...settings import NodeAddress, Settings
 from ..commands.job_databases import JobDatabases
 from ..resp.replies import ReplyError, unavailable
@@ -23,6 +25,7 @@ GRACE_SECONDS: Final = 0.4
 SKIP_SECONDS: Final = 1.0
 """After its connection has failed, a node is asked this long only if a majority needs it."""
 RETRY_SECONDS: Final = 0.1
+_ENVELOPE_BYTES: Final = 512
 
 
 @dataclass(slots=True)
@@ -55,6 +58,8 @@ class Nodes:
 
     def __init__(self, backend: Backend, settings: Settings) -> None:
         self.backend = backend
+        self.gateway_id = secrets.token_hex(8)
+        """Identifies this run of the gateway."""
         self.state = RedisState()
         """The gateway's own copy of the scripts and cursors."""
         self.job_databases = JobDatabases(settings.never_evict)
@@ -74,6 +79,23 @@ class Nodes:
     async def close(self) -> None:
         """Close the connections."""
         await self._client.close()
+
+    @property
+    def message_bytes(self) -> int:
+        """How much content fits into a report, or into an update for other gateways."""
+        return min(self.backend.request_bytes, GATEWAY_MESSAGE_BYTES_MAX) - _ENVELOPE_BYTES
+
+    async def ask_leader(self, op: str, fields: Fields, wait_ms: int | None = None) -> Fields:
+        """Send a request in the gateway's name, to the leader if it is known; return the reply.
+
+        Raises:
+            RequestError: It has failed.
+        """
+        fields = {**fields, "gateway": self.gateway_id}
+        if wait_ms is None:
+            return await raw.request(self._client, op, fields, Kind.READ, self.backend.seconds)
+        seconds = self.backend.seconds + wait_ms / 1_000
+        return await raw.long_poll(self._client, op, fields, wait_ms, seconds)
 
     async def ask(
         self, op: str, fields: Fields, deadline: Deadline, *, of_all: bool = False

@@ -4,7 +4,6 @@ The nodes add up the reports of all gateways in their memory. Nothing is written
 """
 
 import asyncio
-import secrets
 from collections.abc import Callable, Iterable
 from typing import Final
 
@@ -20,13 +19,12 @@ async def report_workers(nodes: Nodes, count: Callable[[], Iterable[WaitingCount
 
     Compatibility with 0.3.0: its nodes refuse the reports, which has no other effect.
     """
-    instance = secrets.token_hex(8)
     had_workers = False
     while True:
         await asyncio.sleep(PAUSE_SECONDS)
         waiting = limit_report(count())
         if waiting or had_workers:
-            fields = {"instance": instance, "waiting": waiting}
+            fields = {"instance": nodes.gateway_id, "waiting": waiting}
             for endpoint in nodes.endpoints:
                 nodes.backend.start(nodes.ask_one(endpoint, "redis_workers", fields))
         had_workers = bool(waiting)

@@ -59,6 +59,7 @@ class Needs(enum.Enum):
     ELEMENT_CURSOR = enum.auto()
     EARLIER_MESSAGES = enum.auto()
     LAST_MESSAGES = enum.auto()
+    SUBSCRIBER_COUNTS = enum.auto()
 
 
 class Command(msgspec.Struct, frozen=True):

@@ -39,7 +39,7 @@ class DatabaseContext:
     cursors: Cursors = field(default_factory=Cursors)
     job_databases: JobDatabases = field(default_factory=JobDatabases)
     count_subscribers: Callable[[bytes], int] = lambda _channel: 0
-    """Returns how many subscriptions at this gateway would get a message on a channel."""
+    """Returns how many subscriptions at all gateways would get a message on a channel."""
     sampled: dict[int, bytes] = field(default_factory=dict)
     """By database, the last key that ``RANDOMKEY`` has considered."""
     _offset_ms: int = 0

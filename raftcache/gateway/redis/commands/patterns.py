@@ -21,8 +21,7 @@ class Pattern:
     """
 
     def __init__(self, text: bytes) -> None:
-        if len(text) > PATTERN_BYTES_MAX:
-            raise LimitError(f"ERR a pattern can have at most {PATTERN_BYTES_MAX} bytes")
+        check_length(text)
         tokens = [*_TOKEN.finditer(text)]
         literals = [token["literal"] for token in tokens] + [None]
         self.prefix = b"".join(literals[: literals.index(None)])
@@ -40,6 +39,12 @@ class Pattern:
         if text not in (b"", b"*"):
             expression = b"(?=.)" + expression  # In Redis, `**` does not match the empty name.
         self.matches = re.compile(expression, re.DOTALL).fullmatch
+
+
+def check_length(pattern: bytes) -> None:
+    """Refuse a pattern that is too long."""
+    if len(pattern) > PATTERN_BYTES_MAX:
+        raise LimitError(f"ERR a pattern can have at most {PATTERN_BYTES_MAX} bytes")
 
 
 def _one_byte(token: re.Match[bytes]) -> bytes:

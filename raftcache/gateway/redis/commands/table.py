@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
-from ..resp.replies import ReplyError, shown
+from ..resp.replies import ReplyError
 from . import bitfields, expiry, health, keys, listing, pubsub, strings
 from .collections import algebra, blocking_pops, hashes, lists, sets, sorted_sets, streams
 from .command import (
@@ -21,7 +21,7 @@ from .command import (
     fits,
 )
 from .plans import Arguments, wrong_arity
-from .unsupported import refusal
+from .unsupported import refusal, subcommand_refusal
 
 _SESSION: Final = ("noscript",)
 _SCRIPTS: Final = ("noscript", "movablekeys")
@@ -30,7 +30,15 @@ _DELETE: Final = partial(keys.count, "delete", "deleted")
 
 _NO_AUTH: Final = ("no_auth",)
 _SETUP: Final = ("no_auth", "no_multi")
-_CLIENT: Final = {b"GETNAME": 2, b"ID": 2, b"INFO": 2, b"LIST": -2, b"SETINFO": 4, b"SETNAME": 3}
+_CLIENT: Final = {
+    b"GETNAME": 2,
+    b"ID": 2,
+    b"INFO": 2,
+    b"KILL": -3,
+    b"LIST": -2,
+    b"SETINFO": 4,
+    b"SETNAME": 3,
+}
 _COMMAND: Final = {b"COUNT": 2, b"DOCS": -2, b"GETKEYS": -4, b"INFO": -2, b"LIST": 2}
 _SENTINEL: Final = {
     b"GET-MASTER-ADDR-BY-NAME": 3,
@@ -131,6 +139,7 @@ _TABLE: Final = (
     _server("wait", 3),
     _server("client", -2, subcommands=_CLIENT),
     _server("config", -2, needs=Needs.CLUSTER_SETTINGS, subcommands={b"GET": -3}),
+    _server("slowlog", -2, subcommands={b"GET": -2, b"HELP": 2, b"LEN": 2, b"RESET": 2}),
     _server("command", -1, subcommands=_COMMAND),
     _server("sentinel", -2, ("no_multi",), needs=Needs.SENTINEL_MONITOR, subcommands=_SENTINEL),
     _server("cluster", -2),
@@ -161,7 +170,6 @@ def command_of(arguments: Arguments, *, may_write: bool) -> Command:
 def _check_subcommand(arities: Mapping[bytes, int], arguments: Arguments) -> None:
     arity = arities.get(arguments[1].upper())
     if arity is None:
-        known = b", ".join(arities).decode()
-        raise ReplyError(f"ERR unknown subcommand '{shown(arguments[1])}'. Try {known}.")
+        raise subcommand_refusal(arguments, arities)
     if not fits(arity, arguments):
         raise wrong_arity([b"|".join(arguments[:2])])

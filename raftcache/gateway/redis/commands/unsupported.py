@@ -1,9 +1,11 @@
 """The errors for commands that the gateway does not have."""
 
+from collections.abc import Iterable
 from typing import Final
 
 from ..resp.replies import ErrorCode, ReplyError, shown
 from .plans import Arguments
+from .redaction import SHOWN_BYTES, first_word, harmless_arguments
 
 _MISSING: Final = {
     "consumer groups": "XACK XAUTOCLAIM XCLAIM XGROUP XPENDING XREADGROUP",
@@ -15,29 +17,45 @@ _MISSING: Final = {
     "functions": "FCALL FCALL_RO FUNCTION",
     "this command": "DUMP LCS MIGRATE MONITOR OBJECT RESTORE SORT SORT_RO SWAPDB XINFO XSETID",
 }
-_WHAT: Final = {name.encode(): what for what, names in _MISSING.items() for name in names.split()}
-_SHOWN_BYTES: Final = 128
+_ADVICE: Final = {
+    **{
+        names: f"Raft Cache offers most commands of Redis, but not {what}"
+        for what, names in _MISSING.items()
+    },
+    "ACL": "the gateway has tokens with roles instead of users (docs/operate/security.md)",
+    "BGREWRITEAOF BGSAVE SAVE": "the nodes take their own snapshots (docs/operate/operations.md)",
+    "PSYNC REPLICAOF SLAVEOF SYNC": (
+        "copy data from or to Redis with `import` and `export` of the command line"
+    ),
+    "LATENCY": "use SLOWLOG, or the metrics for Prometheus (docs/operate/monitoring.md)",
+}
+UNSUPPORTED: Final = {
+    name.encode(): advice for names, advice in _ADVICE.items() for name in names.split()
+}
+"""The explanations by the names of the commands, in upper case."""
+
+
+def subcommand_refusal(arguments: Arguments, known: Iterable[bytes]) -> ReplyError:
+    """Return the error for a subcommand that is not in the table."""
+    name = shown(first_word(arguments[1]))
+    if arguments[0].upper() == b"CONFIG" and name.upper() in ("SET", "REWRITE"):
+        return ReplyError(
+            f"ERR 'config|{name.lower()}' is not supported, and nothing was changed: edit"
+            " cluster.yaml, and apply it with `up` (docs/reference/configuration.md)"
+        )
+    return ReplyError(f"ERR unknown subcommand '{name}'. Try {b', '.join(known).decode()}.")
 
 
 def refusal(arguments: Arguments) -> ReplyError:
     """Return the error for a command that is not in the table."""
-    name = shown(arguments[0])
-    what = _WHAT.get(arguments[0].upper())
-    if what is not None:
-        return ReplyError(
-            f"ERR '{name.lower()}' is not supported: Raft Cache offers most commands of Redis, but"
-            f" not {what}"
-        )
-    if arguments[0].upper() in (b"LATENCY", b"SLOWLOG"):
-        return ReplyError(
-            f"ERR '{name.lower()}' is not supported: Raft Cache shows the duration of requests in"
-            " its metrics for Prometheus (docs/operate/monitoring.md)"
-        )
+    name = shown(first_word(arguments[0]))
+    if advice := UNSUPPORTED.get(arguments[0].upper()):
+        return ReplyError(f"ERR '{name.lower()}' is not supported: {advice}")
     start = b""
-    for argument in arguments[1:]:
-        if len(start) >= _SHOWN_BYTES:
+    for argument in harmless_arguments(arguments):
+        if len(start) >= SHOWN_BYTES:
             break
-        start += b"'%b' " % argument[: _SHOWN_BYTES - len(start)].partition(b"\0")[0]
+        start += b"'%b' " % argument[: SHOWN_BYTES - len(start)].partition(b"\0")[0]
     return ReplyError(
         f"ERR unknown command '{name}', with args beginning with: {shown(start, len(start))}",
         ErrorCode.UNKNOWN_COMMAND,

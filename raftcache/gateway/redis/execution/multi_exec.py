@@ -14,6 +14,7 @@ from ..chunking.key_reads import SplitReads
 from ..chunking.key_writes import SplitTransaction
 from ..chunking.large_transactions import fits_one_request
 from ..chunking.turns import ITEMS_PER_TURN, in_turns
+from ..cluster.backend import REQUEST_BYTES_MIN
 from ..cluster.reservations import Reservation
 from ..commands.databases import Database
 from ..commands.effects import SMALL_OPERATIONS, carried_bytes, count_operations, keys_of, work_of
@@ -32,7 +33,6 @@ from .server.handlers import ServerPlan, script_command
 from .session import QueuedSteps, discarded, transaction_exceeds
 from .state import ClientState, Waiting
 
-_REQUEST_BYTES_MIN: Final = 4_096
 _SEARCHES: Final = frozenset({"linsert", "lrem"})
 """Several such commands may exceed what one request can search, however short they are."""
 _WHEN_SPLIT: Final = (
@@ -50,6 +50,7 @@ def begin_exec(client: ClientState) -> Plan | Waiting:
     session = client.session
     is_aborted, has_failed_watch = session.is_aborted, session.has_failed_watch
     execution = _Exec(client)
+    client.meter.begin_exec(session.queued_names)
     session.end_transaction()
     if is_aborted:
         raise ReplyError("EXECABORT Transaction discarded because of previous errors.")
@@ -91,8 +92,7 @@ class _Exec:
 
     def _small_plan(self) -> Plan | None:
         """Return the plan if it fits into a request, and selects no other database."""
-        # `limits.request` is never less than this.
-        request_bytes = max(self._backend.value_bytes, _REQUEST_BYTES_MIN)
+        request_bytes = self._backend.request_bytes
         if self._has_scripts or self._size > request_bytes or len(self._queue) > SMALL_OPERATIONS:
             return None
         steps, database = _steps_of(self._queue, self._first_database, self._client)
@@ -104,7 +104,7 @@ class _Exec:
             or self._search_count > 1
             or ServerPlan in map(type, plans)
             or count_operations(plan.operations) > SMALL_OPERATIONS
-            or (self._size > _REQUEST_BYTES_MIN and work_of(group) > CHUNK_WORK)
+            or (self._size > REQUEST_BYTES_MIN and work_of(group) > CHUNK_WORK)
         ):
             return None
         return Plan(plan.operations, plan.reply, fallback=partial(self._run, is_large=True))

@@ -84,6 +84,7 @@ class Pipeline:
         self.callers: Callers = ()
         """The client, if these commands wait for a majority."""
         self._client = client
+        self._meter = client.meter
         self._backend = client.gateway.backend
         self._scripts = client.gateway.scripts
         self._shared_max = SCRIPTS_PER_COMMIT_MAX
@@ -91,6 +92,8 @@ class Pipeline:
         self._owner = owner
         self._sent: list[Plan] = []
         self._lane = Lane.ALONE
+        self._passed_on: list[Reply] = []
+        """The replies that are counted with the next reply, because they have shared its time."""
         self._singly = 0
         """How many plans are sent one by one, because they were refused together."""
         self._unmixed = 0
@@ -214,6 +217,7 @@ class Pipeline:
             reply = reply_to(error)
         self.steps.clear()
         self.is_waiting = False
+        self._meter.count_one(reply, self._client.deadline)
         self._owner.reply_last(reply)
 
     def _on_outcome(self, outcome: Outcome) -> None:
@@ -254,7 +258,8 @@ class Pipeline:
         *replies, last = await self._scripts.run_some(first, others, self._client.deadline)
         shared = self._shared_max if len(replies) == len(others) else len(replies) + 1
         self._shared_max = min(SCRIPTS_PER_COMMIT_MAX, 2 * shared)
-        self._finish(replies)
+        self._passed_on = replies
+        self._pass_on(replies)
         return last
 
     def _answer(self, plans: list[Plan], outcome: Outcome, *, is_ok: bool = False) -> None:
@@ -275,6 +280,11 @@ class Pipeline:
         self._finish(replies)
 
     def _finish(self, replies: list[Reply]) -> None:
+        """Count the replies of the first commands, and pass them on."""
+        self._meter.count(replies, self._client.deadline)
+        self._pass_on(replies)
+
+    def _pass_on(self, replies: list[Reply]) -> None:
         """Remove the first commands, and pass on their replies."""
         count = len(replies)
         if count == len(self.steps):
@@ -288,14 +298,17 @@ class Pipeline:
 
     async def _await(self, work: Waiting) -> None:
         reply: Reply
+        encoded: Reply
         try:
-            reply = await work
+            encoded = reply = await work
             if isinstance(reply, list | dict):
-                reply = await encode_in_turns(reply, self._client.protocol)
+                encoded = await encode_in_turns(reply, self._client.protocol)
         except Exception as error:  # noqa: BLE001 - as above
-            reply = reply_to(error)
+            encoded = reply = reply_to(error)
         self._check_for_outage(has_failed=isinstance(reply, ReplyError))
-        self._finish([reply])
+        self._meter.count([*self._passed_on, reply], self._client.deadline)
+        self._passed_on = []
+        self._pass_on([encoded])
         self._resume()
 
     def _resume(self) -> None:

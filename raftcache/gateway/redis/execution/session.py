@@ -2,6 +2,7 @@
 
 from typing import TypeAlias
 
+from ..commands.call_counts import counted_name
 from ..commands.command import Command
 from ..commands.databases import Database
 from ..commands.plans import Arguments, Plan
@@ -30,6 +31,7 @@ class Session:
         self.in_multi = False
         self.is_aborted = False
         self.queue: QueuedSteps = []
+        self.queued_names: list[str] = []
         self.queue_bytes = 0
         self.unwatch()
 
@@ -55,7 +57,7 @@ class Session:
     def abort(self) -> None:
         """Make the present transaction fail, if there is one, because a command was refused."""
         self.is_aborted = self.in_multi
-        self.queue, self.queue_bytes = [], 0
+        self.queue, self.queued_names, self.queue_bytes = [], [], 0
 
     def enqueue(self, step: Command | Plan, arguments: Arguments) -> None:
         """Keep a command for ``EXEC``.
@@ -66,6 +68,7 @@ class Session:
         if self.is_aborted:
             return
         self.queue.append(step if isinstance(step, Plan) else (step, arguments))
+        self.queued_names.append(counted_name(arguments))
         further_keys = 0
         if isinstance(step, Command) and step.last_key < 0:
             further_keys = (len(arguments) - 2) // step.step

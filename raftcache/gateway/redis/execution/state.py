@@ -16,8 +16,11 @@ from ..cluster.shared_cursors import SharedCursors
 from ..cluster.statistics import Statistics
 from ..commands.databases import Database
 from ..links import Link
+from ..monitoring.command_stats import CommandStats
+from ..monitoring.meter import Meter
+from ..monitoring.slow_log import SlowLog
 from ..pubsub.channels import Channels, Subscriber
-from ..resp.replies import Reply
+from ..resp.replies import Reply, ReplyError
 from ..scripts.commands import Scripts
 from .running_memory import RunningMemory
 from .session import Session
@@ -35,7 +38,6 @@ class Counters:
     dropped_connections: int = 0
     """The connections that were closed because of a limit or a protocol error."""
     commands: int = 0
-    errors: int = 0
     split_transactions: int = 0
 
 
@@ -58,6 +60,8 @@ class GatewayState:
     first_database: Database
     can_protect_reply: Callable[[], bool]
     """Tells whether the unread replies with removed data are within their limit."""
+    command_stats: CommandStats
+    slow_log: SlowLog = field(default_factory=SlowLog)
     clients: dict[int, "ClientState"] = field(default_factory=dict)
     running_memory: RunningMemory = field(default_factory=RunningMemory)
     counters: Counters = field(default_factory=Counters)
@@ -85,6 +89,21 @@ class ClientState:
     labels: dict[bytes, bytes] = field(default_factory=dict)
     """``name``, ``lib-name`` and ``lib-ver``."""
     started: float = field(default_factory=time.monotonic)
+    meter: Meter = field(init=False)
+
+    def __post_init__(self) -> None:
+        """Begin to measure the commands."""
+        gateway = self.gateway
+        address = address_text(self.address)
+        self.meter = Meter(gateway.command_stats, gateway.slow_log, address, self.labels)
+
+    def require_admin(self, name: str) -> None:
+        """Refuse a command unless the client has the role admin, or the gateway has no tokens."""
+        if self.gateway.role_of is not None and self.role < Role.ADMIN:
+            raise ReplyError(
+                f"NOPERM this user has no permissions to run the '{name}' command: it needs a"
+                " token with the role admin"
+            )
 
     def check_token(self) -> None:
         """Find the role that the token has now.
@@ -100,3 +119,8 @@ class ClientState:
         finally:
             if self.role < before:
                 self.session.abort()  # It may have queued what it may no longer do.
+
+
+def address_text(address: tuple[str, int]) -> str:
+    """Return an address as ``CLIENT LIST`` shows it."""
+    return "{}:{}".format(*address)

@@ -1,1 +1,1 @@
-"""Delivers published messages to subscribers."""
+"""Delivers published messages to subscribers, and counts the subscribers of all gateways."""

@@ -8,9 +8,9 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 from ....client.raw import Fields
 from ....common.redis_databases import CHANNELS_PREFIX
@@ -19,15 +19,12 @@ from ..cluster.backend import Backend
 from ..cluster.watches import POLL_TIMEOUT_MS, RETRY_SECONDS, Watch
 from ..links import Link
 from ..resp.replies import Encoded, push
+from .counts import SUBSCRIPTION_BYTES
+from .exchange import SubscriberExchange
 
-SUBSCRIPTION_BYTES: Final = 500
-"""The memory of a subscription besides its name."""
 PUSHES_PER_TURN: Final = 5_000
 WRITES_PER_TURN: Final = 50
 """After this many messages for subscribers, or writes to their sockets, others have their turn."""
-
-Matcher: TypeAlias = Callable[[bytes], object]
-"""Tells whether a pattern matches a channel."""
 
 _log = logging.getLogger("raftcache.gateway")
 
@@ -50,10 +47,10 @@ class Subscriber:
 class Channels:
     """The subscriptions of all connections. ``by_channel`` and ``by_pattern`` list them."""
 
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Backend, exchange: SubscriberExchange) -> None:
         self.by_channel: dict[bytes, dict[Subscriber, None]] = {}
         self.by_pattern: dict[bytes, dict[Subscriber, None]] = {}
-        self._patterns: dict[bytes, Matcher] = {}
+        self.exchange = exchange
         self._backend = backend
         self._listeners: set[Subscriber] = set()
         """The subscribers that have or await subscriptions. The watch runs while there are any."""
@@ -68,6 +65,7 @@ class Channels:
 
         Then a new subscription gets exactly the later ones.
         """
+        await self.exchange.has_started.wait()
         self._listeners.add(subscriber)
         if self._next_attempt is None:
             self._next_attempt = asyncio.get_running_loop().create_future()
@@ -76,20 +74,18 @@ class Channels:
             self._backend.start(self._catch_up_all())
         return await asyncio.shield(self._next_attempt)
 
-    def subscribe(self, subscriber: Subscriber, name: bytes, pattern: Matcher | None) -> None:
+    def subscribe(self, subscriber: Subscriber, name: bytes, *, is_pattern: bool) -> None:
         """Add a subscription to a channel or a pattern, after :meth:`catch_up`."""
-        names = subscriber.names(is_pattern=pattern is not None)
+        names = subscriber.names(is_pattern=is_pattern)
         if name in names:
             return
         names[name] = None
         subscriber.count += 1
         subscriber.buffered_bytes += SUBSCRIPTION_BYTES + len(name)
         self._listeners.add(subscriber)
-        if pattern is None:
-            self.by_channel.setdefault(name, {})[subscriber] = None
-        else:
-            self.by_pattern.setdefault(name, {})[subscriber] = None
-            self._patterns[name] = pattern
+        subscribers = self.by_pattern if is_pattern else self.by_channel
+        subscribers.setdefault(name, {})[subscriber] = None
+        self.exchange.set_count((name, is_pattern), len(subscribers[name]))
 
     def unsubscribe(self, subscriber: Subscriber, name: bytes, *, is_pattern: bool) -> None:
         """Remove a subscription, if it exists."""
@@ -103,10 +99,9 @@ class Channels:
             self._listeners.discard(subscriber)
         subscribers = self.by_pattern if is_pattern else self.by_channel
         del subscribers[name][subscriber]
+        self.exchange.set_count((name, is_pattern), len(subscribers[name]))
         if not subscribers[name]:
             del subscribers[name]
-            if is_pattern:
-                del self._patterns[name]
 
     def remove(self, subscriber: Subscriber) -> None:
         """Remove all subscriptions of a connection."""
@@ -114,16 +109,6 @@ class Channels:
             for name in [*subscriber.names(is_pattern=is_pattern)]:
                 self.unsubscribe(subscriber, name, is_pattern=is_pattern)
         self._listeners.discard(subscriber)
-
-    def count_subscribers(self, channel: bytes) -> int:
-        """Return how many subscriptions would get a message."""
-        by_patterns = sum(len(self.by_pattern[name]) for name in self._patterns_of(channel))
-        return len(self.by_channel.get(channel, ())) + by_patterns
-
-    def _patterns_of(self, channel: bytes) -> list[bytes]:
-        if not channel:  # In Redis, not even `*` matches it.
-            return [b""] if b"" in self._patterns else []
-        return [name for name, matches in self._patterns.items() if matches(channel)]
 
     async def _catch_up_all(self) -> None:
         """Serve the waiting commands. A cluster failure also fails the newly arrived commands."""
@@ -214,12 +199,13 @@ class Channels:
         if (message := event.get("value")) is None:
             return 1
         channel = event["key"][len(CHANNELS_PREFIX) :]
-        work = len(self._patterns)
+        counts = self.exchange.counts
+        work = len(counts.by_pattern)
         if channel in self.by_channel:
             work += self._push(self.by_channel[channel], push(b"message", channel, message))
-        for name in self._patterns_of(channel):
-            subscribers = self.by_pattern.get(name, {})
-            work += self._push(subscribers, push(b"pmessage", name, channel, message))
+        for name in counts.patterns_of(channel):
+            if subscribers := self.by_pattern.get(name):
+                work += self._push(subscribers, push(b"pmessage", name, channel, message))
         return work
 
     def _push(self, subscribers: dict[Subscriber, None], message: Encoded) -> int:

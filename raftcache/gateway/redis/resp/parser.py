@@ -121,6 +121,8 @@ class Parser:
         """The length of the current argument, or its remaining bytes if it was refused."""
         self.refusal = ""
         """If set, the error for every command, including the commands that were already fed."""
+        self.refused_name = b""
+        """The name of the command that was refused last; empty if it was not read."""
         self._dropped = 0
         """How many commands were dropped, and not yet refused."""
         self.ready: deque[list[bytes]] = deque()
@@ -182,6 +184,7 @@ class Parser:
             self._dropped -= 1
         elif self._next() is None:
             return None
+        self.refused_name = b""
         raise ReplyError(self.refusal)
 
     def _next(self) -> list[bytes] | None:
@@ -323,6 +326,7 @@ class Parser:
             raise self._refusal("the command", self.limits.command_bytes)
 
     def _refusal(self, what: str, limit: int, unit: str = "bytes") -> ReplyError:
+        self.refused_name = self._arguments[0][:_SHORT_BYTES] if self._arguments else b""
         self._arguments = None
         self._size = 0
         return ReplyError(f"ERR {what} is too large: the limit is {limit} {unit}; nothing was done")

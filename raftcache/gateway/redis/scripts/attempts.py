@@ -21,6 +21,7 @@ from ..cluster.shared_cursors import SharedCursors
 from ..commands.databases import DatabaseContext
 from ..commands.effects import databases_of
 from ..commands.error_replies import is_unavailable, reply_of
+from ..monitoring.command_stats import CommandStats
 from ..resp.replies import ReplyError, unavailable
 from .large_runs import LargeRun
 from .messages import SMALL_CALLS, Escalated
@@ -39,9 +40,15 @@ NewTransactions: TypeAlias = Callable[[], list[Transaction]]
 class Attempts:
     """Runs the transactions with scripts of one gateway."""
 
-    def __init__(self, backend: Backend, context: DatabaseContext, cursors: SharedCursors) -> None:
+    def __init__(
+        self,
+        backend: Backend,
+        context: DatabaseContext,
+        cursors: SharedCursors,
+        stats: CommandStats,
+    ) -> None:
         self._backend = backend
-        self._new_responder = partial(Responder, backend, context, cursors)
+        self._new_responder = partial(Responder, backend, context, cursors, stats)
         self.scheduler = Scheduler(backend, self._new_responder)
 
     async def outcomes(self, deadline: Deadline, make: NewTransactions) -> list[ScriptOutcome]:

@@ -121,6 +121,7 @@ class LargeRun:
         if len(self._replies) != len(self._script.steps):
             raise InternalError("a Lua process has not sent all replies", applied="no")
         responder.keep_cursors(ending)
+        responder.count_calls(ending)
         return self._replies
 
     async def _call_worker(self, transaction: LargeTransaction, responder: Responder) -> Ending:

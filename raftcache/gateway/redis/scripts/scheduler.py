@@ -219,6 +219,7 @@ class Scheduler:
                 return _Attempt.ABANDONED
             batch.conflict, batch.checked = None, []
             if outcome is not CONFLICT:
+                responder.count_calls(finished)
                 _deliver(group, finished.replies, outcome)
                 return _Attempt.COMMITTED
             batch.checked = checked

@@ -1,20 +1,24 @@
-"""The commands that set up a connection, and list the connections."""
+"""The commands that set up a connection, and that list or close connections."""
 
+import logging
 import time
 from collections.abc import Iterable
 from typing import Final
 
 from ....access.roles import Role
 from ...commands.plans import SYNTAX_ERROR, Arguments, integer
+from ...commands.redaction import REDACTED
 from ...resp.replies import OK, Reply, ReplyError, Status, Verbatim, shown
-from ..state import ClientState
+from ..state import ClientState, address_text
 from .information import REDIS_VERSION
 
 LABEL_BYTES_MAX: Final = 1_024
 
 _NOT_ACCEPTED: Final = "WRONGPASS invalid username-password pair or user is disabled."
-_NOT_MEASURED: Final = ("idle", "qbuf", "qbuf-free", "argv-mem", "obl", "oll", "omem", "tot-mem")
+_NOT_MEASURED: Final = ("qbuf", "qbuf-free", "argv-mem", "obl", "oll", "omem", "tot-mem")
 """Fields of ``CLIENT INFO`` that redis-py requires before 6.3."""
+
+_log = logging.getLogger("raftcache.gateway")
 
 
 def quit_(client: ClientState, _arguments: Arguments) -> Reply:
@@ -70,7 +74,11 @@ def hello(client: ClientState, arguments: Arguments) -> Reply:
         option = arguments[position]
         end = position + {b"AUTH": 3, b"SETNAME": 2}.get(option.upper(), len(arguments))
         if end > len(arguments):
-            raise ReplyError(f"ERR Syntax error in HELLO option '{shown(option)}'")
+            is_keyword = option.upper() in (b"AUTH", b"SETNAME") or (
+                option.isalpha() and option.isupper() and not options
+            )
+            name = option if is_keyword else REDACTED  # It may be a misplaced password.
+            raise ReplyError(f"ERR Syntax error in HELLO option '{shown(name)}'")
         options[option.upper()] = arguments[position + 1 : end]
         position = end
     if b"AUTH" in options:
@@ -104,6 +112,12 @@ def client_(client: ClientState, arguments: Arguments) -> Reply:
             return _label(client, label, arguments[3])
         case [b"INFO"]:
             return _describe([client])
+        case [b"KILL", _]:
+            if not _kill(client, [b"addr", arguments[2], b"skipme", b"no"]):
+                raise ReplyError("ERR No such client")
+            return OK
+        case [b"KILL", *_]:
+            return _kill(client, arguments[2:])
         case [b"LIST", *_]:
             return _describe(_listed([*client.gateway.clients.values()], arguments[2:]))
         case _:
@@ -131,6 +145,48 @@ def _listed(clients: list[ClientState], options: Arguments) -> list[ClientState]
             raise ReplyError(SYNTAX_ERROR)
 
 
+def _kill(client: ClientState, filters: Arguments) -> int:
+    """Close the connections that match all filters of ``CLIENT KILL``, and return their number."""
+    client.require_admin("client|kill")
+    if len(filters) % 2:
+        raise ReplyError(SYNTAX_ERROR)
+    given = dict(zip(map(bytes.lower, filters[::2]), filters[1::2], strict=True))
+    skips_caller = given.pop(b"skipme", b"yes").lower()
+    if skips_caller not in (b"yes", b"no"):
+        raise ReplyError(SYNTAX_ERROR)
+    clients = client.gateway.clients.values()
+    targets = [other for other in clients if other is not client or skips_caller == b"no"]
+    for name, value in given.items():
+        targets = _filtered(targets, name, value)
+    for target in targets:
+        _log.warning(
+            "closed the connection of %s:%d: CLIENT KILL from %s:%d",
+            *target.address,
+            *client.address,
+        )
+        target.link.kill()
+    return len(targets)
+
+
+def _filtered(clients: list[ClientState], name: bytes, value: bytes) -> list[ClientState]:
+    """Return the clients that match one filter of ``CLIENT KILL``."""
+    match name:
+        case b"id" if not (value.isdigit() and value.strip(b"0")):
+            raise ReplyError("ERR client-id should be greater than 0")
+        case b"id" | b"type":
+            return _listed(clients, [name, value])
+        case b"addr":
+            return [one for one in clients if address_text(one.address).encode() == value]
+        case b"laddr":
+            return [one for one in clients if address_text(one.local_address).encode() == value]
+        case b"user" if value == b"default":
+            return clients
+        case b"user":
+            raise ReplyError(f"ERR No such user '{shown(value)}'")
+        case _:
+            raise ReplyError(SYNTAX_ERROR)
+
+
 def _label(client: ClientState, label: bytes, value: bytes) -> Reply:
     if len(value) > LABEL_BYTES_MAX:
         raise ReplyError(f"ERR Client names cannot be longer than {LABEL_BYTES_MAX} bytes.")
@@ -152,18 +208,21 @@ def _flags(client: ClientState) -> str:
 def _describe(clients: Iterable[ClientState]) -> Verbatim:
     lines = []
     for client in clients:
+        active_at = max(client.meter.answered_at, client.deadline.started_at)
         fields = {
             "id": client.id,
-            "addr": "{}:{}".format(*client.address),
-            "laddr": "{}:{}".format(*client.local_address),
+            "addr": address_text(client.address),
+            "laddr": address_text(client.local_address),
             "name": client.labels.get(b"name", b"").decode(),
             "age": int(time.monotonic() - client.started),
+            "idle": int(time.monotonic() - active_at),
             "flags": _flags(client),
             "db": client.session.database.number,
             "sub": len(client.subscriber.channels),
             "psub": len(client.subscriber.patterns),
             "multi": 0 if client.session.in_multi else -1,
             **dict.fromkeys(_NOT_MEASURED, 0),
+            "cmd": client.meter.last_command,
             "user": "default",
             "resp": client.protocol,
             "lib-name": client.labels.get(b"lib-name", b"").decode(),

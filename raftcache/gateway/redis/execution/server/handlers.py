@@ -13,7 +13,7 @@ from ...commands.waits import Wait
 from ...resp.replies import Reply, ReplyError
 from ...scripts.commands import ScriptCommand
 from ..state import ClientState
-from . import clients, health, information, introspection, sentinel, subscriptions
+from . import clients, health, information, introspection, sentinel, slowlog, subscriptions
 
 REPLIES: Final[Mapping[str, Callable[[ClientState, Arguments], Reply]]] = {
     "auth": clients.auth,
@@ -33,6 +33,7 @@ REPLIES: Final[Mapping[str, Callable[[ClientState, Arguments], Reply]]] = {
     "reset": clients.reset,
     "role": health.role,
     "sentinel": sentinel.sentinel,
+    "slowlog": slowlog.slowlog,
     "subscribe": partial(subscriptions.subscribe, is_pattern=False),
     "unsubscribe": partial(subscriptions.unsubscribe, is_pattern=False),
     "wait": health.wait,
@@ -53,6 +54,7 @@ PREREQUISITES: Final[Mapping[Needs, Callable[[ClientState, Arguments], Wait | No
     Needs.ELEMENT_CURSOR: partial(_needs_cursor, 2),
     Needs.EARLIER_MESSAGES: subscriptions.needs_earlier_messages,
     Needs.LAST_MESSAGES: subscriptions.needs_last_messages,
+    Needs.SUBSCRIBER_COUNTS: subscriptions.needs_counts,
 }
 """Each function returns what a command must await, or None if it can begin at once."""
 

@@ -5,9 +5,12 @@ import time
 from fnmatch import fnmatchcase
 from typing import Final
 
+from .....common.inspect_replies import SLOW_MS
+from .....metrics import CommandCounts
 from .....version import __version__
 from ...commands.plans import Arguments
 from ...commands.waits import Wait
+from ...limits import SLOW_LOG_ENTRIES_MAX
 from ...resp.replies import Reply, Verbatim
 from ..state import ClientState, GatewayState
 
@@ -40,8 +43,10 @@ def info(client: ClientState, arguments: Arguments) -> Reply:
 
 
 def _has_section(arguments: Arguments, title: str) -> bool:
-    wanted = {name.lower() for name in arguments[1:]} or {b"all"}
-    return not wanted.isdisjoint({b"all", b"default", b"everything", title.lower().encode()})
+    wanted = {name.lower() for name in arguments[1:]} or {b"default"}
+    if b"default" in wanted and title != "Commandstats":
+        return True
+    return not wanted.isdisjoint({b"all", b"everything", title.lower().encode()})
 
 
 def _sections(server: GatewayState, database: int) -> dict[str, dict[str, object]]:
@@ -71,16 +76,32 @@ def _sections(server: GatewayState, database: int) -> dict[str, dict[str, object
             "total_connections_received": counters.connections,
             "total_commands_processed": counters.commands,
             "rejected_connections": counters.refused_connections,
-            "pubsub_channels": len(server.channels.by_channel),
-            "pubsub_patterns": len(server.channels.by_pattern),
-            "total_error_replies": counters.errors,
+            "pubsub_channels": len(server.channels.exchange.counts.by_channel),
+            "pubsub_patterns": len(server.channels.exchange.counts.by_pattern),
+            "total_error_replies": server.command_stats.errors.total(),
             **cluster.uses(),
         },
         "Replication": {"role": "master", "connected_slaves": 0},
         "CPU": {"used_cpu_sys": f"{used.system:.6f}", "used_cpu_user": f"{used.user:.6f}"},
+        "Commandstats": {
+            f"cmdstat_{counts.name}": _command_line(counts)
+            for counts in server.command_stats.used()
+        },
+        "Errorstats": {
+            f"errorstat_{code}": f"count={count}"
+            for code, count in sorted(server.command_stats.errors.items())
+        },
         "Cluster": {"cluster_enabled": 0},
         "Keyspace": cluster.keyspace(),
     }
+
+
+def _command_line(counts: CommandCounts) -> str:
+    calls, usec = counts.calls, round(counts.durations.sum_seconds * 1e6)
+    return (
+        f"calls={calls},usec={usec},usec_per_call={usec / max(calls, 1):.2f},"
+        f"rejected_calls={counts.rejected},failed_calls={counts.failed}"
+    )
 
 
 def needs_for_config(client: ClientState, arguments: Arguments) -> Wait | None:
@@ -105,6 +126,8 @@ def config(client: ClientState, arguments: Arguments) -> Reply:
         b"notify-keyspace-events": b"",
         b"proto-max-bulk-len": b"%d" % settings.value_bytes,
         b"save": b"",
+        b"slowlog-log-slower-than": b"%d" % (SLOW_MS * 1_000),
+        b"slowlog-max-len": b"%d" % SLOW_LOG_ENTRIES_MAX,
         b"timeout": b"0",
     }
     return {name: value for name, value in values.items() if _has_setting(arguments, name)}

@@ -5,7 +5,7 @@ from functools import partial
 from typing import Final
 
 from ...commands.command import Command, Execution, Needs
-from ...commands.patterns import Pattern
+from ...commands.patterns import Pattern, check_length
 from ...commands.plans import Arguments, name_of, wrong_arity
 from ...commands.waits import Wait
 from ...links import while_connected
@@ -26,6 +26,12 @@ def needs_earlier_messages(client: ClientState, _arguments: Arguments) -> Wait:
 def needs_last_messages(client: ClientState, _arguments: Arguments) -> Wait | None:
     """The same for the end of subscriptions, which never fails."""
     return partial(_try_to_catch_up, client) if client.subscriber.count else None
+
+
+def needs_counts(client: ClientState, _arguments: Arguments) -> Wait | None:
+    """Let a gateway that has just started learn the subscribers of the other gateways."""
+    has_started = client.gateway.channels.exchange.has_started
+    return None if has_started.is_set() else has_started.wait
 
 
 async def _catch_up(client: ClientState) -> None:
@@ -57,13 +63,14 @@ def subscribe(client: ClientState, arguments: Arguments, *, is_pattern: bool) ->
     """``SUBSCRIBE channel [channel ...]`` and ``PSUBSCRIBE``."""
     subscriber = client.subscriber
     names = arguments[1:]
-    patterns = [Pattern(name).matches if is_pattern else None for name in names]
+    if is_pattern:
+        check_length(max(names, key=len))
     confirmations = []
-    for name, pattern in zip(names, patterns, strict=True):
+    for name in names:
         if not client.link.is_ending:
-            client.gateway.channels.subscribe(subscriber, name, pattern)
+            client.gateway.channels.subscribe(subscriber, name, is_pattern=is_pattern)
         confirmations.append(push(arguments[0].lower(), name, subscriber.count))
-    return _joined(confirmations)
+    return _confirm(client, confirmations)
 
 
 def unsubscribe(client: ClientState, arguments: Arguments, *, is_pattern: bool) -> Reply:
@@ -74,10 +81,13 @@ def unsubscribe(client: ClientState, arguments: Arguments, *, is_pattern: bool) 
     for name in arguments[1:] or [*subscriber.names(is_pattern=is_pattern)]:
         client.gateway.channels.unsubscribe(subscriber, name, is_pattern=is_pattern)
         confirmations.append(push(kind, name, subscriber.count))
-    return _joined(confirmations or [push(kind, None, subscriber.count)])
+    return _confirm(client, confirmations or [push(kind, None, subscriber.count)])
 
 
-def _joined(pushes: list[Encoded]) -> Encoded:
+def _confirm(client: ClientState, pushes: list[Encoded]) -> Encoded:
+    """Return the confirmations, which the client gets when all gateways count the change."""
+    if (shared := client.gateway.channels.exchange.when_shared()) is not None:
+        client.link.hold_output(shared)
     return Encoded(b"".join(each.resp2 for each in pushes), b"".join(each.resp3 for each in pushes))
 
 
@@ -91,13 +101,13 @@ def ping(client: ClientState, arguments: Arguments) -> Reply:
 
 
 def pubsub(client: ClientState, arguments: Arguments) -> Reply:
-    """``PUBSUB subcommand``, about the subscribers of this gateway."""
-    channels = client.gateway.channels
+    """``PUBSUB subcommand``, about the subscribers of all gateways."""
+    channels = client.gateway.channels.exchange.counts
     match arguments[1].upper(), *arguments[2:]:
         case [b"NUMPAT"]:
             return len(channels.by_pattern)
         case [b"NUMSUB", *names]:
-            counts = [(name, len(channels.by_channel.get(name, ()))) for name in names]
+            counts = [(name, channels.by_channel.get(name, 0)) for name in names]
             return [part for pair in counts for part in pair]
         case [b"CHANNELS"]:
             return [*channels.by_channel]

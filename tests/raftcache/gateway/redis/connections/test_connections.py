@@ -138,7 +138,7 @@ def test_redis_py_understands_the_commands_about_the_server(gateway, protocol):
         assert time.time() - BOUND_S < r.time()[0] <= time.time()
         assert r.command_count() == len(r.command()) == len(COMMANDS)
         assert r.command()["mset"]["step_count"] == 2
-        with pytest.raises(redis.ResponseError, match=r"unknown subcommand 'SET'\. Try GET\."):
+        with pytest.raises(redis.ResponseError, match=r"nothing was changed: edit cluster\.yaml"):
             r.config_set("maxmemory", 1)
 
 
@@ -229,7 +229,7 @@ def test_metrics_count_connections_commands_and_errors(endpoints):
     with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
         wire.ask_all([("PING",), ("GET", "a"), ("NOTHING",)])
         lines = gateway.ask("GET", "/metrics").body.decode().splitlines()
-    assert {line for line in lines if line.startswith("raftcache_redis_")} == {
+    assert {line for line in lines if line.startswith("raftcache_redis_") and "{" not in line} == {
         "raftcache_redis_connections 1.0",
         "raftcache_redis_buffer_bytes 0.0",
         "raftcache_redis_opened_connections_total 1.0",

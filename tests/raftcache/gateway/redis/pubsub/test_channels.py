@@ -217,7 +217,7 @@ def test_messages_arrive_once_and_in_order_through_a_failover(tmp_path, fault):
             publisher.send(command("PUBLISH", "a", number))
             if number == 30:
                 getattr(leader, fault)()
-            assert publisher.read() == b":1\r\n"
+            assert publisher.read() == b":2\r\n"
 
         expected = [message(b"a", b"%d" % number) for number in range(60)]
         for subscriber in subscribers:

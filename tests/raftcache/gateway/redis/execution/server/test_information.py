@@ -57,7 +57,7 @@ def test_the_limit_and_the_policy_are_those_of_the_nodes(client):
         ("MEMORY USAGE", b"wrong number of arguments for 'memory|usage'"),
         ("MEMORY USAGE a SAMPLES", b"syntax error"),
         ("MEMORY USAGE a SAMPLES -1", b"syntax error"),
-        ("SLOWLOG GET", b"metrics for Prometheus"),
+        ("LATENCY DOCTOR", b"metrics for Prometheus"),
         ("LATENCY LATEST", b"metrics for Prometheus"),
     ],
 )

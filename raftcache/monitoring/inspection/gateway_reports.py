@@ -1,0 +1,58 @@
+"""Combines what the Redis gateways have reported to the nodes."""
+
+from collections.abc import Iterable, Iterator
+from operator import itemgetter
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from ...common.inspect_replies import REPORT_SECONDS, CommandTotals, GatewayReport, SlowRequest
+from .steps import Reply
+
+_RUNNING_MS: Final = 3 * REPORT_SECONDS * 1_000
+"""A gateway whose latest report is older has stopped."""
+
+
+def slow_commands(replies: Iterable[Reply], now_ms: int) -> list[SlowRequest]:
+    """Return the slow commands of all gateways, with the times of this host's clock."""
+    return [
+        replace(slow, unix_ms=now_ms - age_ms + slow.unix_ms)
+        for report, age_ms in _latest_reports(replies)
+        for slow in report.slow
+    ]
+
+
+def command_totals(replies: Iterable[Reply]) -> list[CommandTotals]:
+    """Add up the counts of the running gateways. Commands with errors come first."""
+    totals: dict[str, CommandTotals] = {}
+    for report, age_ms in _latest_reports(replies):
+        for counts in report.commands if age_ms < _RUNNING_MS else ():
+            total = totals.setdefault(counts.command, CommandTotals(counts.command))
+            total.calls += counts.calls
+            total.failed += counts.failed
+            total.rejected += counts.rejected
+            total.duration_us += counts.duration_us
+    return sorted(totals.values(), key=lambda total: total.rank)
+
+
+def _latest_reports(replies: Iterable[Reply]) -> Iterator[tuple[GatewayReport, int]]:
+    """Yield one report of each gateway, and its age. A former leader has earlier reports."""
+    # Compatibility with 0.3.0: its nodes keep no reports.
+    items = [item for reply in replies for item in reply.get("gateways", ())]
+    items.sort(key=itemgetter("age_ms"), reverse=True)
+    for item in {item["gateway"]: item for item in items}.values():
+        try:
+            report = msgspec.msgpack.decode(item["report"], type=GatewayReport)
+        except (msgspec.DecodeError, UnicodeError, RecursionError):  # Any reader can report.
+            continue
+        if _is_plausible(report):
+            yield report, item["age_ms"]
+
+
+def _is_plausible(report: GatewayReport) -> bool:
+    """Return whether a terminal can show the texts and the times of a report."""
+    texts = [counts.command for counts in report.commands]
+    for slow in report.slow:
+        texts += [slow.op, slow.client or "", slow.node, slow.within or "", slow.result]
+    return "".join(texts).isprintable() and all(abs(slow.unix_ms) < 2**40 for slow in report.slow)

@@ -1,0 +1,167 @@
+"""Passes the changes of each Redis gateway's subscriptions on to the other gateways.
+
+The leader keeps an update only until all gateways have fetched it, and does not read it. Nothing is
+in the log. Whenever a gateway may lack updates, because it is new or the leader has changed, a new
+epoch begins, and each gateway sends all its subscriptions again.
+"""
+
+import secrets
+from collections import deque
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Final, NamedTuple
+
+from ...limits import GATEWAYS_MAX
+from ..context import NodeContext
+from ..messages.pending import Pending
+
+SILENCE_MS: Final = 10_000
+"""A gateway that has not polled for this long is forgotten."""
+SETTLE_MS: Final = 5_000
+"""How long a new leader waits for the gateways before it calls its list complete."""
+INBOX_BYTES_MAX: Final = 4 << 20
+"""A gateway that has left more updates unfetched is forgotten."""
+UPDATES_PER_REPLY: Final = 16
+_UPDATE_OVERHEAD_BYTES: Final = 200
+
+
+class _Update(NamedTuple):
+    number: int
+    sender: str
+    data: bytes
+
+
+class _Waiting(NamedTuple):
+    pending: Pending
+    until_ms: int
+
+
+@dataclass(slots=True)
+class _Gateway:
+    polled_ms: int
+    inbox: deque[_Update] = field(default_factory=deque)
+    inbox_bytes: int = 0
+    is_awaited: bool = True
+    """False from when it has kept a sender waiting in vain until its next poll."""
+    poll: _Waiting | None = None
+    send: _Waiting | None = None
+    sent_number: int = 0
+
+    def acknowledge(self, number: int) -> None:
+        while self.lacks(number):
+            self.inbox_bytes -= _UPDATE_OVERHEAD_BYTES + len(self.inbox.popleft().data)
+
+    def lacks(self, number: int) -> bool:
+        return bool(self.inbox) and self.inbox[0].number <= number
+
+
+class SubscriptionRelay:
+    """Answers ``redis_subscriptions`` at the leader."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._gateways: dict[str, _Gateway] = {}
+        self._epoch = ""
+        self._last_number = 0
+        self._complete_ms = 0
+
+    def add(self, pending: Pending) -> None:
+        """Take a poll, an update, or the notice that a gateway stops."""
+        arguments = pending.request.arguments
+        name = arguments["gateway"]
+        until_ms = min(self._node.now_ms + arguments["wait_ms"], pending.deadline_ms)
+        waiting = _Waiting(pending, until_ms)
+        if "update" not in arguments:
+            self._add_poll(name, waiting)
+        elif name in self._gateways:
+            self._add_update(name, waiting)
+        else:  # Its next poll begins an epoch.
+            self._node.replies.result(pending, {})
+        if arguments["leave"] and name in self._gateways:
+            self._forget(name)
+        self.answer_due()
+
+    def answer_due(self) -> None:
+        """Forget the silent gateways, and answer the requests that need not wait any longer."""
+        now_ms = self._node.now_ms
+        for name, gateway in [*self._gateways.items()]:
+            if now_ms - gateway.polled_ms >= SILENCE_MS or gateway.inbox_bytes > INBOX_BYTES_MAX:
+                self._forget(name)
+        for gateway in self._gateways.values():
+            if gateway.poll and (
+                gateway.inbox
+                or now_ms >= gateway.poll.until_ms
+                or gateway.poll.pending.request.arguments["epoch"] != self._epoch
+            ):
+                self._answer_poll(gateway)
+            if gateway.send:
+                self._confirm_if_fetched(gateway, is_late=now_ms >= gateway.send.until_ms)
+
+    def end_all(self) -> None:
+        """Forget all gateways, because this node no longer leads."""
+        for gateway in self._gateways.values():
+            self._answer_poll(gateway)
+            self._answer_send(gateway)
+        self._gateways.clear()
+
+    def _add_poll(self, name: str, waiting: _Waiting) -> None:
+        if name not in self._gateways:
+            if len(self._gateways) >= GATEWAYS_MAX:
+                self._node.replies.refuse_overloaded(waiting.pending, "has too many gateways")
+                return
+            self._begin_epoch(name)
+        gateway = self._gateways[name]
+        self._answer_poll(gateway)
+        gateway.poll = waiting
+        gateway.polled_ms = self._node.now_ms
+        gateway.is_awaited = True
+        arguments = waiting.pending.request.arguments
+        if arguments["epoch"] == self._epoch:
+            gateway.acknowledge(arguments["after"])
+
+    def _begin_epoch(self, newcomer: str) -> None:
+        now_ms = self._node.now_ms
+        # The other gateways are all silent if this node was paused.
+        if all(now_ms - other.polled_ms >= SETTLE_MS for other in self._gateways.values()):
+            self._complete_ms = now_ms + SETTLE_MS
+        self._gateways[newcomer] = _Gateway(now_ms)
+        self._epoch = secrets.token_hex(8)
+
+    def _add_update(self, name: str, waiting: _Waiting) -> None:
+        sender = self._gateways[name]
+        self._answer_send(sender)
+        self._last_number += 1
+        sender.send, sender.sent_number = waiting, self._last_number
+        update = _Update(self._last_number, name, waiting.pending.request.arguments["update"])
+        for gateway in self._gateways.values():
+            if gateway is not sender:
+                gateway.inbox.append(update)
+                gateway.inbox_bytes += _UPDATE_OVERHEAD_BYTES + len(update.data)
+
+    def _confirm_if_fetched(self, sender: _Gateway, *, is_late: bool) -> None:
+        behind = [other for other in self._gateways.values() if other.lacks(sender.sent_number)]
+        awaited = [other for other in behind if other.is_awaited and other is not sender]
+        if is_late or not awaited:
+            self._answer_send(sender)
+            for gateway in awaited:
+                gateway.is_awaited = False
+
+    def _forget(self, name: str) -> None:
+        self._answer_poll(self._gateways[name])
+        self._answer_send(self._gateways.pop(name))
+
+    def _answer_poll(self, gateway: _Gateway) -> None:
+        waiting, gateway.poll = gateway.poll, None
+        if waiting is not None:
+            fields = {
+                "epoch": self._epoch,
+                "gateways": [*self._gateways],
+                "complete": self._node.now_ms >= self._complete_ms,
+                "updates": [*islice(gateway.inbox, UPDATES_PER_REPLY)],
+            }
+            self._node.replies.result(waiting.pending, fields)
+
+    def _answer_send(self, gateway: _Gateway) -> None:
+        waiting, gateway.send = gateway.send, None
+        if waiting is not None:
+            self._node.replies.result(waiting.pending, {})

@@ -1,0 +1,19 @@
+"""A client of the gateway, and a slow log that takes every command."""
+
+import pytest
+import redis
+
+from raftcache.gateway.redis.monitoring import meter
+from tests.support.waiting import BOUND_S
+
+
+@pytest.fixture
+def client(cluster):
+    url = cluster.gateway.redis_url
+    with redis.from_url(url, socket_timeout=BOUND_S, client_name="reports") as connected:
+        yield connected
+
+
+@pytest.fixture
+def logging_everything(monkeypatch):
+    monkeypatch.setattr(meter, "SLOW_SECONDS", 1e-9)

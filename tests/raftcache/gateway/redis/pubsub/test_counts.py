@@ -1,0 +1,115 @@
+"""``PUBLISH`` and ``PUBSUB`` count the subscribers of all gateways."""
+
+from contextlib import ExitStack
+
+import pytest
+
+from raftcache.gateway.redis.pubsub import counts, exchange
+from raftcache.gateway.redis.pubsub.counts import SubscriberCounts, Update
+from tests.support.redis_cluster import has_reply, read, run, send
+from tests.support.redis_gateway import RedisGateway
+from tests.support.waiting import BOUND_S, wait_until
+
+A, B = (b"a", False), (b"b", False)
+
+
+@pytest.fixture
+def start_gateway(cluster, monkeypatch):
+    """Return a function that starts another gateway, and returns a connection to it."""
+    monkeypatch.setattr(exchange, "WAIT_SHARE", 1)
+    monkeypatch.setattr(exchange, "WAIT_SECONDS_MAX", min(BOUND_S, 30))
+
+    def start():
+        gateway = stack.enter_context(RedisGateway([cluster.node.endpoint]))
+        return stack.enter_context(gateway.wire())
+
+    with ExitStack() as stack:
+        yield start
+
+
+def is_update(request):
+    return "update" in request
+
+
+def test_a_confirmed_change_is_counted_at_once_and_needs_no_write(cluster, start_gateway):
+    other = start_gateway()
+    index = cluster.store.rev
+    run(cluster.wire, "SUBSCRIBE a; PSUBSCRIBE a*")
+    run(start_gateway(), "SUBSCRIBE a; PSUBSCRIBE a*; PSUBSCRIBE b*")
+
+    assert cluster.store.rev == index
+    assert run(other, "PUBSUB NUMSUB a; PUBSUB NUMPAT; PUBSUB CHANNELS") == [
+        b"*2\r\n$1\r\na\r\n:2\r\n",
+        b":2\r\n",
+        b"*1\r\n$1\r\na\r\n",
+    ]
+    run(cluster.wire, "UNSUBSCRIBE a")
+    assert other.ask("PUBLISH", "a", 1) == b":3\r\n"
+    assert run(other, "MULTI; PUBLISH ab 1; EXEC")[-1] == b"*1\r\n:2\r\n"
+    cluster.wire.close()
+    wait_until(lambda: other.ask("PUBLISH", "a", 1) == b":2\r\n")
+
+
+@pytest.mark.processes
+def test_a_script_counts_the_subscribers_of_other_gateways(cluster, start_gateway):
+    run(start_gateway(), "SUBSCRIBE a; PSUBSCRIBE *")
+
+    assert cluster.wire.ask("EVAL", "return redis.call('publish', 'a', 1)", 0) == b":2\r\n"
+
+
+def test_a_single_gateway_sends_nothing_until_another_gateway_starts(cluster, start_gateway):
+    names = [b"%01000d" % number for number in range(200)]  # They need several updates.
+    cluster.wire.ask("SUBSCRIBE", *names)
+    assert not any(map(is_update, [*cluster.node.requests]))
+
+    assert start_gateway().ask("PUBSUB", "CHANNELS").startswith(b"*200\r\n")
+
+
+def test_subscriptions_take_effect_while_their_confirmations_wait(cluster, start_gateway):
+    start_gateway().ask("PUBSUB", "NUMPAT")
+    publisher = cluster.connect()
+    cluster.delay(is_update)
+    send(cluster.wire, "SUBSCRIBE a; SUBSCRIBE b")
+
+    wait_until(lambda: publisher.ask("PUBLISH", "b", 1) == b":1\r\n")
+    assert not has_reply(cluster.wire)
+    cluster.recover()
+
+    kinds = [reply.split()[2] for reply in read(cluster.wire, 3)]
+    assert kinds == [b"subscribe", b"subscribe", b"message"]
+
+
+def test_the_counts_are_local_under_an_old_leader_and_return_afterwards(cluster, start_gateway):
+    run(start_gateway(), "SUBSCRIBE a")
+    cluster.refuse(lambda request: request["op"] == "redis_subscriptions", "bad_request")
+    cluster.node.in_thread(cluster.store.server.router.subscriptions.end_all)
+    wait_until(lambda: cluster.wire.ask("PUBLISH", "a", 1) == b":0\r\n")
+
+    run(cluster.connect(), "SUBSCRIBE a")
+    assert cluster.wire.ask("PUBLISH", "a", 1) == b":1\r\n"
+
+    cluster.recover()
+    wait_until(lambda: cluster.wire.ask("PUBLISH", "a", 1) == b":2\r\n")
+
+
+def test_a_new_list_replaces_the_old_list_only_at_its_end():
+    known = SubscriberCounts()
+    old = Update(1, [(A, 1)], is_first=True, is_last=True)
+    known.apply("other", old)
+
+    known.apply("other", Update(2, [(B, 2)], is_first=True, is_last=False))
+    assert known.by_channel == {b"a": 1, b"b": 2}
+    known.apply("other", Update(3, [], is_first=False, is_last=True))
+    known.apply("other", old)
+    assert known.by_channel == {b"b": 2}
+
+
+def test_the_topics_of_other_gateways_take_bounded_memory(monkeypatch):
+    monkeypatch.setattr(counts, "REMOTE_SUBSCRIPTIONS_BYTES_MAX", counts.SUBSCRIPTION_BYTES + 1)
+    known = SubscriberCounts()
+
+    known.apply("dead", Update(1, [(A, 1), (B, 1)], is_first=True, is_last=True))
+    assert known.by_channel == {b"a": 1}
+    known.keep_only(["other"])
+    known.apply("other", Update(1, [(B, 1)], is_first=True, is_last=True))
+    assert known.by_channel == {b"b": 1}

@@ -1,0 +1,66 @@
+"""The leader relays the updates of gateways, and forgets the gateways that are gone."""
+
+from raftcache.node.requests import subscription_relay
+from raftcache.node.requests.subscription_relay import SILENCE_MS
+from raftcache.operations import SUBSCRIPTIONS_OP as OP
+from tests.support.simulated_nodes import isolate, ready
+
+
+def with_two_gateways():
+    cluster, leader, followers = ready()
+    first = cluster.ask(leader, OP, gateway="a")
+    second = cluster.ask(followers[0], OP, gateway="b")
+    assert first["epoch"] != second["epoch"]
+    assert second["gateways"] == ["a", "b"]
+    return cluster, leader, followers, second["epoch"]
+
+
+def test_an_update_is_confirmed_when_the_other_gateways_have_acknowledged_it():
+    cluster, leader, followers, epoch = with_two_gateways()
+    sent = cluster.request(leader, OP, gateway="a", update=b"1", wait_ms=1_000)
+
+    for _ in range(2):  # The first reply may be lost.
+        reply = cluster.ask(followers[0], OP, gateway="b", epoch=epoch, wait_ms=1_000)
+        assert reply["updates"] == [[1, "a", b"1"]]
+        assert not sent.done
+
+    assert cluster.ask(followers[0], OP, gateway="b", epoch=epoch, after=1)["updates"] == []
+    cluster.scheduler.run_us(10_000)
+    assert sent.reply["ok"]
+
+
+def test_a_silent_gateway_delays_one_update_and_is_then_forgotten():
+    cluster, leader, _, epoch = with_two_gateways()
+    began_us = cluster.scheduler.now_us
+    assert cluster.ask(leader, OP, gateway="a", update=b"1", wait_ms=1_000)["ok"]
+
+    second = cluster.request(leader, OP, gateway="a", update=b"2", wait_ms=1_000)
+    cluster.scheduler.run_us(10_000)
+    assert second.done
+
+    while cluster.scheduler.now_us - began_us < (SILENCE_MS + 10) * 1_000:
+        reply = cluster.ask(leader, OP, gateway="a", epoch=epoch, wait_ms=1_000)
+    assert (reply["gateways"], reply["complete"], reply["epoch"]) == (["a"], True, epoch)
+
+
+def test_a_gateway_that_is_too_far_behind_begins_a_new_epoch(monkeypatch):
+    monkeypatch.setattr(subscription_relay, "INBOX_BYTES_MAX", 1_000)
+    cluster, leader, _, epoch = with_two_gateways()
+
+    cluster.ask(leader, OP, gateway="a", update=bytes(1_000))
+
+    reply = cluster.ask(leader, OP, gateway="b", epoch=epoch)
+    assert reply["epoch"] != epoch
+    assert reply["updates"] == []
+
+
+def test_a_new_leader_begins_an_epoch_and_does_not_declare_gateways_dead_at_once():
+    cluster, leader, followers, epoch = with_two_gateways()
+
+    isolate(cluster, leader)
+    cluster.run_until(lambda: any(cluster.process(n).server.raft.is_leader for n in followers))
+    cluster.scheduler.run_us(100_000)
+
+    reply = cluster.ask(followers[0], OP, gateway="a", epoch=epoch)
+    assert reply["epoch"] != epoch
+    assert not reply["complete"]
