@@ -1,8 +1,9 @@
 """Code that nodes, clients, gateways and tools share.
 
-- Formats that several programs read: ``inspect_replies``, ``job_keys``, ``job_systems``,
-  ``key_files``, ``lock_keys``, ``names``, ``redis_databases``, ``redis_state`` and
+- Formats that several programs read: ``incidents``, ``inspect_replies``, ``job_keys``,
+  ``job_systems``, ``key_files``, ``lock_keys``, ``redis_databases``, ``redis_state`` and
   ``stream_entries``.
+- Formatting for messages: ``names`` and ``sizes``.
 - Addresses and socket options: ``address_family``, ``lost_hosts`` and ``monitors``.
 - Versions: ``build`` and ``upgrades``.
 - Process utilities: ``environment``, ``log_tail``, ``logs``, ``malloc``, ``parent_watch``,

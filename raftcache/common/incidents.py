@@ -26,7 +26,7 @@ class Incident(NamedTuple):
     """Something that has happened to a node or to the gateway."""
 
     stamp: str
-    """The local time, as log lines have it."""
+    """The local time, in the format of log timestamps."""
     process: str
     what: Literal["alarm", "alarm ended", "down", "started"]
     detail: str
@@ -34,7 +34,7 @@ class Incident(NamedTuple):
 
     @property
     def is_fault(self) -> bool:
-        """Whether a fault begins."""
+        """Whether this incident is the start of a fault rather than a recovery."""
         return self.what in {"alarm", "down"}
 
     @property
@@ -51,7 +51,7 @@ class Incident(NamedTuple):
 
 
 def present_stamp() -> str:
-    """Return the present time, as log lines have it."""
+    """Return the current time as a log timestamp."""
     seconds, milliseconds = divmod(time.time_ns() // 1_000_000, 1_000)
     return f"{time.strftime('%Y-%m-%d %H:%M:%S', time.localtime(seconds))},{milliseconds:03}"
 
@@ -81,7 +81,7 @@ def parse_alarm(line: str) -> Incident | None:
 
 
 class CrashParser:
-    """Finds crashes, kills and the following starts in the consecutive lines of supervisord."""
+    """Finds crashes, kills and restarts in supervisord's log. Pass it the lines in order."""
 
     def __init__(self) -> None:
         self._running: set[str] = set()

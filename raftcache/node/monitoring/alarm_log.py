@@ -14,14 +14,14 @@ _log = logging.getLogger("raftcache.node")
 
 
 class AlarmLog:
-    """Compares alarms by their codes, because their sentences contain numbers that change."""
+    """Tracks the active alarms by code, because their messages contain numbers that change."""
 
     def __init__(self, node: str) -> None:
         self._node = node
         self._active: dict[str, str] = {}
 
     def update(self, alarms: Iterable[str]) -> None:
-        """Log how the present alarms differ from the alarms of the previous call."""
+        """Log the alarms that have started or ended since the previous call."""
         before, self._active = self._active, {code_of(alarm): alarm for alarm in alarms}
         for code in sorted(before.keys() - self._active.keys()):
             _log.info("%s", alarm_text(self._node, code, has_started=False))

@@ -71,7 +71,7 @@ class OpenTransaction:
         return min(self.renewed_ms + TRANSACTION_IDLE_MS, self.time_ms + TRANSACTION_MS_MAX)
 
     def grow(self, key: bytes, size: int) -> bool:
-        """Add ``size`` to the growth of a key's database. Return False for a foreign database."""
+        """Add to the growth of a key's database. Return False if it is not in ``databases``."""
         prefix = key[: key.find(b"/", len(b"redis/")) + 1]
         if prefix not in self.growth:
             return False
@@ -134,7 +134,7 @@ class OpenTransactions(dict[int, OpenTransaction]):
                 del self[transaction.number]
 
     def on_change(self, key: bytes, before: Record | None, size: int, kind: int) -> None:
-        """Keep the record of a key that changes, with its memory, or abort on a conflict."""
+        """Save the pre-image of a changing key, or abort a transaction on a conflict."""
         for transaction in [*self.values()]:
             if key in transaction.staged:
                 transaction.unindexed.add(key)
