@@ -1,4 +1,4 @@
-"""Keeps the latest report of each Redis gateway for ``inspect slow``, without reading it."""
+"""Keeps the latest report of each Redis gateway for ``inspect slow``, as opaque bytes."""
 
 from typing import Any, Final
 

@@ -1,8 +1,8 @@
 """Passes the changes of each Redis gateway's subscriptions on to the other gateways.
 
-The leader keeps an update only until all gateways have fetched it, and does not read it. Nothing is
-in the log. Whenever a gateway may lack updates, because it is new or the leader has changed, a new
-epoch begins, and each gateway sends all its subscriptions again.
+The leader treats an update as opaque bytes, and keeps it only until all gateways have fetched it.
+Updates are not written to the log. A gateway may have missed updates if it is new or the leader has
+changed. In both cases a new *epoch* begins, and every gateway resends all its subscriptions.
 """
 
 import secrets
@@ -18,9 +18,9 @@ from ..messages.pending import Pending
 SILENCE_MS: Final = 10_000
 """A gateway that has not polled for this long is forgotten."""
 SETTLE_MS: Final = 5_000
-"""How long a new leader waits for the gateways before it calls its list complete."""
+"""How long a new leader waits for polls before it reports its list of gateways as complete."""
 INBOX_BYTES_MAX: Final = 4 << 20
-"""A gateway that has left more updates unfetched is forgotten."""
+"""A gateway is forgotten if its unfetched updates exceed this size."""
 UPDATES_PER_REPLY: Final = 16
 _UPDATE_OVERHEAD_BYTES: Final = 200
 
@@ -42,7 +42,7 @@ class _Gateway:
     inbox: deque[_Update] = field(default_factory=deque)
     inbox_bytes: int = 0
     is_awaited: bool = True
-    """False from when it has kept a sender waiting in vain until its next poll."""
+    """Whether senders wait for this gateway. After a timeout, it is False until the next poll."""
     poll: _Waiting | None = None
     send: _Waiting | None = None
     sent_number: int = 0
