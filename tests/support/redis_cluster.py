@@ -21,6 +21,7 @@ import pytest
 from msgspec.structs import force_setattr
 
 from raftcache.client.requests import clock
+from raftcache.gateway.redis.connections import connection
 
 from .fake_node import refusal
 from .lost_requests import LossyNode
@@ -104,6 +105,8 @@ class Cluster(ExitStack):
         self.store.follows_real_time = False
         force_setattr(self.store.server.limits, "never_evict", (_NEVER_EVICT,))
         self._patches = self.enter_context(pytest.MonkeyPatch.context())
+        # A client that closes has given up, however fast the test is.
+        self._patches.setattr(connection, "HALF_CLOSE_SECONDS", 0)
         self._skipped_seconds = 0
         settings |= {"never_evict": [_NEVER_EVICT], "body_timeout_ms": _DAY_MS, "stop_ms": 10}
         self.gateway = self.enter_context(RedisGateway([self.node.endpoint], **settings))

@@ -92,6 +92,9 @@ async def run(
     Raises:
         RequestError: The transaction has failed. Only a commit can have an unknown outcome.
     """
+    if writes and deadline.sender is not None and deadline.is_abandoned:
+        # No reservation has kept the later writes of the client behind this transaction.
+        raise Unreachable("it was not sent, because its client has left")
     prefixes = tuple([PREFIXES[database] for database in databases]) if writes else ()
     with backend.reservations.reserve({}, deadline, prefixes):
         await backend.wait_for_databases(prefixes, deadline)
@@ -165,7 +168,7 @@ class LargeTransaction:
     async def _commit(self) -> None:
         callers = self._deadline.callers
         if self.recipient is not None:
-            if self.recipient.departure.done():
+            if self.recipient.has_given_up:
                 raise Unreachable("the client has closed its connection before the commit")
             callers = (self.recipient,)
         deadline = Deadline(COMMIT_TIMEOUTS * self._deadline.seconds, callers)

@@ -18,6 +18,8 @@ class Caller:
 
     def __init__(self) -> None:
         self.departure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.has_given_up = False
+        """Whether it no longer waits for replies. It may then write on another connection."""
         self.is_worker = False
         """Whether it has ever taken a job, or waited for a job (``job_writes``)."""
         self.has_due_job = False
@@ -27,8 +29,9 @@ class Caller:
         self.lacks_memory = False
         """Whether its next retry waits for memory, and not for a quorum."""
 
-    def leave(self) -> None:
+    def leave(self, *, awaits_replies: bool = False) -> None:
         """Record that the client sends nothing more, or that the gateway stops."""
+        self.has_given_up = self.has_given_up or not awaits_replies
         if not self.departure.done():
             self.departure.set_result(None)
 
@@ -59,7 +62,7 @@ class Deadline:
         self.seconds = seconds
         self.callers = callers
         self.sender: Caller | None = None
-        """The client of a command that needs only one request, in any database."""
+        """The client, in any database, until a reservation keeps its later writes behind."""
         self.extensions = 0
         self.idle_seconds = 0.0
         """How long a blocking command has waited for data. That is no part of its duration."""
@@ -85,10 +88,10 @@ class Deadline:
 
     @property
     def is_abandoned(self) -> bool:
-        """Whether the clients have left. A chunked write to a cache database is never abandoned."""
+        """Whether the clients have given up. In a cache database, a reservation prevents that."""
         if self.sender is not None:
-            return self.sender.departure.done()
-        return bool(self.callers) and not self.waits_through_outage
+            return self.sender.has_given_up
+        return bool(self.callers) and all(caller.has_given_up for caller in self.callers)
 
     @property
     def seconds_left(self) -> float:

@@ -76,6 +76,8 @@ class Reservations(dict[Deadline, Reservation]):
 
         A command that has a reservation keeps its place, and only adds the ``prefixes``.
         """
+        if (pending or prefixes) and not owner.is_abandoned:
+            owner.sender = None
         if reservation := self.get(owner):
             reservation.prefixes += prefixes
             yield reservation

@@ -16,8 +16,15 @@ from ..chunking.large_transactions import fits_one_request
 from ..chunking.turns import ITEMS_PER_TURN, in_turns
 from ..cluster.backend import REQUEST_BYTES_MIN
 from ..cluster.reservations import Reservation
-from ..commands.databases import Database
-from ..commands.effects import SMALL_OPERATIONS, carried_bytes, count_operations, keys_of, work_of
+from ..commands.databases import PREFIXES, Database
+from ..commands.effects import (
+    SMALL_OPERATIONS,
+    carried_bytes,
+    count_operations,
+    keys_of,
+    prefixes_of,
+    work_of,
+)
 from ..commands.error_replies import reply_of
 from ..commands.plans import Plan, answers_of, condition, constant, numbered, transaction
 from ..commands.waits import Wait
@@ -35,6 +42,8 @@ from .state import ClientState, Waiting
 
 _SEARCHES: Final = frozenset({"linsert", "lrem"})
 """Several such commands may exceed what one request can search, however short they are."""
+_DATABASE_POSITIONS: Final = {"select": 1, "move": 2, "copy": 4}
+"""From this position on, a number among the arguments of the command names a database."""
 _WHEN_SPLIT: Final = (
     "With the setting `gateway.large_transactions: split`, a transaction without WATCH can run key"
     " by key if it only reads keys, or only sets, deletes and expires keys without conditions"
@@ -150,7 +159,8 @@ class _Exec:
         plans: list[Any] = await self._plan_all()
         whole = transaction(self._conditions, plans)
         operations = whole.operations
-        if self._writes and not is_large and fits_one_request(operations):
+        is_one_write = self._writes and not is_large and fits_one_request(operations)
+        if is_one_write and not prefixes_of(operations):
             reservation.replace(dict.fromkeys(keys_of(operations)))  # Other keys need not wait.
         deadline, caller = self._client.deadline, self._client.link.caller
         [group] = await atomic.execute(
@@ -208,10 +218,13 @@ class _Exec:
 def _selected_prefixes(queue: QueuedSteps, first: Database) -> tuple[bytes, ...]:
     """Return the prefixes of the databases of a transaction. Making its plans takes much longer."""
     prefixes = {first.prefix}
-    for step in queue:
-        if not isinstance(step, Plan) and step[0].name == "select":
-            with contextlib.suppress(ReplyError):
-                prefixes.add(numbered(first, step[1][1]).prefix)
+    for command, arguments in (step for step in queue if not isinstance(step, Plan)):
+        if command.name == "flushall":
+            return (*PREFIXES,)
+        if position := _DATABASE_POSITIONS.get(command.name):
+            for number in filter(bytes.isdigit, arguments[position:]):
+                with contextlib.suppress(ReplyError):
+                    prefixes.add(numbered(first, number).prefix)
     return (*prefixes,)
 
 

@@ -106,6 +106,7 @@ class Pipeline:
         step = self.steps[0]
         backend = self._backend
         deadline = self._client.deadline = Deadline(backend.seconds, self.callers)
+        deadline.sender = self._client.link.caller
         if not isinstance(step, Plan):
             self._start(step)
         elif not (operations := step.operations):
@@ -114,7 +115,6 @@ class Pipeline:
             self._answer([step], _SKIPPED)
         else:
             self.is_waiting = True
-            deadline.sender = self._client.link.caller
             lane = COMMON_LANES.get(operations[0]["op"])
             if len(operations) != 1 or len(self.steps) != 1 or self._singly or self._unmixed:
                 self._send(step)

@@ -98,7 +98,7 @@ class Transaction:
         Raises:
             ReplyError: The client has left.
         """
-        if self.caller.departure.done():
+        if self.caller.has_given_up:
             raise unavailable(_ABANDONED)
 
     def set_outcome(self, outcome: ScriptOutcome) -> None:
