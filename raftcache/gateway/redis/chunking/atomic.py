@@ -12,6 +12,7 @@ from ..commands.databases import PREFIXES
 from ..commands.effects import (
     created_keys,
     databases_of,
+    deleted_or_expiring_keys,
     flattened,
     has_writes,
     is_pop,
@@ -24,7 +25,7 @@ from ..commands.listing import key_count
 from ..commands.plans import Results
 from ..limits import ELEMENT_REPLY_BYTES_MAX
 from . import large_transactions
-from .large_operations import too_many_keys
+from .large_operations import KEYS_PER_CHUNK, too_many_keys
 from .large_transactions import LargeTransaction, fits_one_request
 from .turns import in_turns
 
@@ -105,16 +106,34 @@ async def _changes_too_many_keys(
         return False
     stored: set[bytes] = set()
     created: set[bytes] = set()
+    ending: set[bytes] = set()
     async for some in in_turns(operations):
         stored.update(stored_keys(some))
         created.update(created_keys(some))
+        ending.update(deleted_or_expiring_keys(some))
     room = TRANSACTION_KEYS_MAX - len(stored)
     created -= stored
-    if room < 0 or len(created) <= room:
+    ending -= stored
+    if room < 0 or max(len(created), len(ending)) <= room:
         return room < 0
     counts = await backend.execute([key_count(PREFIXES[number]) for number in databases], deadline)
     existing: int = sum([result["count"] for result in counts])
-    return len(created) - existing > room
+    if len(created) - existing > room:
+        return True
+    return existing > room and await _more_exist_than(room, backend, [*ending], deadline)
+
+
+async def _more_exist_than(
+    limit: int, backend: Backend, keys: list[bytes], deadline: Deadline
+) -> bool:
+    """Return whether more than ``limit`` of the keys exist. It reads only until that is known."""
+    found = 0
+    while found <= limit < found + len(keys):
+        stats = [{"op": "stat", "key": key} for key in keys[-KEYS_PER_CHUNK:]]
+        del keys[-KEYS_PER_CHUNK:]
+        results = await backend.execute_large(stats, deadline)
+        found += sum([result.get("found", False) for result in results])
+    return found > limit
 
 
 def _returns_data(operation: Fields) -> bool:

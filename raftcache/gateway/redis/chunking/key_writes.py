@@ -6,12 +6,12 @@ one key share a request: the replies stay the same, and no key is left without i
 """
 
 import asyncio
-import contextlib
 import heapq
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from ....client.raw import Fields
-from ....errors import OutcomeUnknown, RequestError, TooLarge
+from ....errors import OutcomeUnknown, OverQuota, RequestError, TooLarge
 from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX, TTL_MS_MAX
 from ..cluster.backend import OPERATIONS_MAX, Backend
 from ..cluster.deadline import Deadline
@@ -23,6 +23,9 @@ from ..resp.replies import OK, Reply
 from . import atomic
 from .key_chunks import KeyChunks
 from .large_transactions import CHUNK_BYTES_MAX
+
+SPLIT_CAUSES: Final = (TooLarge, OverQuota, *atomic.NO_TRANSACTIONS)
+"""After these refusals of an atomic attempt, a bulk call may run key by key."""
 
 _NO_EFFECT: Final = {"ok": True, "deleted": False, "changed": False}
 
@@ -38,10 +41,26 @@ async def write_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
     pending = {operation["key"]: (operation,) for operation in plan.operations}
     plan = Plan([operation for [operation] in pending.values()], plan.reply)
     with backend.reservations.reserve(pending, deadline) as reservation:
-        with contextlib.suppress(TooLarge, *atomic.NO_TRANSACTIONS):
+        try:
             return plan.answer(await atomic.execute(backend, plan.operations, deadline))
+        except SPLIT_CAUSES as error:
+            if not _may_succeed_in_chunks(pending, error):
+                raise
         reservation.replace(pending)  # The attempt has reserved the whole database.
         return plan.answer(await _write_in_chunks(backend, plan.operations, reservation, deadline))
+
+
+def _may_succeed_in_chunks(keys: Mapping[bytes, Sequence[Fields]], refusal: RequestError) -> bool:
+    """Return whether to split a call. In a full cache, each chunk must evict earlier chunks."""
+    if not isinstance(refusal, OverQuota):
+        return True
+    policy: str = refusal.extra.get("eviction", "none")
+    protected = tuple(map(str.encode, refusal.extra.get("never_evict", ())))
+    if policy == "none" or any(key.startswith(protected) for key in keys):
+        return False
+    return policy.startswith("allkeys") or all(
+        last["op"] == "delete" or last.get("ttl_ms") is not None for *_, last in keys.values()
+    )
 
 
 async def _write_in_chunks(
@@ -94,6 +113,10 @@ class SplitTransaction:
             if len(earlier) > GROUP_OPS_MAX:
                 return False
         return True
+
+    def may_succeed_after(self, refusal: RequestError) -> bool:
+        """Return whether chunks avoid the refusal that the atomic attempt has got."""
+        return _may_succeed_in_chunks(self._keys, refusal)
 
     async def run(self, backend: Backend, reservation: Reservation, deadline: Deadline) -> Reply:
         """Execute the commands, and return the reply of ``EXEC``."""

@@ -20,6 +20,7 @@ from ....errors import (
     Conflict,
     InternalError,
     Overloaded,
+    OverQuota,
     RequestError,
     SessionExpired,
     StaleSeq,
@@ -133,10 +134,14 @@ class LargeTransaction:
             abort.callback(self._abort)
             await self._begin()
             cleanup.callback(self._backend.start(self._keep_renewing()).cancel)
-            result = await self._within_time_limit(body)
-            if self._writes:
-                await self._commit()
-                abort.pop_all()
+            try:
+                result = await self._within_time_limit(body)
+                if self._writes:
+                    await self._commit()
+                    abort.pop_all()
+            except OverQuota:  # The next write of the client needs the reserved memory.
+                await self._send_in_background("abort")
+                raise
             return result
 
     async def _begin(self) -> None:

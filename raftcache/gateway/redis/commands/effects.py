@@ -125,6 +125,15 @@ def _adds_members(action: object) -> bool:
     return isinstance(action, Put | Increment)
 
 
+def deleted_or_expiring_keys(operations: list[Fields]) -> list[bytes]:
+    """Return keys that operations delete or give a deadline. They change if they exist."""
+    return [
+        part["key"]
+        for part in operations
+        if part["op"] in ("delete", "set_deadline") and part.keys().isdisjoint(("if_ttl", "only"))
+    ]
+
+
 def first_uses(operations: list[Fields]) -> dict[bytes, str]:
     """Return the name of the first operation on each key. ``set``: it keeps nothing of the key."""
     uses: dict[bytes, str] = {}

@@ -6,12 +6,12 @@ from functools import partial
 from itertools import chain
 from typing import Any, Final
 
-from ....errors import RequestError, TooLarge
+from ....errors import OverQuota, RequestError, TooLarge
 from ....limits import GROUP_OPS_MAX
 from ....store.collections.work import CHUNK_WORK
 from ..chunking import atomic
 from ..chunking.key_reads import SplitReads
-from ..chunking.key_writes import SplitTransaction
+from ..chunking.key_writes import SPLIT_CAUSES, SplitTransaction
 from ..chunking.large_transactions import fits_one_request
 from ..chunking.turns import ITEMS_PER_TURN, in_turns
 from ..cluster.backend import REQUEST_BYTES_MIN
@@ -146,10 +146,14 @@ class _Exec:
         with self._backend.reservations.reserve({}, self._client.deadline, prefixes) as reservation:
             try:
                 return await self._execute(reservation, is_large=is_large)
-            except (TooLarge, *atomic.NO_TRANSACTIONS) as error:
-                refusal = ReplyError(f"ERR {error}. {_WHEN_SPLIT}")
-            reply = await self._split(reservation) if self._may_split else None
-        return refusal if reply is None else reply
+            except SPLIT_CAUSES as error:
+                refusal = error.with_traceback(None)  # The frames have all plans.
+            if self._may_split and (reply := await self._split(reservation, refusal)) is not None:
+                self._client.gateway.counters.split_transactions += 1
+                return reply
+        if isinstance(refusal, OverQuota):
+            return reply_of(refusal, writes=True)
+        return ReplyError(f"ERR {refusal}. {_WHEN_SPLIT}")
 
     async def _execute(self, reservation: Reservation, *, is_large: bool) -> Reply:
         """Execute the transaction atomically."""
@@ -190,11 +194,12 @@ class _Exec:
             steps += more
         return steps
 
-    async def _split(self, reservation: Reservation) -> Reply | None:
+    async def _split(self, reservation: Reservation, refusal: RequestError) -> Reply | None:
         """Execute the transaction key by key. Return None if a command does not allow that."""
         backend, deadline = self._backend, self._client.deadline
         if self._writes:
-            if await self._collect(writes := SplitTransaction()):
+            writes = SplitTransaction()
+            if await self._collect(writes) and writes.may_succeed_after(refusal):
                 return await writes.run(backend, reservation, deadline)
         elif await self._collect(reads := SplitReads(QUEUED_BYTES_MAX)):
             return await reads.run(backend, deadline)
@@ -211,7 +216,6 @@ class _Exec:
                     return False
             await asyncio.sleep(0)  # Other connections have their turn.
         self._last_database = database
-        self._client.gateway.counters.split_transactions += 1
         return True
 
 

@@ -204,3 +204,14 @@ def test_member_that_exists_is_no_change(cluster, all_large):
 def test_scans_share_their_chunks(cluster, all_large):
     assert all_large(cluster.wire, "HSCAN {} 0").startswith(b"*101\r\n")
     assert len(next(filter(is_step("execute"), cluster.node.requests))["do"]) > 100
+
+
+@pytest.mark.parametrize("write", ["DEL {}", "EXPIRE {} 100"])
+@pytest.mark.parametrize("existing", [100, 101])
+def test_too_many_existing_keys_are_refused_without_a_lock(cluster, all_large, write, existing):
+    run(cluster.wire, "; ".join(f"SET {name} v" for name in [*range(existing), "other"]))
+
+    reply = all_large(cluster.wire, write)
+
+    assert reply.startswith(b"*101\r\n" if existing == 100 else b"-ERR at most 100 keys")
+    assert any(map(is_step("begin"), cluster.writes)) == (existing == 100)
