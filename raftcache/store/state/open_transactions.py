@@ -22,8 +22,8 @@ READ_ONLY_TRANSACTIONS_MAX: Final = 8
 PRE_IMAGE_BYTES_MAX: Final = 256 * 1024 * 1024
 """The size limit for all pre-images. Above it, the transaction with the most is aborted.
 
-A collection's elements count only if the first change to its key is a removal. Otherwise the
-pre-image shares most of its pages with the live collection.
+A collection's elements count only once its key is removed. Until then, the pre-image usually
+shares most of its pages with the live collection.
 """
 PRE_IMAGE_OVERHEAD_BYTES: Final = 256
 
@@ -161,12 +161,21 @@ def _keep_pre_image(
 ) -> None:
     transaction.unindexed.add(key)
     if key in transaction.pre_images:
+        if kind != SET:
+            transaction.pre_image_bytes += _shared_bytes(transaction.pre_images[key], before)
         return
     transaction.pre_images[key] = before
     transaction.pre_image_bytes += PRE_IMAGE_OVERHEAD_BYTES + len(key)
     # A collection that is only changed shares most of its pages with its pre-image.
     if before is not None and (type(before.value) is bytes or kind != SET):
         transaction.pre_image_bytes += len(before.value)
+
+
+def _shared_bytes(pre_image: Record | None, present: Record | None) -> int:
+    """Return the size of a pre-image that is not counted yet, because its collection exists."""
+    if pre_image is None or present is None or type(pre_image.value) is bytes:
+        return 0
+    return len(pre_image.value) if pre_image.create_rev == present.create_rev else 0
 
 
 def _total(sizes: dict[bytes, int], prefixes: Iterable[bytes]) -> int:

@@ -182,6 +182,17 @@ def test_read_only_transaction_sees_its_begin_and_delays_no_write(store):
     assert (found["ttl_ms"], keys_in(listed)) == (100, [A, LIST])
 
 
+def test_pre_image_of_a_changed_collection_counts_once_when_its_key_is_removed(store):
+    store(push(LIST, bytes(1_000)))
+    begin(store, read_only=True)
+    sizes = []
+    for operation in [push(LIST, b"z"), delete(LIST)] * 2:
+        store(operation)
+        sizes.append(store.machine.keyspace.transactions[1].pre_image_bytes)
+
+    assert sizes[0] < 1_000 < sizes[1] == sizes[3]
+
+
 def test_pre_images_are_bounded(store, monkeypatch):
     monkeypatch.setattr(open_transactions, "PRE_IMAGE_BYTES_MAX", 1_000)
     store(put(B, bytes(1_000)))
