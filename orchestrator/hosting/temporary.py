@@ -59,7 +59,7 @@ class TemporaryCluster(CleanupStack):
             nodes: number of nodes.
             prefix: prefix of the folder's name.
             shape: more lines for cluster.yaml, already checked.
-            clients: maximum client connections per node.
+            clients: maximum client connections per node, unless ``shape`` has `limits`.
             signals: whether signals leave the block. Pass False if the process handles them
                 itself; if it ends without leaving the block, the second process cleans up.
         """
@@ -160,7 +160,9 @@ class TemporaryCluster(CleanupStack):
 
 def _write_file(folder: Path, nodes: int, clients: int, shape: str) -> PortReservation:
     """Write cluster.yaml with free ports; return their reservation."""
-    text = f"cluster: throwaway\nnodes: {nodes}\nlimits: {{clients: {clients}}}\n{_CHAOS}{shape}"
+    has_limits = any(line.startswith("limits:") for line in shape.splitlines())
+    limits = "" if has_limits else f"limits: {{clients: {clients}}}\n"
+    text = f"cluster: throwaway\nnodes: {nodes}\n{limits}{_CHAOS}{shape}"
     host = parse_spec(text.encode()).spec.host
     start = zlib.crc32(bytes(folder))
     claim = reserve_ports(host, [*port_offsets(nodes), REDIS_OFFSET], start=start)

@@ -15,7 +15,7 @@ import msgspec
 from raftcache.client import RequestError
 
 from ..errors import OrchestratorError, PortInUse, RefusedToStart, UsageError
-from ..hosting.temporary import TemporaryCluster
+from ..hosting.temporary import CLIENTS, TemporaryCluster
 from .cluster import RaftCluster
 from .current import Current
 
@@ -24,7 +24,7 @@ ATTEMPTS = 3
 """How often to retry a start if another program has taken a port."""
 DURABILITIES = ("os", "memory", "fsync")
 _OPTIONS = ("nodes", "durability", "fresh", "settings")
-_OURS = ("cluster", "nodes", "base_port", "limits", "chaos", "gateway")
+_OURS = ("cluster", "nodes", "base_port", "chaos", "gateway")
 """Settings of cluster.yaml that the fixture sets."""
 
 
@@ -89,6 +89,8 @@ def _settings(shape: Shape, settings: Any) -> str:
     for name, value in settings.items():
         if name == "gateway" and isinstance(value, Mapping) and [*value] == ["large_transactions"]:
             asked[name] = {**value, "redis": "auto"}
+        elif name == "limits" and isinstance(value, Mapping):
+            asked[name] = {"clients": CLIENTS, **value}
         elif name in _OURS:
             raise UsageError(f"settings: `{name}` is decided by the fixture")
     # JSON is valid YAML. Sorted keys make equal settings equal texts.

@@ -5,7 +5,8 @@ from typing import Any
 import pytest
 
 from orchestrator.errors import UsageError
-from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.config.cluster_file import parse_spec, read_spec
+from orchestrator.hosting.temporary import CLIENTS, TemporaryCluster
 from orchestrator.testing.pool import Shape, read_shape
 
 
@@ -48,3 +49,15 @@ def test_invalid_shape_option_is_refused_by_name(
 ) -> None:
     with pytest.raises(UsageError, match=message):
         read_shape(Shape(), arguments, options)
+
+
+def test_limits_of_the_marker_are_added_to_those_of_the_fixture() -> None:
+    limits = {"value": "8MiB", "request": "24MiB"}
+    shape = read_shape(Shape(), (), {"settings": {"limits": limits}})
+    site = TemporaryCluster(shape=shape.settings)
+    try:
+        spec = read_spec(site.folder / "cluster.yaml").spec
+    finally:
+        site.down()
+
+    assert (spec.value_bytes, spec.clients) == (8 * 1024 * 1024, CLIENTS)
