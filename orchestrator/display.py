@@ -1,6 +1,7 @@
 """Formats paths, typed text and numbers for messages and for the commands that these suggest."""
 
 import os
+import re
 import shlex
 from pathlib import Path
 
@@ -27,6 +28,17 @@ def counted(count: int, noun: str) -> str:
 def shorten(text: str) -> str:
     """Shorten a text for messages."""
     return text if len(text) <= 40 else text[:37] + "..."
+
+
+def hide_passwords(text: str, arguments: list[str]) -> str:
+    """Remove the credentials of URLs from a text that may quote these arguments."""
+    for argument in arguments:
+        for secret in re.findall(r":/+.*@|password=[^&]+", argument, re.DOTALL):
+            hidden = "password=***" if secret.startswith("password=") else "://***@"
+            as_path = secret.replace("//", "/")
+            for spelling in (secret, repr(secret)[1:-1], as_path):
+                text = text.replace(spelling, hidden)
+    return text
 
 
 def describe_collection(kind: str, length: int) -> str:

@@ -11,6 +11,7 @@ from zlib import crc32
 
 import msgspec
 
+from ..common.rdb_files import explain_rdb, is_rdb
 from ..errors import CorruptRecord
 from ..raft.configuration import Configuration
 from ..raft.types import Index, Term
@@ -105,6 +106,8 @@ def decode_snapshot_header(data: bytes, path: str) -> SnapshotHeader:
         CorruptRecord: it is damaged, or no snapshot.
         WrongDirectory: a newer version of the program wrote it.
     """
+    if is_rdb(data):
+        raise CorruptRecord(explain_rdb(path), path=path, offset=0)
     if len(data) < FIXED_BYTES or not data.startswith(_MAGIC):
         raise bad_snapshot(path, 0, "it has no snapshot header")
     _, version, checksum, cluster_id, length = _FIXED.unpack_from(data)

@@ -17,6 +17,7 @@ ROOT = Path(__file__).resolve().parents[2]
 TESTS = [
     "tests/raftcache/gateway/http",
     "tests/raftcache/gateway/test_released.py",
+    "tests/orchestrator/admin/redis_copy/test_dry_run.py",
     "tests/orchestrator/hosting/test_cluster_file.py",
     "tests/orchestrator/hosting/test_processes.py",
     "tests/raftcache/standalone",

@@ -142,7 +142,7 @@ def test_import_looks_for_its_keys_if_any_may_have_been_evicted(
     monkeypatch, before, after, is_checked
 ):
     counts = iter([before, after])
-    monkeypatch.setattr(export, "_evictions", lambda _cluster: next(counts))
+    monkeypatch.setattr(export, "leader_evictions", lambda _cluster: next(counts))
     importer = SimpleNamespace(
         write=lambda: None, written=5, total=5, queues={}, count_missing=lambda: 2
     )
@@ -152,7 +152,7 @@ def test_import_looks_for_its_keys_if_any_may_have_been_evicted(
 
 
 def test_the_outcome_is_unknown_if_the_cluster_stops_during_an_import(stack, monkeypatch):
-    monkeypatch.setattr(export, "_evictions", lambda _cluster: ("", 0))
+    monkeypatch.setattr(export, "leader_evictions", lambda _cluster: ("", 0))
     importer = importer_of(
         stack, lambda node, one: {"session": 7} if "ttl_ms" in one else node.die()
     )

@@ -55,6 +55,11 @@ def elements_of(part: Part) -> list[Any]:
     return [*zip(names, map(_WRITERS[part.type], part.values), strict=True)]
 
 
+def example_line(kind: CollectionType) -> str:
+    """Return a valid line for a collection of this type."""
+    return f'{{"key": "redis/0/a", "type": "{kind}", "elements": {_SHAPES[kind][1]}}}'
+
+
 def parse_elements(kind: CollectionType, given: list[Any]) -> tuple[list[bytes], list[Any]]:
     """Return the members and the values of a part; raise ``ValueError`` for a mistake."""
     shape, example = _SHAPES[kind]

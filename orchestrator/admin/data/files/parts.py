@@ -5,6 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftcache.limits import STREAM_ENTRY_EXTRA_BYTES
 from raftcache.store.collections.actions import (
     AddEntry,
     CollectionType,
@@ -43,6 +44,17 @@ class Part(msgspec.Struct, frozen=True):
         """Its members and values, without scores."""
         return self.members if self.type == "zset" else [*self.members, *self.values]
 
+    @property
+    def largest_bytes(self) -> int:
+        """How much of its largest element counts for ``limits.value``."""
+        largest = max(map(len, self.strings), default=0)
+        return max(0, largest - STREAM_ENTRY_EXTRA_BYTES) if self.type == "stream" else largest
+
+    @property
+    def lacks_last_entry(self) -> bool:
+        """Whether it ends a stream whose entry with the last ID was deleted."""
+        return self.end == self.length and self.members[-1:] != [self.last_id]
+
     def split(self) -> Iterator["Part"]:
         """Yield the same elements in parts that each fit into a request."""
         start = size = 0
@@ -69,7 +81,7 @@ class Part(msgspec.Struct, frozen=True):
         if self.type != "stream":
             return [Put(self.members, [*self.values])]
         actions: list[WriteAction] = [*map(_add_entry, self.members, self.values)]
-        if self.end == self.length and self.members[-1:] != [self.last_id]:
+        if self.lacks_last_entry:
             actions += [_add_entry(self.last_id, b""), Remove([self.last_id])]
         return actions
 

@@ -1,0 +1,1 @@
+"""Copies keys between a Redis server and a cluster (docs/internals/orchestrator.md)."""

@@ -1,0 +1,73 @@
+"""Reads and writes the Redis databases of a cluster, with the exporter and importer of files."""
+
+import time
+from collections.abc import Iterator
+
+from raftcache.client.requests.sessions import Session
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.settings import MIB
+
+from ....progress import ProgressNotes
+from ..client import OneShotClient
+from ..exporter import Exporter
+from ..files.rows import Row
+from ..importer import Importer, accepts_value
+from .sides import Chunk
+
+VALUE_BYTES_MAX = 32 * MIB
+"""The maximum of the settings ``limits.value`` and ``limits.request``."""
+RENEWAL_SECONDS = 60.0
+"""The copy of a large or distant server may outlast a session that is not renewed."""
+
+
+class ClusterReader:
+    """Reads the keys whose names in Redis have a prefix."""
+
+    def __init__(self, client: OneShotClient, prefix: bytes) -> None:
+        self.bound_keys: dict[int, int] = {}
+        """How many keys of each database were left out because they are bound to a session."""
+        self._client = client
+        self._prefix = prefix
+
+    def key_counts(self) -> dict[int, int]:
+        """Return the number of keys in each database."""
+        return dict(enumerate(self._client.count(one + self._prefix) for one in REDIS_PREFIXES))
+
+    def chunks(self, database: int) -> Iterator[Chunk]:
+        """Yield the keys of a database, each once."""
+        start = REDIS_PREFIXES[database]
+        exporter = Exporter(self._client, start + self._prefix, ProgressNotes(), has_queues=False)
+        for rows in exporter.pages():
+            renamed = [row._replace(key=row.key.removeprefix(start)) for row in rows]
+            yield Chunk(renamed, exporter.listed_at)
+        self.bound_keys[database] = exporter.bound_keys
+
+
+class ClusterWriter:
+    """Replaces existing keys, and applies each write once, also across a failover."""
+
+    def __init__(self, client: OneShotClient, session: Session) -> None:
+        self._client = client
+        self._session = session
+        self._renewed_at = time.monotonic()
+        self._accepted_bytes = 0
+        self._refused_bytes = VALUE_BYTES_MAX + 1
+
+    def accepts(self, size: int) -> bool:
+        """Return whether the cluster accepts a value of this size. It is rarely asked."""
+        while self._accepted_bytes < size < self._refused_bytes:
+            tried = min(2 * size, (self._accepted_bytes + self._refused_bytes) // 2)
+            if accepts_value(self._client, REDIS_PREFIXES[0], bytes(tried)):
+                self._accepted_bytes = tried
+            else:
+                self._refused_bytes = tried
+        return size <= self._accepted_bytes
+
+    def write(self, database: int, rows: list[Row]) -> list[bytes]:
+        """Write rows. No existing key is kept."""
+        if (now := time.monotonic()) - self._renewed_at >= RENEWAL_SECONDS:
+            self._client.renew(self._session)
+            self._renewed_at = now
+        renamed = [row._replace(key=REDIS_PREFIXES[database] + row.key) for row in rows]
+        Importer(self._client, lambda: renamed, ProgressNotes()).write_in(self._session)
+        return []

@@ -1,0 +1,80 @@
+"""Compares the commands that a Redis server has executed with the table of the gateway."""
+
+from typing import Final
+
+from raftcache.gateway.redis.commands.table import COMMANDS
+
+from ....display import counted
+from .findings import Findings, Problem
+from .server import RedisServer, Refusal, counters_of
+
+MISSING_COMMAND: Final = Problem("missing_command", "commands in use that Raft Cache lacks")
+NOTIFICATIONS: Final = Problem(
+    "keyspace_notifications", "keyspace notifications are enabled, and Raft Cache sends none"
+)
+
+_ADMINISTRATION: Final = {
+    *("ACL", "BGREWRITEAOF", "BGSAVE", "CLUSTER", "COMMANDLOG", "CONFIG", "DEBUG", "FAILOVER"),
+    *("LASTSAVE", "LATENCY", "LOLWUT", "MEMORY", "MODULE", "MONITOR", "PSYNC", "REPLCONF"),
+    *("REPLICAOF", "SAVE", "SHUTDOWN", "SLAVEOF", "SLOWLOG", "SYNC"),
+    *("CLIENT CAPA", "CLIENT MAINT_NOTIFICATIONS", "CLIENT PAUSE", "CLIENT UNPAUSE"),
+}
+"""Operators, monitors and replicas send these commands. A program rarely depends on them."""
+_SENT_BY_IMPORT: Final = {
+    *("FUNCTION", "FUNCTION LIST", "HPTTL"),
+    *("XINFO", "XINFO GROUPS", "XINFO STREAM"),
+}
+_OWN_SUBCOMMANDS: Final = {
+    b"MEMORY": {b"USAGE"},
+    b"SCRIPT": {b"EXISTS", b"FLUSH", b"HELP", b"KILL", b"LOAD"},
+}
+"""The subcommands that a command checks itself, so that the table does not list them."""
+
+
+def check_commands(server: RedisServer, findings: Findings) -> None:
+    """Name the commands in use that the gateway lacks. Call it before reading any key."""
+    calls = {
+        name.removeprefix("cmdstat_").replace("|", " ").upper(): count
+        for name, text in sorted(server.info("commandstats").items())
+        if name.startswith("cmdstat_") and (count := counters_of(text).get("calls"))
+    }
+    if not calls:
+        findings.could_not_check("the commands in use, because Redis hides INFO commandstats")
+        return
+    administration = []
+    for name in (name for name in calls if not is_supported(name)):
+        if {name, name.partition(" ")[0]} & _ADMINISTRATION:
+            administration.append(name)
+        elif name in _SENT_BY_IMPORT and "SCAN" in calls:
+            findings.could_not_check(
+                f"whether your program needs {name}: Raft Cache lacks it, but the calls may be "
+                "from an earlier import or dry run"
+            )
+        else:
+            findings.add(MISSING_COMMAND, None, name.encode(), counted(calls[name], "call"))
+    if administration:
+        findings.warn(
+            "Raft Cache lacks these commands, which usually come from operators, monitoring or "
+            f"replicas: {', '.join(administration)}"
+        )
+    findings.could_not_check("commands that were not used since Redis' statistics were last reset")
+    if server.info("replication").get("role") in {"slave", "replica"}:
+        findings.could_not_check("the commands that the master gets, because this is a replica")
+
+
+def is_supported(name: str) -> bool:
+    """Return whether the gateway has a command, such as ``GET`` or ``CLIENT LIST``."""
+    first, _, subcommand = name.encode().partition(b" ")
+    if (command := COMMANDS.get(first)) is None:
+        return False
+    known = _OWN_SUBCOMMANDS.get(first, set()).union(command.subcommands or ())
+    return not subcommand or subcommand in known
+
+
+def check_notifications(server: RedisServer, findings: Findings) -> None:
+    """Name keyspace notifications, which need no command of their own."""
+    reply = server.read("CONFIG", "GET", "notify-keyspace-events")
+    if isinstance(reply, Refusal) or not reply:
+        findings.could_not_check("keyspace notifications, because Redis refuses CONFIG GET")
+    elif b"K" in reply[1] or b"E" in reply[1]:
+        findings.add(NOTIFICATIONS, None, reply[0], reply[1].decode())

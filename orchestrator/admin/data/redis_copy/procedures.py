@@ -1,0 +1,146 @@
+"""The steps of an import, a dry run and an export."""
+
+import sqlite3
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from raftcache.common.program import PROGRAM
+from raftcache.errors import OverQuota
+from raftcache.settings import LimitSettings
+
+from ....display import counted
+from ....errors import NoCluster, NoQuorum, OrchestratorError, OutcomeUnknown, TryAgain
+from ....progress import ProgressNotes
+from ..client import OneShotClient
+from .cluster_side import VALUE_BYTES_MAX, ClusterReader, ClusterWriter
+from .command_check import check_commands, check_notifications
+from .findings import Findings, Problem
+from .ledger import Ledger
+from .redis_reader import Admit, RedisReader
+from .redis_source import NO_DATABASE, RedisSource
+from .redis_writer import RedisWriter
+from .scratch import scratch_database
+from .selection import Selection
+from .server import RedisServer
+from .survey import Survey
+from .transfer import Transfer
+from .unsupported import UnsupportedData
+
+BOUND_KEYS: Final = Problem("bound_keys", "keys that are bound to a session can't be copied")
+
+
+class RedisCopy:
+    """Runs one of the three procedures with a server. ``findings`` has its problems afterwards."""
+
+    def __init__(
+        self,
+        server: RedisServer,
+        selection: Selection,
+        scratch: sqlite3.Connection,
+        notes: ProgressNotes,
+    ) -> None:
+        self.address = server.address
+        self.findings = Findings(scratch)
+        self._server = server
+        self._selection = selection
+        self._scratch = scratch
+        self._notes = notes
+
+    def dry_run(self, settings: LimitSettings) -> tuple[Transfer, Survey]:
+        """Check the commands and the keys of the server against these settings."""
+        check_commands(self._server, self.findings)
+        check_notifications(self._server, self.findings)
+        survey = Survey(settings, self.findings)
+        source = RedisSource(self._server, self._selection, self.findings, survey.accepts)
+
+        def admit(database: int, name: bytes, largest_bytes: int) -> bool:
+            if is_admitted := source.admit(database, name, largest_bytes):
+                survey.check_size(database, name, largest_bytes)
+            return is_admitted
+
+        transfer = self._transfer(source.find_routes())
+        transfer.copy(self._redis_reader(self.findings, admit), survey, source.total, "checked")
+        survey.check_settings()
+        self.findings.could_not_check("options of commands that are newer than Redis 7.0")
+        self.findings.could_not_check("the size of transactions, scripts and future values")
+        self.findings.could_not_check("whether the cluster is fast enough for your load")
+        return transfer, survey
+
+    def import_keys(self, client: OneShotClient) -> Transfer:
+        """Copy the keys of the server to a cluster, and compare both sides."""
+        with client.session() as session:
+            writer = ClusterWriter(client, session)
+            source = RedisSource(self._server, self._selection, self.findings, writer.accepts)
+            reader = self._redis_reader(self.findings, source.admit)
+            transfer = self._transfer(source.find_routes())
+            with _explained_stop("import", transfer):
+                transfer.copy(reader, writer, source.total)
+                transfer.compare_destination(ClusterReader(client, self._selection.prefix))
+                transfer.compare_source(reader, source.find_routes())
+        return transfer
+
+    def export_keys(self, client: OneShotClient, *, overwrite: bool) -> Transfer:
+        """Copy the Redis databases of a cluster to the server, and compare both sides."""
+        reader = ClusterReader(client, self._selection.prefix)
+        counts = reader.key_counts()
+        transfer = self._transfer(self._export_routes(counts))
+        total = sum(counts[database] for database in transfer.routes)
+        with _explained_stop("export", transfer), scratch_database() as other_scratch:
+            transfer.copy(reader, RedisWriter(self._server, overwrite=overwrite), total)
+            ignored = Findings(other_scratch)  # What a cluster can't hold is no problem in Redis.
+            transfer.compare_destination(
+                self._redis_reader(ignored, lambda _db, _name, size: size <= VALUE_BYTES_MAX)
+            )
+            transfer.compare_source(reader, self._export_routes(reader.key_counts()))
+            self._report_other_keys(client, reader)
+        return transfer
+
+    def _export_routes(self, counts: dict[int, int]) -> dict[int, int]:
+        routes = {}
+        for source, destination in self._selection.routes(filter(counts.get, counts)).items():
+            if refusal := self._server.select(destination):
+                self.findings.add(NO_DATABASE, None, b"database %d" % source, refusal.message)
+            else:
+                routes[source] = destination
+        return routes
+
+    def _report_other_keys(self, client: OneShotClient, reader: ClusterReader) -> None:
+        for database, count in reader.bound_keys.items():
+            if count:
+                self.findings.add(
+                    BOUND_KEYS, None, b"database %d" % database, counted(count, "key")
+                )
+        if (native_keys := client.count(b"") - client.count(b"redis/")) > 0:
+            self.findings.warn(
+                f"left out {counted(native_keys, 'key')} of native clients, outside the Redis "
+                f"databases; `{PROGRAM} export FILE` saves all keys"
+            )
+
+    def _transfer(self, routes: dict[int, int]) -> Transfer:
+        return Transfer(routes, Ledger(self._scratch), self.findings, self._notes)
+
+    def _redis_reader(self, findings: Findings, admit: Admit) -> RedisReader:
+        unsupported = UnsupportedData(self._server, findings)
+        unsupported.check_functions()
+        prefix = self._selection.prefix
+        return RedisReader(self._server, prefix, self._scratch, self._notes, unsupported, admit)
+
+
+@contextmanager
+def _explained_stop(verb: str, transfer: Transfer) -> Iterator[None]:
+    """Add to an error how far the copy has come, and how to complete it."""
+    try:
+        yield
+    except OrchestratorError as error:
+        reason = error.message.removesuffix("; nothing was done")
+        error.message = f"the {verb} has stopped after {counted(transfer.written, 'key')}: {reason}"
+        if isinstance(getattr(error.__cause__, "__cause__", None), OverQuota):
+            error.hint = "--dry-run   prints the settings that the data needs"
+        remedy = (
+            f"more may have been written; once this is fixed, the same command completes the {verb}"
+        )
+        error.hint = f"{error.hint}\n{remedy}".lstrip()
+        if isinstance(error, TryAgain | NoCluster | NoQuorum):
+            raise OutcomeUnknown(error.message, hint=error.hint) from error
+        raise

@@ -1,0 +1,207 @@
+"""Reads the keys of a Redis server with ordinary commands, a few MiB at a time."""
+
+import re
+import sqlite3
+import time
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from msgspec.structs import replace
+
+from raftcache.limits import TTL_MS_MAX
+
+from ....progress import ProgressNotes
+from ..files.json_elements import parse_id
+from ..files.parts import Part
+from ..files.rows import Row
+from .redis_elements import (
+    PAGE_ELEMENTS_MAX,
+    RefusedReadError,
+    SpooledCollection,
+    accepted,
+    part_of,
+    read_pages,
+    whole_read,
+)
+from .server import RedisServer, Refusal, as_mapping
+from .sides import Chunk
+from .unsupported import UnsupportedData
+
+SCAN_KEYS: Final = 1_000
+CHUNK_BYTES: Final = 2 * 1024 * 1024
+_ASSUMED_ELEMENT_BYTES: Final = 32 * 1024
+"""For a server without ``MEMORY USAGE``."""
+_LENGTHS: Final = {
+    "string": "STRLEN",
+    "list": "LLEN",
+    "hash": "HLEN",
+    "set": "SCARD",
+    "zset": "ZCARD",
+    "stream": "XLEN",
+}
+_PTTL_OF_MISSING_KEY: Final = -2
+
+Admit: TypeAlias = Callable[[int, bytes, int], bool]
+"""Decides by its database, its name and the size of its largest value whether a key is wanted."""
+
+
+class _Key(NamedTuple):
+    name: bytes
+    kind: Any
+    length: int
+    """The bytes of a string, or the elements of a collection."""
+
+
+class RedisReader:
+    """Never writes. A key that vanishes or changes its type while it is read is left out."""
+
+    def __init__(
+        self,
+        server: RedisServer,
+        prefix: bytes,
+        scratch: sqlite3.Connection,
+        notes: ProgressNotes,
+        unsupported: UnsupportedData,
+        admit: Admit,
+    ) -> None:
+        self._server = server
+        self._pattern = re.sub(rb"[\\*?\[]", rb"\\\g<0>", prefix) + b"*"
+        self._scratch = scratch
+        self._notes = notes
+        self._unsupported = unsupported
+        self._admit = admit
+        self._database = 0
+        scratch.execute("CREATE TABLE scanned (name PRIMARY KEY) WITHOUT ROWID")
+
+    def chunks(self, database: int) -> Iterator[Chunk]:
+        """Yield the keys of a database, each once."""
+        if refusal := self._server.select(database):
+            raise self._server.refused(f"SELECT {database}", refusal)
+        self._database = database
+        self._unsupported.begin_database(database)
+        for names in self._scan():
+            yield from self._read(self._describe(names))
+
+    def _scan(self) -> Iterator[list[bytes]]:
+        self._scratch.execute("DELETE FROM scanned")
+        remember = "INSERT OR IGNORE INTO scanned VALUES (?)"
+        cursor = None
+        while cursor != b"0":
+            options = "MATCH", self._pattern, "COUNT", SCAN_KEYS
+            reply = self._server.read("SCAN", cursor or 0, *options)
+            if isinstance(reply, Refusal):
+                raise self._server.refused("SCAN", reply)
+            cursor, names = reply
+            yield [name for name in names if self._scratch.execute(remember, (name,)).rowcount]
+
+    def _describe(self, names: list[bytes]) -> list[_Key]:
+        """Return the types and lengths of the keys that can be read."""
+        kinds = {}
+        types = self._server.read_all([("TYPE", name) for name in names])
+        for name, reply in zip(names, types, strict=True):
+            if isinstance(reply, Refusal):
+                self._unsupported.on_refusal(name, reply.message)
+            elif (kind := reply.decode(errors="replace")) in _LENGTHS:
+                kinds[name] = kind
+            elif kind != "none":
+                self._unsupported.on_other_type(name, kind)
+        keys = []
+        lengths = self._server.read_all([(_LENGTHS[kind], name) for name, kind in kinds.items()])
+        for (name, kind), length in zip(kinds.items(), lengths, strict=True):
+            if isinstance(length, Refusal):
+                self._unsupported.on_refusal(name, length.message)
+            elif self._admit(self._database, name, length if kind == "string" else 0):
+                keys.append(_Key(name, kind, length))
+        return keys
+
+    def _sizes(self, keys: list[_Key]) -> dict[_Key, int]:
+        """Return the approximate bytes of each key that is small enough for one reply."""
+        sizes = {key: key.length for key in keys if key.kind == "string"}
+        short = [key for key in keys if key.kind != "string" and key.length <= PAGE_ELEMENTS_MAX]
+        commands = [("MEMORY", "USAGE", key.name, "SAMPLES", PAGE_ELEMENTS_MAX) for key in short]
+        for key, reply in zip(short, self._server.read_all(commands), strict=True):
+            size = reply if isinstance(reply, int) else key.length * _ASSUMED_ELEMENT_BYTES
+            if size <= CHUNK_BYTES:
+                sizes[key] = size
+        return sizes
+
+    def _read(self, keys: list[_Key]) -> Iterator[Chunk]:
+        sizes = self._sizes(keys)
+        group: list[_Key] = []
+        group_bytes = 0
+        for key, size in sizes.items():
+            if group and group_bytes + size > CHUNK_BYTES:
+                yield self._read_together(group)
+                group, group_bytes = [], 0
+            group.append(key)
+            group_bytes += size
+        yield self._read_together(group)
+        for key in keys:
+            if key not in sizes:
+                try:
+                    yield from self._read_large(key)
+                except RefusedReadError as error:
+                    self._unsupported.on_refusal(key.name, str(error))
+
+    def _read_together(self, keys: list[_Key]) -> Chunk:
+        replies = self._server.read_all([whole_read(key.kind, key.name) for key in keys])
+        chunk = Chunk([], time.monotonic())
+        ttls = self._server.read_all([("PTTL", key.name) for key in keys])
+        for key, reply, ttl in zip(keys, replies, ttls, strict=True):
+            try:
+                if accepted(reply) is None or accepted(ttl) == _PTTL_OF_MISSING_KEY:
+                    continue
+                if key.kind != "string":
+                    chunk.rows.extend(self._collection_rows(key, part_of(key.kind, reply), ttl))
+                elif self._admit(self._database, key.name, len(reply)):
+                    self._unsupported.check_string(key.name, reply)
+                    chunk.rows.append(Row(key.name, reply, self._ttl_ms(ttl)))
+            except RefusedReadError as error:
+                self._unsupported.on_refusal(key.name, str(error))
+        return chunk
+
+    def _read_large(self, key: _Key) -> Iterator[Chunk]:
+        """Read all elements first, so that a key is either copied or left out as a whole."""
+        collection = SpooledCollection(self._scratch, key.kind)
+        for page in read_pages(self._server, key.kind, key.name, key.length):
+            collection.add(page)
+            self._notes.say(
+                f"read {collection.length:,} of {key.length:,} elements of a {key.kind}"
+            )
+        read_at = time.monotonic()
+        if (ttl := accepted(self._server.read("PTTL", key.name))) != _PTTL_OF_MISSING_KEY:
+            for row in self._collection_rows(key, collection, ttl):
+                yield Chunk([row], read_at)
+
+    def _collection_rows(
+        self, key: _Key, collection: Part | SpooledCollection, ttl: int
+    ) -> Iterator[Row]:
+        if not self._admit(self._database, key.name, collection.largest_bytes):
+            return
+        last_id = self._last_id(key.name, collection.last_id) if key.kind == "stream" else b""
+        if collection.length or last_id:
+            for part in collection.split():
+                if key.kind == "hash":
+                    self._unsupported.check_fields(key.name, part.members)
+                yield Row(key.name, b"", self._ttl_ms(ttl), part=replace(part, last_id=last_id))
+
+    def _last_id(self, name: bytes, last_entry: bytes) -> bytes:
+        """Return the highest ID that a stream has had; empty if it is gone or has had no entry."""
+        reply = self._server.read("XINFO", "STREAM", name)
+        if isinstance(reply, Refusal):
+            if "no such key" in reply.message:
+                return b""
+            self._unsupported.on_hidden_stream(name, is_empty=not last_entry)
+            return last_entry
+        facts = as_mapping(reply)
+        if facts.get(b"groups"):
+            self._unsupported.on_consumer_groups(name)
+        if facts[b"last-generated-id"] == b"0-0":
+            self._unsupported.on_unused_stream(name)
+            return b""
+        return max(last_entry, parse_id(facts[b"last-generated-id"].decode()))
+
+    def _ttl_ms(self, reply: int) -> int | None:
+        if reply > TTL_MS_MAX:
+            self._unsupported.on_long_ttl()
+        return None if reply < 0 else min(reply, TTL_MS_MAX)

@@ -1,0 +1,100 @@
+"""A Redis server as the source of an import or a dry run: its databases, and our limits."""
+
+import re
+from collections.abc import Callable
+from typing import Final
+
+from raftcache.limits import KEY_BYTES_MAX
+from raftcache.operations import REDIS_PREFIXES
+
+from ....display import counted
+from .findings import Findings, Problem
+from .selection import Selection
+from .server import RedisServer, counters_of
+
+NO_DATABASE: Final = Problem(
+    "no_database",
+    "databases that the destination lacks can't be copied; move them with --map-db FROM:TO",
+)
+HIDDEN_DATABASE: Final = Problem(
+    "unreadable_database", "databases that Redis refuses to select can't be copied"
+)
+LONG_NAME: Final = Problem("name_too_long", "keys whose names are too long can't be copied")
+LARGE_VALUE: Final = Problem(
+    "value_too_large",
+    "keys with a value or an element above limits.value or limits.request can't be copied",
+)
+_PROBED_DATABASES_MAX: Final = 1_024
+
+
+class RedisSource:
+    """Decides what is read. ``accepts`` says whether the cluster accepts a value of a size."""
+
+    def __init__(
+        self,
+        server: RedisServer,
+        selection: Selection,
+        findings: Findings,
+        accepts: Callable[[int], bool],
+    ) -> None:
+        self.total = 0
+        """How many keys the selected databases have."""
+        self._server = server
+        self._selection = selection
+        self._findings = findings
+        self._accepts = accepts
+        self._routes: dict[int, int] = {}
+        if server.info("replication").get("master_link_status") == "down":
+            findings.warn(
+                "the source is a replica that has lost its master, so its data may be old"
+            )
+
+    def find_routes(self) -> dict[int, int]:
+        """Return the destination of each selected database that has keys now."""
+        counts = self._key_counts()
+        self._routes = {}
+        for source, destination in self._selection.routes(counts).items():
+            name = b"database %d" % source
+            if refusal := self._server.select(source):
+                self._findings.add(HIDDEN_DATABASE, None, name, refusal.message)
+            elif destination >= len(REDIS_PREFIXES):
+                self._findings.add(NO_DATABASE, None, name, counted(counts[source], "key"))
+            else:
+                self._routes[source] = destination
+        self.total = sum(counts[source] for source in self._routes)
+        return self._routes
+
+    def admit(self, database: int, name: bytes, largest_bytes: int) -> bool:
+        """Return whether a key is within the limits; otherwise name it."""
+        name_bytes_max = KEY_BYTES_MAX - len(REDIS_PREFIXES[self._routes[database]])
+        if len(name) > name_bytes_max:
+            self._findings.add(LONG_NAME, database, name, f"the limit is {name_bytes_max:,} bytes")
+            return False
+        if not self._accepts(largest_bytes):
+            self._findings.add(LARGE_VALUE, database, name, f"{largest_bytes:,} bytes")
+            return False
+        return True
+
+    def _key_counts(self) -> dict[int, int]:
+        counts = {
+            int(name[2:]): counters_of(text).get("keys", 0)
+            for name, text in self._server.info("keyspace").items()
+            if re.fullmatch(r"db[0-9]+", name)
+        }
+        if (database := self._server.address.database) is not None:
+            return {database: counts.get(database, 0)}
+        return counts or self._probe_databases()
+
+    def _probe_databases(self) -> dict[int, int]:
+        """Find the databases of a server that may hide ``INFO keyspace``."""
+        counts = {}
+        for database in range(_PROBED_DATABASES_MAX):
+            if refusal := self._server.select(database):
+                if "out of range" not in refusal.message:
+                    self._findings.could_not_check(
+                        f"the databases from {database} on, because Redis refuses SELECT"
+                    )
+                break
+            if size := self._server.read("DBSIZE"):
+                counts[database] = size if isinstance(size, int) else 0
+        return counts

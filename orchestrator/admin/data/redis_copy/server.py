@@ -1,0 +1,158 @@
+"""A connection to a Redis server. Replies stay as they were sent, in every version of redis-py."""
+
+import os
+from collections.abc import Sequence
+from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
+
+from raftcache.common.program import PROGRAM
+
+from ....errors import EXIT_UNAVAILABLE, CheckFailed, OrchestratorError, UsageError
+from ....extra import MissingPackage
+from .address import PASSWORD_VARIABLES, RedisAddress
+
+try:
+    import redis
+except ModuleNotFoundError:
+    raise MissingPackage("redis") from None
+
+RedisCommand: TypeAlias = tuple[str | bytes | float, ...]
+
+_LOGIN_HINT: Final = (
+    f"put the password into the variable {PASSWORD_VARIABLES[0]}, and a user name into the URL"
+)
+
+
+class RedisUnavailable(OrchestratorError):  # noqa: N818 - named for the fact
+    """The Redis server can't be reached, or has refused the login."""
+
+    code: ClassVar[str] = "redis_unavailable"
+    exit_code: ClassVar[int] = EXIT_UNAVAILABLE
+
+
+class Refusal(NamedTuple):
+    """An error reply."""
+
+    message: str
+
+
+class RedisServer:
+    """Sends commands to one server until :meth:`close`."""
+
+    def __init__(self, address: RedisAddress, seconds: float) -> None:
+        self.address = address
+        connection_class: Any = redis.Connection if address.tls is None else redis.SSLConnection
+        self._connection = connection_class(
+            host=address.host.strip("[]"),
+            port=address.port,
+            username=address.user or None,
+            password=address.password or ("" if address.user else None),
+            socket_timeout=seconds,
+            socket_connect_timeout=seconds,
+            protocol=2,
+            **address.tls or {},
+        )
+
+    def close(self) -> None:
+        """Close the connection."""
+        self._connection.disconnect()
+
+    def check_kind(self) -> None:
+        """Refuse a server whose keys can't be copied."""
+        facts = self.info("server") | self.info("cluster")
+        mode = facts.get("redis_mode") or facts.get("server_mode")
+        if "raftcache_version" in facts:
+            raise UsageError(
+                f"{self.address} is a gateway of Raft Cache, not Redis; nothing was copied",
+                hint=f"{PROGRAM} export FILE   writes a file that another cluster can import",
+            )
+        if mode == "cluster" or facts.get("cluster_enabled") == "1":
+            raise UsageError(
+                f"{self.address} is a node of a Redis Cluster, and has only some of its keys; "
+                "nothing was copied",
+                hint="only a standalone server or its replica is supported",
+            )
+        if mode == "sentinel":
+            raise UsageError(
+                f"{self.address} is a Sentinel, which has no keys; nothing was copied",
+                hint="use the address of the master, which SENTINEL MASTERS shows",
+            )
+
+    def info(self, section: str) -> dict[str, str]:
+        """Return the fields of a section of ``INFO``; no fields if the server hides it."""
+        reply = self.read("INFO", section)
+        lines = reply.decode(errors="replace").splitlines() if isinstance(reply, bytes) else []
+        return dict(line.split(":", 1) for line in lines if ":" in line)
+
+    def select(self, database: int) -> Refusal | None:
+        """Use this database from now on, unless the server refuses."""
+        if database != self._connection.db:
+            if isinstance(reply := self.read("SELECT", database), Refusal):
+                return reply
+            self._connection.db = database  # redis-py selects it again when it reconnects.
+        return None
+
+    def read(self, *command: str | bytes | float) -> Any:
+        """Return the reply to a command that changes nothing, or a :class:`Refusal`."""
+        return self.read_all([command])[0]
+
+    def read_all(self, commands: Sequence[RedisCommand]) -> list[Any]:
+        """Send reads as a pipeline. Reconnect once, because servers close idle connections."""
+        try:
+            return self.send_all(commands)
+        except RedisUnavailable as error:
+            if type(error.__context__) is not redis.ConnectionError:
+                raise
+        return self.send_all(commands)
+
+    def send_all(self, commands: Sequence[RedisCommand]) -> list[Any]:
+        """Send commands as a pipeline, without a retry; return their replies and refusals."""
+        if not commands:
+            return []
+        try:
+            self._connection.send_packed_command(self._connection.pack_commands(commands))
+            return [self._next_reply() for _ in commands]
+        except (redis.RedisError, OSError, ValueError) as error:
+            self.close()
+            raise self._unavailable(error) from None
+
+    def refused(self, command: object, refusal: Refusal) -> CheckFailed:
+        """Return the error for the refusal of a command that the copy can't do without."""
+        return CheckFailed(f"{self.address} has refused {command}: {refusal.message}")
+
+    def _next_reply(self) -> Any:
+        try:
+            return self._connection.read_response()
+        except redis.ResponseError as error:
+            return Refusal(str(error))
+
+    def _unavailable(self, error: Exception) -> RedisUnavailable:
+        if isinstance(error, redis.AuthenticationError | redis.ResponseError):
+            # The server's own message may quote the password.
+            if not self.address.password:
+                return RedisUnavailable(f"{self.address} needs a password", hint=_LOGIN_HINT)
+            return RedisUnavailable(
+                f"authentication at {self.address} has failed: the user name or the password is "
+                "wrong, or the server needs no password",
+                hint=_LOGIN_HINT,
+            )
+        reason = str(error)
+        if isinstance(error, redis.BusyLoadingError):
+            hint = "wait until Redis has loaded its data"
+        elif "CERTIFICATE_VERIFY_FAILED" in reason:
+            hint = "for a private certificate authority, add ?ssl_ca_certs=FILE to the URL"
+        else:
+            hint = "check that Redis runs there, and whether it needs redis:// or rediss:// (TLS)"
+        if self.address.password:
+            reason = reason.replace(os.fsdecode(self.address.password), "***")
+        return RedisUnavailable(f"the connection to {self.address} has failed: {reason}", hint=hint)
+
+
+def as_mapping(reply: list[Any]) -> dict[bytes, Any]:
+    """Return a reply in which each name is followed by its value."""
+    return dict(zip(reply[::2], reply[1::2], strict=True))
+
+
+def counters_of(text: str) -> dict[str, int]:
+    """Return the whole numbers in a field of ``INFO``, such as ``keys=3,expires=1``."""
+    pairs = (pair.partition("=") for pair in text.split(","))
+    return {name: int(value) for name, _, value in pairs if value.isdecimal()}

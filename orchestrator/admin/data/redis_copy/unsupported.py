@@ -1,0 +1,108 @@
+"""Recognises and names the data of a Redis server that a cluster can't hold or use."""
+
+from typing import Final
+
+from .findings import Findings, Problem
+from .server import RedisServer, Refusal, as_mapping, counters_of
+
+OTHER_TYPE: Final = Problem("unsupported_type", "keys with the type of a module can't be copied")
+UNREADABLE: Final = Problem("unreadable", "keys that Redis refuses to read can't be copied")
+HYPERLOGLOG: Final = Problem(
+    "hyperloglog",
+    "HyperLogLogs can only be copied as strings, because PFADD and PFCOUNT are missing",
+)
+FIELD_TTL: Final = Problem(
+    "hash_field_ttl", "times to live of hash fields can't be copied, so these fields won't expire"
+)
+CONSUMER_GROUP: Final = Problem(
+    "consumer_group", "consumer groups can't be copied, only the entries of their streams"
+)
+UNUSED_STREAM: Final = Problem(
+    "unused_stream", "streams that have never had an entry can't be copied"
+)
+FUNCTIONS: Final = Problem("functions", "libraries of functions can't be copied; use EVAL instead")
+
+_HYPERLOGLOG_HEADERS: Final = (b"HYLL\0\0\0\0", b"HYLL\1\0\0\0")
+"""The magic, the dense or sparse encoding, and three unused bytes."""
+
+
+class UnsupportedData:
+    """Gets what a reader finds, and asks the server for details."""
+
+    def __init__(self, server: RedisServer, findings: Findings) -> None:
+        self._server = server
+        self._findings = findings
+        self._database = 0
+        self._fields_may_expire = True
+
+    def check_functions(self) -> None:
+        """Name the libraries of functions, which belong to no database."""
+        if self._server.info("memory").get("number_of_libraries") == "0":
+            return
+        reply = self._server.read("FUNCTION", "LIST")
+        if not isinstance(reply, Refusal):
+            for library in reply:
+                self._findings.add(FUNCTIONS, None, as_mapping(library)[b"library_name"])
+        elif not _is_unknown_command(reply):
+            self._findings.could_not_check("functions, because Redis refuses FUNCTION LIST")
+
+    def begin_database(self, database: int) -> None:
+        """Attribute the following keys to this database."""
+        self._database = database
+        counters = counters_of(self._server.info("keyspace").get(f"db{database}", ""))
+        in_redis, in_valkey = counters.get("subexpiry"), counters.get("keys_with_volatile_items")
+        self._fields_may_expire = 0 not in (in_redis, in_valkey)
+
+    def check_string(self, name: bytes, value: bytes) -> None:
+        """Name a string that is a HyperLogLog."""
+        if value.startswith(_HYPERLOGLOG_HEADERS):
+            self._findings.add(HYPERLOGLOG, self._database, name)
+
+    def check_fields(self, name: bytes, fields: list[bytes]) -> None:
+        """Name a hash if one of these fields has a time to live."""
+        if not self._fields_may_expire:
+            return
+        reply = self._server.read("HPTTL", name, "FIELDS", len(fields), *fields)
+        if not isinstance(reply, Refusal):
+            if any(ttl >= 0 for ttl in reply or ()):
+                self._findings.add(FIELD_TTL, self._database, name)
+        elif _is_unknown_command(reply):
+            self._fields_may_expire = False
+        else:
+            self._findings.could_not_check("expiring hash fields, because Redis refuses HPTTL")
+
+    def on_refusal(self, name: bytes, message: str) -> None:
+        """Name a key that can't be read. The comparison reports a key whose type has changed."""
+        if not message.startswith("WRONGTYPE"):
+            self._findings.add(UNREADABLE, self._database, name, message)
+
+    def on_other_type(self, name: bytes, kind: str) -> None:
+        """Name a key that has none of the six types."""
+        self._findings.add(OTHER_TYPE, self._database, name, kind)
+
+    def on_consumer_groups(self, name: bytes) -> None:
+        """Name a stream and its consumer groups."""
+        reply = self._server.read("XINFO", "GROUPS", name)
+        groups = [] if isinstance(reply, Refusal) else [as_mapping(one)[b"name"] for one in reply]
+        detail = b", ".join(groups).decode(errors="backslashreplace")
+        self._findings.add(CONSUMER_GROUP, self._database, name, detail)
+
+    def on_hidden_stream(self, name: bytes, *, is_empty: bool) -> None:
+        """Record that only the entries of a stream are known."""
+        self._findings.could_not_check(
+            "the consumer groups and last IDs of streams, because Redis refuses XINFO"
+        )
+        if is_empty:
+            self.on_refusal(name, "an empty stream needs XINFO")
+
+    def on_unused_stream(self, name: bytes) -> None:
+        """Name a stream without a last ID, which only ``XGROUP CREATE`` makes."""
+        self._findings.add(UNUSED_STREAM, self._database, name)
+
+    def on_long_ttl(self) -> None:
+        """Record that a time to live exceeds the limit."""
+        self._findings.warn("times to live of more than 100 years are shortened to 100 years")
+
+
+def _is_unknown_command(refusal: Refusal) -> bool:
+    return "unknown command" in refusal.message.lower()

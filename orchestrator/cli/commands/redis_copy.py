@@ -1,0 +1,213 @@
+"""`import` and `export` with the URL of a Redis server, and their reports."""
+
+import os
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from itertools import islice
+from typing import Any
+
+from raftcache.settings import LimitSettings
+
+from ...admin.access import leader_evictions
+from ...admin.data.redis_copy.address import parse_url
+from ...admin.data.redis_copy.findings import Findings, Subject
+from ...admin.data.redis_copy.procedures import RedisCopy
+from ...admin.data.redis_copy.scratch import scratch_database
+from ...admin.data.redis_copy.selection import Selection
+from ...admin.data.redis_copy.server import RedisServer
+from ...admin.data.redis_copy.transfer import SOURCE_CHANGED, Transfer
+from ...display import counted, from_here
+from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
+from ...progress import ProgressNotes
+from ...units import format_size
+from ..command import CommandCall
+from ..console import Console, as_json_value, one_line
+
+_EXAMPLES = 10
+_JSON_SUBJECTS_MAX = 10_000
+_NAME_CHARACTERS_MAX = 200
+
+
+def import_from_redis(call: CommandCall) -> int:
+    """Copy the keys of a server to the cluster; return the exit code."""
+    began = time.monotonic()
+    with (
+        _connected(call, is_import=True) as copy,
+        closing(call.cluster.client(call.options.timeout)) as client,
+    ):
+        first_leader, before = leader_evictions(call.cluster)
+        transfer = copy.import_keys(client)
+        leader, after = leader_evictions(call.cluster)
+        if evicted := after - before if leader == first_leader else 0:
+            copy.findings.warn(f"the cache is full, and has evicted {counted(evicted, 'key')}")
+        headline = f"imported {counted(transfer.written, 'key')} from {copy.address}"
+        return _report_copy(call.console, copy, transfer, headline, began, evicted=evicted)
+
+
+def export_to_redis(call: CommandCall) -> int:
+    """Copy the Redis databases of the cluster to a server; return the exit code."""
+    began = time.monotonic()
+    with (
+        _connected(call, is_import=False) as copy,
+        closing(call.cluster.client(call.options.timeout)) as client,
+    ):
+        transfer = copy.export_keys(client, overwrite=call.options.force)
+        headline = f"exported {counted(transfer.written, 'key')} to {copy.address}"
+        if kept := transfer.keys.total() - transfer.written:
+            headline += f"; {counted(kept, 'key')} already existed there"
+        return _report_copy(call.console, copy, transfer, headline, began, kept=kept)
+
+
+def check_redis(call: CommandCall) -> int:
+    """Say whether the programs of a server would work with a cluster; return the exit code."""
+    console = call.console
+    began = time.monotonic()
+    settings, origin = _settings(call)
+    with _connected(call, is_import=True) as copy:
+        transfer, survey = copy.dry_run(settings)
+        if call.remote is not None:
+            copy.findings.could_not_check("the settings of the cluster at these endpoints")
+        seconds = time.monotonic() - began
+        keys = counted(transfer.keys.total(), "key")
+        console.say(f"checked {keys} of {copy.address}; nothing was written  ({seconds:.1f} s)")
+        _say_databases(console, transfer)
+        job_systems = {number: sorted(names) for number, names in survey.job_systems.items()}
+        for database, systems in job_systems.items():
+            console.say(f"jobs: database {database} seems to be used by {', '.join(systems)}")
+        console.say(f"memory needed: about {format_size(survey.memory.total())} of cache.max_bytes")
+        console.say(f"largest value that can be copied: {format_size(survey.largest_bytes)}")
+        lines = "\n".join(survey.suggested_settings())
+        console.say(f"\nlines for cluster.yaml:\n\n{lines}")
+        _say_findings(console, copy.findings)
+        if problems := len(copy.findings.problems):
+            console.say(
+                f"\nnot everything would work with {origin}: {counted(problems, 'problem')}"
+            )
+        else:
+            console.say(f"\neverything that was checked would work with {origin}")
+        return _finish(
+            console,
+            copy,
+            transfer,
+            written=0,
+            evicted=0,
+            memory_bytes=survey.memory.total(),
+            largest_value_bytes=survey.largest_bytes,
+            job_databases=[{"database": n, "systems": names} for n, names in job_systems.items()],
+            cluster_yaml=f"{lines}\n",
+            seconds=round(seconds, 3),
+        )
+
+
+def _settings(call: CommandCall) -> tuple[LimitSettings, str]:
+    """Return the settings for a dry run, and where they come from."""
+    paths = call.paths_if_any if call.remote is None else None
+    if paths is None or paths.file is None:
+        return LimitSettings(), "the default settings"
+    from ...hosting.config.cluster_file import read_spec
+
+    return read_spec(paths.file).spec, f"the settings of {from_here(paths.file)}"
+
+
+@contextmanager
+def _connected(call: CommandCall, *, is_import: bool) -> Iterator[RedisCopy]:
+    options = call.options
+    for name in ("format", "encoding", "skip_queues"):
+        if getattr(options, name, None):
+            raise UsageError(f"--{name.replace('_', '-')} is for files, not for the URL of Redis")
+    address = parse_url(options.path)
+    prefix = os.fsencode(options.prefix)
+    selection = Selection(options.map_db or (), address.database, prefix, is_import=is_import)
+    with closing(RedisServer(address, options.timeout)) as server, scratch_database() as scratch:
+        server.check_kind()
+        yield RedisCopy(server, selection, scratch, ProgressNotes(call.console.note))
+
+
+def _report_copy(
+    console: Console,
+    copy: RedisCopy,
+    transfer: Transfer,
+    headline: str,
+    began: float,
+    **fields: Any,
+) -> int:
+    seconds = time.monotonic() - began
+    console.say(f"{headline}  ({seconds:.1f} s)")
+    _say_databases(console, transfer)
+    _say_findings(console, copy.findings)
+    if problems := len(copy.findings.problems):
+        console.say(f"\ncompared both sides: {counted(problems, 'problem')}; all other keys match")
+    else:
+        console.say("\ncompared both sides: all copied keys are equal")
+    return _finish(
+        console,
+        copy,
+        transfer,
+        written=transfer.written,
+        source_changed=SOURCE_CHANGED in copy.findings.problems,
+        seconds=round(seconds, 3),
+        **fields,
+    )
+
+
+def _say_databases(console: Console, transfer: Transfer) -> None:
+    for source, destination in transfer.routes.items():
+        moved = "" if source == destination else f" -> {destination}"
+        console.say(f"  database {source}{moved}: {counted(transfer.keys[source], 'key')}")
+
+
+def _say_findings(console: Console, findings: Findings) -> None:
+    if findings.unchecked:
+        console.say("\ncould not check:")
+    for text in findings.unchecked:
+        console.say_wrapped(f"  {text}")
+    for text in findings.warnings:
+        console.say()
+        console.say_wrapped(f"{console.paint('warning:', 'yellow')} {text}")
+    for problem, count in findings.problems.items():
+        console.say()
+        console.say_wrapped(f"{console.paint('problem:', 'red')} {problem.message}")
+        shown = count if problem.names_all else _EXAMPLES
+        for subject in islice(findings.subjects(problem), shown):
+            console.say(f"  {_describe(subject)}")
+        if count > shown:
+            console.say(f"  and {count - shown:,} more")
+
+
+def _describe(subject: Subject) -> str:
+    place = "" if subject.database is None else f"database {subject.database}: "
+    name = one_line(subject.name, characters_max=_NAME_CHARACTERS_MAX) or '""'
+    detail = f"  ({one_line(subject.detail.encode())})" if subject.detail else ""
+    return place + name + detail
+
+
+def _finish(console: Console, copy: RedisCopy, transfer: Transfer, **fields: Any) -> int:
+    """Print the document of ``--json``, and return the exit code."""
+    findings = copy.findings
+    problems = [
+        {
+            "code": problem.code,
+            "message": problem.message,
+            "count": count,
+            "subjects": [
+                subject._asdict() | {"name": as_json_value(subject.name)}
+                for subject in islice(findings.subjects(problem), _JSON_SUBJECTS_MAX)
+            ],
+        }
+        for problem, count in findings.problems.items()
+    ]
+    console.document(
+        ok=not problems,
+        url=str(copy.address),
+        keys=transfer.keys.total(),
+        databases=[
+            {"source": source, "destination": destination, "keys": transfer.keys[source]}
+            for source, destination in transfer.routes.items()
+        ],
+        problems=problems,
+        warnings=findings.warnings,
+        unchecked=findings.unchecked,
+        **fields,
+    )
+    return EXIT_CHECK_FAILED if problems else EXIT_OK

@@ -1,0 +1,83 @@
+"""Real Redis servers with sample data, and an independent way to compare their contents."""
+
+from contextlib import contextmanager
+
+from tests.support.redis_gateway import Wire, redis_server
+
+DAY_MS = 86_400_000
+LONG = 1_300
+"""The length of collections that need several pages and parts."""
+_READS = {
+    b"+string\r\n": ("GET",),
+    b"+list\r\n": ("LRANGE", 0, -1),
+    b"+zset\r\n": ("ZRANGE", 0, -1, "WITHSCORES"),
+    b"+stream\r\n": ("XRANGE", "-", "+"),
+    b"+set\r\n": ("SORT", "ALPHA"),
+}
+
+
+class Server(Wire):
+    """A connection that does not depend on the version of redis-py."""
+
+    def __init__(self, port):
+        super().__init__(port)
+        self.port = port
+        self.url = f"redis://127.0.0.1:{port}"
+
+    def run(self, *commands):
+        """Run commands that must succeed. A text is split at its spaces."""
+        replies = self.ask_all([one.split() if isinstance(one, str) else one for one in commands])
+        assert not [reply for reply in replies if reply.startswith(b"-")]
+
+    def strings(self, *command):
+        return self.ask(*command).split(b"\r\n")[2::2]
+
+    def contents(self, database=0):
+        """Return the value of each key, and its time to live in days."""
+        self.run(("SELECT", database))
+        return {name: self._describe(name) for name in self.strings("KEYS", "*")}
+
+    def _describe(self, name):
+        kind = self.ask("TYPE", name)
+        if kind in _READS:
+            value = self.ask(_READS[kind][0], name, *_READS[kind][1:])
+        else:
+            items = self.strings("HGETALL", name)
+            value = dict(zip(items[::2], items[1::2], strict=True))
+        if kind == b"+stream\r\n":
+            value += self.ask("XINFO", "STREAM", name).split(b"last-generated-id")[1].split()[1]
+        return kind, value, round(int(self.ask("PTTL", name)[1:]) / DAY_MS)
+
+    def fill(self):
+        """Write keys of all types and with unusual contents to database 0."""
+        self.run(
+            "SELECT 0",
+            ("SET", b"", b""),
+            ("SET", b"\xff\0*", bytes(range(256)), "PX", DAY_MS),
+            ("SET", "queue/mail/last~pinned", "no work queue"),
+            ("HSET", b"hash\xfe", b"", b"", b"\xff", b"\0"),
+            ("RPUSH", "list", "a", "", "a"),
+            ("PEXPIRE", "list", 2 * DAY_MS),
+            "SADD set 1 2 x",
+            "ZADD zset inf high -inf low 0.1 tenth 1e-300 tiny",
+            *("XADD stream 1-1 f 1 f 2", "XADD stream 5-0 f 3", "XDEL stream 5-0"),
+            "XADD empty MAXLEN 0 7-7 f 1",
+            ("RPUSH", "long-list", *(n % 7 for n in range(LONG))),
+            ("PEXPIRE", "long-list", 3 * DAY_MS),
+            ("SADD", "long-set", *range(LONG)),
+            ("HSET", "long-hash", *range(2 * LONG)),
+            ("ZADD", "long-zset", "-inf", "low", *(n / 3 for n in range(2 * LONG))),
+            *(f"XADD long-stream {n // 3 + 1}-* f {n}" for n in range(LONG)),
+            f"XADD long-stream {2**64 - 1}-{2**64 - 1} f last",
+        )
+
+
+@contextmanager
+def running_redis(folder, *options):
+    with redis_server(folder, *options) as port, Server(port) as server:
+        yield server
+
+
+def problems(document):
+    """Return the names for each problem in the output of ``--json``."""
+    return {one["code"]: [s["name"] for s in one["subjects"]] for one in document["problems"]}
