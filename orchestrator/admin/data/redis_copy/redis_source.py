@@ -90,7 +90,12 @@ class RedisSource:
         counts = {}
         for database in range(_PROBED_DATABASES_MAX):
             if refusal := self._server.select(database):
-                if "out of range" not in refusal.message:
+                if "permission" in refusal.message:
+                    advice = "allow the user SELECT and INFO, or name one database in the URL"
+                    self._findings.add(
+                        HIDDEN_DATABASE, None, b"databases from %d on" % database, advice
+                    )
+                elif "out of range" not in refusal.message:
                     self._findings.could_not_check(
                         f"the databases from {database} on, because Redis refuses SELECT"
                     )

@@ -15,7 +15,7 @@ _MISSING: Final = {
     "HyperLogLogs": "PFADD PFCOUNT PFMERGE",
     "bitmaps": "BITCOUNT BITOP BITPOS GETBIT SETBIT",
     "functions": "FCALL FCALL_RO FUNCTION",
-    "this command": "DUMP LCS MIGRATE MONITOR OBJECT RESTORE SORT SORT_RO SWAPDB XINFO XSETID",
+    "this command": "LCS MONITOR OBJECT SORT SORT_RO SWAPDB XINFO XSETID",
 }
 _ADVICE: Final = {
     **{
@@ -24,8 +24,9 @@ _ADVICE: Final = {
     },
     "ACL": "the gateway has tokens with roles instead of users (docs/operate/security.md)",
     "BGREWRITEAOF BGSAVE SAVE": "the nodes take their own snapshots (docs/operate/operations.md)",
-    "PSYNC REPLICAOF SLAVEOF SYNC": (
-        "copy data from or to Redis with `import` and `export` of the command line"
+    "DUMP MIGRATE PSYNC REPLICAOF RESTORE SLAVEOF SYNC": (
+        "copy data from or to Redis with `import redis://HOST:PORT` and"
+        " `export redis://HOST:PORT` of the command line (docs/guides/move-from-redis.md)"
     ),
     "LATENCY": "use SLOWLOG, or the metrics for Prometheus (docs/operate/monitoring.md)",
 }

@@ -120,3 +120,9 @@ def test_data_of_modules_and_of_redis_7_4_is_named(source, monkeypatch):
     monkeypatch.setattr(RedisServer, "send_all", newer)
     found = problems(check(source.url, code=1))
     assert found == {"unsupported_type": ["json"], "hash_field_ttl": ["expiring"]}
+
+
+def test_data_that_the_user_may_not_read_is_named(source):
+    source.run("MSET a 1 b 1", "ACL SETUSER reader on >secret ~a +@read")
+    found = problems(check(source.url.replace("//", "//reader:secret@"), code=1))
+    assert found == {"unreadable": ["b"], "unreadable_database": ["databases from 1 on"]}

@@ -11,6 +11,7 @@ from orchestrator.admin.data.redis_copy.address import parse_url
 from orchestrator.admin.data.redis_copy.command_check import is_supported
 from orchestrator.admin.data.redis_copy.selection import Selection
 from orchestrator.errors import UsageError
+from raftcache.gateway.redis.commands.unsupported import refusal
 from tests.support.shell import run_here
 
 
@@ -112,3 +113,8 @@ def test_missing_redis_py_is_explained(monkeypatch):
     code, _, err = run_here("import", "redis://", "--dry-run")
     assert code == 69
     assert "raftcache[cluster]" in err
+
+
+@pytest.mark.parametrize("name", [b"DUMP", b"MIGRATE", b"REPLICAOF", b"RESTORE", b"SYNC"])
+def test_refusals_of_the_gateway_name_import_and_export(name):
+    assert "`import redis://HOST:PORT` and `export redis://" in str(refusal([name]))
