@@ -1,6 +1,5 @@
 """Adds to lists, and searches and edits them by position."""
 
-from bisect import bisect_left
 from collections.abc import Iterator
 from itertools import islice
 from sys import maxsize
@@ -9,9 +8,19 @@ from typing import Final
 from ...common.progress import report_progress
 from .actions import Find, Insert, Push, RemoveEqual, Replace, Trim
 from .outcome import Outcome
-from .pages import items_of, pages_filled_from_the_end, pages_with
+from .pages import Gap, items_of, pages_filled_from_the_end, pages_with
 from .reads import ITEM_BYTES, select
-from .tree import Node, Path, page_at_rank, pages_between, replaced, without_ranks
+from .tree import (
+    GapError,
+    Node,
+    Path,
+    leaves_of,
+    page_at_rank,
+    replaced,
+    wanted_from,
+    with_pages_replaced,
+    without_ranks,
+)
 from .values import Collection
 
 _FIRST_SEARCHED: Final = 256
@@ -71,20 +80,29 @@ def insert(collection: Collection, action: Insert) -> tuple[Collection, Outcome]
 def remove_equal(collection: Collection, action: RemoveEqual) -> tuple[Collection, Outcome]:
     """Remove occurrences of an element."""
     root = collection.root
-    matches = _matches(root, action.element, reverse=action.reverse)
-    ranks = sorted(islice(matches, _at_most(action.limit)))
-    end = len(ranks)
-    while root is not None and end:  # From the last page on, so that the ranks stay valid.
-        path, page, start = page_at_rank(root, ranks[end - 1])
-        first = bisect_left(ranks, start, 0, end)
-        items = items_of(page.data)
-        for rank in reversed(ranks[first:end]):
-            del items[rank - start]
-        root = replaced(path, pages_with(items, 1))
-        end = first
-        report_progress()
-    after = collection.with_root(root)
-    return after, after.outcome(len(ranks))
+    remaining = _at_most(action.limit)
+    if root is None or not remaining:
+        return collection, collection.outcome()
+    changes = {}
+    for examined, items in _pages_containing(root, action.element, reverse=action.reverse):
+        kept = _without_first(items, action.element, remaining)
+        start = root.count - examined - len(items) if action.reverse else examined
+        changes[start] = pages_with(kept[::-1] if action.reverse else kept, 1)
+        remaining -= len(items) - len(kept)
+        if not remaining:
+            break
+    after = collection.with_root(with_pages_replaced(root, changes))
+    return after, after.outcome(collection.length - after.length)
+
+
+def _without_first(items: list[bytes], element: bytes, count: int) -> list[bytes]:
+    """Return the items without the first ``count`` occurrences of an element."""
+    if count > 1 and items.count(element) <= count:
+        return [item for item in items if item != element]
+    kept = items.copy()
+    for _ in range(count):
+        kept.remove(element)
+    return kept
 
 
 def find(collection: Collection, action: Find, room_bytes: int) -> Outcome:
@@ -105,18 +123,32 @@ def _at_most(limit: int | None) -> int:
 def _matches(
     root: Node | None, element: bytes, examined_max: int = maxsize, *, reverse: bool
 ) -> Iterator[int]:
-    """Yield the ranks of an element.
+    """Yield the ranks of an element."""
+    if root is None:
+        return
+    for examined, items in _pages_containing(root, element, examined_max, reverse=reverse):
+        for position, item in enumerate(items[: examined_max - examined], examined):
+            if item == element:
+                yield root.count - 1 - position if reverse else position
 
-    The searched range doubles with each step, so a partial copy fetches little more than it needs.
+
+def _pages_containing(
+    root: Node, element: bytes, examined_max: int = maxsize, *, reverse: bool
+) -> Iterator[tuple[int, list[bytes]]]:
+    """Yield the number of elements before each page with a match, and its items, in search order.
+
+    The searched range doubles at each gap, so a partial copy fetches little more than it needs.
     """
     examined = 0
-    while root is not None and examined < min(root.count, examined_max):
-        end = min(2 * examined + _FIRST_SEARCHED, root.count, examined_max)
-        start, stop = (root.count - end, root.count - examined) if reverse else (examined, end)
-        for page, low, high in pages_between(root, start, stop, reverse=reverse):
-            # Searching the data is many times faster than decoding it.
-            if element in page.data and element in (items := items_of(page.data)[low:high]):
-                for position, item in enumerate(items[::-1] if reverse else items, examined):
-                    if item == element:
-                        yield root.count - 1 - position if reverse else position
-            examined += high - low
+    for leaf in leaves_of(root, reverse=reverse):
+        if examined >= examined_max:
+            return
+        if isinstance(leaf, Gap):
+            count = min(examined + _FIRST_SEARCHED, leaf.count, examined_max - examined)
+            start = leaf.count - count if reverse else 0
+            raise GapError([wanted_from(leaf, start, start + count)])
+        # Searching the data is many times faster than decoding it.
+        if leaf.data.find(element) >= 0 and element in (items := items_of(leaf.data)):
+            yield examined, items[::-1] if reverse else items
+        examined += leaf.count
+        report_progress()

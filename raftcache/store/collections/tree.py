@@ -131,11 +131,32 @@ def tree_of(nodes: Sequence[Node]) -> Node | None:
     return root
 
 
-def leaves_of(node: Node | None) -> Iterator[Page | Gap]:
+def with_pages_replaced(root: Node, changes: dict[int, list[Page]]) -> Node | None:
+    """Return the tree with other pages in place of the pages that begin at these ranks."""
+    pending = sorted(changes.items(), reverse=True)
+    return tree_of(_rebuilt(root, 0, pending)) if pending else root
+
+
+def _rebuilt(node: Node, start: int, pending: list[tuple[int, list[Page]]]) -> Sequence[Node]:
+    """Apply the changes within a node, and remove them from the end of ``pending``."""
+    if not isinstance(node, Branch):
+        return pending.pop()[1]
+    children: list[Node] = []
+    for child in node.children:
+        is_changed = pending and pending[-1][0] < start + child.count
+        children += _rebuilt(child, start, pending) if is_changed else (child,)
+        start += child.count
+    return _branches(children)
+
+
+def leaves_of(node: Node | None, *, reverse: bool = False) -> Iterator[Page | Gap]:
     """Yield the leaves in order."""
     if isinstance(node, Branch):
-        for child in node.children:
-            yield from leaves_of(child)
+        for child in reversed(node.children) if reverse else node.children:
+            if isinstance(child, Branch):
+                yield from leaves_of(child, reverse=reverse)
+            else:
+                yield child
     elif node is not None:
         yield node
 
@@ -147,21 +168,13 @@ def items_between(
 
     ``reverse`` reverses the order of the pages, but not the order of the items within a page.
     """
-    for page, low, high in pages_between(root, start, stop, reverse=reverse):
-        yield items_of(page.data)[low * width : high * width]
-
-
-def pages_between(
-    root: Node, start: int, stop: int, *, reverse: bool
-) -> Iterator[tuple[Page, int, int]]:
-    """Yield each page in a range of ranks, with the range's start and stop within that page."""
     while start < stop:
         _, leaf, leaf_start = leaf_at_rank(root, stop - 1 if reverse else start)
         low = max(start - leaf_start, 0)
         high = min(stop - leaf_start, leaf.count)
         if isinstance(leaf, Gap):
             raise GapError([wanted_from(leaf, low, high)])
-        yield leaf, low, high
+        yield items_of(leaf.data)[low * width : high * width]
         report_progress()
         if reverse:
             stop = leaf_start
