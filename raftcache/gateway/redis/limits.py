@@ -57,6 +57,8 @@ SCRIPT_TOTAL_CPU_SECONDS: Final = 12.0
 """The processor time of a script with its commands, besides a second for each MiB of its keys."""
 SCRIPT_CALL_SECONDS: Final = 0.000_25
 """What each command adds to that time."""
+SCRIPT_REPEATED_CALL_SECONDS: Final = 0.000_05
+"""What a command adds instead if it repeats under a database lock, and changes nothing."""
 SCRIPT_CALLS_MAX: Final = 500_000
 """The commands that a script calls. Only writes count for ``TRANSACTION_COMMANDS_MAX``, because
 job systems read several times for each job that they change."""

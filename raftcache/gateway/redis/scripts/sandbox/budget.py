@@ -14,6 +14,7 @@ from ...limits import (
     SCRIPT_CALL_SECONDS,
     SCRIPT_CALLS_MAX,
     SCRIPT_DATA_BYTES_MAX,
+    SCRIPT_REPEATED_CALL_SECONDS,
     SCRIPT_TOTAL_CPU_SECONDS,
     TRANSACTION_BYTES_MAX,
     TRANSACTION_COMMANDS_MAX,
@@ -27,6 +28,7 @@ SMALL_BYTES: Final = 4 * MIB
 SMALL_CPU_SECONDS: Final = 0.25
 KEY_OVERHEAD_BYTES: Final = 256
 """What each key counts in the copy besides its name and value, also if it does not exist."""
+_REMEMBERED_READS: Final = 100_000
 _CLOCK_PERIOD_SECONDS: Final = 0.02
 """The processor time is read only this often, because that needs a system call."""
 
@@ -43,7 +45,7 @@ class Budget:
     """The work of the running transaction. Its methods raise the two errors of this module."""
 
     def __init__(self, mode: Mode, value_bytes: int) -> None:
-        self._mode = mode
+        self.has_lock = mode is Mode.LOCKED
         self._is_small = mode is Mode.OPTIMISTIC
         self._is_read_only = mode is Mode.SNAPSHOT
         self._value_bytes = value_bytes
@@ -54,6 +56,8 @@ class Budget:
         self.has_written = False
         self._calls = self._round_trips = self._keys = self._data_bytes = 0
         self._writing_calls = self._written_bytes = self._carried_bytes = 0
+        self._repeated_calls = 0
+        self._read_hashes: set[int] = set()
         self._began = thread_time()
         self._next_clock_check = monotonic() + _CLOCK_PERIOD_SECONDS
 
@@ -69,13 +73,22 @@ class Budget:
             self.escalate_if_slow()
             self._check_total_time()
 
+    def count_locked_read(self, arguments: list[bytes]) -> None:
+        """Count a command that has changed nothing. A script that repeats it may be in a loop."""
+        digest = hash(tuple(arguments))
+        if digest in self._read_hashes:
+            self._repeated_calls += 1
+        elif len(self._read_hashes) < _REMEMBERED_READS:
+            self._read_hashes.add(digest)
+
     def escalate_if_slow(self) -> None:
         """End an optimistic run that has used much processor time."""
         if self._is_small and thread_time() - self._began > SMALL_CPU_SECONDS:
             raise EscalationError
 
     def _check_total_time(self) -> None:
-        earned = SCRIPT_CALL_SECONDS * self._calls + self._data_bytes / MIB
+        earned = SCRIPT_CALL_SECONDS * (self._calls - self._repeated_calls)
+        earned += SCRIPT_REPEATED_CALL_SECONDS * self._repeated_calls + self._data_bytes / MIB
         seconds = SCRIPT_TOTAL_CPU_SECONDS + max(earned, 0)
         if thread_time() - self._began > seconds:
             raise FullError(f"it and its commands use more than {seconds:.0f} s of processor time")
@@ -125,5 +138,5 @@ class Budget:
     def require_lock(self) -> None:
         """Announce a write that one request can't commit."""
         self.has_written = True
-        if self._mode is not Mode.LOCKED:
+        if not self.has_lock:
             raise EscalationError

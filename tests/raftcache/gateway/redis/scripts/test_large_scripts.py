@@ -1,11 +1,14 @@
 """Long and large scripts run in large transactions, while other scripts go on or wait."""
 
+import itertools
 import random
 import socket
 
 import msgspec
 import pytest
 
+from raftcache.gateway.redis.cluster.database_locks import MustWaitError
+from raftcache.gateway.redis.scripts import attempts, scheduler
 from raftcache.gateway.redis.scripts.messages import SMALL_CALLS
 from raftcache.gateway.redis.scripts.sandbox.budget import SMALL_KEYS
 from raftcache.limits import GROUP_OPS_MAX
@@ -176,6 +179,33 @@ def test_only_the_scripts_that_write_to_a_locked_database_wait(cluster, database
     assert not has_reply(writer)
     unlock()
     assert [writer.read(), writer.read()] == [array(b":1"), array(b":2")]
+
+
+@pytest.mark.parametrize(
+    ("lock_count", "seconds", "expected"),
+    [
+        (attempts.WAITS_MAX, 10**6, []),
+        (attempts.WAITS_MAX + 1, 0, []),
+        (attempts.WAITS_MAX + 1, 10**6, [([0], True)]),
+    ],
+    ids=["few locks", "short locks", "starving"],
+)
+def test_a_script_that_keeps_waiting_for_locks_asks_for_the_lock(
+    cluster, monkeypatch, lock_count, seconds, expected
+):
+    commit_group, commits = scheduler.commit_group, itertools.count()
+
+    async def commit_unless_locked(backend, group, *arguments):
+        if next(commits) < lock_count:
+            group[0].has_written = True
+            raise MustWaitError("the database is locked")
+        return await commit_group(backend, group, *arguments)
+
+    monkeypatch.setattr(scheduler, "commit_group", commit_unless_locked)
+    monkeypatch.setattr(attempts, "monotonic", itertools.count(step=seconds).__next__)
+
+    assert cluster.wire.ask("EVAL", INCREMENT, 0) == b":1\r\n"
+    assert transactions(cluster) == expected
 
 
 def test_a_script_whose_client_left_during_a_lock_is_not_applied(cluster):

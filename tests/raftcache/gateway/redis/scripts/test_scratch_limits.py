@@ -146,6 +146,29 @@ def test_slow_commands_count_for_the_total_processor_time(cluster, monkeypatch):
     assert cluster.names == []
 
 
+@pytest.mark.parametrize(
+    ("commands", "is_stopped"),
+    [
+        (["SUNION a", "SUNION a"], True),
+        (["SUNION a", "SUNION b"], False),
+        (["SUNIONSTORE b a", "SUNIONSTORE b a"], False),
+    ],
+    ids=["repeated read", "distinct reads", "repeated write"],
+)
+def test_repeated_reads_add_less_time_under_a_lock(cluster, monkeypatch, commands, is_stopped):
+    monkeypatch.setattr(budget, "SMALL_CALLS", 1)
+    monkeypatch.setattr(budget, "SCRIPT_REPEATED_CALL_SECONDS", 0)
+    monkeypatch.setattr(budget, "SCRIPT_CALL_SECONDS", 1)
+    monkeypatch.setattr(budget, "thread_time", itertools.count().__next__)
+    monkeypatch.setattr(budget, "SCRIPT_TOTAL_CPU_SECONDS", 0)
+    monkeypatch.setattr(budget, "monotonic", itertools.count().__next__)
+
+    reply = execute(cluster, "; ".join(["SADD a 1", *commands, "GET c"]))
+
+    assert (b"of processor time" in reply) == is_stopped
+    assert ("a" not in cluster.names) == is_stopped
+
+
 def test_a_script_is_stopped_if_it_lists_more_than_a_commit_can_check(cluster, monkeypatch):
     monkeypatch.setattr(scratch, "COMPARED_KEYS_MAX", 3)
 
