@@ -148,11 +148,14 @@ def _page_for(root: Node, keys: Sequence[bytes], position: int) -> tuple[Path, l
     path, leaf = leaf_at_key(root, keys[position])
     if not isinstance(leaf, Gap):
         return path, items_of(leaf.data)
-    leaves = [(key, leaf_at_key(root, key)[1]) for key in keys[position:]]
-    raise GapError(
-        [
-            Wanted(gap.tree, gap.start, gap.start + gap.count, key)
-            for key, gap in leaves
-            if isinstance(gap, Gap)
-        ]
-    )
+    raise GapError(missing_pages(root, keys[position:]))
+
+
+def missing_pages(root: Node, keys: Sequence[bytes]) -> list[Wanted]:
+    """Return the pages for these keys that a partial copy lacks."""
+    leaves = [(key, leaf_at_key(root, key)[1]) for key in keys]
+    return [
+        Wanted(gap.tree, gap.start, gap.start + gap.count, key)
+        for key, gap in leaves
+        if isinstance(gap, Gap)
+    ]

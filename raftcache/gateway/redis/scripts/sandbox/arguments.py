@@ -1,17 +1,17 @@
-"""Finds the IDs in the arguments of many calls of a script, for ``read_ahead``.
+"""Finds the strings in the arguments of a script, any of which may be the ID of a job.
 
-A bulk call of a job system runs one script for each job, with the job's ID at the same position
-of the arguments. BullMQ packs the ID and other arguments into an array of MessagePack.
+BullMQ packs the ID and other arguments into an array of MessagePack.
 """
 
 import contextlib
-from collections import defaultdict
-from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import Final, TypeAlias
 
 import msgspec
 
-from ..messages import Script, Task
+from ..messages import Script
+
+Position: TypeAlias = tuple[int, int]
+"""The index of an argument, and the index within its packed array."""
 
 _ARGUMENTS_MAX: Final = 16
 _ARGUMENT_BYTES_MAX: Final = 1_024
@@ -22,15 +22,14 @@ _STRING_HEADER_BYTES: Final = dict.fromkeys(range(0xA0, 0xC0), 1) | {0xD9: 2}
 _split_array: Final = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 
 
-def values_by_position(tasks: Iterable[Task]) -> Iterator[list[bytes]]:
-    """Yield the distinct strings that the calls of one script have at one position."""
-    values: defaultdict[tuple[str, int, int], dict[bytes, None]] = defaultdict(dict)
-    for task in tasks:
-        if isinstance(task, Script):
-            for position, argument in enumerate(task.arguments[:_ARGUMENTS_MAX]):
-                for index, string in _strings_in(argument):
-                    values[task.digest, position, index][string] = None
-    yield from map(list, values.values())
+def strings_by_position(call: Script) -> dict[Position, bytes]:
+    """Return the strings in the arguments that are not empty."""
+    return {
+        (position, index): string
+        for position, argument in enumerate(call.arguments[:_ARGUMENTS_MAX])
+        for index, string in _strings_in(argument)
+        if string
+    }
 
 
 def _strings_in(argument: bytes) -> list[tuple[int, bytes]]:

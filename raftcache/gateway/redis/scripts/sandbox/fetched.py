@@ -1,8 +1,8 @@
 """Fetches keys from the cluster for a scratch copy, and remembers the results.
 
 Each request also fetches keys that will probably be needed next: declared and listed keys, or the
-guesses of ``read_ahead``. The allowance for guesses grows with the keys that scripts really use, so
-wrong guesses cost at most a constant factor.
+guesses of ``key_templates`` and ``read_ahead``. The allowance for guesses grows with the keys that
+scripts really use, so wrong guesses cost at most a constant factor.
 """
 
 from collections.abc import Callable, Iterable
@@ -13,6 +13,7 @@ from .....client.raw import Fields
 from .....errors import TooLarge
 from .....limits import KEY_BYTES_MAX
 from ..messages import FETCH_KEYS, Details, pages_of, reads_of
+from .key_templates import KeyTemplates
 from .listings import Reader
 from .read_ahead import AHEAD_KEYS, Blocks, KeyPatterns, Neighbours
 
@@ -36,12 +37,14 @@ class Fetched:
     ``details`` are fetched with the value of each key.
     """
 
-    def __init__(self, read: Reader, details: Details) -> None:
+    def __init__(self, read: Reader, details: Details, templates: KeyTemplates) -> None:
+        self._templates = templates
         self._read = read
         self._details = details
         self._values: dict[bytes, Fields] = {}
         self._stats: dict[bytes, Fields] = {}
         self._pages: dict[bytes, Fields] = {}
+        self._by_op = {"get": self._values, "stat": self._stats, "collection_read": self._pages}
         self._lacking_pages: dict[bytes, None] = {}
         """The keys that are known to be collections, and whose pages were not fetched."""
         self._neighbours = Neighbours()
@@ -83,7 +86,12 @@ class Fetched:
     def exists(self, key: bytes, others: Iterable[bytes]) -> bool:
         """Return whether a key exists. ``others`` will be needed next."""
         self._used_keys += 1
-        if self.revision(key) is None and not self._is_skipped(key):
+        self._note_read("stat", key)
+        if (
+            self.revision(key) is None
+            and not self._is_skipped(key)
+            and not self._fetch_by_templates("stat", key)
+        ):
             keys, listing = self._plan(key, others, lambda other: self.revision(other) is None)
             self._fetch([{"op": "stat", "key": wanted} for wanted in keys] + listing)
         return bool(self.revision(key))
@@ -94,7 +102,12 @@ class Fetched:
         Raises:
             OutdatedError: The key was a collection, and no longer is.
         """
-        if key not in self._values and not self._is_skipped(key):
+        self._note_read("get", key)
+        if (
+            key not in self._values
+            and not self._is_skipped(key)
+            and not self._fetch_by_templates("get", key)
+        ):
             keys, listing = self._plan(key, others, lambda other: other not in self._values)
             self._fetch(reads_of(keys, self._details) + listing)
         result = self._values[key] if self._values[key]["ok"] else self._end_pages(key)
@@ -102,7 +115,13 @@ class Fetched:
         self._used_bytes += _size_of(result)
         return result
 
+    def known_pages(self, key: bytes) -> Fields | None:
+        """Return the first and last pages of a collection, if they have been fetched."""
+        result = self._pages.get(key)
+        return result if result and result.get("collection_type") else None
+
     def _end_pages(self, key: bytes) -> Fields:
+        self._note_read("collection_read", key)
         self.expect_collections(key)
         if key not in self._pages:
             self._fetch(self._pages_with(key))
@@ -123,10 +142,33 @@ class Fetched:
     def stat(self, key: bytes) -> Fields:
         """Return the result of ``stat``."""
         self.used.stats = self._details.stats = True
-        if key not in self._stats:
+        self._note_read("stat", key)
+        if key not in self._stats and not self._fetch_by_templates("stat", key):
             keys, _ = self._plan(key, (), lambda other: other not in self._stats)
             self._fetch([{"op": "stat", "key": wanted} for wanted in keys])
         return self._stats[key]
+
+    def _note_read(self, op: str, key: bytes) -> None:
+        if key not in self.expected.positions:
+            self._templates.note_read(op, key)
+
+    def _fetch_by_templates(self, op: str, key: bytes) -> bool:
+        """Fetch a key with the keys that its templates predict; return False if there are none."""
+        if not self._may_guess() or not (predicted := self._templates.reads_with(op, key)):
+            return False
+        predicted.sort(key=lambda read: read[1] != key)  # A reply may end after the first key.
+        self._fetch(
+            [
+                pages_of(wanted) if name == "collection_read" else {"op": name, "key": wanted}
+                for name, wanted in dict.fromkeys([(op, key), *predicted])
+                if wanted not in self._by_op[name]
+            ]
+        )
+        return True
+
+    def _may_guess(self) -> bool:
+        allowance = GUESSED_BYTES + GUESSES_PER_USE * self._used_bytes
+        return self._bytes <= min(allowance, self._used_bytes + _UNUSED_BYTES_MAX)
 
     def _pages_with(self, key: bytes) -> list[Fields]:
         """Return the reads for the pages of a key, and of other keys that are collections."""
@@ -155,7 +197,7 @@ class Fetched:
         return [*dict.fromkeys(keys)], listing
 
     def _keys_near(self, key: bytes) -> list[bytes]:
-        if self._bytes > GUESSED_BYTES + GUESSES_PER_USE * self._used_bytes:
+        if not self._may_guess():
             return []
         count = min(max(AHEAD_KEYS, self._used_keys // self.script_count), FETCH_KEYS)
         return self._neighbours.keys_near(key, count)

@@ -15,16 +15,18 @@ import msgspec
 from .....client.raw import Fields
 from .....store.apply import elements, writes
 from .....store.apply.context import ExecutionContext, Handler, StagedChanges
-from .....store.collections.actions import ELEMENTS_MAX, ReadPages, Wanted
+from .....store.collections.actions import ELEMENTS_MAX, Ranks, ReadPages, Slice, Wanted
 from .....store.collections.execute import execute
 from .....store.collections.outcome import Outcome
 from .....store.collections.pages import Gap
 from .....store.collections.partial import copy_of, filled
+from .....store.collections.sorted_tree import missing_pages
 from .....store.collections.tree import GapError, leaves_of
 from .....store.collections.values import Collection
 from .....store.model.commands import CollectionMove, CollectionPop, Copy
 from .....store.model.results import CopyResult
 from .fetched import OutdatedError
+from .key_templates import KeyTemplates
 from .listings import Reader
 
 AHEAD_PAGES_MAX: Final = 16
@@ -37,6 +39,7 @@ BULK_READS: Final = 24
 BULK_BYTES: Final = 128 << 20
 """That ends when this much was fetched of all collections."""
 _WANTED_BYTES: Final = 16
+_PEEKED_BYTES: Final = 64 << 10
 
 
 @dataclass(slots=True)
@@ -53,8 +56,13 @@ class PartialCopies:
     """The collections of one scratch copy. ``on_filled`` gets a key that has got more pages."""
 
     def __init__(
-        self, read: Reader, on_filled: Callable[[bytes], None], request_bytes: int
+        self,
+        read: Reader,
+        on_filled: Callable[[bytes], None],
+        request_bytes: int,
+        templates: KeyTemplates,
     ) -> None:
+        self._templates = templates
         self._request_bytes = request_bytes
         self._read = read
         self._filled_bytes = 0
@@ -71,8 +79,7 @@ class PartialCopies:
 
     def load(self, key: bytes, result: Fields) -> Collection:
         """Return the collection with the first pages that were fetched of it."""
-        collection = copy_of(_outcome_of(result))
-        assert collection is not None, "the key exists"
+        collection = collection_in(result)
         self._originals[key] = _Original(key, result["mod_rev"], collection.size)
         return collection
 
@@ -102,6 +109,8 @@ class PartialCopies:
         original.reads += 1
         ahead = original.reads - (0 if wanted[0].key is None else SCATTERED_READS)
         ahead = min(max(ahead, 0), AHEAD_PAGES_MAX) if original.fetched_bytes < AHEAD_BYTES else 0
+        if predicted := self._predicted(record.value, wanted[0]):
+            wanted, ahead = wanted + predicted, 0
         if original.reads > BULK_READS and self._filled_bytes < BULK_BYTES:
             wanted = [*wanted, *_first_gaps(record.value, original.reads**2)]
         action = ReadPages(_fitting(wanted, self._request_bytes), ahead)
@@ -116,6 +125,29 @@ class PartialCopies:
         assert isinstance(context.view, StagedChanges), "it is a copy"
         context.view.records[key] = msgspec.structs.replace(record, value=collection)
         self._on_filled(key)
+
+    def _predicted(self, collection: Collection, wanted: Wanted) -> list[Wanted]:
+        """Return the missing pages for the members that the next calls of the script will use."""
+        if wanted.key is None or self._filled_bytes >= AHEAD_BYTES:
+            return []
+        members = {*self._templates.members_like(wanted.key)} - {wanted.key}
+        return missing_pages(collection.trees[wanted.tree], sorted(members))
+
+
+def collection_in(result: Fields) -> Collection:
+    """Return the partial copy with the pages in the result of a read."""
+    collection = copy_of(_outcome_of(result))
+    assert collection is not None, "the key exists"
+    return collection
+
+
+def members_at_end(collection: Collection, count: int, *, last: bool) -> list[bytes]:
+    """Return the first or last members, or none if their pages are missing."""
+    action = Slice(Ranks(0, count - 1), reverse=last, values=False)
+    try:
+        return execute(collection.type, collection, action, _PEEKED_BYTES)[1].members or []
+    except GapError:
+        return []
 
 
 def _first_gaps(collection: Collection, count: int) -> Iterator[Wanted]:

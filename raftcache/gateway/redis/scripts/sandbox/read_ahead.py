@@ -7,15 +7,14 @@ Scripts often read IDs from a collection, and then use a key such as ``job:ID:lo
 
 import re
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator
-from itertools import chain, combinations, islice
+from collections.abc import Iterable
+from itertools import combinations, islice
 from os.path import commonprefix
 from typing import Final
 
 from .....client.raw import Fields
 from ...commands.databases import PREFIXES, end_of
-from ..messages import FETCH_KEYS, Task
-from .arguments import values_by_position
+from ..messages import FETCH_KEYS
 from .listings import Bounds, Page
 
 AHEAD_KEYS: Final = 32
@@ -60,7 +59,6 @@ class KeyPatterns:
     def __init__(self) -> None:
         self._ids = Blocks()
         self._unindexed: list[bytes] = []
-        self._arguments: Iterator[list[bytes]] = iter(())
         self._block_sizes: dict[tuple[bytes, bytes], int] = {}
         """By the text before and after the ID. A size doubles whenever its pattern recurs."""
 
@@ -69,15 +67,8 @@ class KeyPatterns:
         if len(elements) >= IDS_MIN and len(self._unindexed) + len(self._ids.positions) < _IDS_MAX:
             self._unindexed += [item for item in elements if len(item) <= _ID_BYTES_MAX]
 
-    def note_transactions(self, transactions: list[list[Task]]) -> None:
-        """Remember the scripts of a run, whose arguments are searched once a key is lacking."""
-        if sum(map(len, transactions)) >= IDS_MIN:
-            self._arguments = values_by_position(chain.from_iterable(transactions))
-
     def keys_like(self, key: bytes) -> list[bytes]:
         """Return the keys for the IDs near the ID in ``key``, if its pattern is known."""
-        for values in self._arguments:
-            self.note(values)
         self._ids.extend(self._unindexed)
         self._unindexed.clear()
         if not self._ids.positions or (span := self._find_id(key)) is None:

@@ -33,7 +33,8 @@ from .....store.apply.context import (
 )
 from .....store.apply.group_limits import exceeded_limit
 from .....store.apply.result_limits import RESULT_BYTES_MAX
-from .....store.collections.actions import PopRandom, Remove, RemoveRange
+from .....store.collections.actions import Pop, PopRandom, Remove, RemoveEqual, RemoveRange
+from .....store.collections.values import Collection
 from .....store.model.commands import COMMAND_VERSION, RejectedOperation
 from .....store.model.records import UNIX_TIME, Span, prefix_end
 from .....store.model.results import Failure
@@ -46,11 +47,12 @@ from ..messages import FETCH_KEYS, Changes, Run
 from .budget import Budget, EscalationError, FullError
 from .combined import CombinedWrites
 from .fetched import Fetched, OutdatedError
+from .key_templates import KeyTemplates, QueueEnd
 from .listings import Bounds, Listings, Reader
 from .many_elements import execute_in_chunks
-from .partial_copies import PartialCopies
+from .partial_copies import PartialCopies, collection_in, members_at_end
 from .store_commands import StoreCommands
-from .writes import merged, without_decisions
+from .writes import as_removal_by_rank, merged, without_decisions
 
 _STORE_LIMITS: Final = StoreLimits()
 _NO_KEYS: Final = empty_keyspace(_STORE_LIMITS)
@@ -84,7 +86,8 @@ class Scratch:
         self.written_bytes = 0
         self.conditions: list[Fields] = []
         """They hold while all that operations have learned about single keys is true."""
-        self.fetched = Fetched(read, run.details)
+        self.templates = KeyTemplates(run.transactions, self._peek)
+        self.fetched = Fetched(read, run.details, self.templates)
         self.listings = Listings(read)
         self._combined = CombinedWrites()
         self._may_split = run.may_split
@@ -98,7 +101,7 @@ class Scratch:
         self._unchecked_deadlines: dict[bytes, int] = {}
         """The deadlines in the copy that were fetched, and that nothing has looked at."""
         self._copy = StagedChanges(_NO_KEYS)
-        self._partial = PartialCopies(read, self._measure, run.value_bytes // 2)
+        self._partial = PartialCopies(read, self._measure, run.value_bytes // 2, self.templates)
         handlers = _HANDLERS | dict(self._partial.handlers())
         self._context = ExecutionContext(_NO_KEYS, self._copy, _STORE_LIMITS, handlers)
         self._copy.time_ms = self._context.now_ms = run.unix_ms or unix_ms()
@@ -127,7 +130,7 @@ class Scratch:
         self._reset_limits()
         results = [*map(self._execute_any_size, operations)]
         if members := results[0].get("members"):
-            self.fetched.patterns.note(members)
+            self._note_members(operations[0], members)
         if before is not None and all(map(is_, before, map(record_of, uses))):
             return results
         if applied := self._applied_writes(operations, results):
@@ -147,9 +150,12 @@ class Scratch:
         records = self._copy.records
         before = records.get(key)
         self._reset_limits()
+        if type(operation.get("action")) is RemoveEqual and before is not None:
+            operation = as_removal_by_rank(operation, before.value, self._execute)
+            operations, before = [operation], records.get(key)  # The search may have added pages.
         result = self._execute_any_size(operation)
         if members := result.get("members"):
-            self.fetched.patterns.note(members)
+            self._note_members(operation, members)
         results = [result]
         if name in _PLAIN_READS or (name == "collection" and records.get(key) is before):
             return results
@@ -157,6 +163,21 @@ class Scratch:
             self._record(applied)
             self._measure(key)
         return results
+
+    def _note_members(self, operation: Fields, members: list[bytes]) -> None:
+        """Remember the members that a command returns, because they may be IDs."""
+        self.fetched.patterns.note(members)
+        if type(action := operation.get("action")) is Pop and len(members) == 1:
+            self.templates.note_pop(QueueEnd(operation["key"], action.last), members[0])
+
+    def _peek(self, end: QueueEnd, count: int) -> list[bytes]:
+        """Return what the next pops would return, without a request or a condition."""
+        value: object = None
+        if (record := self._copy.records.get(end.key)) is not None:
+            value = record.value
+        elif end.key not in self._used and (pages := self.fetched.known_pages(end.key)):
+            value = collection_in(pages)
+        return members_at_end(value, count, last=end.is_last) if type(value) is Collection else []
 
     def databases(self) -> list[int]:
         """Return the databases that operations have asked for."""

@@ -8,13 +8,14 @@ import pytest
 from raftcache.gateway.redis.scripts import group_runs
 from raftcache.gateway.redis.scripts.steps import Responder
 from raftcache.limits import GROUP_OPS_MAX
-from raftcache.store.collections.actions import ELEMENTS_MAX, Push
+from raftcache.store.collections.actions import ELEMENTS_MAX, Push, Ranks, RemoveRange
 from tests.support.effort import scaled
 from tests.support.fake_node import refusal
 from tests.support.redis_cluster import (
     is_hold,
     is_write,
     names_in,
+    operations_in,
 )
 from tests.support.redis_gateway import RedisGateway, Wire
 
@@ -161,6 +162,28 @@ def test_a_commit_returns_no_elements_and_has_only_changes(cluster):
 
     committed = replies[-1]["results"][0]["results"]
     assert [result["members"] for result in committed] == [None, None]
+
+
+@pytest.mark.parametrize("count", [-2, -1, 0, 1, 2])
+def test_lrem_in_a_script_changes_a_long_list_as_in_redis(wire, real_redis, count):
+    elements = [*range(SIZE)]
+    elements[5] = elements[1_500] = elements[-5] = "thrice"
+    texts = [f"LREM a {count} {element}" for element in (1_000, "thrice", "none", 0, SIZE - 1)]
+    sent = [["FLUSHALL"], ["RPUSH", "a", *elements]]
+    sent += [["EVAL", CALL_ALL, 0, "LPUSH a new", *texts, "LPUSH a newer"], ["LRANGE", "a", 0, -1]]
+
+    with Wire(real_redis) as real:
+        assert wire.ask_all(sent) == real.ask_all(sent)
+
+
+def test_the_nodes_do_not_repeat_the_search_of_lrem(cluster):
+    fill(cluster.wire)
+
+    cluster.wire.ask("EVAL", CALL_ALL, 0, "LREM a 0 none", "LREM a 1 m1500")
+
+    commit = [*filter(names_in, cluster.writes)][-1]
+    [action] = [write["action"] for write in operations_in(commit)]
+    assert msgspec.convert(action, RemoveRange) == RemoveRange(Ranks(1_500, 1_500))
 
 
 def test_undeclared_keys_are_read_ahead(wire, reads):

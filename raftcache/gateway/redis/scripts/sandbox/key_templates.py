@@ -1,0 +1,159 @@
+"""Learns how scripts build the names of keys that they do not declare.
+
+A job system passes the ID of a job as an argument, or pops it from a queue, and then uses keys such
+as ``job:ID`` and ``job:ID:lock``. When a later call lacks one of these keys, a single request
+fetches all of them, also for the following calls of the run. A wrong guess only costs time.
+"""
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterator
+from itertools import chain, islice
+from typing import Final, NamedTuple, TypeAlias
+
+from ...commands.databases import PREFIXES, end_of
+from ..messages import FETCH_KEYS, Script, Task
+from .arguments import Position, strings_by_position
+
+READS_MAX: Final = 32
+"""Only the first reads of a call have templates. ``read_ahead`` serves longer scripts."""
+_NAME_BYTES_MAX: Final = 512
+_TEMPLATES_MAX: Final = 96
+"""How many templates are kept of one call."""
+_COMPARED_CALLS: Final = 4
+
+
+class QueueEnd(NamedTuple):
+    """The end of a collection from which a script pops."""
+
+    key: bytes
+    is_last: bool
+
+
+class _Template(NamedTuple):
+    """A read of the key whose name has the string from ``source`` between two fixed parts."""
+
+    op: str
+    before: bytes
+    source: Position | QueueEnd
+    after: bytes
+
+
+KeyRead: TypeAlias = tuple[str, bytes]
+"""The name of an operation, and its key."""
+Peek: TypeAlias = Callable[[QueueEnd, int], list[bytes]]
+"""Returns the elements that a number of pops would return, if they have been fetched."""
+
+_RECENT_CALLS: Final[deque[tuple[str, set[_Template]]]] = deque(maxlen=64)
+"""The digests and templates of the last calls in this process that lacked a key, newest first."""
+
+
+class KeyTemplates:
+    """Observes the calls of scripts in one run, and predicts their reads."""
+
+    def __init__(self, transactions: list[list[Task]], peek: Peek) -> None:
+        tasks = chain.from_iterable(transactions)
+        self._calls = deque(task for task in tasks if isinstance(task, Script))
+        """The calls that have not begun."""
+        self._peek = peek
+        self._call: Script | None = None
+        self._reads: list[KeyRead] = []
+        self._popped: dict[QueueEnd, bytes] = {}
+        self._has_lacked_key = False
+
+    def begin_call(self) -> None:
+        """Observe the next script of the run."""
+        self._call = self._calls.popleft()
+        self._reads.clear()
+        self._popped.clear()
+        self._has_lacked_key = False
+
+    def end_call(self) -> None:
+        """Learn from the call, unless all its keys had been fetched in advance."""
+        if self._call and self._has_lacked_key and (templates := self._templates_of(self._reads)):
+            _RECENT_CALLS.appendleft((self._call.digest, templates))
+        self._call = None
+
+    def note_read(self, op: str, key: bytes) -> None:
+        """Record that the call needs the result of a read of an undeclared key."""
+        if len(self._reads) < READS_MAX:
+            self._reads.append((op, key))
+
+    def note_pop(self, end: QueueEnd, element: bytes) -> None:
+        """Record an element that the call has popped."""
+        if len(self._popped) < READS_MAX and 0 < len(element) <= _NAME_BYTES_MAX:
+            self._popped[end] = element
+
+    def reads_with(self, op: str, key: bytes) -> list[KeyRead]:
+        """Return the reads that will probably follow a read whose result is lacking."""
+        if self._call is None or (op, key) not in self._reads or not key.startswith(PREFIXES):
+            return []
+        self._has_lacked_key = True
+        templates = _recurring_with(self._call.digest, self._templates_of([(op, key)]))
+        if not templates:
+            return []
+        calls = self._next_calls(min(FETCH_KEYS, 2 * FETCH_KEYS // len(templates)))
+        sources = {template.source for template in templates}
+        strings = {source: self._strings_from(source, calls) for source in sources}
+        database = key[: len(end_of(key))]
+        return [
+            (template.op, name)
+            for template in templates
+            if template.before.startswith(database)
+            for string in strings[template.source]
+            if len(name := template.before + string + template.after) <= _NAME_BYTES_MAX
+        ]
+
+    def members_like(self, member: bytes) -> list[bytes]:
+        """Return the members that the next calls will use, if this one ends with an argument."""
+        if self._call is None or not self._calls or len(member) > _NAME_BYTES_MAX:
+            return []
+        strings = strings_by_position(self._call)
+        found = [position for position, string in strings.items() if member.endswith(string)]
+        if not found:
+            return []
+        source = max(found, key=lambda position: len(strings[position]))
+        before = member.removesuffix(strings[source])
+        calls = self._next_calls(FETCH_KEYS)
+        return [before + string for string in self._strings_from(source, calls)]
+
+    def _next_calls(self, count: int) -> list[dict[Position, bytes]]:
+        """Return the strings of this call, and of the calls of its script among the next calls."""
+        assert self._call is not None, "a script is running"
+        calls = [self._call, *islice(self._calls, count)]
+        return [strings_by_position(call) for call in calls if call.digest == self._call.digest]
+
+    def _strings_from(
+        self, source: Position | QueueEnd, calls: list[dict[Position, bytes]]
+    ) -> list[bytes]:
+        if isinstance(source, QueueEnd):
+            popped = [self._popped[source]] if source in self._popped else []
+            return popped + self._peek(source, len(calls))
+        return [strings[source] for strings in calls if source in strings]
+
+    def _templates_of(self, reads: list[KeyRead]) -> set[_Template]:
+        return {*islice(self._possible_templates(reads), _TEMPLATES_MAX)}
+
+    def _possible_templates(self, reads: list[KeyRead]) -> Iterator[_Template]:
+        assert self._call is not None, "a script is running"
+        strings: list[tuple[Position | QueueEnd, bytes]] = [*self._popped.items()]
+        strings += strings_by_position(self._call).items()
+        for op, key in reads:
+            for source, string in strings:
+                if string in key and len(key) <= _NAME_BYTES_MAX:
+                    before, _, after = key.rpartition(string)
+                    yield _Template(op, before, source, after)
+
+
+def _recurring_with(digest: str, templates: set[_Template]) -> list[_Template]:
+    """Return the templates of the last calls that had one of the given templates.
+
+    A key may contain an argument by chance. Such a template rarely occurs in two calls.
+    """
+    similar = (
+        known
+        for script, known in _RECENT_CALLS
+        if script == digest and not templates.isdisjoint(known)
+    )
+    calls = [*islice(similar, _COMPARED_CALLS)]
+    counts = Counter(chain.from_iterable(calls))
+    return [template for template, count in counts.items() if count >= min(2, len(calls))]
