@@ -50,7 +50,11 @@ ROWS = {
         limits.SCRIPT_CPU_SECONDS,
         limits.LARGE_SCRIPT_CPU_SECONDS,
     ],
-    "total processor time": [limits.SCRIPT_TOTAL_CPU_SECONDS, limits.SCRIPT_CALL_SECONDS * 1_000],
+    "total processor time": [
+        limits.SCRIPT_TOTAL_CPU_SECONDS,
+        limits.SCRIPT_CALL_SECONDS * 1_000,
+        limits.SCRIPT_REPEATED_CALL_SECONDS * 1_000,
+    ],
     "commands, including reads": [limits.SCRIPT_CALLS_MAX],
     "memory of Lua": [limits.SCRIPT_MEMORY_BYTES],
     "keys that it uses": [limits.SCRIPT_DATA_BYTES_MAX, budget.KEY_OVERHEAD_BYTES],
