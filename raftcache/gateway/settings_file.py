@@ -25,12 +25,19 @@ class SettingsFile:
         self._written: Report | None = None
 
     def write_report(self) -> None:
-        """Replace the report atomically if it is outdated. Raise ``OSError`` if that fails."""
-        if self._written != self._report:
-            temporary = self._path.with_suffix(".reporting")
-            temporary.write_bytes(msgspec.json.encode(self._report))
+        """Replace the report if it is outdated. Raise ``OSError`` if that fails."""
+        if self._written == self._report:
+            return
+        data = msgspec.json.encode(self._report)
+        temporary = self._path.with_suffix(".reporting")
+        try:
+            temporary.write_bytes(data)
             temporary.replace(report_path(self._path))
-            self._written = self._report
+        except OSError:  # A full disk has no room for a second file.
+            with report_path(self._path).open("r+b") as file:
+                file.write(data)
+                file.truncate()
+        self._written = self._report
 
     async def reload(self, gateway: Gateway) -> None:
         """Apply the file. If the gateway cannot use it, the previous settings stay in force."""

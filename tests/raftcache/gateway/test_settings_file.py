@@ -127,6 +127,13 @@ def test_a_faulty_file_changes_nothing(gateway, wire, fault):
     assert gateway.ask("GET", "/healthz").status == 200
 
 
+def test_the_report_is_overwritten_if_no_second_file_can_be_written(gateway):
+    gateway.reload()
+    gateway.path.with_suffix(".reporting").mkdir()
+
+    assert gateway.reload(value_bytes=1).settings.value_bytes == 1
+
+
 def test_another_certificate_is_used_for_new_connections_unless_it_is_faulty(tmp_path):
     first, second = (make_certificate(tmp_path, name) for name in ("a.example", "b.example"))
     write_tokens(tmp_path, TOKENS)
