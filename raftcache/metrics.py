@@ -5,7 +5,7 @@ Gauges are fields of ``status.Status``, and ``node.monitoring.histograms`` measu
 """
 
 from bisect import bisect_left
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Annotated, Final, get_args
 
 import msgspec
@@ -81,13 +81,7 @@ class CommandCounts:
     """What was counted for a Redis command. A rejected call is not among the calls."""
 
     name: str
-    durations: Histogram = field(default_factory=Histogram)
-    calls_in_scripts: int = 0
-    """These calls have no durations of their own."""
+    calls: int = 0
+    seconds: float = 0.0
     failed: int = 0
     rejected: int = 0
-
-    @property
-    def calls(self) -> int:
-        """How often the command was executed, with or without success."""
-        return sum(self.durations.counts) + self.calls_in_scripts

@@ -16,6 +16,7 @@ from prometheus_client.core import (
     GaugeMetricFamily,
     HistogramMetricFamily,
     Metric,
+    SummaryMetricFamily,
 )
 from prometheus_client.registry import Collector
 
@@ -388,7 +389,7 @@ class _CommandCollector(Collector):
             "Calls of a Redis command that have failed, or were rejected before their execution.",
             labels=["command", "kind"],
         )
-        durations = HistogramMetricFamily(
+        durations = SummaryMetricFamily(
             "raftcache_redis_command_duration_seconds",
             "From the turn of a Redis command to its reply, without the wait of a blocked client.",
             labels=["command"],
@@ -397,8 +398,7 @@ class _CommandCollector(Collector):
             calls.add_metric([counts.name], counts.calls)
             errors.add_metric([counts.name, "failed"], counts.failed)
             errors.add_metric([counts.name, "rejected"], counts.rejected)
-            if any((measured := counts.durations).counts):
-                durations.add_metric([counts.name], _buckets(measured.counts), measured.sum_seconds)
+            durations.add_metric([counts.name], counts.calls, counts.seconds)
         return calls, errors, durations
 
 

@@ -155,7 +155,7 @@ def command_of(arguments: Arguments, *, may_write: bool) -> Command:
     Raises:
         ReplyError: The command is unknown or not allowed, or has the wrong number of arguments.
     """
-    command = COMMANDS.get(arguments[0].upper())
+    command = COMMANDS.get(arguments[0]) or COMMANDS.get(arguments[0].upper())
     if command is None:
         raise refusal(arguments)
     if len(arguments) != command.arity and not 0 < -command.arity <= len(arguments):

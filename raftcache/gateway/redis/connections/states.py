@@ -20,6 +20,8 @@ class Activity(enum.Enum):
 
     IDLE = enum.auto()
     """There are no commands and no unparsed input, so a short command can bypass the parser."""
+    LONE = enum.auto()
+    """One command has bypassed the parser, and nothing has arrived since."""
     BUSY = enum.auto()
     """Earlier input may be unanswered, so a new command has to queue in the parser."""
     YIELDING = enum.auto()

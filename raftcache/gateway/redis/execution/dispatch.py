@@ -18,7 +18,7 @@ from .state import ClientState, Waiting
 
 Work: TypeAlias = Plan | ScriptCommand | Waiting
 
-_QUEUED: Final = constant(QUEUED)
+QUEUED_PLAN: Final = constant(QUEUED)
 _AFTER_POPS: Final = frozenset(
     {row.name for row in (*lists.ROWS, *sorted_sets.ROWS) if row.plan is not None}
     - {"lpush", "rpush", "zadd"}
@@ -127,7 +127,7 @@ def _enqueue(client: ClientState, command: Command, arguments: Arguments) -> Pla
     step = server_plan(client, command, arguments) if is_for_server else command
     session.enqueue(step, arguments)
     wait = prerequisite_of(client, command, arguments)
-    return _QUEUED if wait is None else _queued_after(wait, client)
+    return QUEUED_PLAN if wait is None else _queued_after(wait, client)
 
 
 async def _queued_after(wait: Wait, client: ClientState) -> Reply:

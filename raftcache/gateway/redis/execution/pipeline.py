@@ -26,10 +26,10 @@ from ..commands.effects import is_truncated, needs_large_transaction
 from ..commands.error_replies import reply_of
 from ..commands.plans import Plan
 from ..limits import SCRIPTS_PER_COMMIT_MAX
-from ..resp.replies import Reply, ReplyError
+from ..resp.replies import QUEUED, Reply, ReplyError
 from ..scripts.commands import ScriptCommand, can_join_script
 from . import mixed
-from .dispatch import Work
+from .dispatch import QUEUED_PLAN, Work
 from .state import ClientState, Waiting
 
 _SKIPPED: Final = Unreachable("it was not sent, because an earlier command got no answer")
@@ -84,6 +84,7 @@ class Pipeline:
         self.callers: Callers = ()
         """The client, if these commands wait for a majority."""
         self._client = client
+        self._caller = client.link.caller
         self._meter = client.meter
         self._backend = client.gateway.backend
         self._scripts = client.gateway.scripts
@@ -106,9 +107,11 @@ class Pipeline:
         step = self.steps[0]
         backend = self._backend
         deadline = self._client.deadline = Deadline(backend.seconds, self.callers)
-        deadline.sender = self._client.link.caller
+        deadline.sender = self._caller
         if not isinstance(step, Plan):
             self._start(step)
+        elif step is QUEUED_PLAN:
+            self._finish([QUEUED])
         elif not (operations := step.operations):
             self._answer([step], [])
         elif self.is_failing:
@@ -215,7 +218,7 @@ class Pipeline:
             reply = plan.reply(outcome)
         except Exception as error:  # noqa: BLE001 - other connections wait for their results
             reply = reply_to(error)
-        self.steps.clear()
+        self.steps.pop()
         self.is_waiting = False
         self._meter.count_one(reply, self._client.deadline)
         self._owner.reply_last(reply)
@@ -292,8 +295,9 @@ class Pipeline:
         else:
             for _ in replies:
                 self.steps.popleft()
-        self._singly = max(0, self._singly - count)
-        self._unmixed = max(0, self._unmixed - count)
+        if self._singly or self._unmixed:
+            self._singly = max(0, self._singly - count)
+            self._unmixed = max(0, self._unmixed - count)
         self._owner.reply(replies)
 
     async def _await(self, work: Waiting) -> None:

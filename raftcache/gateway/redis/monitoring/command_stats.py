@@ -2,10 +2,11 @@
 
 import re
 from collections import Counter
+from collections.abc import Sequence
 from typing import Final
 
 from ....metrics import CommandCounts
-from ..commands.call_counts import KNOWN_NAMES, UNKNOWN, CallCounts
+from ..commands.call_counts import KNOWN_NAMES, SIMPLE_NAMES, UNKNOWN, CallCounts
 from ..limits import ERROR_CODES_MAX, UNKNOWN_NAMES_MAX
 from ..resp.replies import ReplyError
 
@@ -17,6 +18,7 @@ class CommandStats:
 
     def __init__(self) -> None:
         self.by_name = {name: CommandCounts(name) for name in KNOWN_NAMES}
+        self.by_spelling = {word: self.by_name[name] for word, name in SIMPLE_NAMES.items()}
         self.errors: Counter[str] = Counter()
 
     def of(self, name: str) -> CommandCounts:
@@ -32,6 +34,13 @@ class CommandStats:
         used = [counts for counts in self.by_name.values() if counts.rejected or counts.calls]
         return sorted(used, key=lambda counts: counts.name)
 
+    def count_calls(self, names: Sequence[str], seconds: float) -> None:
+        """Count executed calls that have taken this long together."""
+        for name in names:
+            counts = self.by_name.get(name) or self.of(name)
+            counts.calls += 1
+            counts.seconds += seconds / len(names)
+
     def count_error(self, error: ReplyError) -> str:
         """Count an error reply, and return its code. Scripts can invent any number of codes."""
         found = _ERROR_CODE.match(error.text)
@@ -44,9 +53,9 @@ class CommandStats:
     def count_script_calls(self, calls: CallCounts) -> None:
         """Add the commands that scripts have called."""
         for name, count in calls.succeeded.items():
-            self.of(name).calls_in_scripts += count
+            self.of(name).calls += count
         for name, count in calls.failed.items():
-            self.of(name).calls_in_scripts += count
+            self.of(name).calls += count
             self.of(name).failed += count
         for name, count in calls.rejected.items():
             self.of(name).rejected += count

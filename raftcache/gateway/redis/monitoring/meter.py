@@ -4,25 +4,22 @@ A command lasts from its turn until its reply. The commands that share a request
 of a transaction, each count with an equal share of that time.
 """
 
-from collections import Counter
-from operator import itemgetter
+from collections import deque
 from time import monotonic
-from typing import Any, Final
+from typing import Final
 
 from ..cluster.deadline import Deadline
 from ..commands.call_counts import KNOWN_NAMES, SIMPLE_NAMES, UNKNOWN, counted_name, is_rejected
 from ..commands.plans import Arguments
-from ..resp.replies import QUEUED, Reply, ReplyError
+from ..resp.replies import QUEUED, LimitError, Reply, ReplyError
 from .command_stats import CommandStats
-from .slow_log import SLOW_SECONDS, SlowLog
+from .slow_log import SlowLog
 
-_SPELLING: Final = itemgetter(0)
-_ORDINARY: Final = {
-    spelling: name
-    for spelling, name in SIMPLE_NAMES.items()
-    if name not in ("exec", "discard", "reset")
-}
-"""The commands that neither have subcommands nor end a transaction. They are counted faster."""
+_ERRORS: Final = frozenset({ReplyError, LimitError})
+_ORDINARY: Final = frozenset(
+    spelling for spelling, name in SIMPLE_NAMES.items() if name not in ("exec", "discard", "reset")
+)
+"""The commands that neither have subcommands nor end a transaction can be counted in bulk."""
 
 
 class _Exec(list[bytes]):
@@ -38,12 +35,12 @@ class Meter:
     def __init__(
         self, stats: CommandStats, slow_log: SlowLog, address: str, labels: dict[bytes, bytes]
     ) -> None:
-        self.begun: list[Arguments] = []
+        self.begun: deque[Arguments] = deque()
         """The commands that are not answered. The connection appends each before it begins."""
         self.answered_at = monotonic()
         self._last_name = "NULL"
         self._stats = stats
-        self._by_name = stats.by_name
+        self._by_spelling = stats.by_spelling
         self._slow_log = slow_log
         self._address = address
         self._labels = labels
@@ -59,21 +56,20 @@ class Meter:
         arguments.queued = queued
 
     def count_one(self, reply: Reply, deadline: Deadline) -> None:
-        """Count the next reply."""
-        arguments = self.begun.pop(0)
+        """Count the next reply. Every lone command passes here, so this must be cheap."""
+        arguments = self.begun.popleft()
         self.answered_at = now = monotonic()
         seconds = now - deadline.started_at - deadline.idle_seconds
-        name = _ORDINARY.get(arguments[0])
-        if (
-            name is None
-            or isinstance(reply, ReplyError)
-            or (seconds >= SLOW_SECONDS and self._slow_log.wants(seconds, now))
-        ):
+        counts = self._by_spelling.get(arguments[0])
+        if counts is None or type(reply) in _ERRORS or seconds >= self._slow_log.threshold:
             self._count_each([arguments], [reply], seconds)
             return
-        self._last_name = name
+        self._last_name = counts.name
         if reply is not QUEUED:
-            self._by_name[name].durations.observe(seconds)
+            counts.calls += 1
+            counts.seconds += seconds
+            if type(arguments) is _Exec and type(reply) is list:
+                self._count_queued(arguments.queued, reply, seconds)
 
     def count(self, replies: list[Reply], deadline: Deadline) -> None:
         """Count the next replies, whose commands were executed together."""
@@ -81,25 +77,29 @@ class Meter:
         if count == 1:
             self.count_one(replies[0], deadline)
             return
-        calls = self.begun[:count]
-        del self.begun[:count]
+        if count == len(self.begun):
+            calls = [*self.begun]
+            self.begun.clear()
+        else:
+            calls = [self.begun.popleft() for _ in replies]
         self.answered_at = now = monotonic()
         seconds = now - deadline.started_at
-        spellings = _frequencies([*map(_SPELLING, calls)])
+        spellings = [call[0] for call in calls]
+        distinct = spellings[:1] if spellings.count(spellings[0]) == count else {*spellings}
         if (
-            ReplyError in {*map(type, replies)}
-            or not spellings.keys() <= _ORDINARY.keys()
+            seconds >= self._slow_log.threshold
             or replies[-1] is QUEUED
+            or not _ERRORS.isdisjoint(map(type, replies))
+            or not _ORDINARY.issuperset(distinct)
         ):
             self._count_each(calls, replies, seconds)
             return
-        for spelling, times in spellings.items():
-            self._by_name[_ORDINARY[spelling]].durations.observe(seconds / count, times)
-        self._last_name = _ORDINARY[calls[-1][0]]
-        if seconds >= SLOW_SECONDS and self._slow_log.wants(seconds, now):
-            is_uniform = len(spellings) == 1 and not self._last_name.startswith("eval")
-            logged = calls[:1] if is_uniform else calls
-            self._log_slow([(_ORDINARY[call[0]], call, "ok") for call in logged], seconds)
+        for spelling in distinct:
+            times = count if len(distinct) == 1 else spellings.count(spelling)
+            counts = self._by_spelling[spelling]
+            counts.calls += times
+            counts.seconds += seconds * times / count
+        self._last_name = self._by_spelling[spellings[-1]].name
 
     def _count_each(self, calls: list[Arguments], replies: list[Reply], seconds: float) -> None:
         share = seconds / len(calls)
@@ -112,9 +112,9 @@ class Meter:
             elif type(arguments) is _Exec and isinstance(reply, list):
                 self._count_queued(arguments.queued, reply, share)
             if result is not None and reply is not QUEUED:
-                self._stats.of(name).durations.observe(share)
+                self._stats.count_calls((name,), share)
                 executed.append((name, arguments, result))
-        if seconds >= SLOW_SECONDS and self._slow_log.wants(seconds, self.answered_at):
+        if seconds >= self._slow_log.threshold:
             self._log_slow(executed, seconds)
 
     def _count_error(self, name: str, arguments: Arguments, error: ReplyError) -> str | None:
@@ -129,9 +129,8 @@ class Meter:
         return code
 
     def _count_queued(self, names: list[str], replies: list[Reply], seconds: float) -> None:
-        for name, times in _frequencies(names).items():
-            self._stats.of(name).durations.observe(seconds / len(names), times)
-        if ReplyError in map(type, replies):
+        self._stats.count_calls(names, seconds)
+        if not _ERRORS.isdisjoint(map(type, replies)):
             for name, reply in zip(names, replies, strict=False):
                 if isinstance(reply, ReplyError):
                     self._stats.of(name).failed += 1
@@ -144,10 +143,3 @@ class Meter:
         client = self._address, self._labels.get(b"name", b"")
         for name, arguments, result in distinct:
             self._slow_log.add(name, arguments, seconds, client, result)
-
-
-def _frequencies(items: list[Any]) -> dict[Any, int]:
-    """Return how often each item occurs. Mostly, all items are equal."""
-    if items and items[0] == items[-1] and items.count(items[0]) == len(items):
-        return {items[0]: len(items)}
-    return Counter(items)

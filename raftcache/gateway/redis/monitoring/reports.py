@@ -60,7 +60,7 @@ def _fitting(items: Iterable[_T], room: int) -> list[_T]:
 
 
 def _totals_of(counts: CommandCounts) -> CommandTotals:
-    duration_us = round(counts.durations.sum_seconds * 1e6)
+    duration_us = round(counts.seconds * 1e6)
     return CommandTotals(counts.name, counts.calls, counts.failed, counts.rejected, duration_us)
 
 

@@ -1,5 +1,6 @@
 """Keeps the latest slow commands of a gateway, without passwords."""
 
+import asyncio
 import math
 import time
 from collections import defaultdict, deque
@@ -16,8 +17,10 @@ from ..resp.replies import ReplyError
 
 SLOW_SECONDS: Final = SLOW_MS / 1_000
 SAMPLE_SECONDS: Final = 0.1
-"""A full log takes a command that was faster than this only once in this time. Under load every
-command is slow, and logging them all would add to the load."""
+"""For this long after an entry, a full log takes only commands that are twice as slow. Under load
+every command is slow, and logging them all would add to the load."""
+ALWAYS_SECONDS: Final = 0.25
+"""A command that takes this long is logged in any case."""
 SHOWN_ARGUMENTS: Final = 32
 
 
@@ -49,11 +52,8 @@ class SlowLog:
         """Rises with each change."""
         self._by_kind: defaultdict[tuple[str, int], deque[SlowEntry]] = defaultdict(deque)
         self._count = 0
-        self._next_sample_at = 0.0
-
-    def wants(self, seconds: float, now: float) -> bool:
-        """Return whether to add a slow command that ends at this monotonic time."""
-        return seconds >= SAMPLE_SECONDS or now >= self._next_sample_at
+        self.threshold = SLOW_SECONDS
+        """A command that takes at least this many seconds is to be added now."""
 
     def add(
         self,
@@ -66,7 +66,7 @@ class SlowLog:
         """Add a call that was not rejected, with the address and the name of its client."""
         if self._count == SLOW_LOG_ENTRIES_MAX:
             self._drop_one()
-            self._next_sample_at = time.monotonic() + SAMPLE_SECONDS
+            self._raise_threshold(seconds)
         keys = _keys_in(arguments)
         call = (
             _shown(arguments, len(keys)),
@@ -86,8 +86,16 @@ class SlowLog:
         """Remove all entries."""
         self._by_kind.clear()
         self._count = 0
-        self._next_sample_at = 0.0
+        self._reset_threshold()
         self.version += 1
+
+    def _raise_threshold(self, seconds: float) -> None:
+        if self.threshold == SLOW_SECONDS:
+            asyncio.get_running_loop().call_later(SAMPLE_SECONDS, self._reset_threshold)
+        self.threshold = min(2 * seconds, ALWAYS_SECONDS)
+
+    def _reset_threshold(self) -> None:
+        self.threshold = SLOW_SECONDS
 
     def _drop_one(self) -> None:
         max(self._by_kind.values(), key=len).popleft()

@@ -134,6 +134,15 @@ def encode(reply: Reply, protocol: int) -> bytes:
     return _encode_newer_type(reply, protocol)
 
 
+def encode_all(replies: list[Reply], protocol: int) -> bytes:
+    """Return consecutive replies. Most are strings, which need no call of :func:`encode`."""
+    parts = [
+        b"$%d\r\n%b\r\n" % (len(reply), reply) if type(reply) is bytes else encode(reply, protocol)
+        for reply in replies
+    ]
+    return b"".join(parts)
+
+
 def push(*parts: bytes | int | None) -> Encoded:
     """Return a message that is no reply to a command, or one of several replies to it."""
     resp2 = encode([*parts], 2)

@@ -97,7 +97,7 @@ def _sections(server: GatewayState, database: int) -> dict[str, dict[str, object
 
 
 def _command_line(counts: CommandCounts) -> str:
-    calls, usec = counts.calls, round(counts.durations.sum_seconds * 1e6)
+    calls, usec = counts.calls, round(counts.seconds * 1e6)
     return (
         f"calls={calls},usec={usec},usec_per_call={usec / max(calls, 1):.2f},"
         f"rejected_calls={counts.rejected},failed_calls={counts.failed}"

@@ -3,7 +3,7 @@
 import pytest
 import redis
 
-from raftcache.gateway.redis.monitoring import meter
+from raftcache.gateway.redis.monitoring import slow_log
 from tests.support.waiting import BOUND_S
 
 
@@ -15,5 +15,6 @@ def client(cluster):
 
 
 @pytest.fixture
-def logging_everything(monkeypatch):
-    monkeypatch.setattr(meter, "SLOW_SECONDS", 1e-9)
+def logging_everything(monkeypatch, cluster):
+    monkeypatch.setattr(slow_log, "SLOW_SECONDS", 1e-9)
+    cluster.wire.ask("SLOWLOG", "RESET")

@@ -1,5 +1,6 @@
 """The slow log names clients, reaches ``inspect slow``, and never repeats a password."""
 
+import asyncio
 import json
 
 import pytest
@@ -7,7 +8,7 @@ import pytest
 from raftcache.gateway.redis.limits import SLOW_LOG_ENTRIES_MAX
 from raftcache.gateway.redis.monitoring.slow_log import SlowLog
 from tests.support.redis_cluster import run
-from tests.support.waiting import wait_until
+from tests.support.waiting import async_wait_until, wait_until
 
 pytestmark = pytest.mark.usefixtures("logging_everything")
 
@@ -41,9 +42,14 @@ def test_an_entry_has_the_format_of_redis(client):
 
 
 def test_frequent_commands_do_not_displace_a_rare_slow_call():
+    async def fill():
+        for seconds in [3] + [0.02] * SLOW_LOG_ENTRIES_MAX:
+            log.add("get", [b"GET", b"a"], seconds, ("", b""), "ok")
+        assert log.threshold == 0.04
+        await async_wait_until(lambda: log.threshold < 0.02)
+
     log = SlowLog()
-    for seconds in [3] + [0.02] * SLOW_LOG_ENTRIES_MAX:
-        log.add("get", [b"GET", b"a"], seconds, ("", b""), "ok")
+    asyncio.run(fill())
 
     assert [entry.id for entry in log.entries()] == [*range(SLOW_LOG_ENTRIES_MAX, 1, -1), 0]
 
