@@ -32,7 +32,7 @@ KNOWN_NAMES: Final = frozenset(
     | {(name + b"|" + sub).lower().decode() for name, subs in _SUBCOMMANDS.items() for sub in subs}
 )
 _COMMAND_NAME: Final = re.compile(rb"[A-Za-z][A-Za-z._]{0,23}")
-_SUBCOMMAND_NAME: Final = re.compile(rb"[A-Za-z][A-Za-z-]{0,23}")
+_SUBCOMMAND_NAME: Final = re.compile(rb"[A-Za-z][A-Za-z_-]{0,23}")
 """Other words are no commands of Redis or of its modules, and may be passwords."""
 
 

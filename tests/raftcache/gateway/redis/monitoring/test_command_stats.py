@@ -29,7 +29,7 @@ def counts_of(client):
     return {
         name: (line["calls"], line["failed_calls"], line["rejected_calls"])
         for name, line in lines.items()
-        if not name.startswith(SETUP) and name != "client"
+        if not name.startswith(SETUP)
     }
 
 
