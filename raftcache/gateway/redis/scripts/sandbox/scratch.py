@@ -36,7 +36,7 @@ from .....store.apply.result_limits import RESULT_BYTES_MAX
 from .....store.collections.actions import Pop, PopRandom, Remove, RemoveEqual, RemoveRange
 from .....store.collections.values import Collection
 from .....store.model.commands import COMMAND_VERSION, RejectedOperation
-from .....store.model.records import UNIX_TIME, Span, prefix_end
+from .....store.model.records import UNIX_TIME, Record, Span, prefix_end
 from .....store.model.results import Failure
 from ...commands.databases import PREFIXES, unix_ms
 from ...commands.effects import counted_from, databases_named, first_uses
@@ -150,8 +150,8 @@ class Scratch:
         records = self._copy.records
         before = records.get(key)
         self._reset_limits()
-        if type(operation.get("action")) is RemoveEqual and before is not None:
-            operation = as_removal_by_rank(operation, before.value, self._execute)
+        if type(operation.get("action")) is RemoveEqual:
+            operation = as_removal_by_rank(operation, _list_length(before), self._execute)
             operations, before = [operation], records.get(key)  # The search may have added pages.
         result = self._execute_any_size(operation)
         if members := result.get("members"):
@@ -419,6 +419,11 @@ class Scratch:
 
 def _names_one_key(operation: Fields) -> bool:
     return "key" in operation and "target" not in operation and "others" not in operation
+
+
+def _list_length(record: Record | None) -> int:
+    value = None if record is None else record.value
+    return value.length if type(value) is Collection and value.type == "list" else 0
 
 
 def _other_prefixes(databases: list[int]) -> tuple[bytes, ...]:

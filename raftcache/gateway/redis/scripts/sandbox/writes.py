@@ -6,13 +6,13 @@ from typing import Final
 from .....client.raw import Fields
 from .....limits import TTL_MS_MAX
 from .....store.collections.actions import Find, Ranks, RemoveRange
-from .....store.collections.pages import PAGE_ITEMS_MAX
-from .....store.collections.values import Collection
 from ...commands.effects import keys_of
 
 FINAL_VALUE_BYTES: Final = 256
 """A longer value is not sent in place of the operations that have changed it."""
 
+_SHORT_LIST: Final = 256
+"""Searching this many elements again costs a node little."""
 _DECIDED: Final = ("only", "prev")
 """Fields that a commit leaves out: a comparison with the time could have another result there."""
 _OF_VALUES: Final = frozenset({"set", "incr", "incr_float", "append"})
@@ -25,22 +25,20 @@ def without_decisions(write: Fields) -> Fields:
     return {name: value for name, value in write.items() if name not in _DECIDED}
 
 
-def as_removal_by_rank(
-    removal: Fields, value: object, execute: Callable[[Fields], Fields]
-) -> Fields:
+def as_removal_by_rank(removal: Fields, length: int, execute: Callable[[Fields], Fields]) -> Fields:
     """Return an operation with the effect of an ``LREM``, for which no node searches a long list.
 
     The rank stays valid, because a commit requires that the list has not changed. With several
     matches, it returns the ``LREM`` itself.
     """
-    if not isinstance(value, Collection) or value.type != "list" or value.length <= PAGE_ITEMS_MAX:
+    if length <= _SHORT_LIST:
         return removal
     action = removal["action"]
     search = Find(action.element, action.reverse, limit=1 if action.limit == 1 else 2)
     ranks = execute(removal | {"op": "collection_read", "action": search})["numbers"]
     if len(ranks) > 1:
         return removal
-    rank = ranks[0] if ranks else value.length
+    rank = ranks[0] if ranks else length
     return removal | {"action": RemoveRange(Ranks(rank, rank))}
 
 
