@@ -55,7 +55,7 @@ def test_first_program_of_the_protocol_runs(raft_cluster: RaftCluster) -> None:
 @pytest.mark.smoke
 @pytest.mark.feature("quick start")
 def test_readme_program_runs(raft_cluster: RaftCluster, capsys) -> None:
-    [program] = programs(ROOT / "README.md")
+    [program] = [text for text in programs(ROOT / "README.md") if "raftcache" in text]
 
     exec(program.replace("local(", "local(timeout=120, "), {})  # noqa: S102 - our own page
 
