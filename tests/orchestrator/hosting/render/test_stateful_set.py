@@ -240,9 +240,9 @@ def test_the_pod_of_a_client_mounts_its_key_with_a_mode_that_clients_accept(cont
 
 
 def test_the_service_for_job_systems_also_leads_to_gateways_that_are_not_ready(control_plane):
-    [[expose]] = steps("deployment.md", "Job systems in Kubernetes")
+    commands = "kubectl apply -f - >&2; kubectl get service demo-jobs --output=json"
     done = subprocess.run(
-        ["sh", "-ec", f"kubectl apply -f - >&2; {expose} --dry-run=server --output=json"],
+        ["sh", "-ec", commands],
         env=control_plane.environment,
         input=rendered("gateway: {redis: auto}"),
         capture_output=True,
