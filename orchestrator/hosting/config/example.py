@@ -11,10 +11,10 @@ from .table import SETTINGS
 
 _HEAD = f"""\
 # A cluster for trying things out: `{PROGRAM} up` starts it, `{PROGRAM} check` checks this file.
-# All settings are optional. These are the defaults, except for `gateway` and `chaos`, and for
-# `limits` and `cache`, which are set for job systems.
-# docs/reference/configuration.md lists all settings and their values. `{PROGRAM} --help` ends with
-# the place of the documentation.
+# All settings are optional. The values below are the defaults, with these exceptions: `gateway` and
+# `chaos` are turned on, and `limits` and `cache` are set up for job systems.
+# docs/reference/configuration.md lists all settings and their values. The last line of
+# `{PROGRAM} --help` says where the documentation is.
 """
 _SELDOM_NEEDED = ("host", "raft.detect_disconnects", "raft.read_lease")
 _COLUMNS = 100

@@ -30,7 +30,7 @@ port"). Ports below 1024 are not listed."""
 
 SECTIONS = {
     **SHARED_SECTIONS,
-    "gateway": "Gateway for HTTP and for Redis' protocol. It serves those that have an address.",
+    "gateway": "Gateway for HTTP and Redis clients. A protocol is served if it has an address.",
     "gateway.tls": "TLS for both protocols. Then clients need a token; `up` prints where they are.",
 }
 """The sections of cluster.yaml with their descriptions."""
@@ -38,8 +38,8 @@ SECTIONS = {
 _GATEWAY_HTTP = Setting(
     "gateway.http",
     "Address of the HTTP gateway. `auto` is base_port + 80, or a free port with `base_port: auto`. "
-    "Any other address stays when base_port changes. One that other hosts can reach needs "
-    "`gateway.tls`.",
+    "An explicit address does not change with base_port. An address that other hosts can reach "
+    "needs `gateway.tls`.",
 )
 _GATEWAY_REDIS = Setting(
     "gateway.redis",
@@ -58,8 +58,9 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
         int,
         Setting(
             "nodes",
-            "Number of nodes of a new cluster; they are called n1, n2, n3. With 3 nodes one may "
-            "fail, with 5 nodes two. An even number tolerates no more failures than one node less.",
+            "Number of nodes of a new cluster; they are called n1, n2, n3. A cluster of 3 nodes "
+            "tolerates one failure, and a cluster of 5 tolerates two. Use an odd number: 4 nodes "
+            "tolerate no more failures than 3.",
             (1, NODES_MAX),
         ),
     ] = 3
@@ -80,7 +81,7 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
             "base_port",
             "Node k listens on base_port + k for clients, on base_port + 100 + k for the other "
             "nodes, and on base_port + 200 + k for subscribers of its events. `auto` chooses free "
-            "ports at the first `up`, and the same ones after `up --wipe` if they are still free.",
+            "ports at the first `up`, and reuses them after `up --wipe` if they are still free.",
         ),
     ] = 7400
     """None: ``auto``."""
@@ -105,17 +106,19 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
         Setting(
             "gateway.large_transactions",
             "What happens to a Redis transaction that is too large to be atomic: above 200,000 "
-            "commands, 100,000 changed keys or 64 MiB. `refuse`: it fails. `split`: if it only "
-            "reads keys, or only sets, deletes and expires keys, without conditions or `WATCH`, it "
-            "runs key by key. The largest bulk calls of Django and other libraries need that.",
+            "commands, 100,000 changed keys or 64 MiB. `refuse`: it fails. `split`: it runs key by "
+            "key, as the largest bulk calls of Django and other libraries require. To be split, a "
+            "transaction must have no conditions or `WATCH`, and must either only read keys, or "
+            "only set, delete and expire keys.",
         ),
     ] = "refuse"
     unconfirmed_pops: Annotated[
         Literal["return", "drop"],
         Setting(
             "gateway.unconfirmed_pops",
-            "What happens to an element of a blocking pop if its gateway dies just as it replies. "
-            "`return`: it goes back, and may be delivered twice. `drop`: it may be lost.",
+            "What happens to the element of a blocking pop if the gateway dies while sending the "
+            "reply. `return`: the element is requeued, and may be delivered twice. `drop`: the "
+            "element may be lost.",
         ),
     ] = "return"
     gateway_certificate: Annotated[
