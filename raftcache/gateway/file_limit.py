@@ -8,7 +8,7 @@ import msgspec
 from .settings import Settings, SettingsError
 
 OWN_FILE_DESCRIPTORS = 300
-"""For the nodes, the processes of scripts, and unfinished TLS handshakes."""
+"""File descriptors reserved for nodes, script processes and unfinished TLS handshakes."""
 
 _log = logging.getLogger("raftcache.gateway")
 

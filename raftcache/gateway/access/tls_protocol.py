@@ -1,8 +1,8 @@
-"""asyncio's TLS, with little memory for each connection.
+"""A variant of asyncio's TLS protocol that uses less memory per connection.
 
 asyncio gives each connection 256 KiB for reading, and OpenSSL's buffers keep the largest size that
 they have had, such as that of a reply. There is no setting for either, so this class replaces
-private parts of asyncio's.
+private parts of asyncio's ``SSLProtocol``.
 """
 
 import contextlib
@@ -10,7 +10,7 @@ from asyncio import BaseTransport, sslproto
 from typing import Any, Final
 
 RECORD_BYTES: Final = 16 * 1024
-"""The most data in one record of TLS."""
+"""The maximum payload of a TLS record."""
 READ_BYTES: Final = 64 * 1024
 
 _AsyncioProtocol: Any = sslproto.SSLProtocol
@@ -29,11 +29,11 @@ class TlsProtocol(_AsyncioProtocol):  # type: ignore[misc] # the stubs lack its 
         self._ssl_buffer = self._ssl_buffer_view = read_buffer
         self._set_read_buffer_limits(RECORD_BYTES)
         self._encrypted: list[bytes] = []
-        """What is not sent yet. It precedes anything that OpenSSL still has."""
+        """Encrypted data that is still unsent. It precedes the data in OpenSSL's buffer."""
         self._encrypted_bytes = 0
 
     def connection_made(self, transport: BaseTransport) -> None:
-        """Offer the transport below as ``tcp_transport``, because it has a buffer of its own."""
+        """Expose the underlying transport as ``tcp_transport``, because it has its own buffer."""
         self._extra["tcp_transport"] = transport
         super().connection_made(transport)
 

@@ -15,9 +15,9 @@ from ..http.responses import result_of
 from ..http.urls import checked_key
 
 ROWS: Final = 50
-"""The most elements of a page."""
+"""The maximum number of elements per page."""
 SHOWN_BYTES: Final = 2_000
-"""Of a member or value, the page gets this many bytes, or characters if it is text."""
+"""Members and values are truncated to this many bytes, or characters if they are text."""
 
 
 class ElementsQuery(msgspec.Struct, frozen=True):

@@ -32,7 +32,7 @@ from ..api.context import Context
 from .logs import log_paths
 
 KEPT_MAX: Final = 100
-"""How many incidents of each log are kept. So frequent alarms do not displace the crashes."""
+"""The number of incidents kept per log, so that frequent alarms do not displace crashes."""
 TOGETHER_MS: Final = 2_000
 """The same alarm on several nodes within this time is listed once."""
 _COMPARING_ALARMS: Final = frozenset({Alarm.NEVER_EVICT_DIFFERS, Alarm.TRUSTED_KEYS_DIFFER})

@@ -17,7 +17,7 @@ from ..http.urls import checked_prefix
 from .elements import Excerpt, excerpt_of
 
 ROWS: Final = 20
-"""The most jobs of a page. Their values are read in full."""
+"""The maximum number of jobs per page. Their values are read in full."""
 CHANGED_AT_ONCE: Final = 100
 _ID_MAX: Final = 2**53
 
@@ -71,7 +71,7 @@ async def failed(context: Context, call: RouteCall) -> FailedJobs:
 
 
 async def retry(context: Context, call: RouteCall) -> JobsChanged:
-    """Let failed jobs wait again."""
+    """Requeue failed jobs."""
     return await _change(context, call.query, JobStore.retry)
 
 
@@ -81,7 +81,7 @@ async def discard(context: Context, call: RouteCall) -> JobsChanged:
 
 
 async def _change(context: Context, query: ChangeQuery, change: Callable[..., Any]) -> JobsChanged:
-    """Change the jobs at once. If that changes none, because one has not failed, singly."""
+    """Change the jobs atomically, or one by one if any job is no longer in the failed state."""
     store = _store_of(query)
 
     async def count_changed(*ids: int) -> int:

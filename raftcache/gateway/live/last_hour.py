@@ -1,6 +1,7 @@
 """Samples health and load all the time, so that a page has the last hour when it is opened.
 
-It asks the nodes for their status. Their live events would cost an idle cluster much more.
+The sampler polls the status of the nodes. Subscribing to their live events would cost an idle
+cluster much more.
 """
 
 import asyncio
@@ -30,7 +31,10 @@ KEPT_MS: Final = 3_600_000
 SAMPLE_SECONDS: Final = 5.0
 """The least time between two samples."""
 NODE_SECONDS: Final = 1.0
-"""That time for each node, so that a large cluster needs no more memory and processor time."""
+"""The sampling interval per node.
+
+A large cluster is sampled less often, so it needs no more memory or CPU time.
+"""
 RECHECK_SECONDS: Final = 0.5
 """The time until the next sample if the leader was just lost. An election is over by then."""
 VALID_SAMPLES: Final = 3
@@ -51,11 +55,14 @@ class LastHour:
         self._has_leader = self._has_lost_leader = False
         self._processes = ProcessWatch()
         self._events: deque[tuple[float, msgspec.Raw]] = deque()
-        """Each with its time. As JSON, they are small, and the garbage collector skips them."""
+        """Pairs of time and event.
+
+        Events are stored as JSON, which is compact and which the garbage collector skips.
+        """
 
     @property
     def events(self) -> list[msgspec.Raw]:
-        """All of them, oldest first."""
+        """All recorded events, oldest first."""
         return [event for _, event in self._events]
 
     @property
@@ -64,7 +71,7 @@ class LastHour:
 
     @property
     def next_seconds(self) -> float:
-        """The time from the last sample to the next one. The page draws a verdict that long."""
+        """The time until the next sample. The page shows the sampled health for this long."""
         return RECHECK_SECONDS if self._has_lost_leader else self._interval_seconds
 
     async def record(self) -> None:

@@ -21,7 +21,7 @@ CHANNEL_BYTES_MAX: Final = KEY_BYTES_MAX - len(CHANNELS_PREFIX)
 ELEMENT_REPLY_BYTES_MAX: Final = 256 * MIB
 """The elements of collections that one command reads or pops."""
 ELEMENT_OVERHEAD_BYTES: Final = 48
-"""What each listed key, member, value or score counts for a reply besides its length."""
+"""The overhead that each listed key, member, value or score adds to the size of a reply."""
 LARGE_READS_MAX: Final = 2
 """How many commands can collect a reply from several chunks at the same time."""
 SHARED_COMMIT_READ_BYTES_MAX: Final = 32 * KIB
@@ -35,7 +35,7 @@ TRANSACTION_COMMANDS_MAX: Final = 200_000
 TRANSACTION_BYTES_MAX: Final = 64 * MIB
 """The arguments of an atomic transaction."""
 SHORT_ARGUMENT_BYTES: Final = 64
-"""An argument of at most this length does not count for that limit."""
+"""Arguments up to this length do not count toward ``TRANSACTION_BYTES_MAX``."""
 TRANSACTION_REPLY_BYTES_MAX: Final = 64 * MIB
 """The keys, strings and elements that an atomic transaction, ``MGET`` or ``KEYS`` returns."""
 QUEUED_BYTES_MAX: Final = 192 * MIB
@@ -45,20 +45,23 @@ WATCHED_KEYS_MAX: Final = GROUP_OPS_MAX // 2
 RUNNING_BYTES_MAX: Final = 256 * MIB
 """All large commands and transactions that a gateway executes at one time."""
 LARGE_COMMAND_BYTES: Final = 16 * MIB
-"""A transaction counts for that limit above this size. A command may have one value more."""
+"""Transactions above this size count toward ``RUNNING_BYTES_MAX``.
+
+For a single command, the threshold is higher by ``limits.value``.
+"""
 
 # Scripts
 
 SCRIPT_CPU_SECONDS: Final = 1.0
 """The processor time that a script may use between two commands."""
 LARGE_SCRIPT_CPU_SECONDS: Final = 3.0
-"""The same in a large transaction, where a script has more data to process."""
+"""Replaces ``SCRIPT_CPU_SECONDS`` in a large transaction, where a script processes more data."""
 SCRIPT_TOTAL_CPU_SECONDS: Final = 12.0
-"""The processor time of a script with its commands, besides a second for each MiB of its keys."""
+"""The processor time of a script with its commands, plus one second for each MiB of its keys."""
 SCRIPT_CALL_SECONDS: Final = 0.000_25
-"""What each command adds to that time."""
+"""The extra processor time that a script gets for each command that it calls."""
 SCRIPT_REPEATED_CALL_SECONDS: Final = 0.000_05
-"""What a command adds instead if it repeats under a database lock, and changes nothing."""
+"""The smaller extra time for a repeated command that changes nothing, under a database lock."""
 SCRIPT_CALLS_MAX: Final = 500_000
 """The commands that a script calls. Only writes count for ``TRANSACTION_COMMANDS_MAX``, because
 job systems read several times for each job that they change."""
@@ -82,7 +85,7 @@ LUA_PROCESSES_MAX: Final = 8
 COMMAND_BYTES_MAX: Final = 128 * MIB
 """The size of one command."""
 ARGUMENT_OVERHEAD_BYTES: Final = 64
-"""What each argument counts for the size of a command or transaction besides its length."""
+"""The overhead that each argument adds to the size of a command or transaction."""
 COMMAND_ARGUMENTS_MAX: Final = 500_000
 """Planning a command with more arguments would keep other connections waiting for too long."""
 LINE_BYTES_MAX: Final = 64 * KIB
@@ -90,11 +93,14 @@ LINE_BYTES_MAX: Final = 64 * KIB
 UNREAD_BYTES_MAX: Final = 16 * MIB
 """With this many bytes of unread replies, a connection executes no further command."""
 WAITING_BYTES_MAX: Final = 128 * MIB
-"""The commands that it still receives then. Most clients send a whole pipeline before they read."""
+"""The input that is still buffered while a connection is stalled by unread replies.
+
+Most clients send a whole pipeline before they read.
+"""
 READ_AHEAD_BYTES: Final = MIB
 """The commands that are received while a command runs, or that wait without a token."""
 DEADLOCK_SECONDS: Final = 1.0
-"""A client that has sent more, and reads nothing for this long, is deadlocked."""
+"""A client is deadlocked if its input buffer is full and it reads nothing for this long."""
 UNREAD_MESSAGES_BYTES_MAX: Final = 32 * MIB
 """With this much unread output, the next message closes a subscriber's connection."""
 CONNECTIONS_BYTES_MAX: Final = 256 * MIB

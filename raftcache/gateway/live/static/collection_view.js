@@ -41,7 +41,7 @@ export class CollectionView {
     await this.turnTo([0]);
   }
 
-  /* Shows the page from the last of `starts` on; the others lead back. */
+  /* Shows the page at the last offset in `starts`. The earlier offsets are for "Previous". */
   async turnTo(starts) {
     const round = ++this.round;
     const offset = starts.at(-1);

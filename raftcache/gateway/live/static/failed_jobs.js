@@ -26,7 +26,7 @@ export class FailedJobs {
     page.onChange(() => this.drawButtons());
   }
 
-  /* Takes the present queues, those with the most failed jobs first. The selected one stays while it has any. */
+  /* Takes the current queues, sorted by failed jobs. A queue stays selected while it has failed jobs. */
   take(queues) {
     this.queues = queues;
     const kept = this.queue && this.find(this.queue.prefix);
@@ -50,7 +50,7 @@ export class FailedJobs {
     this.load();
   }
 
-  /* Shows the page from the last of `starts` on; the others lead back. Returns whether that has succeeded. */
+  /* Shows the page after the last ID in `starts`; the earlier IDs are for "Previous". Returns whether it was loaded. */
   async load() {
     const { queue, starts } = this;
     const round = ++this.round;

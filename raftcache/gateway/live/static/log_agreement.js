@@ -16,7 +16,7 @@ export function agreeingStates(reported, leader) {
   return states.set(leader.id, { ...own, match: Object.fromEntries(match) });
 }
 
-/* A node whose report is older than that of a leader has since stored what it has confirmed to it. */
+/* If a node's report is older than the leader's, adds the entries that the node has acknowledged since. */
 function withConfirmed(state, leader, confirmed) {
   if (state.t_ms > leader.t_ms || state.term > leader.term) return state;
   const terms = new Map(leader.log);

@@ -1,4 +1,4 @@
-/* The tab Queues: work queues, their failed jobs, and the backlog in the databases for jobs. */
+/* The Queues tab: work queues, their failed jobs, and the backlog in the job databases. */
 
 import { bar, errorText, grid, keyText, load, nothing, Panel, queueText } from "./cache_panel.js";
 import { byId, element, write } from "./dom.js";

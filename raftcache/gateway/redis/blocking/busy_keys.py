@@ -10,9 +10,9 @@ from typing import Final
 from ....client.raw import Fields
 
 FRESH_SECONDS: Final = 1.0
-"""For how long a length counts."""
+"""How long a remembered length stays valid."""
 KEYS_MAX: Final = 1_000
-"""Only stored keys are remembered, and their names have a few KiB at most."""
+"""This also bounds the memory: only existing keys are remembered, each a few KiB at most."""
 
 
 class BusyKeys:

@@ -1,7 +1,7 @@
 """Watches the keys that commands wait for, with a limited number of requests.
 
-Each key gets a watch of its own. If these become too many, similar keys share the watch of their
-common prefix, which also reports other keys.
+Each key gets its own watch. Above ``WATCHES_MAX`` watches, similar keys share one watch on their
+common prefix, which also reports unrelated keys.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ class _Scope(NamedTuple):
 
 
 class KeyWatches:
-    """Calls ``on_change`` for each of ``keys`` that may have got elements, if it is watched.
+    """Calls ``on_change`` when a watched key in ``keys`` may have received elements.
 
     The owner keeps ``keys`` up to date. A key is watched while it ``is_needed``.
     """

@@ -1,12 +1,13 @@
 """Decides which waiting command may pop next. It only reads from the cluster.
 
-Commands queue by key, in the order of their arrival. When keys may have got elements, their
-lengths are read, and as many commands as these can serve get their *turn*. A command keeps its
-place until it ends, because another gateway may be faster. On a busy key (``busy_keys``), a new
-command gets its turn without a read, unless it would overtake another command.
+Commands queue by key, in arrival order. When keys may have received elements, the gateway reads
+their lengths and gives a *turn*, the permission to pop, to as many commands as there are elements
+for. A command keeps its place until it ends, because another gateway may take the elements first.
+On a busy key (``busy_keys``), a new command gets its turn without a read, unless it would overtake
+another command.
 
-In Redis, a write and the pops that it serves are one step. Here they are several, so a later
-command on these keys lets the pops go first (:meth:`Queues.serve`).
+In Redis, a write and the pops that it unblocks are one atomic step. Here they are separate
+requests, so a later command on these keys waits for the pops (:meth:`Queues.serve`).
 """
 
 import asyncio
@@ -40,7 +41,7 @@ class Waiter:
     was_examined: bool = False
     """Whether its keys were read since it has arrived."""
     is_blocked: bool = False
-    """Whether they were all missing. Until then it prefers them in its own order."""
+    """Whether all its keys were found empty. Until then, it tries the keys in argument order."""
     turn: bytes | None = None
     """The key from which it may pop. Before it was examined, its pop tries all keys."""
 
@@ -64,7 +65,7 @@ class Queues:
         self._readers: dict[bytes, dict[Waiter, None]] = {}
         """The waiters in ``_by_key`` that only read, and take no element."""
         self._sources: dict[bytes, Counter[bytes]] = {}
-        """By the targets of moves, the keys that they wait for."""
+        """Maps the target key of each waiting move to the source keys."""
         self._has_removed = asyncio.Event()
         self._changed: dict[bytes, None] = {}
         self._promised: Counter[bytes] = Counter()
@@ -93,7 +94,7 @@ class Queues:
                 self._readers.setdefault(key, {})[waiter] = None
 
     def _busy_key_for(self, waiter: Waiter) -> bytes | None:
-        """Return a key that probably has elements for a new command, if no other is before it."""
+        """Return a key that probably has elements, unless an earlier command is still waiting."""
         keys = waiter.command.keys
         if len(keys) > SMALL_OPERATIONS:
             return None
@@ -159,7 +160,7 @@ class Queues:
         )
 
     async def serve(self, keys: Iterable[bytes], before: float) -> None:
-        """Wait until no pop that has arrived ``before`` has elements to take for these keys.
+        """Wait until the pops that arrived by the time ``before`` have taken their elements.
 
         If pops keep failing, the wait ends after a fraction of a command's time limit. It does not
         include pops that wait for a large transaction, because readers must not wait for a lock.
@@ -285,7 +286,11 @@ class Queues:
     def _serve_arrived(
         self, waiter: Waiter, found: dict[bytes, Fields], free: dict[bytes, int]
     ) -> None:
-        """Decide by its first key that exists. If others take all of that, it is examined again."""
+        """Give a new command a turn on its first existing key, or block it if no key exists.
+
+        If all elements of that key are promised to other commands, the command is examined again
+        later.
+        """
         command = waiter.command
         assert isinstance(command, BlockingPop), "other commands read by themselves"
         key = next((key for key in command.keys if key in found), None)

@@ -81,7 +81,10 @@ class UnacknowledgedPops:
         return b"%b%d" % (self._prefix, number)
 
     async def _undo_again(self, number: int, source: bytes) -> None:
-        """The cluster refuses an abandoned write only when all earlier ones have ended too."""
+        """Requeue again later, in case the pop was applied after the first requeue.
+
+        The cluster rejects an abandoned write only after all earlier writes have ended too.
+        """
         if self._resolving is not None:
             await asyncio.wait([self._resolving])
         await asyncio.sleep(2 * self._backend.seconds)

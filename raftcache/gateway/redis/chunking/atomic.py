@@ -30,7 +30,10 @@ from .large_transactions import LargeTransaction, fits_one_request
 from .turns import in_turns
 
 NO_TRANSACTIONS: Final = (Unsupported, Forbidden, NoSpace)
-"""No large transaction can run: during an upgrade, with a read-only token, or on a full disk."""
+"""The errors that mean that large transactions are unavailable.
+
+This happens during an upgrade, with a read-only token, and on a full disk.
+"""
 
 
 async def execute(
@@ -93,7 +96,7 @@ async def execute_large(
             transaction.reply_bytes_max = ELEMENT_REPLY_BYTES_MAX
         return await transaction.execute(operations)
 
-    # Writers need no such turn, because each database has only one at a time.
+    # Writers need no slot, because each database has only one writer at a time.
     async with contextlib.nullcontext() if writes else backend.large_read(deadline):
         return await large_transactions.run(backend, databases, deadline, body, writes=writes)
 
@@ -101,7 +104,10 @@ async def execute_large(
 async def _changes_too_many_keys(
     backend: Backend, operations: list[Fields], databases: set[int], deadline: Deadline
 ) -> bool:
-    """Return True if that is certain. The nodes would notice it only after a long lock."""
+    """Return whether the operations certainly change more keys than a transaction may.
+
+    The nodes would detect this only after locking the database for a long time.
+    """
     if len(operations) <= TRANSACTION_KEYS_MAX:
         return False
     stored: set[bytes] = set()

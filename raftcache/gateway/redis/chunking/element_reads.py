@@ -36,7 +36,7 @@ from ..limits import ELEMENT_OVERHEAD_BYTES, ELEMENT_REPLY_BYTES_MAX
 from ..resp.replies import Reply, unavailable
 
 ATTEMPTS: Final = 3
-"""How often a read begins, if the leader loses its tree."""
+"""The maximum number of attempts. A read restarts if the leader loses the pinned snapshot."""
 
 _COLUMNS: Final = ("members", "values", "scores", "numbers")
 _LISTED_KEY_BYTES: Final = 400
@@ -89,7 +89,7 @@ class Collected:
 
 
 class Reader:
-    """One attempt to read. The reply of its command has ``used_bytes`` already.
+    """One attempt at a chunked read. ``used_bytes`` is the size of the command's reply so far.
 
     ``request`` executes an operation of up to ``request_bytes``, or raises its error.
     """
@@ -111,7 +111,7 @@ class Reader:
         """Return the result of an action.
 
         Raises:
-            Compacted: The leader no longer has the tree.
+            Compacted: The leader no longer has the pinned snapshot.
         """
         if isinstance(action, LookUp):
             await self._look_up(action)

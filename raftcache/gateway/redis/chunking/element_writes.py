@@ -49,7 +49,7 @@ async def run(backend: Backend, plan: Plan, deadline: Deadline, caller: Caller) 
 
 async def _remove_range(backend: Backend, operation: Fields, deadline: Deadline) -> Fields:
     """Remove members of a sorted set. The first attempt shares a request with other writes."""
-    # In a group, the nodes refuse to remove too many members, and do not remove only some.
+    # In a group, the nodes reject an oversized removal instead of truncating it.
     attempt = [{"op": "group", "compare": [], "do": [operation]}]
     size = len(msgspec.msgpack.encode(attempt))
     results = await backend.results_of(attempt, Lane.WRITES, size, deadline)

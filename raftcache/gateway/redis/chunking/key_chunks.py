@@ -91,7 +91,7 @@ class KeyChunks:
 
 
 def _with_present_ttl(operation: Fields) -> Fields:
-    """Convert a Unix time again, because the operation has waited for earlier chunks."""
+    """Recompute a TTL from its Unix time, because the operation has waited for earlier chunks."""
     if "unix_ms" in operation:
         return operation | {"ttl_ms": operation["unix_ms"] - unix_ms()}
     return operation

@@ -40,10 +40,10 @@ async def _all_keys(
     *,
     at_one_revision: bool,
 ) -> Reply:
-    """List all pages at the revision of the first, while the history has that.
+    """List all pages at the revision of the first page, until that revision is compacted.
 
     Raises:
-        Compacted: it no longer has, and ``at_one_revision`` is set.
+        Compacted: The revision was compacted, and ``at_one_revision`` is set.
     """
     operation = dict(first)
     found: list[bytes] = []

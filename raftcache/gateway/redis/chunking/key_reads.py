@@ -37,7 +37,7 @@ def _read_in(operation: Fields) -> Fields:
 
 
 def _name_of(operation: Fields) -> str | bytes:
-    """Return what is equal for the operations on a key that have the same result."""
+    """Return an identifier that is equal for duplicate reads of a key."""
     name: str = operation["op"]
     return msgspec.msgpack.encode(operation) if "action" in _read_in(operation) else name
 
@@ -107,7 +107,7 @@ class SplitReads:
                 self._keys[key] = dict(zip(self._keys[key], results, strict=True))
 
     def _checked(self, size: int, results: Iterable[Fields]) -> int:
-        """Return a size with the values of these results added, unless that is too much."""
+        """Return ``size`` plus the size of the results. Raise if the sum exceeds the limit."""
         for result in results:
             size += elements_bytes(result)
         check_reply_size(size, self._bytes_max, "read fewer keys at once")

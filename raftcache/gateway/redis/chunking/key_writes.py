@@ -66,7 +66,7 @@ def _may_succeed_in_chunks(keys: Mapping[bytes, Sequence[Fields]], refusal: Requ
 async def _write_in_chunks(
     backend: Backend, operations: list[Fields], reservation: Reservation, deadline: Deadline
 ) -> Results:
-    # Nodes need half as long for a batch of `set`, which has at most this size.
+    # Nodes execute a batch of only `set` twice as fast, up to this size.
     operations_max = OPERATIONS_MAX if only_sets(operations) else BATCH_OPS_MAX
     chunks = KeyChunks(backend, deadline, reservation, operations_max, CHUNK_BYTES_MAX)
     results: dict[bytes, Results] = {}
@@ -115,13 +115,13 @@ class SplitTransaction:
         return True
 
     def may_succeed_after(self, refusal: RequestError) -> bool:
-        """Return whether chunks avoid the refusal that the atomic attempt has got."""
+        """Return whether chunks may succeed after the atomic attempt failed with this error."""
         return _may_succeed_in_chunks(self._keys, refusal)
 
     async def run(self, backend: Backend, reservation: Reservation, deadline: Deadline) -> Reply:
         """Execute the commands, and return the reply of ``EXEC``."""
         keys = self._keys
-        # If a key has too much for any request, that should show before anything is written.
+        # The largest repeated key goes first: if it exceeds a request, nothing is written.
         repeated = (key for key, operations in keys.items() if len(operations) > 1)
         reservation.replace(keys, heapq.nlargest(1, repeated, lambda key: bytes_of(keys[key])))
         chunks = KeyChunks(backend, deadline, reservation, OPERATIONS_MAX, CHUNK_BYTES_MAX)

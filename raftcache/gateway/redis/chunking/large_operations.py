@@ -33,7 +33,7 @@ KEYS_PER_CHUNK: Final = 1_000
 _LISTS: Final = ("elements", "members", "values", "scores")
 _ELEMENT_BYTES: Final = 20
 _CONDITION_BYTES: Final = 48
-"""What a request needs for an element and for a condition, besides their own bytes."""
+"""The encoding overhead of an element and of a condition in a request."""
 
 
 class Transaction(Protocol):
@@ -155,7 +155,7 @@ async def _read_elements(transaction: Transaction, operation: Fields) -> Fields:
 
 
 async def _list_keys(transaction: Transaction, operation: Fields) -> Fields:
-    """List keys. The largest page asks for all keys."""
+    """List keys. A limit of ``RANGE_LIMIT_MAX`` means all keys."""
     if operation.get("limit") != RANGE_LIMIT_MAX:
         return await transaction.execute_one(operation)
     items: list[Fields] = []

@@ -112,11 +112,14 @@ class LargeTransaction:
         self, backend: Backend, databases: Collection[int], deadline: Deadline, *, writes: bool
     ) -> None:
         self.unix_ms = 0
-        """The time of its begin, at which its clock stands still."""
+        """The time at which the transaction began. Its clock is frozen at this time."""
         self.reply_bytes_max = TRANSACTION_REPLY_BYTES_MAX
         self.recipient: Caller | None = None
-        """The client that gets removed data. Nothing is committed after it has left, and a commit
-        waits through an outage while it stays."""
+        """The client that receives the removed data.
+
+        The transaction does not commit if this client has disconnected. While the client is
+        connected, the commit waits through an outage.
+        """
         self.chunk_bytes = min(CHUNK_BYTES_MAX, backend.value_bytes)
         self._backend = backend
         self._databases = databases
@@ -159,7 +162,7 @@ class LargeTransaction:
         self.unix_ms = unix_ms()
 
     async def _within_time_limit(self, body: Callable[["LargeTransaction"], Awaitable[_T]]) -> _T:
-        """Do not repeat a transaction that the store has aborted for its duration."""
+        """Run ``body``. If it is aborted for taking too long, raise instead of retrying."""
         began = monotonic()
         try:
             return await body(self)
@@ -303,5 +306,5 @@ def _may_need_division(operation: Fields) -> bool:
 
 
 def _as_page(read: Fields) -> Fields:
-    """In a transaction, the largest page of a range would ask for all keys."""
+    """Keep a range read to one page. In a transaction, ``RANGE_LIMIT_MAX`` means all keys."""
     return read | {"limit": RANGE_LIMIT_MAX - 1} if read.get("limit") == RANGE_LIMIT_MAX else read

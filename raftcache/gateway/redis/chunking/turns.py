@@ -1,4 +1,4 @@
-"""Lets other connections have their turn during a long computation."""
+"""Yields to the event loop during long computations, so that other connections are served."""
 
 import asyncio
 import io

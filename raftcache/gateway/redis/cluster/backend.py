@@ -1,7 +1,8 @@
-"""Sends the operations of all connections to the cluster, as few requests.
+"""Sends the operations of all connections to the cluster, batched into few requests.
 
-What arrives while a request is in flight is merged into the next one (``command_queue``). Reads and
-writes have separate queues, and so have the commands that wait through an outage (``deadline``).
+Operations that arrive while a request is in flight are merged into the next request
+(``command_queue``). Reads and writes have separate queues. Commands that wait through an outage
+(``deadline``) have their own pair of queues.
 """
 
 import asyncio
@@ -56,10 +57,10 @@ LARGE_GROUPS_MAX: Final = 2
 RESULTS_PAUSE_SECONDS: Final = 0.002
 """The pause before retrying a write that was rejected because the reply cache was full."""
 FULL_SECONDS: Final = 60.0
-"""For this long after a refusal for lack of memory, the writes of jobs name their kind."""
+"""How long writes to job databases carry ``job_write`` after an out-of-memory error."""
 TRANSACTION_OP: Final = "redis_transaction"
 CHECKED_PREFIX: Final = b"\0ready"
-"""Its keys are counted to check for a majority. A `get` would count as a miss."""
+"""The quorum probe counts the keys with this prefix. A `get` would count as a cache miss."""
 
 _T = TypeVar("_T")
 
@@ -76,7 +77,7 @@ _READ, _MUTATION = Kind.READ, Kind.MUTATION
 
 
 def lane_of(operations: list[Fields]) -> Lane:
-    """Return with which others these operations can share a request."""
+    """Return the lane of the operations, which decides how they are batched."""
     if len(operations) == 1 and (lane := COMMON_LANES.get(operations[0]["op"])):
         return lane
     if len(operations) == 1 and operations[0]["op"] == "collection":
@@ -110,7 +111,7 @@ class Backend:
     """The cluster, as the commands of one gateway use it.
 
     ``seconds`` is the time limit of a command, and ``value_bytes`` the maximum length of a value.
-    A probe for the quorum has ``probe_seconds``.
+    ``probe_seconds`` is the timeout of a quorum probe.
     """
 
     def __init__(
@@ -135,12 +136,12 @@ class Backend:
         self._deferred = DeferredWrites(self._writes.add)
         self._large_reads = asyncio.Semaphore(LARGE_READS_MAX)
         self._large_groups = [asyncio.Semaphore(LARGE_GROUPS_MAX) for _ in range(2)]
-        """For cache databases, and for job databases, whose writes stay through an outage."""
+        """Separate slots for cache and job databases: job writes hold slots during an outage."""
         self._tasks: set[asyncio.Task[Any]] = set()
 
     @property
     def request_bytes(self) -> int:
-        """A size that ``limits.request`` is never below."""
+        """A lower bound for ``limits.request``."""
         return max(self.value_bytes, REQUEST_BYTES_MIN)
 
     def new_deadline(self) -> Deadline:
@@ -199,7 +200,7 @@ class Backend:
         entry.deliver(outcome)
 
     async def retry_when_unlocked(self, batch: list[Entry]) -> None:
-        """Queue the commands of a request again that a lock has refused, each when it can run."""
+        """Requeue the commands that a database lock has rejected, each as soon as it can run."""
         await self.locks.refresh()
         for entry in batch:
             self.start(self._enqueue_after([], entry))
@@ -278,7 +279,7 @@ class Backend:
             queue = self._job_reads if deadline.callers else self._reads
         elif lane is _WRITES or (lane is Lane.POPS and entry.count == 1):
             queue = self._job_writes if deadline.callers else self._writes
-        else:  # In a queue of its own, it waits for no other.
+        else:  # A separate queue lets the entry be sent without waiting.
             alone = CommandQueue(self, BatchingDelay(), writes=has_writes(entry.operations))
             self.start(alone.send_alone(entry, may_end_early=lane is Lane.POPS))
             return
@@ -329,7 +330,7 @@ class Backend:
     async def execute_large(self, operations: list[Fields], deadline: Deadline) -> list[Fields]:
         """Like :meth:`execute`, but many operations do not share their request with others."""
         count = count_operations(operations)
-        # Nodes need half as long for a batch of `set`, which only the queue of writes may send.
+        # A batch of only `set` runs twice as fast, but only the write queue may send it.
         if count <= SMALL_OPERATIONS or (count <= OPERATIONS_MAX and only_sets(operations)):
             return await self.execute(operations, deadline) if count else []
         count -= len(operations) == 1  # The only group of a request does not count.
@@ -422,7 +423,7 @@ class Backend:
     def note_job_reserve(self, error: RequestError) -> bool:
         """Return whether a refused write of a job database may try to use the reserve.
 
-        If so, such writes name their kind from now on.
+        If so, writes to job databases carry the field ``job_write`` from now on.
         """
         # Compatibility with 0.3.0: its nodes have no reserve, and refuse `job_write`.
         if not (isinstance(error, OverQuota) and error.extra.get("has_job_reserve")):
@@ -467,7 +468,7 @@ class Backend:
         return task
 
     async def close(self) -> None:
-        """Cancel what is under way."""
+        """Cancel all requests in flight and all background tasks."""
         queues = (self._reads, self._writes, self._job_reads, self._job_writes)
         sending = [future for queue in queues for future in queue.close()]
         self._batching_delay.end()

@@ -25,10 +25,12 @@ PARTIAL_REFUSALS: Final = (BadRequest, NoSpace, OverQuota, TooLarge, Unsupported
 """Errors of a whole request that only some of its operations may have caused."""
 
 MEMBERS_MAX: Final = 2_500
-"""The members that the writes of several commands may change in one request. Each member may
-rewrite pages of its own, so the size of a request is no measure of its work."""
+"""The maximum number of members that batched writes may change in one request.
+
+Each member may rewrite different pages, so the size of a request is no measure of its cost.
+"""
 MEMBERS_PER_SEARCH: Final = 50
-"""What the search of a list counts for that limit. The gateway does not know its length."""
+"""The assumed cost of searching a list, in members. The gateway does not know its length."""
 
 Outcome: TypeAlias = list[Fields] | RequestError
 
@@ -59,7 +61,7 @@ def count_members(operations: list[Fields]) -> int:
 
 
 def count_sharing(commands: Iterable[list[Fields]]) -> int:
-    """Return how many of the first commands can share a request by their work; at least one."""
+    """Return how many leading commands fit within ``MEMBERS_MAX``, but at least one."""
     parts = [*commands]
     if count_members([*chain.from_iterable(parts)]) <= MEMBERS_MAX:
         return len(parts)
@@ -89,7 +91,7 @@ def request_of_values(operations: list[Fields]) -> Fields | None:
 
 
 def results_of(op: str, reply: Fields) -> list[Fields]:
-    """Return the results in the reply to such a request."""
+    """Extract the result of each operation from the reply to a batched request."""
     if op == "get_many":
         found = [
             _NO_VALUE if value is None else {"ok": True, "found": True, "value": value}
@@ -103,7 +105,7 @@ def results_of(op: str, reply: Fields) -> list[Fields]:
 
 
 def outcome_after(error: RequestError, op: str, operations: list[Fields]) -> Outcome:
-    """Return the outcome of such a request that has failed."""
+    """Return the outcome of a batched request that has failed."""
     if op == "get" and isinstance(error, WrongType):
         message = error.message.removeprefix(f"{error.code}: ")
         fields = {"error": error.code, "message": message, "applied": error.applied}
@@ -114,7 +116,7 @@ def outcome_after(error: RequestError, op: str, operations: list[Fields]) -> Out
 
 
 def _in_place_of_result(operation: Fields) -> Fields:
-    """Return what is known of an operation in an executed batch, where its condition may fail."""
+    """Return a substitute for a lost result. A conditional write has an unknown outcome."""
     if "if_mod_rev" in operation:
         return _RESULT_LOST | {"applied": "unknown"}
     return _DONE if operation["op"] == "set" else _RESULT_LOST

@@ -29,7 +29,7 @@ BYTES_MAX: Final = 256 * 1024
 """With that many bytes, nothing more is merged into a request."""
 READS_IN_FLIGHT: Final = 4
 ENOUGH_OPERATIONS: Final = 400
-"""This many operations are sent at once. The nodes answer them while more commands are parsed."""
+"""A batch of this size is sent immediately, so the nodes work while more commands are parsed."""
 BUSY_CONNECTIONS: Final = 3
 BATCHING_DELAY_SECONDS: Final = 0.002
 """While this many connections are busy, a request waits this long at most for further commands."""
@@ -43,15 +43,18 @@ _NEEDS_REVISIONS: Final = attrgetter("needs_revisions")
 
 
 class Lane(enum.Enum):
-    """With which other operations some operations can share a request."""
+    """Decides which operations can share a request."""
 
     READS = enum.auto()
     WRITES = enum.auto()
     POPS = enum.auto()
-    """A pop, which shares a request with writes, and is retried if the reply was full. Or
-    a pop and the single writes behind it, whose own request may end early (``count_executed``)."""
+    """A pop, which shares a request with writes and is retried if the reply was full.
+
+    This lane is also for a pop that is followed by single writes. They get a separate request,
+    which may end early (``count_executed``).
+    """
     ALONE = enum.auto()
-    """A request has limits for what it reads and deletes, which others must not use up."""
+    """Operations that need the read and delete limits of a request for themselves."""
 
 
 class Entry(msgspec.Struct, gc=False):
@@ -63,12 +66,12 @@ class Entry(msgspec.Struct, gc=False):
     deliver: Callable[[Outcome], None]
     deadline: Deadline
     needs_revisions: bool
-    """Otherwise, the result of a ``get`` may have only ``found`` and ``value``."""
+    """If False, the result of a ``get`` may have only ``found`` and ``value``."""
     lane: Lane
     deadline_ms: float = 0
     """When the deadline expires. It is set when the entry is queued."""
     is_deferred: bool = False
-    """Whether it is a background write (``deferred_writes``), which no next command follows."""
+    """Whether this is a background write (``deferred_writes``), so no command will follow it."""
 
 
 class Sender(Protocol):
@@ -89,7 +92,7 @@ class Sender(Protocol):
         """Return whether a refused write of a job database may try to use the reserve."""
 
     async def retry_when_unlocked(self, batch: list[Entry]) -> None:
-        """Queue the commands of a request again that a lock has refused."""
+        """Requeue the commands that a database lock has rejected."""
 
     def failure(self, error: BaseException) -> RequestError:
         """Report an outage or log a defect, and return the outcome of the commands."""
@@ -129,8 +132,8 @@ class BatchingDelay:
 class CommandQueue(RequestQueue[Entry]):
     """The reads or the writes of a gateway.
 
-    Batches of writes are sent one at a time, so that the nodes can keep their results for a
-    failover. The entries of a batch have about the same deadline, and fail at the first one.
+    Batches of writes are sent one at a time, so that their results fit into the reply cache for a
+    failover. The entries of a batch have similar deadlines, and all fail at the first deadline.
     """
 
     def __init__(
@@ -162,7 +165,7 @@ class CommandQueue(RequestQueue[Entry]):
             self.add(entry)
 
     def flush_if_enough(self) -> None:
-        """Send at once if enough operations wait, and not when all connections had their turn."""
+        """Send immediately if enough operations are queued, without waiting for more input."""
         if self._waiting_count >= ENOUGH_OPERATIONS and self._may_send():
             self._send_batch()
 
@@ -257,7 +260,7 @@ class CommandQueue(RequestQueue[Entry]):
             self._distribute(batch, op, reply, now)
 
     async def _recover(self, batch: list[Entry], op: str, error: RequestError, sent: float) -> None:
-        """Deliver an error, but not to entries that others may have caused it for."""
+        """Handle a failed batch. If only some entries may be at fault, retry it in halves."""
         outcome = batches.outcome_after(error, op, _operations_of(batch))
         if isinstance(outcome, list):
             self._distribute(batch, op, {"results": outcome}, sent)

@@ -22,8 +22,10 @@ PAUSE_SECONDS: Final = 3 * POLL_SECONDS
 OWNER_PAUSE_SECONDS: Final = 2 * PAUSE_SECONDS
 """The owner of the last lock pauses longer, so that the transactions of gateways take turns."""
 SERIES_SECONDS: Final = 1.0
-"""A gateway that polls may miss a pause, and the nodes do not know that it still waits. So a lock
-that follows a pause within this time is followed by a pause too."""
+"""A lock that begins within this time after a pause is also followed by a pause.
+
+A polling gateway may have missed the first pause, and the nodes do not know that it still waits.
+"""
 
 
 class LockedError(Overloaded):
@@ -80,7 +82,7 @@ class DatabaseLocks(dict[int, Reservation]):
             self._note_unlocked(databases, OWNER_PAUSE_SECONDS)
 
     def _note_unlocked(self, databases: Collection[int], pause_seconds: float) -> None:
-        """Let the commands go on that wait for these databases."""
+        """Resume the commands that wait for these databases."""
         for database in databases:
             self._paused_until[database] = monotonic() + pause_seconds
             if lock := self.pop(database, None):

@@ -40,7 +40,7 @@ Callers: TypeAlias = tuple[Caller, ...]
 
 
 class Deadline:
-    """Until when a command waits for the cluster. Each of its requests has ``seconds``.
+    """How long a command waits for the cluster. ``seconds`` is the timeout of each request.
 
     The command waits through an outage while one of its ``callers`` is connected. Commands in cache
     databases and background work have no callers.
@@ -62,7 +62,10 @@ class Deadline:
         self.seconds = seconds
         self.callers = callers
         self.sender: Caller | None = None
-        """The client, in any database, until a reservation keeps its later writes behind."""
+        """The client that sent the command, in any kind of database.
+
+        It is reset to None once a reservation makes later writes wait for this command.
+        """
         self.extensions = 0
         self.idle_seconds = 0.0
         """How long a blocking command has waited for data. That is no part of its duration."""
@@ -104,7 +107,7 @@ class Deadline:
         return self.seconds * (1 + EXTENSIONS_MAX if self.callers else 1)
 
     def renew(self) -> None:
-        """Let the time of the present request begin again."""
+        """Restart the timeout of the current request."""
         self.expires_at = monotonic() + self.seconds
 
     def begin_request(self) -> None:

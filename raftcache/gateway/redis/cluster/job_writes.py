@@ -1,11 +1,12 @@
-"""Tells the writes of workers from the writes of producers, for a cache that is full.
+"""Classifies writes as coming from workers or from producers, which matters when memory is full.
 
 The nodes refuse producers first, and keep a reserve for workers (``node.memory.job_reserve``). They
 can't tell the two apart, for two reasons. A request merges the commands of many connections. And a
 scheduler that has just removed a due job pushes it with the same command as a producer.
 
-So the gateway names the kind of each write in a job database, once the nodes have refused a write.
-A merged request gets nothing of the reserve. If it is refused, it is split as after any refusal.
+Once the nodes have refused a write, the gateway therefore labels each write to a job database with
+its kind. A merged request may not use the reserve. If it is refused, it is split and retried, as
+after any refusal.
 
 When the reserve is used up, a worker's write that records a popped job waits for memory, because an
 error would lose the job. Such a write adds a failed job for a retry, pushes a due job, or changes a
@@ -46,16 +47,16 @@ MOVE_RETRIES: Final = 10
 _FAILED_JOB: Final = re.compile(
     rb'"failed_at":[\d.]+,"retry_count":|"retries": [1-9]\d*, "timelimit": '
 )
-"""In a job that Sidekiq or Celery sends again after a failure, on any connection of a pool."""
+"""Matches a failed job that Sidekiq or Celery sends again, on any connection of a pool."""
 
 _CELERY_PARENT: Final = b'"parent_id": "'
-"""In the message of a task that another task has sent, such as a retry or a step of a chain."""
+"""Marks a Celery task that another task has sent, such as a retry or a step of a chain."""
 
 # Dramatiq uses any connection of a pool, but each of its scripts names the process.
 _DRAMATIQ_HEARTBEATS: Final = b":__heartbeats__"
-"""The end of the name of the sorted set to which each script adds the ID of its process."""
+"""The suffix of the sorted set to which each Dramatiq script adds its process ID."""
 _DRAMATIQ_ACKS: Final = re.compile(rb":__acks__\.([^.]{1,64})\.")
-"""In the name of the set of the jobs that the process with this ID has taken."""
+"""Matches the key of the jobs that a Dramatiq process has taken, and captures its ID."""
 WORKER_IDS_MAX: Final = 10_000
 
 
@@ -112,7 +113,7 @@ class JobWrites:
         return "delayed_job" if any(map(_schedules, writes)) else "other"
 
     def kind_of_many(self, callers: Callers, operations: list[Fields]) -> JobWrite:
-        """Return the kind of a large transaction, which repeats its writes for many jobs."""
+        """Classify a large transaction by a sample, because it repeats the same writes per job."""
         if len(operations) == 1:
             operations = operations[0].get("do", operations)
         sample = operations[:SMALL_OPERATIONS] + operations[-SMALL_OPERATIONS:]
@@ -183,7 +184,7 @@ def _requeues_job(caller: Caller, writes: list[Fields]) -> bool:
 
 
 def _may_move_job(caller: Caller, writes: list[Fields]) -> bool:
-    """Return whether a worker of Huey or Dramatiq adds a job, which may be accepted or new."""
+    """Return whether a Huey or Dramatiq worker adds a job, which may be requeued or new."""
     is_of_dramatiq = _has_key(writes, _DRAMATIQ_MESSAGES) and any(map(_pushes, writes))
     return (is_of_dramatiq or _has_key(writes, _HUEY_TASKS)) and _has_taken_job(caller, writes)
 

@@ -1,4 +1,4 @@
-"""Asks all nodes for what each has for itself: its status, and its scripts and cursors."""
+"""Queries every node for the state that is not replicated: its status, scripts and cursors."""
 
 import asyncio
 import math
@@ -23,7 +23,7 @@ from .deadline import Deadline
 GRACE_SECONDS: Final = 0.4
 """After the first reply, a node that stays silent for this long is no longer awaited."""
 SKIP_SECONDS: Final = 1.0
-"""After its connection has failed, a node is asked this long only if a majority needs it."""
+"""How long a node is skipped after a connection failure, unless it is needed for a majority."""
 RETRY_SECONDS: Final = 0.1
 _ENVELOPE_BYTES: Final = 512
 
@@ -52,8 +52,8 @@ class _Broadcast:
 class Nodes:
     """Sends a request to every node, and tolerates nodes that fail.
 
-    It has its own client, because a node that is cut off would mislead that of the commands about
-    the leader. It also asks the seeds, which may be the only addresses that the gateway reaches.
+    This class has a separate client, because a partitioned node could give the main client a wrong
+    leader. It also queries the seeds, which may be the only addresses that the gateway can reach.
     """
 
     def __init__(self, backend: Backend, settings: Settings) -> None:
@@ -100,7 +100,9 @@ class Nodes:
     async def ask(
         self, op: str, fields: Fields, deadline: Deadline, *, of_all: bool = False
     ) -> list[Fields]:
-        """Return the replies of a majority, or ``of_all`` nodes; fewer if some do not answer.
+        """Return the replies of a majority, or of all nodes if ``of_all`` is set.
+
+        There are fewer replies if some nodes do not answer.
 
         Raises:
             ReplyError: No node has answered, or the role of the gateway is too low.
@@ -118,13 +120,13 @@ class Nodes:
     async def try_to_ask(
         self, op: str, fields: Fields, *, of_all: bool = False, is_urgent: bool = False
     ) -> list[Fields] | None:
-        """Like :meth:`ask`; None if no node answers in time, which ``is_urgent`` makes short."""
+        """Like :meth:`ask`, but return None on a timeout. ``is_urgent`` shortens the timeout."""
         now = time.monotonic()
         deadline = now + (GRACE_SECONDS if is_urgent else self.backend.seconds)
         request = _Broadcast(op, fields, deadline, math.inf if of_all else self.majority)
         failed = [name for name in self.endpoints if self._failed_until.get(name, 0) > now]
         await self._collect(request, [name for name in self.endpoints if name not in failed])
-        if len(request.replies) < self.majority:  # One of them may be back.
+        if len(request.replies) < self.majority:  # A skipped node may be back.
             await self._collect(request, failed)
         while not request.has_answer and time.monotonic() + RETRY_SECONDS < deadline:
             await asyncio.sleep(RETRY_SECONDS)
@@ -169,7 +171,7 @@ class Nodes:
 
 
 class SharedRefresh:
-    """Lets all who wait for fresh information share one call of ``refresh``."""
+    """Lets concurrent callers share one call of ``refresh``."""
 
     def __init__(self, refresh: Callable[[], Awaitable[object]]) -> None:
         self._refresh = refresh
@@ -177,7 +179,7 @@ class SharedRefresh:
         self._started = -math.inf
 
     async def wait(self, age_seconds: float = 0) -> None:
-        """Return when a call that began at most this long ago has ended. Callers stay in order."""
+        """Wait for a refresh that began at most ``age_seconds`` ago. Callers keep their order."""
         oldest = time.monotonic() - age_seconds
         async with self._turn:
             if self._started <= oldest:

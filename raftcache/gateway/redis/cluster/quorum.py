@@ -17,7 +17,7 @@ from ..resp.replies import ReplyError, unavailable
 from .deadline import Deadline
 
 FRESH_SECONDS: Final = 0.5
-"""For how long a successful probe counts."""
+"""How long the result of a successful probe stays valid."""
 RETRY_SECONDS: Final = 0.05
 """The pause before a probe after a failure, so that immediate failures cause no busy loop."""
 MEMORY_RETRY_SECONDS: Final = 0.2
@@ -28,7 +28,7 @@ _T = TypeVar("_T")
 
 
 async def _await_memory(deadline: Deadline) -> bool:
-    """Pause before the retry of a worker's write; return whether it is retried at this level."""
+    """Pause before retrying a worker's write. Return False if it must not be retried here."""
     if deadline.is_shared:  # Other scripts queue behind this commit, so the script itself retries.
         return False
     deadline.callers[0].lacks_memory = False

@@ -1,8 +1,9 @@
 """Keeps chunked commands from overwriting later writes at the same gateway.
 
-Such work reserves its keys when it begins, and releases each when its part is applied. A later
-write of a reserved key waits for that, and the key is moved into the next chunk. So the write waits
-for about two commits, however large the work is. A large transaction reserves whole databases.
+A chunked command reserves its keys when it begins, and releases each key once its chunk is applied.
+A later write to a reserved key waits for the release, and moves the key into the next chunk. The
+write therefore waits for about two commits, however large the command is. A large transaction
+reserves whole databases.
 """
 
 import asyncio
@@ -23,7 +24,7 @@ class Reservation:
         self.prefixes = prefixes
         """The databases in which all keys are reserved."""
         self.pending = pending
-        """In the order of writing, with what the work needs for each."""
+        """The unwritten keys in write order, each with the data that the command needs for it."""
         self.is_in_order = True
         """Whether no key was moved ahead."""
         self._urgent: dict[bytes, None] = {}

@@ -19,7 +19,7 @@ class SharedCursors(Cursors):
         self._sharing: asyncio.Task[object] | None = None
 
     def keep(self, added: list[tuple[int, bytes, int]]) -> None:
-        """Keep new cursors. The nodes get them too, unless a long scan has passed them."""
+        """Store new cursors and send them to the nodes, except old cursors that were used up."""
         super().keep(added)
         nodes = self._nodes
         passed = {used for _, _, used in added[:-_RECENT]}

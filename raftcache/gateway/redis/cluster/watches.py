@@ -19,7 +19,7 @@ class Watch:
 
     def __init__(self, backend: Backend, keys: Fields) -> None:
         self.next_rev = 0
-        """The first revision that was not handled. The owner advances it. 0: it has not begun."""
+        """The next revision to handle, which the owner advances. It is 0 before the start."""
         self._backend = backend
         self._keys = keys
         self._cluster_id = ""

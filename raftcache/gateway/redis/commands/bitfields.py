@@ -55,7 +55,7 @@ class _Access:
         return range(lowest, lowest + (1 << self.width))
 
     def _assigned(self) -> int:
-        """Return the operand of ``SET``. Redis takes some negative ones for very large."""
+        """Return the operand of ``SET``. Redis treats some negative operands as very large."""
         if not self.is_signed:
             return self.operand % 2**64
         is_far_below = self.width < 64 and self.operand < self._range.stop + INT64_MIN

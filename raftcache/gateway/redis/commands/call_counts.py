@@ -33,7 +33,7 @@ KNOWN_NAMES: Final = frozenset(
 )
 _COMMAND_NAME: Final = re.compile(rb"[A-Za-z][A-Za-z._]{0,23}")
 _SUBCOMMAND_NAME: Final = re.compile(rb"[A-Za-z][A-Za-z_-]{0,23}")
-"""Other words are no commands of Redis or of its modules, and may be passwords."""
+"""Names that do not match are not commands of Redis or its modules, and may be passwords."""
 
 
 def counted_name(arguments: Arguments) -> str:

@@ -45,7 +45,7 @@ class Execution(enum.Enum):
     SERVER = enum.auto()
     """It reads or changes other state of its connection, or the state of the gateway."""
 
-    __hash__ = object.__hash__  # That of Enum is too slow for a lookup in each command.
+    __hash__ = object.__hash__  # Enum's hash is too slow for a lookup in each command.
 
 
 class Needs(enum.Enum):
@@ -63,25 +63,28 @@ class Needs(enum.Enum):
 
 
 class Command(msgspec.Struct, frozen=True):
-    """The fields before ``plan`` are those of Redis' ``COMMAND``."""
+    """The definition of a command. The fields before ``plan`` match Redis' ``COMMAND`` reply."""
 
     name: str
     arity: int
-    """The number of arguments with the name. Negative: at least that many."""
+    """The number of arguments, including the name. A value of -N means at least N."""
     flags: tuple[str, ...] = ()
     first_key: int = 0
     last_key: int = 0
     step: int = 0
     plan: Planner | None = None
-    """For a command that needs only a database. Scripts can call it too."""
+    """Builds the plan of a command that needs only a database. Scripts can call such commands."""
     execution: Execution = Execution.SHARED_REQUEST
     compute: Computation | None = None
-    """For a command that one plan cannot express. Scripts can call it too."""
+    """Executes a command that a single plan cannot express. Scripts can call such commands."""
     block: Callable[[Database, Arguments], Blocking | None] | None = None
-    """Returns what it waits for outside transactions and scripts; None: it has its ``plan``."""
+    """Returns what the command waits for outside transactions and scripts.
+
+    If it returns None, the command runs its ``plan`` without blocking.
+    """
     needs: Needs | None = None
     subcommands: Mapping[bytes, int] | None = None
-    """Their arities."""
+    """The arity of each subcommand."""
     key_count_at: int = 0
     """The position of an argument that says how many keys follow it; 0: there is none."""
     find_keys: Callable[[Arguments], Arguments] | None = None

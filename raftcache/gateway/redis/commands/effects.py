@@ -135,7 +135,10 @@ def deleted_or_expiring_keys(operations: list[Fields]) -> list[bytes]:
 
 
 def first_uses(operations: list[Fields]) -> dict[bytes, str]:
-    """Return the name of the first operation on each key. ``set``: it keeps nothing of the key."""
+    """Return the name of the first operation on each key.
+
+    A ``set`` that needs the previous value or TTL is reported as ``get``.
+    """
     uses: dict[bytes, str] = {}
     for operation in operations:
         name = operation["op"]
@@ -185,12 +188,12 @@ def needs_large_transaction(operations: list[Fields], results: list[Fields]) -> 
 
 
 def carried_bytes(arguments: Iterable[bytes]) -> int:
-    """Return what arguments count for the size of a transaction. Names and numbers are free."""
+    """Return the bytes that count toward a transaction's size limit. Short arguments are free."""
     return sum([size for size in map(len, arguments) if size > SHORT_ARGUMENT_BYTES])
 
 
 def counted_from(unix_ms: int, operation: Fields) -> Fields:
-    """Return an operation whose deadlines in Unix time suit a clock that stands at ``unix_ms``."""
+    """Return the operation with its absolute expiry times as TTLs relative to ``unix_ms``."""
     if "do" in operation:
         return operation | {"do": [counted_from(unix_ms, part) for part in operation["do"]]}
     if "unix_ms" in operation:

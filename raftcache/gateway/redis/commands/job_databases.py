@@ -1,6 +1,6 @@
 """Identifies the job databases, from which the nodes never evict (``cache.never_evict``).
 
-Each node tells that by itself, so it is also known while there is no leader.
+Each node reports its own setting, so the job databases are known even without a leader.
 """
 
 from collections.abc import Collection, Iterable
@@ -10,9 +10,9 @@ from ....operations import REDIS_PREFIXES
 
 
 class JobDatabases:
-    """What the nodes have last told. While they differ, it is enough that one names a database.
+    """The databases that at least one node has last reported as job databases.
 
-    ``never_evict`` counts until the first answer, for a gateway that starts during an outage.
+    ``never_evict`` applies until the first answer, for a gateway that starts during an outage.
     """
 
     def __init__(self, never_evict: Iterable[str] = ()) -> None:
@@ -37,5 +37,5 @@ class JobDatabases:
         self.prefixes = tuple(REDIS_PREFIXES[number] for number in sorted(self.numbers))
 
     def keep_only(self, endpoints: Collection[str]) -> None:
-        """Let other nodes no longer count, from the next answer on."""
+        """Forget the settings of all other nodes. This takes effect with the next answer."""
         self._told = {name: told for name, told in self._told.items() if name in endpoints}

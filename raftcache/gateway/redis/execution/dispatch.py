@@ -24,12 +24,15 @@ _AFTER_POPS: Final = frozenset(
     - {"lpush", "rpush", "zadd"}
     | {"del", "unlink", "exists", "type", "rename", "renamenx", "copy", "move"}
 )
-"""These could see or remove an element that is due to a waiting pop. Senders of jobs never wait."""
+"""The commands that run after waiting pops, whose elements they could otherwise see or remove.
+
+Commands that enqueue jobs never wait.
+"""
 _RETURN_REMOVED_DATA: Final = frozenset(
     {"lpop", "rpop", "lmpop", "spop", "zpopmin", "zpopmax", "zmpop"}
     | {"getdel", "getset", "eval", "evalsha"}
 )
-"""Blocking pops are not among them, because an element that is not delivered is requeued."""
+"""Commands whose replies may have removed data. Blocking pops requeue undelivered data instead."""
 _WRITE: Final = Role.WRITE  # Members of an enum are slow to look up.
 _SHARED_REQUEST: Final = Execution.SHARED_REQUEST
 

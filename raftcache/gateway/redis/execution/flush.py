@@ -15,8 +15,11 @@ from ..resp.replies import OK, Reply
 from .state import GatewayState
 
 SCRIPT_SECONDS_MAX: Final = 1.0
-"""How long a flush waits for earlier scripts. They take several round trips, so it would overtake
-them, and a test that kills its workers and then flushes would find their keys."""
+"""The maximum time that a flush waits for earlier scripts.
+
+Scripts take several round trips, so a flush could overtake them. A test that kills its workers and
+then flushes would still find their keys.
+"""
 
 
 async def run(gateway: GatewayState, plan: Plan, deadline: Deadline) -> Reply:
@@ -38,7 +41,7 @@ async def _flush(backend: Backend, deletions: list[Fields], deadline: Deadline) 
     """Flush prefixes together, and return the deletions that need chunks.
 
     The nodes refuse a database with too many keys of native work queues. They refuse any flush
-    while the cluster has an old version of commands, because a member has not started yet.
+    while the cluster has an old command version, because a member has not started yet.
     """
     flushes = [deletion | {"flush": True} for deletion in deletions]
     try:

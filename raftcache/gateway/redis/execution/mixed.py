@@ -54,8 +54,9 @@ async def execute(
 ) -> tuple[int, Outcome]:
     """Execute the first plans in one commit; return their number and their outcome.
 
-    The number is 0, and nothing was done, unless more than ``least`` can share the commit. If a
-    plan exceeds a limit, the nodes refuse all plans, so it can still run as a large transaction.
+    If no more than ``least`` plans can share the commit, nothing is executed and the number is 0.
+    If a plan exceeds a limit, the nodes refuse all plans, so that plan can still run as a large
+    transaction.
     """
     keys = _read_keys(plans)
     reads = [{"op": "stat", "key": key} for key in keys]
@@ -91,7 +92,7 @@ async def _commit(
     """Execute plans if the conditions are true. Otherwise, return None."""
     operations = [operation for plan in plans for operation in plan.operations]
     group = {"op": "group", "compare": conditions, "do": operations}
-    # It counts as full with the most results, so that merged requests keep that limit too.
+    # Scale the size with the expected results, so that merged requests also keep the read limit.
     size = max(
         len(msgspec.msgpack.encode(group)), result_bytes * BYTES_MAX // SHARED_COMMIT_READ_BYTES_MAX
     )
@@ -106,13 +107,16 @@ async def _commit(
 
 
 def _grown(stat: Fields) -> int:
-    """Return the size that other clients may give a key before the commit."""
+    """Return the size to which a key may grow before the commit without failing its condition."""
     size: int = stat.get("size") or 0
     return size + size // 4 + (_GROWTH_BYTES if stat.get("type") else _NUMBER_BYTES)
 
 
 def _size_of(stat: Fields) -> int:
-    """Return a bound for what reading all of a key returns. An element has at least a byte."""
+    """Return an upper bound for the result of reading a whole key.
+
+    Each added element is assumed to have at least one byte.
+    """
     size = _grown(stat)
     if not stat.get("type"):
         return size
@@ -140,7 +144,7 @@ def _fitting(plans: list[Plan], sizes: dict[bytes, int]) -> tuple[list[Plan], in
 
 
 def _size_after(operation: Fields, size: int) -> int:
-    """Return a bound for a key that an operation may have written."""
+    """Return an upper bound for the size of a key after an operation."""
     name = operation["op"]
     if name in _KEEP_SIZE:
         return size

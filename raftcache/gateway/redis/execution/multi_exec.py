@@ -147,7 +147,7 @@ class _Exec:
             try:
                 return await self._execute(reservation, is_large=is_large)
             except SPLIT_CAUSES as error:
-                refusal = error.with_traceback(None)  # The frames have all plans.
+                refusal = error.with_traceback(None)  # The traceback keeps all plans in memory.
             if self._may_split and (reply := await self._split(reservation, refusal)) is not None:
                 self._client.gateway.counters.split_transactions += 1
                 return reply
@@ -220,7 +220,7 @@ class _Exec:
 
 
 def _selected_prefixes(queue: QueuedSteps, first: Database) -> tuple[bytes, ...]:
-    """Return the prefixes of the databases of a transaction. Making its plans takes much longer."""
+    """Return the prefixes of a transaction's databases, without the cost of planning it."""
     prefixes = {first.prefix}
     for command, arguments in (step for step in queue if not isinstance(step, Plan)):
         if command.name == "flushall":

@@ -1,8 +1,8 @@
 """Executes the commands of one connection, so that they take effect in the order of their arrival.
 
 Consecutive reads share a request, and so do consecutive writes. Writes with reads between them
-share a commit by the rules of ``mixed``. Scripts share one too, also with the plain commands
-between them.
+share a commit by the rules of ``mixed``. Consecutive scripts also share a commit, together with the
+plain commands between them.
 """
 
 import logging
@@ -79,8 +79,11 @@ class Pipeline:
         """The length of the commands when they began."""
         self.is_waiting = False
         self.is_failing = False
-        """Whether no majority has answered. Then commands that have already arrived fail at once,
-        so that their timeouts do not add up. The connection receives no others meanwhile."""
+        """Whether a command has failed for lack of a majority.
+
+        The commands that have already arrived then fail immediately, so that their timeouts do not
+        add up. Meanwhile the connection reads no new commands.
+        """
         self.callers: Callers = ()
         """The client, if these commands wait for a majority."""
         self._client = client
@@ -94,7 +97,7 @@ class Pipeline:
         self._sent: list[Plan] = []
         self._lane = Lane.ALONE
         self._passed_on: list[Reply] = []
-        """The replies that are counted with the next reply, because they have shared its time."""
+        """Replies that were sent but not counted yet. They share the next reply's duration."""
         self._singly = 0
         """How many plans are sent one by one, because they were refused together."""
         self._unmixed = 0
@@ -162,7 +165,7 @@ class Pipeline:
     def _of_lane(self, lane: Lane) -> tuple[list[Plan], list[Fields]]:
         """Return the first plans that can share a request in this lane, and their operations."""
         steps: Any = self.steps
-        if lane in _COMMON_NAMES and {*map(type, steps)} == {Plan}:  # Mostly, all of them can.
+        if lane in _COMMON_NAMES and {*map(type, steps)} == {Plan}:  # The common case.
             operations = [*chain.from_iterable(map(_OPERATIONS, steps))]
             names = _COMMON_NAMES[lane]
             if len(operations) <= BATCH_OPS_MAX and names.issuperset(map(_NAME, operations)):
@@ -256,7 +259,8 @@ class Pipeline:
             ):
                 break
             others.append(step)
-        while others and isinstance(others[-1], Plan):  # Without a copy, they cannot conflict.
+        # Trailing plain commands run outside the script's commit, where they cannot conflict.
+        while others and isinstance(others[-1], Plan):
             others.pop()
         *replies, last = await self._scripts.run_some(first, others, self._client.deadline)
         shared = self._shared_max if len(replies) == len(others) else len(replies) + 1

@@ -44,7 +44,11 @@ def change_session(client: ClientState, name: str, arguments: Arguments) -> Plan
 
 
 def _select(session: Session, database: Database) -> Plan:
-    """Commands that wait through an outage must not share a deadline with other commands."""
+    """Select a database.
+
+    A switch between job and cache databases ends the current batch, because commands that wait
+    through an outage must not share a deadline with other commands.
+    """
     former, session.database = session.database, database
     return _OK if former.is_job_database == database.is_job_database else ServerPlan([], _OK.reply)
 

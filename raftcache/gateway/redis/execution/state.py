@@ -26,7 +26,7 @@ from .running_memory import RunningMemory
 from .session import Session
 
 Waiting: TypeAlias = Coroutine[Any, Any, Reply]
-"""It must run when the earlier commands of its connection are answered, and before later ones."""
+"""A command's coroutine. It runs after the connection's earlier commands, before later commands."""
 
 
 @dataclass(slots=True)
@@ -118,7 +118,7 @@ class ClientState:
             self.role = Role.WRITE if role_of is None else role_of(self.token)
         finally:
             if self.role < before:
-                self.session.abort()  # It may have queued what it may no longer do.
+                self.session.abort()  # The new role may not allow the queued commands.
 
 
 def address_text(address: tuple[str, int]) -> str:

@@ -120,7 +120,8 @@ class Meter:
     def _count_error(self, name: str, arguments: Arguments, error: ReplyError) -> str | None:
         """Return the code of the error; None if the call was rejected."""
         code = self._stats.count_error(error)
-        if code == "NOAUTH" and name not in KNOWN_NAMES:  # Strangers must not use up the names.
+        # Unauthenticated clients must not use up the limited number of names.
+        if code == "NOAUTH" and name not in KNOWN_NAMES:
             name = self._last_name = UNKNOWN
         if is_rejected(arguments, error):
             self._stats.of(name).rejected += 1

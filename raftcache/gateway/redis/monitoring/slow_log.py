@@ -43,8 +43,8 @@ class SlowEntry(NamedTuple):
 class SlowLog:
     """The slow commands by kind, which is their name and the order of magnitude of their duration.
 
-    A full log drops the oldest entry of the most frequent kind. So many writes that have waited
-    for the disk do not displace the one script that took seconds.
+    A full log drops the oldest entry of the most frequent kind. As a result, a burst of writes that
+    waited for the disk does not displace a single script that took seconds.
     """
 
     def __init__(self) -> None:
@@ -53,7 +53,7 @@ class SlowLog:
         self._by_kind: defaultdict[tuple[str, int], deque[SlowEntry]] = defaultdict(deque)
         self._count = 0
         self.threshold = SLOW_SECONDS
-        """A command that takes at least this many seconds is to be added now."""
+        """The current minimum duration, in seconds, for a command to be logged."""
 
     def add(
         self,

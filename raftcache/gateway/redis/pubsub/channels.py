@@ -24,7 +24,7 @@ from .exchange import SubscriberExchange
 
 PUSHES_PER_TURN: Final = 5_000
 WRITES_PER_TURN: Final = 50
-"""After this many messages for subscribers, or writes to their sockets, others have their turn."""
+"""Delivery yields to the event loop after this many messages or socket writes."""
 
 _log = logging.getLogger("raftcache.gateway")
 
@@ -57,13 +57,13 @@ class Channels:
         self._watch: Watch | None = None
         self._is_catching_up = False
         self._next_attempt: asyncio.Future[bool] | None = None
-        """The next attempt to catch up. All who arrive until its start share it."""
+        """The next attempt to catch up, shared by all callers that arrive before it starts."""
         self._unflushed: dict[Subscriber, None] = {}
 
     async def catch_up(self, subscriber: Subscriber) -> bool:
         """Wait until all messages so far are delivered. False: no majority has answered in time.
 
-        Then a new subscription gets exactly the later ones.
+        A subscription that is added afterwards receives exactly the later messages.
         """
         await self.exchange.has_started.wait()
         self._listeners.add(subscriber)

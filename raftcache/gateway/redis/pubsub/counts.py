@@ -24,7 +24,7 @@ class Update(msgspec.Struct, array_like=True):
     sequence: int
     counts: list[tuple[Topic, Annotated[int, msgspec.Meta(ge=0, lt=2**31)]]]
     is_first: bool
-    """Whether a list of all its topics begins here."""
+    """Whether this update begins a full list of the gateway's topics."""
     is_last: bool
     """Whether no further topics are waiting to be sent."""
 
@@ -36,7 +36,7 @@ class _Peer:
     counts: dict[Topic, int] = field(default_factory=dict)
     sequence: int = 0
     unlisted: set[Topic] | None = None
-    """While a list of all its topics arrives: the earlier topics that it has not named yet."""
+    """The previously known topics that the incoming full list has not included yet."""
     is_known: bool = False
 
 
@@ -78,7 +78,7 @@ class SubscriberCounts:
         return gateway in self._peers and self._peers[gateway].is_known
 
     def apply(self, gateway: str, update: Update) -> None:
-        """Apply the update of another gateway, unless it is a late copy."""
+        """Apply the update of another gateway, unless it is outdated or a duplicate."""
         peer = self._peers.setdefault(gateway, _Peer())
         if update.sequence <= peer.sequence:
             return
@@ -96,7 +96,7 @@ class SubscriberCounts:
             peer.unlisted, peer.is_known = None, True
 
     def keep_only(self, gateways: Collection[str]) -> None:
-        """Stop counting the subscribers of all other gateways than these."""
+        """Stop counting the subscribers of any gateway that is not in ``gateways``."""
         for gateway in self._peers.keys() - gateways:
             peer = self._peers.pop(gateway)
             for topic in [*peer.counts]:

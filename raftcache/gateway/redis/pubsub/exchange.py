@@ -25,7 +25,7 @@ RETRY_SECONDS: Final = 0.5
 LEAVE_SECONDS: Final = 0.5
 WAIT_SHARE: Final = 0.25
 WAIT_SECONDS_MAX: Final = 5.0
-"""A command waits for a silent gateway for that share of its timeout, and at most this long."""
+"""The longest wait for a silent gateway. It is also limited to ``WAIT_SHARE`` of the timeout."""
 _TOPIC_BYTES: Final = 12
 """What a topic adds to an update besides its name."""
 
@@ -77,7 +77,10 @@ class SubscriberExchange:
             self._has_work.set()
 
     def when_shared(self) -> asyncio.Future[None] | None:
-        """Return a future that is done when all gateways count the latest change; None: they do."""
+        """Return a future that completes when all gateways know the latest subscriber counts.
+
+        Return None if there is nothing to wait for.
+        """
         if self._unsent and (self._shared is None or self._shared.done()):
             self._shared = self._loop.create_future()
             self._loop.call_later(self._wait_seconds, _finish, self._shared)

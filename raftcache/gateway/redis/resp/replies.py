@@ -82,7 +82,7 @@ class Encoded:
 
 
 class Null(enum.Enum):
-    """The null that is not ``None``."""
+    """The null array. ``None`` stands for the null string."""
 
     ARRAY = enum.auto()
 
@@ -144,7 +144,7 @@ def encode_all(replies: list[Reply], protocol: int) -> bytes:
 
 
 def push(*parts: bytes | int | None) -> Encoded:
-    """Return a message that is no reply to a command, or one of several replies to it."""
+    """Return a push message, such as a published message or a subscription's confirmation."""
     resp2 = encode([*parts], 2)
     return Encoded(resp2, b">" + (encode([*parts], 3) if None in parts else resp2)[1:])
 

@@ -34,7 +34,7 @@ WAITS_MAX: Final = 3
 for the lock itself. Successive large transactions could otherwise keep it waiting for ever."""
 
 NewTransactions: TypeAlias = Callable[[], list[Transaction]]
-"""Makes a transaction and the commands pipelined behind it, anew for each attempt."""
+"""Creates a fresh transaction, and the commands pipelined behind it, for each attempt."""
 
 
 class Attempts:

@@ -32,7 +32,7 @@ async def commit_group(
     first, changes = group[0], finished.changes
     if not finished.replies:
         return CONFLICT
-    # What was read in one request, after all of the group had arrived, needs no check.
+    # A single read, made after all transactions of the group arrived, needs no validation.
     if not changes.writes and not first.conditions and read_count <= 1:
         return OK
     restore_actions(changes.writes)

@@ -32,8 +32,10 @@ from .workers import NoWorkerError, StoppedError
 GROUP_SECONDS: Final = 0.1
 """No further transaction joins a commit after this many seconds."""
 READING_PERIODS: Final = 4
-"""A group that still reads from the cluster gets ``GROUP_SECONDS`` again, this often. With slow
-round trips, groups would otherwise shrink until each script has a commit of its own."""
+"""How often a group that is still reading from the cluster gets another ``GROUP_SECONDS``.
+
+With slow round trips, groups would otherwise shrink to one script per commit.
+"""
 SLOW_SHARE: Final = 0.25
 """A script that still reads after this share of a command's timeout is escalated."""
 

@@ -44,7 +44,7 @@ NewResponder: TypeAlias = Callable[[LargeTransaction], Responder]
 
 
 class LargeRun:
-    """The runs of a transaction, until it has all the databases and locks that it needs."""
+    """Reruns a transaction until it has all the databases and locks that it needs."""
 
     def __init__(self, backend: Backend, new_responder: NewResponder, script: Transaction) -> None:
         self._backend = backend
@@ -53,7 +53,7 @@ class LargeRun:
         self._databases = databases_of(script.conditions)
         self._writes = False
         self._overdue_at = monotonic() + script.deadline.seconds_with_extensions
-        """From then on, even a script that only reads needs a connected client."""
+        """After this time, even a read-only script ends if its client has disconnected."""
         self._writable: set[bytes] | None = set()
         self._replies: list[Reply] = []
 
@@ -96,7 +96,7 @@ class LargeRun:
                 self._writable = None
 
     def _extend(self, needs: Escalated) -> bool:
-        """Add what a run has asked for, and return whether anything was lacking."""
+        """Add the databases and locks that a run has requested. Return whether any were new."""
         before = len(self._databases), self._writes
         self._databases.update(needs.databases)
         self._writes = (self._writes or needs.writes) and self._script.rights.may_write

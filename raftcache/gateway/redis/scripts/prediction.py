@@ -16,8 +16,10 @@ BARRIER_RUNS: Final = 32
 _CONTENDED_MAX: Final = 10_000
 SCORE_MIN: Final = 5
 SCORE_MAX: Final = 8
-"""An undeclared key gains two for each run that reads it, and loses one for each that does not.
-With a score of at least ``SCORE_MIN``, it is prefetched with the declared keys."""
+"""An undeclared key is prefetched if its score is at least ``SCORE_MIN``.
+
+The score rises by two for each run that reads the key, and falls by one for each other run.
+"""
 _RECURRING_MAX: Final = 64
 """The limit for the remembered sets of declared keys, and for the undeclared keys of each set."""
 
@@ -34,7 +36,7 @@ class Predictor:
         """The duration of the last run that had a conflict or a write barrier."""
 
     def details(self) -> Details:
-        """Return what the next run will need of its keys."""
+        """Return whether the next run should prefetch metadata and pages."""
         return Details(self._stats_runs > 0, self._pages_runs > 0)
 
     def note_details(self, used: Details) -> None:

@@ -1,10 +1,11 @@
 """Schedules scripts so that they are atomic, by optimistic concurrency control.
 
-A transaction is a script, a command that runs like one, or an ``EXEC`` with these. Its way:
+A transaction is a script, a command that runs like a script, or an ``EXEC`` that contains either.
+It goes through these steps:
 
 1. It waits until no batch with one of its keys is under way, so it conflicts only with plain
    commands, with other gateways, and on keys that it does not declare.
-2. The transactions that wait form a batch, and as many of it as fit in a commit form a group. Their
+2. The waiting transactions form a batch. As many of them as fit in one commit form a group. Their
    keys are fetched, and a Lua process runs them in order on one scratch copy.
 3. One request to the cluster applies all their writes, on condition that what they have read is
    unchanged (group commit). Only then do they get their replies.
@@ -17,8 +18,8 @@ database is locked (``attempts``).
 Commands that are pipelined behind a script join its group as long as they fit. The remaining
 commands get no outcome here, and their connection submits them again. So they keep their order.
 
-No transaction fails because it shares a commit. If a group exceeds a limit or is refused, a smaller
-one runs again, and only a transaction that is first or alone gets such an error.
+No transaction fails because it shares a commit. If a group exceeds a limit or is refused, it is
+retried as a smaller group. Only a transaction that is first or alone gets such an error.
 """
 
 import asyncio
@@ -56,9 +57,9 @@ from .steps import Responder, Step
 from .transactions import Batch, Blocked, ScriptOutcome, Transaction, has_outcome
 
 BATCH_SECONDS: Final = 0.05
-"""The longest time that a batch waits for the end of the previous batch. It grows meanwhile."""
+"""The longest time that a batch collects transactions while the previous batch runs."""
 BATCHING_DELAY_SECONDS: Final = 0.004
-"""After that, a busy gateway waits this long at most for more transactions."""
+"""The longest time that a busy gateway waits for more transactions after a batch has ended."""
 BARRIER_RUN_SECONDS: Final = 0.3
 """A slower script gets no write barrier, which would delay whole batches of other writes."""
 
@@ -85,7 +86,7 @@ class Scheduler:
         self._waiting: deque[Transaction] = deque()
         self._running: set[Batch] = set()
         self._newest: Batch | None = None
-        """The batch for whose end the next one waits."""
+        """The running batch that the next batch waits for."""
         self._is_start_due = False
         self._batching_delay = BatchingDelay()
         self._predictor = Predictor()
@@ -127,7 +128,7 @@ class Scheduler:
             self._backend.start(self._serve(batch))
 
     def _fill(self, batch: Batch) -> None:
-        """Add the first transactions whose keys no other batch and no earlier transaction has."""
+        """Add waiting transactions that share no key with other batches or skipped transactions."""
         taken = set[bytes]().union(*(other.keys for other in self._running - {batch}))
         left = []
         size = sum(first.size for first in batch.waiting)
@@ -322,7 +323,11 @@ def _deliver(group: list[Transaction], reports: list[list[Any]], outcome: Reply)
 
 
 def _fail(group: list[Transaction], error: RequestError) -> None:
-    """Deliver an error, unless one of several transactions may have caused it before a write."""
+    """Deliver an error to a group.
+
+    If nothing was written and a single transaction may be at fault, retry the first transaction
+    alone instead.
+    """
     first = group[0]
     if len(group) == 1 and isinstance(error, TooLarge) and error.applied == "no":
         if first.refusal is None:

@@ -1,8 +1,8 @@
 """Keeps loaded scripts and cursors while nodes and gateways restart or are replaced in turn.
 
-The gateway fetches the new entries of each node, so it soon knows every entry. It gives all
-that it has to a node that has started since. Nothing is lost as long as one gateway runs.
-The same replies identify the job databases.
+The gateway fetches the new entries of each node, so it soon knows every entry. It sends all entries
+to any node that has newly started. Nothing is lost as long as one gateway runs. The same replies
+identify the job databases.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ class _Progress:
     listed: Fields = field(default_factory=dict)
     """Where ``redis_list`` continues."""
     restored: tuple[str, int] = ("", 0)
-    """The instance of the node and our generation, when it last got all entries."""
+    """The node's instance and the script generation when the node last received all entries."""
     task: asyncio.Task[None] | None = None
 
 
@@ -41,13 +41,13 @@ class StateExchange:
         self._progress: dict[str, _Progress] = {}
 
     async def run(self) -> None:
-        """Exchange them now, and after each pause."""
+        """Exchange the entries now, and then periodically."""
         while True:
             self._start()
             await asyncio.sleep(PAUSE_SECONDS)
 
     async def finish(self) -> None:
-        """Exchange them once more before the gateway stops: a node may just have restarted."""
+        """Exchange the entries before the gateway stops, in case a node has just restarted."""
         if self._nodes.state.entries():
             for _ in range(2):  # An exchange that is under way may have begun too early.
                 await asyncio.wait(self._start(), timeout=FINISH_SECONDS / 2)
@@ -78,7 +78,7 @@ class StateExchange:
         while True:
             reply = await self._ask(endpoint, "redis_list", progress.listed)
             self._nodes.job_databases.learn(endpoint, reply.get("never_evict", ()))
-            entries = [  # Any reader can store a text under the digest of another.
+            entries = [  # Any reader can store a text under a wrong digest.
                 (kind, name, value)
                 for kind, name, value in reply["entries"]
                 if kind != "script" or digest_of(value) == name

@@ -59,7 +59,7 @@ class Transaction:
     conditions: list[Fields] = field(default_factory=list)
     pipelined: "list[Transaction]" = field(default_factory=list)
     expires_at: float = math.inf
-    """A pipelined command has none: its time begins when it is the first of its connection."""
+    """When it times out. A pipelined command's timeout starts once it is first in line."""
     timer: asyncio.TimerHandle | None = None
     outcome: asyncio.Future[ScriptOutcome] = field(default_factory=asyncio.Future)
     detour: Escalated | Blocked | None = None
@@ -75,7 +75,7 @@ class Transaction:
 
     @property
     def size(self) -> int:
-        """How many places it takes in a batch. One with conditions has a batch of its own."""
+        """The slots that it takes in a batch. A transaction with conditions fills a batch."""
         return SCRIPTS_PER_COMMIT_MAX if self.conditions else 1 + len(self.pipelined)
 
     def is_like(self, other: "Transaction") -> bool:
@@ -118,14 +118,14 @@ class Transaction:
         self.timer = asyncio.get_running_loop().call_at(self.expires_at, self.time_out)
 
     def begin(self) -> None:
-        """Note that its turn has come. With callers, the time until then does not count."""
+        """Record the start of the first run. In a job database, this restarts the timeout."""
         is_waiting = self.timer is not None and not (self.has_begun or self.outcome.done())
         if is_waiting and self.deadline.callers:
             self.has_begun = True
             self.start_timer()
 
     def stop_timer(self) -> None:
-        """Let the transaction no longer time out."""
+        """Cancel the timeout."""
         if self.timer is not None:
             self.timer.cancel()
 
@@ -153,7 +153,7 @@ class Batch:
     keys: set[bytes] = field(default_factory=set)
     group_max: int = SCRIPTS_PER_COMMIT_MAX
     conflict: tuple[list[bytes], float] | None = None
-    """The keys and the starts of the ranges in the last run, if it has lost, and its duration."""
+    """After a conflict, the keys and range starts that the last run read, and its duration."""
     checked: list[bytes] = field(default_factory=list)
     """The keys that the last run has read, which are prefetched with the declared keys."""
 

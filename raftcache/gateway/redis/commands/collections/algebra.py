@@ -43,7 +43,7 @@ Aggregate: TypeAlias = Callable[[float, float], float]
 
 _EVERYTHING: Final = Slice(Members())
 _FIRST_CHUNK: Final = 128
-"""It is small, so that a count with a limit reads little."""
+"""The first chunk is small, so that a count with ``LIMIT`` reads few members."""
 _LARGEST_CHUNK: Final = 100_000
 _MEMBERS_PER_LOOKUP: Final = 8
 """Reading this many members in order costs about as much as looking one up."""
@@ -81,7 +81,7 @@ class _Source:
     def covering(self, candidates: Scored) -> Scored:
         """Return the candidates that are members, and perhaps other members.
 
-        The candidates are in order. If few members lie between them, all of these are read.
+        The candidates must be sorted. If their range has few members, the whole range is read.
         """
         if not (candidates and self.length):
             return {}
@@ -115,7 +115,10 @@ _AGGREGATES: Final[Mapping[bytes, Aggregate]] = {b"SUM": _sum, b"MIN": min, b"MA
 _by_length: Final = partial(sorted, key=attrgetter("length"))
 
 Operation: TypeAlias = Callable[[Sequence[_Source], Aggregate], Iterator[Scored]]
-"""Yields its result in chunks. As in Redis, scores are aggregated from the smallest source on."""
+"""A set operation that yields its result in chunks.
+
+As in Redis, scores are aggregated starting with the smallest source.
+"""
 
 
 def _union(sources: Sequence[_Source], aggregate: Aggregate) -> Iterator[Scored]:
@@ -275,7 +278,7 @@ def combine_sorted_sets(
 def store_sorted_sets(
     operation: Operation, execute: Execute, database: Database, arguments: Arguments
 ) -> Reply:
-    """``ZUNIONSTORE destination numkeys key [key ...] [option ...]``, and the other two."""
+    """``ZUNIONSTORE destination numkeys key ... [option ...]``, ``ZINTERSTORE``, ``ZDIFFSTORE``."""
     target = database.key(arguments[1])
     sources, options = _sorted_sets(execute, database, arguments, 2, _options_of(operation))
     return _store(execute, target, "zset", _joined(operation(sources, options.aggregate)))

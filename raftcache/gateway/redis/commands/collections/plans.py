@@ -45,13 +45,13 @@ def error_if_found(key: bytes, kind: CollectionType, error: ReplyError, otherwis
 
 
 def checked(database: Database, items: Arguments) -> Arguments:
-    """Return members or values, unless one is too large to store."""
+    """Return the members or values unchanged. Raise if any item is too large to store."""
     database.checked(max(items, key=len))
     return items
 
 
 def seed() -> int:
-    """Return a new seed for a random choice, which every node then makes alike."""
+    """Return a new seed, with which all nodes make the same random choice."""
     return random.getrandbits(53)
 
 

@@ -53,8 +53,8 @@ def slice_of(
 ) -> Slice:
     """Parse ``start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]``.
 
-    A ``parser`` and ``reverse`` come from the name of a command, and then no option may set them.
-    A command that ``stores`` the range has no ``WITHSCORES``.
+    If the command name implies ``parser`` or ``reverse``, as ``ZREVRANGEBYSCORE`` does, the
+    corresponding option is rejected. With ``stores``, ``WITHSCORES`` is rejected.
     """
     offset, limit = 0, -1
     with_scores = False

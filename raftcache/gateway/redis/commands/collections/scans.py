@@ -1,6 +1,6 @@
 """``HSCAN``, ``SSCAN`` and ``ZSCAN``. A cursor stands for the bytes at which the next page begins.
 
-So a scan returns each member that exists all the time exactly once, whatever else is written.
+A member that exists throughout a scan is returned exactly once, despite concurrent writes.
 """
 
 from functools import partial
@@ -22,7 +22,7 @@ WHOLE_MAX: Final = 128
 WHOLE_ITEM_BYTES: Final = 64
 """As in Redis, a collection is returned at once if its elements are this few and this short."""
 WHOLE_BYTES: Final = 32 * 1024
-"""Such a collection takes less memory than this."""
+"""An upper bound for the memory of a collection within these two limits."""
 
 
 def scan(kind: CollectionType, database: Database, arguments: Arguments) -> Plan:
@@ -67,7 +67,7 @@ def _is_whole(group: Fields) -> bool:
 
 
 def _between(last: bytes, following: bytes) -> bytes:
-    """Return the shortest start of a page that has the ``following`` member, but not the last."""
+    """Return the shortest prefix of ``following`` that sorts after ``last``."""
     return following[: len(commonprefix([last, following])) + 1]  # noqa: RUF071 - no paths
 
 

@@ -119,7 +119,7 @@ def zremrange(parser: RangeParser, database: Database, arguments: Arguments) -> 
 def zrange(
     parser: RangeParser | None, database: Database, arguments: Arguments, *, reverse: bool | None
 ) -> Plan:
-    """``ZRANGE key start stop [option ...]``, and the commands whose names have its options."""
+    """``ZRANGE key start stop [option ...]``, and variants such as ``ZREVRANGEBYSCORE``."""
     action = slice_of(arguments[2:], parser, reverse=reverse)
     reply = pairs if action.values else members
     return reading(database.lookup(arguments[1]), "zset", action, reply)

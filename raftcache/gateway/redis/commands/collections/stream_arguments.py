@@ -72,7 +72,7 @@ class WriteOptions:
         self.rest = arguments[position:]
 
     def _parse(self, words: Arguments, *, adds: bool) -> int:
-        """Take the option at the start of some words, and return how many of them it has."""
+        """Parse the option at the start of ``words``, and return the number of words consumed."""
         option = words[0].upper() if words else b""
         if option == b"NOMKSTREAM" and adds:
             self.if_exists = True
@@ -171,7 +171,7 @@ def _timeout_ms(argument: bytes) -> int:
 
 
 def read_start(argument: bytes) -> bytes | None:
-    """Parse the ID after which ``XREAD`` begins; None: the last one of the stream."""
+    """Parse the ID after which ``XREAD`` begins. Return None for ``$``, the stream's last ID."""
     if argument == b">":
         raise ReplyError(
             "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group>"

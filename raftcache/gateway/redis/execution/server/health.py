@@ -18,7 +18,10 @@ def role(_client: ClientState, _arguments: Arguments) -> Reply:
 
 
 def wait(client: ClientState, arguments: Arguments) -> Reply:
-    """``WAIT``: the followers in a majority, which had each write before it was answered."""
+    """``WAIT``: return the number of followers in a majority.
+
+    At least that many followers have stored each write before it is acknowledged.
+    """
     integer(arguments[1])
     if integer(arguments[2]) < 0:
         raise ReplyError("ERR timeout is negative")

@@ -24,7 +24,7 @@ def needs_earlier_messages(client: ClientState, _arguments: Arguments) -> Wait:
 
 
 def needs_last_messages(client: ClientState, _arguments: Arguments) -> Wait | None:
-    """The same for the end of subscriptions, which never fails."""
+    """Like :func:`needs_earlier_messages`, for unsubscribing. This wait never fails."""
     return partial(_try_to_catch_up, client) if client.subscriber.count else None
 
 

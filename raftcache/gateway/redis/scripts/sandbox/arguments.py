@@ -18,12 +18,12 @@ _ARGUMENT_BYTES_MAX: Final = 1_024
 """Later and longer arguments are not searched."""
 _SHORT_ARRAYS: Final = range(0x90, 0xA0)
 _STRING_HEADER_BYTES: Final = dict.fromkeys(range(0xA0, 0xC0), 1) | {0xD9: 2}
-"""Both are by the first byte of a value in MessagePack."""
+"""These two constants are looked up by the first byte of a MessagePack value."""
 _split_array: Final = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 
 
 def strings_by_position(call: Script) -> dict[Position, bytes]:
-    """Return the strings in the arguments that are not empty."""
+    """Return the non-empty strings in the arguments."""
     return {
         (position, index): string
         for position, argument in enumerate(call.arguments[:_ARGUMENTS_MAX])

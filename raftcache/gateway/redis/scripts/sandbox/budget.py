@@ -27,7 +27,7 @@ SMALL_BYTES: Final = 4 * MIB
 """The data of an optimistic run, besides one value of the maximum size."""
 SMALL_CPU_SECONDS: Final = 0.25
 KEY_OVERHEAD_BYTES: Final = 256
-"""What each key counts in the copy besides its name and value, also if it does not exist."""
+"""The overhead per key in the scratch copy, even for a key that does not exist."""
 _REMEMBERED_READS: Final = 100_000
 _CLOCK_PERIOD_SECONDS: Final = 0.02
 """The processor time is read only this often, because that needs a system call."""
@@ -42,7 +42,7 @@ class EscalationError(Exception):
 
 
 class Budget:
-    """The work of the running transaction. Its methods raise the two errors of this module."""
+    """Tracks the running transaction. Methods may raise ``FullError`` or ``EscalationError``."""
 
     def __init__(self, mode: Mode, value_bytes: int) -> None:
         self.has_lock = mode is Mode.LOCKED

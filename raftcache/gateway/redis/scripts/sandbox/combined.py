@@ -41,7 +41,7 @@ class _Series:
     def __init__(self, write: Fields) -> None:
         self.writes = [write]
         self.element_count = 0
-        """It is counted when a second write follows."""
+        """The total number of elements. It stays 0 until a second write is added."""
 
     def extend(self, write: Fields) -> bool:
         """Add the next write to the key, unless it needs an operation of its own."""

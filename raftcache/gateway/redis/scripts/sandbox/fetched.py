@@ -21,7 +21,7 @@ GUESSED_KEYS: Final = 16_384
 GUESSED_BYTES: Final = 1 << 20
 """The allowance for read-ahead before any key is used."""
 GUESSES_PER_USE: Final = 16
-"""Each key or byte that is used adds this many to the allowance."""
+"""Each key or byte that a script uses raises the allowance by this many keys or bytes."""
 _UNUSED_BYTES_MAX: Final = 64 << 20
 """With this much unused data, not even declared keys are fetched before they are needed."""
 _ABSENT: Final[Fields] = {"ok": True, "found": False, "mod_rev": 0}
@@ -53,7 +53,7 @@ class Fetched:
         self.expected = Blocks()
         """The declared and listed keys, which are the candidates for prefetching."""
         self.script_count = 1
-        """The more scripts share the copy, the longer are the listings."""
+        """The number of scripts that share the copy. Read-ahead listings grow with it."""
         self.used = Details()
 
     def learn(self, operations: list[Fields], results: list[Fields]) -> None:

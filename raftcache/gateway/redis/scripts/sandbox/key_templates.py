@@ -18,7 +18,7 @@ READS_MAX: Final = 32
 """Only the first reads of a call have templates. ``read_ahead`` serves longer scripts."""
 _NAME_BYTES_MAX: Final = 512
 _TEMPLATES_MAX: Final = 96
-"""How many templates are kept of one call."""
+"""The maximum number of templates that are kept per call."""
 _COMPARED_CALLS: Final = 4
 
 
@@ -30,7 +30,7 @@ class QueueEnd(NamedTuple):
 
 
 class _Template(NamedTuple):
-    """A read of the key whose name has the string from ``source`` between two fixed parts."""
+    """A read of the key ``before + ID + after``, where ``source`` says where to find the ID."""
 
     op: str
     before: bytes
@@ -104,7 +104,7 @@ class KeyTemplates:
         ]
 
     def members_like(self, member: bytes) -> list[bytes]:
-        """Return the members that the next calls will use, if this one ends with an argument."""
+        """Predict the members of the next calls, if ``member`` ends with a script argument."""
         if self._call is None or not self._calls or len(member) > _NAME_BYTES_MAX:
             return []
         strings = strings_by_position(self._call)

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 SavedFiles: TypeAlias = dict[str, tuple[float, str]]
-"""The modification time and the content of each file, by its path. A character is a byte."""
+"""The modification time and the content of each file, by its path. Content is Latin-1."""
 
 
 class _Loader(SourceFileLoader):

@@ -29,7 +29,8 @@ class Page(NamedTuple):
     def of(cls, span: Bounds, result: Fields) -> "Page":
         """Return the page in the result of listing a span."""
         items = result["items"]
-        if result["more"]:  # The next possible key after the last one may be too long for an end.
+        # End at the last key, because its successor may exceed the maximum key length.
+        if result["more"]:
             span = Bounds(span.start, items.pop()["key"])
         newest = max([item["create_rev"] for item in items], default=0)
         return cls(span, [item["key"] for item in items], newest)

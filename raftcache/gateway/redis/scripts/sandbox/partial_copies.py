@@ -1,6 +1,7 @@
-"""Executes commands on collections of which a scratch copy has only some pages.
+"""Executes commands on collections that are only partly loaded into the scratch copy.
 
-A command that reaches a gap has changed nothing. Its pages are fetched, and it runs again.
+A command that reaches a missing page (a gap) stops without changing anything. The missing pages are
+fetched, and the command runs again.
 """
 
 from bisect import bisect
@@ -31,13 +32,13 @@ from .listings import Reader
 
 AHEAD_PAGES_MAX: Final = 16
 AHEAD_BYTES: Final = 4 << 20
-"""Neighbours are fetched with a page, more with each read, until a collection has this size."""
+"""Each read prefetches more neighbouring pages, until this much of the collection is loaded."""
 SCATTERED_READS: Final = 8
 """The first reads for single members fetch no neighbours."""
 BULK_READS: Final = 24
 """After this many reads of a collection, each read also fills other gaps, more every time."""
 BULK_BYTES: Final = 128 << 20
-"""That ends when this much was fetched of all collections."""
+"""Bulk reads stop once this many bytes were fetched, across all collections."""
 _WANTED_BYTES: Final = 16
 _PEEKED_BYTES: Final = 64 << 10
 
@@ -53,7 +54,7 @@ class _Original:
 
 
 class PartialCopies:
-    """The collections of one scratch copy. ``on_filled`` gets a key that has got more pages."""
+    """The collections of a scratch copy. ``on_filled(key)`` is called after pages are loaded."""
 
     def __init__(
         self,

@@ -48,7 +48,10 @@ class Blocks:
                 self._names.append(name)
 
     def around(self, name: bytes, size: int) -> list[bytes]:
-        """Return the block of a name. Blocks do not overlap, so any order of use reads few."""
+        """Return the block that contains a name.
+
+        Blocks do not overlap, so few reads are needed in any access order.
+        """
         start = self.positions[name] // size * size
         return self._names[start : start + size]
 
@@ -60,7 +63,7 @@ class KeyPatterns:
         self._ids = Blocks()
         self._unindexed: list[bytes] = []
         self._block_sizes: dict[tuple[bytes, bytes], int] = {}
-        """By the text before and after the ID. A size doubles whenever its pattern recurs."""
+        """The block size per key prefix and suffix. It doubles whenever the pattern recurs."""
 
     def note(self, elements: list[bytes]) -> None:
         """Remember elements that the script has received, because they may be IDs."""

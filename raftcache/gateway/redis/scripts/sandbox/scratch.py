@@ -1,12 +1,13 @@
 """A private copy of the keys that scripts use, with the writes that are not committed yet.
 
-The functions of the store execute operations on it, so they mean the same here as at a node. Its
-clock is the Unix time at which it was made, and stands still.
+Operations run through the store's own handlers, so they behave as on a node. The clock of the copy
+is frozen at the Unix time of its creation.
 
-The first operation on a key decides what must be fetched, and be unchanged at the commit: nothing
-for one that overwrites the key, its existence for a deletion, and otherwise its value. Its deadline
-counts only if an operation looks at it. A listing adds the condition that its range has the same
-keys, which covers their existence. A large transaction needs none of these conditions.
+The first operation on a key decides what is fetched and then validated at the commit. An overwrite
+needs nothing, a deletion needs the key's existence, and any other operation needs its value. The
+expiry time is validated only if an operation reads it. A listing adds the condition that its range
+still has the same keys, which also covers their existence. A large transaction needs none of these
+conditions.
 """
 
 from collections.abc import Iterable
@@ -56,7 +57,7 @@ from .writes import as_removal_by_rank, merged, without_decisions
 
 _STORE_LIMITS: Final = StoreLimits()
 _NO_KEYS: Final = empty_keyspace(_STORE_LIMITS)
-"""All copies are changes on top of this, which are never applied to it."""
+"""The empty base keyspace. Each copy stages its changes on top, and never applies them."""
 _NO_KEYS.raise_version(COMMAND_VERSION)
 _HANDLERS: Final[dict[type, Handler]] = {
     **reads.HANDLERS,
@@ -69,7 +70,7 @@ _ON_DEADLINES: Final = frozenset({"stat", "set_deadline", "copy", "group"})
 _SETTING_DEADLINES: Final = frozenset({"set", "set_deadline", "copy"})
 _PLAIN_READS: Final = frozenset({"get", "collection_read"})
 _UNKNOWN_TTL_MS: Final = 2**50
-"""That of a collection, until an operation looks at it."""
+"""The placeholder TTL of a collection. The real TTL is fetched when an operation reads it."""
 _store_commands: Final = cache(StoreCommands)
 _encode: Final = msgspec.msgpack.Encoder().encode
 
@@ -85,7 +86,7 @@ class Scratch:
         self._changed: set[bytes] = set()
         self.written_bytes = 0
         self.conditions: list[Fields] = []
-        """They hold while all that operations have learned about single keys is true."""
+        """The commit conditions that validate what operations have read from single keys."""
         self.templates = KeyTemplates(run.transactions, self._peek)
         self.fetched = Fetched(read, run.details, self.templates)
         self.listings = Listings(read)
@@ -95,9 +96,9 @@ class Scratch:
         self._used: dict[bytes, int] = {}
         """The keys that operations have named, with their sizes. Only they are in the copy."""
         self._overwritten: set[bytes] = set()
-        """The used keys of which nothing is checked."""
+        """The keys that were overwritten without being read, and so need no condition."""
         self._absent: set[bytes] = set()
-        """The used keys that are checked not to exist in the cluster."""
+        """The keys that must still be absent from the cluster at the commit."""
         self._unchecked_deadlines: dict[bytes, int] = {}
         """The deadlines in the copy that were fetched, and that nothing has looked at."""
         self._copy = StagedChanges(_NO_KEYS)
@@ -229,7 +230,7 @@ class Scratch:
         return record.value if record is not None and type(record.value) is bytes else None
 
     def _revision_of(self, key: bytes) -> int | None:
-        """Return the ``mod_rev`` of a key when it was fetched or listed; None: it was not."""
+        """Return the ``mod_rev`` at which a key was fetched or listed, or None if unknown."""
         known = self.fetched.revision(key)
         return self.listings.revisions.get(key) if known is None else known
 
@@ -278,7 +279,7 @@ class Scratch:
                 self._check_deadline(operation["key"])
 
     def _check_deadline(self, key: bytes) -> None:
-        """Give a key its exact deadline, unless that is replaced, and note the condition."""
+        """Load a key's exact expiry time and add its condition, unless a write has replaced it."""
         deadline_ms = self._unchecked_deadlines.pop(key, None)
         record = self._copy.records.get(key)
         if record is None or record.deadline_ms != deadline_ms:
@@ -301,7 +302,7 @@ class Scratch:
 
     def _execute_any_size(self, operation: Fields) -> Fields:
         if "action" not in operation:
-            if self._is_large:  # Its clock stands at its begin.
+            if self._is_large:  # The clock is frozen at the start of the transaction.
                 operation = counted_from(self._copy.time_ms, operation)
             return self._execute(operation)
         before = self._copy.records.get(operation["key"])

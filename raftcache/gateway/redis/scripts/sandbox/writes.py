@@ -1,4 +1,4 @@
-"""The writes to a scratch copy, and the fewest operations that have their effect."""
+"""Reduces the writes to a scratch copy to the fewest operations with the same effect."""
 
 from collections.abc import Callable, Container
 from typing import Final
@@ -9,24 +9,24 @@ from .....store.collections.actions import Find, Ranks, RemoveRange
 from ...commands.effects import keys_of
 
 FINAL_VALUE_BYTES: Final = 256
-"""A longer value is not sent in place of the operations that have changed it."""
+"""The maximum length of a final value that is sent instead of the writes that produced it."""
 
 _SHORT_LIST: Final = 256
 """Searching this many elements again costs a node little."""
 _DECIDED: Final = ("only", "prev")
-"""Fields that a commit leaves out: a comparison with the time could have another result there."""
+"""Fields that the commit omits, because a time comparison could give a different result by then."""
 _OF_VALUES: Final = frozenset({"set", "incr", "incr_float", "append"})
 
 
 def without_decisions(write: Fields) -> Fields:
-    """Return a write that has succeeded, as it is committed. A pop returns no elements there."""
+    """Return a successful write in the form for the commit, in which pops return no elements."""
     if write.keys().isdisjoint(_DECIDED):
         return write | {"quiet": True} if write["op"] == "collection" else write
     return {name: value for name, value in write.items() if name not in _DECIDED}
 
 
 def as_removal_by_rank(removal: Fields, length: int, execute: Callable[[Fields], Fields]) -> Fields:
-    """Return an operation with the effect of an ``LREM``, for which no node searches a long list.
+    """Convert an ``LREM`` to a removal by rank, so that the nodes need not search a long list.
 
     The rank stays valid, because a commit requires that the list has not changed. With several
     matches, it returns the ``LREM`` itself.
@@ -47,8 +47,8 @@ def merged(
 ) -> list[Fields]:
     """Return the writes. If a key ends as a short string, one ``set`` replaces all its writes.
 
-    It takes the place of the first. A key that shares an operation with another keeps its writes.
-    The ``absent`` keys do not exist before the first write.
+    The ``set`` takes the position of the key's first write. Keys in multi-key operations keep their
+    writes. The ``absent`` keys do not exist before the first write.
     """
     by_key: dict[bytes, list[Fields]] = {}
     kept: set[bytes] = set()
