@@ -1,7 +1,7 @@
 """The alarms of nodes: their kinds and all their sentences.
 
-On the wire, an alarm is ``CODE: SENTENCE``. Programs decide by :meth:`Alarm.of`; the sentence is
-only for people.
+On the wire, an alarm is ``CODE: SENTENCE``. Programs identify it with :meth:`Alarm.of`; the
+sentence is only for people.
 """
 
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ class Alarm(StrEnum):
     JOBS_ALMOST_FULL = "jobs_almost_full"
     LOST_ENTRIES = "lost_entries"
     NEVER_EVICT_DIFFERS = "never_evict_differs"
-    """No node reports this: it follows from the statuses of several."""
+    """No node reports this alarm. It is derived by comparing the statuses of the nodes."""
     NO_SPACE = "no_space"
     NOT_RESTORED = "not_restored"
     OVER_QUOTA = "over_quota"
@@ -30,17 +30,17 @@ class Alarm(StrEnum):
     SLOW_DISK = "slow_disk"
     SNAPSHOT_LOST = "snapshot_lost"
     TRUSTED_KEYS_DIFFER = "trusted_keys_differ"
-    """No node reports this: it follows from the statuses of several."""
+    """No node reports this alarm. It is derived by comparing the statuses of the nodes."""
 
     @classmethod
     def of(cls, alarm: str) -> Self | None:
-        """Return the kind of an alarm; None for one of a newer release."""
+        """Return the kind of an alarm, or None if this release does not know its code."""
         code = code_of(alarm)
         return next((kind for kind in cls if kind == code), None)
 
 
 def code_of(alarm: str) -> str:
-    """Return the code of an alarm, also of one that this release does not know."""
+    """Return the code of an alarm, even if this release does not know the code."""
     return alarm.partition(_SEPARATOR)[0]
 
 
@@ -145,12 +145,12 @@ def not_restored(path: str) -> str:
 
 
 def over_quota(reason: str) -> str:
-    """Return the alarm for a full cache. ``reason`` is the one that refused writes are given."""
+    """Return the alarm for a full cache. ``reason`` is also in the errors of refused writes."""
     return _alarm(Alarm.OVER_QUOTA, f"writes are refused, because {reason}")
 
 
 def jobs_almost_full(percent: int, reason: str) -> str:
-    """Return the alarm for job databases that have used more than this part of their share."""
+    """Return the alarm for job databases that use more than ``percent`` of their memory."""
     return _alarm(
         Alarm.JOBS_ALMOST_FULL,
         f"more than {percent}% of the memory for jobs is used. New jobs are refused at 100%, "
@@ -159,7 +159,7 @@ def jobs_almost_full(percent: int, reason: str) -> str:
 
 
 def removed(message: str) -> str:
-    """Return the alarm for a removed node. ``message`` is the one that requests are given."""
+    """Return the alarm for a removed node. ``message`` is also the error that requests get."""
     return _alarm(Alarm.REMOVED, message)
 
 

@@ -1,4 +1,4 @@
-"""The warning about jobs in cache databases. It is no alarm, and does not change the verdict."""
+"""The warning about jobs in cache databases. Unlike an alarm, it does not affect cluster health."""
 
 from collections.abc import Iterable
 
