@@ -15,35 +15,37 @@ MIB: Final = 1024 * KIB
 # Commands
 
 PATTERN_BYTES_MAX: Final = 4_096
-"""The length of a pattern."""
+"""The maximum length of a glob pattern."""
 CHANNEL_BYTES_MAX: Final = KEY_BYTES_MAX - len(CHANNELS_PREFIX)
-"""The length of the name of a channel."""
+"""The maximum length of a channel name."""
 ELEMENT_REPLY_BYTES_MAX: Final = 256 * MIB
-"""The elements of collections that one command reads or pops."""
+"""The maximum total size of the elements that one command reads or pops."""
 ELEMENT_OVERHEAD_BYTES: Final = 48
 """The overhead that each listed key, member, value or score adds to the size of a reply."""
 LARGE_READS_MAX: Final = 2
 """How many commands can collect a reply from several chunks at the same time."""
 SHARED_COMMIT_READ_BYTES_MAX: Final = 32 * KIB
-"""The strings that a pipeline reads between writes that share a commit. The reply cache of the
-nodes keeps twice as much for a failover."""
+"""The maximum size of the strings that a pipeline reads between writes that share a commit.
+
+The reply cache of the nodes keeps twice as much for a failover.
+"""
 
 # Transactions
 
 TRANSACTION_COMMANDS_MAX: Final = 200_000
-"""The commands of an atomic transaction."""
+"""The maximum number of commands in an atomic transaction."""
 TRANSACTION_BYTES_MAX: Final = 64 * MIB
-"""The arguments of an atomic transaction."""
+"""The maximum total size of the arguments in an atomic transaction."""
 SHORT_ARGUMENT_BYTES: Final = 64
 """Arguments up to this length do not count toward ``TRANSACTION_BYTES_MAX``."""
 TRANSACTION_REPLY_BYTES_MAX: Final = 64 * MIB
-"""The keys, strings and elements that an atomic transaction, ``MGET`` or ``KEYS`` returns."""
+"""The maximum size of the data that an atomic transaction, ``MGET`` or ``KEYS`` returns."""
 QUEUED_BYTES_MAX: Final = 192 * MIB
 """The memory of the commands after ``MULTI``. A split transaction may read as many bytes."""
 WATCHED_KEYS_MAX: Final = GROUP_OPS_MAX // 2
-"""The keys that one connection watches."""
+"""The maximum number of keys that one connection can ``WATCH``."""
 RUNNING_BYTES_MAX: Final = 256 * MIB
-"""All large commands and transactions that a gateway executes at one time."""
+"""The memory limit for all large commands and transactions that run at one gateway."""
 LARGE_COMMAND_BYTES: Final = 16 * MIB
 """Transactions above this size count toward ``RUNNING_BYTES_MAX``.
 
@@ -63,22 +65,25 @@ SCRIPT_CALL_SECONDS: Final = 0.000_25
 SCRIPT_REPEATED_CALL_SECONDS: Final = 0.000_05
 """The smaller extra time for a repeated command that changes nothing, under a database lock."""
 SCRIPT_CALLS_MAX: Final = 500_000
-"""The commands that a script calls. Only writes count for ``TRANSACTION_COMMANDS_MAX``, because
-job systems read several times for each job that they change."""
+"""The maximum number of commands that a script calls.
+
+Only writes count toward ``TRANSACTION_COMMANDS_MAX``, because job systems read several times for
+each job that they change.
+"""
 SCRIPT_MEMORY_BYTES: Final = 160 * MIB
 """The memory that a script may use, with its arguments and reply. Its garbage does not count."""
 SCRIPT_DATA_BYTES_MAX: Final = 320 * MIB
 """The keys, values and pages that a script uses. A sorted set stores a member up to four times."""
 SCRIPT_REPLY_ITEMS_MAX: Final = 1_000_000
-"""The elements in the reply of a script."""
+"""The maximum number of elements in the reply of a script."""
 SCRIPT_REPLY_DEPTH_MAX: Final = 100
-"""The nesting of the reply of a script."""
+"""The maximum nesting depth of the reply of a script."""
 SCRIPT_LOG_LINES_MAX: Final = 10
 """The lines that one run of a script can log."""
 SCRIPTS_PER_COMMIT_MAX: Final = 64
 """How many scripts share a commit."""
 LUA_PROCESSES_MAX: Final = 8
-"""The Lua processes of one role. Read-only scripts have as many again."""
+"""The maximum number of Lua processes per role. Read-only scripts have a second such pool."""
 
 # Connections
 
@@ -98,17 +103,21 @@ WAITING_BYTES_MAX: Final = 128 * MIB
 Most clients send a whole pipeline before they read.
 """
 READ_AHEAD_BYTES: Final = MIB
-"""The commands that are received while a command runs, or that wait without a token."""
+"""The input that is buffered while a command runs, or before the client has authenticated."""
 DEADLOCK_SECONDS: Final = 1.0
 """A client is deadlocked if its input buffer is full and it reads nothing for this long."""
 UNREAD_MESSAGES_BYTES_MAX: Final = 32 * MIB
 """With this much unread output, the next message closes a subscriber's connection."""
 CONNECTIONS_BYTES_MAX: Final = 256 * MIB
-"""The commands and replies of all connections. Above it, the largest connections are closed."""
+"""The limit for the buffers of all connections. Above it, the largest connections are closed."""
 REMOVED_BYTES_MAX: Final = 512 * MIB
-"""With this many unread bytes of removed data in all connections, no more data is removed."""
+"""The limit for unread replies that contain removed data, such as popped elements.
+
+It applies to all connections together. At the limit, commands that would return more such data are
+refused.
+"""
 REMOTE_SUBSCRIPTIONS_BYTES_MAX: Final = 128 * MIB
-"""The channels and patterns of other gateways that are counted."""
+"""The memory limit for tracking the channels and patterns of other gateways."""
 ANONYMOUS_ARGUMENT_BYTES_MAX: Final = 4 * KIB
 """The length of an argument on a connection without a token."""
 ANONYMOUS_COMMAND_BYTES_MAX: Final = 8 * KIB
@@ -119,7 +128,7 @@ ARGUMENT_LIMIT_BYTES_MIN: Final = MIB
 # Monitoring
 
 SLOW_LOG_ENTRIES_MAX: Final = 128
-"""The entries of the slow log."""
+"""The maximum number of entries in the slow log."""
 UNKNOWN_NAMES_MAX: Final = 64
 """The unknown commands and subcommands that are counted under their own names."""
 ERROR_CODES_MAX: Final = 128

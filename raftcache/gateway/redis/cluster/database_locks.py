@@ -2,7 +2,7 @@
 
 The nodes refuse a request that writes to a locked database. The gateway then polls the locks until
 they have ended. Meanwhile it keeps the affected commands out of its requests, so the commands of
-other databases go on. Waiting for a lock is no outage, and does not count against a deadline.
+other databases go on. Waiting for a lock is not an outage, and does not count against a deadline.
 """
 
 import asyncio

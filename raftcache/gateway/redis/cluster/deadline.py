@@ -68,7 +68,7 @@ class Deadline:
         """
         self.extensions = 0
         self.idle_seconds = 0.0
-        """How long a blocking command has waited for data. That is no part of its duration."""
+        """How long a blocking command has waited for data. Its reported duration excludes this."""
         self.is_shared = False
         self.waits_for_locks_until: float | None = None
         """After this time, a write that a lock or a reservation delays gets ``MustWaitError``."""

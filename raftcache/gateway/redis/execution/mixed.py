@@ -1,7 +1,8 @@
 """Lets writes share a commit although there are reads between them.
 
-A read that does not fit in its reply is retried, which is wrong once a later write was applied.
-So the values are measured first. The commands whose values are small then run in one request, on
+A read that does not fit in its reply is normally retried. That would be wrong once a later write of
+the pipeline was applied: in ``SET a 1``, ``GET b``, ``SET b 2``, the retry would see 2. So the
+sizes of the values are read first. The commands whose values are small then run in one request, on
 condition that these values have hardly grown meanwhile.
 """
 
