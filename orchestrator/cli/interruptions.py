@@ -1,6 +1,6 @@
 """Says what a command has left undone when Ctrl-C, SIGTERM or SIGHUP ends it, and what to run.
 
-Code that knows more adds a note to the KeyboardInterrupt.
+A command can provide details by adding a note to the KeyboardInterrupt.
 """
 
 import signal
@@ -115,14 +115,15 @@ ADVICE: dict[str, Advice | Callable[[CommandCall], Advice | None]] = {
     "render": Advice("not all files may be written", "the same command with --force writes all"),
     **{f"credentials {action}": _CREDENTIALS for action in ("create", "add", "replace", "revoke")},
 }
-"""By command. The others change nothing, or clean up after themselves."""
+"""The advice for each command. Unlisted commands change nothing, or clean up after themselves."""
 
 
 @contextmanager
 def explained_interruption(call: CommandCall, verb: str) -> Iterator[None]:
     """Print the advice for a command if a signal ends the block.
 
-    SIGTERM and SIGHUP leave it as Ctrl-C does, and then end the process, unless they are ignored.
+    Unless they are ignored, SIGTERM and SIGHUP interrupt the block like Ctrl-C, and then end the
+    process.
     """
     if verb not in ADVICE or getattr(call.options, "dry_run", False):
         yield

@@ -13,13 +13,13 @@ WHOLE_READS: Final = {
 }
 """The command that returns all elements, by type."""
 TYPES_IN_MIX: Final = {"list": "list", "hash": "hash", "members": "set", "sorted_set": "zset"}
-"""The types by their words in ``load.mix``, where ``set`` is the operation."""
+"""The collection type for each name in ``load.mix``. There, ``set`` means the string write."""
 _MEMBERS: Final = tuple("abcdef")
 _DELETE_SHARE: Final = 0.02
 
 
 def draw_command(chance: random.Random, type_name: str, value: str) -> tuple[str, ...]:
-    """Return a command without its key. ``value`` is one that no other write has."""
+    """Return a random command without its key. ``value`` must be unique to this write."""
     if chance.random() < _DELETE_SHARE:
         return ("del",)
     name = chance.choice([name for name, row in COMMANDS.items() if row.type == type_name])

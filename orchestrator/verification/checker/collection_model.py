@@ -119,7 +119,7 @@ COMMANDS: Final = {
 
 
 def next_states(state: State, words: tuple[str, ...], reply: Any) -> Iterator[State]:
-    """Yield the states after a command that has given this reply; none if it can't have."""
+    """Yield the possible states after a command with this reply. An impossible reply has none."""
     name, *arguments = words
     command = COMMANDS[name]
     type_name = command.type or state[0]
@@ -130,7 +130,7 @@ def next_states(state: State, words: tuple[str, ...], reply: Any) -> Iterator[St
         choices = [[member] for member, _ in state[1]] or [[None]]
     for chosen in choices:
         elements: Any = [*state[1]] if type_name == "list" else dict(state[1])
-        with suppress(ValueError):  # It adds to a field that is no number.
+        with suppress(ValueError):  # HINCRBY on a field that is not a number.
             expected = command.run(elements, *chosen)
             if reply is ANY_REPLY or _in_order(name, reply) == expected:
                 kept = elements if type_name == "list" else sorted(elements.items())

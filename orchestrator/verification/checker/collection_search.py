@@ -1,7 +1,8 @@
 """Searches for an order of the commands on one collection that explains their replies.
 
-It continues with the order that has come furthest. Each command with an unknown outcome that an
-order uses counts as some steps back, so these are tried when a reply needs them, and near to it.
+The search is best-first: it extends the longest order so far. Each command with an unknown outcome
+in an order is a penalty of ``_STEPS_BACK`` steps. Such commands are therefore tried only when a
+reply needs them, and close to that reply.
 """
 
 import heapq
@@ -20,26 +21,26 @@ class Found(NamedTuple):
     """The result of a search."""
 
     explained: bool | None
-    """None: the budget has ended."""
+    """Whether a valid order exists, or None if the search ran out of its budget."""
     stuck: Operation | None
     """The first answer that the longest order does not explain."""
     nodes: int
 
 
 class _Node(NamedTuple):
-    """The beginning of an order."""
+    """A prefix of a candidate order."""
 
     first: int
-    """All answered commands before this position are in it."""
+    """The prefix contains all answered commands before this position."""
     later: int
-    """A bit for each position from ``first`` on that is in it."""
+    """A bitmask of the answered commands in the prefix, counted from ``first``."""
     state: State
     unknown: int
-    """A bit for each command with an unknown outcome that is in it."""
+    """A bitmask of the commands with an unknown outcome in the prefix."""
 
     @property
     def length(self) -> int:
-        """The number of answered commands in it."""
+        """The number of answered commands in the prefix."""
         return self.first + self.later.bit_count()
 
     def after(self, position: int, state: State) -> "_Node":
@@ -51,7 +52,7 @@ class _Node(NamedTuple):
 
 
 def search_collection(operations: Sequence[Operation], go_on: Callable[[int], bool]) -> Found:
-    """Search while ``go_on`` allows it, given the number of nodes."""
+    """Search for as long as ``go_on``, called with the number of visited nodes, returns True."""
     by_call = sorted(operations, key=lambda operation: operation.call_ns)
     answered = [operation for operation in by_call if operation.outcome == "ok"]
     unknown = [command for command in by_call if command.outcome == "unknown" and command.mutates]
@@ -80,7 +81,7 @@ def search_collection(operations: Sequence[Operation], go_on: Callable[[int], bo
 
 
 def _possible_next(node: _Node, answered: Sequence[Operation]) -> Iterator[int]:
-    """Yield the positions of the commands that were sent before any other open one returned."""
+    """Yield the positions of the remaining commands sent before any remaining command returned."""
     returned_ns = math.inf
     for position in range(node.first, len(answered)):
         if answered[position].call_ns > returned_ns:

@@ -1,8 +1,8 @@
 """The model of ``claim_job``: what it does to the keys of a job, and which job it must choose.
 
-A claim is rewritten as a transaction on the data, the state and the claim of its job. What a queue
-may do to other jobs becomes operations with an unknown outcome: it sets them aside, ends their
-delays, and removes the claim and the error of deleted data.
+A claim is rewritten as a transaction on the data, the state and the claim of its job. Possible side
+effects on other jobs are modelled as operations with an unknown outcome. The queue may set jobs
+aside, end their delays, and remove the claim and the error of a job whose data was deleted.
 """
 
 import re
@@ -73,7 +73,7 @@ def rewrite_claims(operations: Sequence[Operation]) -> Iterator[Operation]:
 
 
 def check_claims(operations: Sequence[Operation]) -> Iterator[Breach]:
-    """Yield the claims that exceed their attempts, or pass a job that was certainly free."""
+    """Yield the claims that exceed their attempts, or skip a job that was certainly free."""
     for queue in _queues(operations):
         answered = [claim for claim in queue.claims if claim.outcome == "ok"]
         takers: dict[int | None, list[Operation]] = defaultdict(list)
@@ -113,7 +113,11 @@ def _queues(operations: Sequence[Operation]) -> list[_Queue]:
 
 
 def _answered_claim(claim: Operation, job: _Job) -> Operation:
-    """The job had data, no claim, and one attempt less. Its state keeps its length."""
+    """Rewrite a successful claim as a transaction.
+
+    It requires that the job had data, no claim, and one attempt fewer. The length of the job's
+    state does not change.
+    """
     attempt = claim.result.attempt or 0
     rev = claim.result.create_rev
     key = job.key(_STATE)
@@ -169,7 +173,10 @@ def _possibly(cause: Operation, op: Any, key: Text, args: Arguments) -> Operatio
 
 
 def _passed(job: _Job, answered: list[Operation], takers: list[Operation]) -> Iterator[Breach]:
-    """A new job is free from its addition until anything else may have changed it."""
+    """Yield a breach for each claim that skipped this job while it was free.
+
+    A new job is free from its creation until any other operation may have changed it.
+    """
     added = [min(job.sets(form), key=returned, default=None) for form in (_DATA, _STATE)]
     data, state = added
     if data is None or state is None or state.args.value not in _NEW_STATES:

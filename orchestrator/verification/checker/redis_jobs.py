@@ -62,7 +62,7 @@ class JobHistory(msgspec.Struct):
     subscriptions: list[Subscription] = []
     interruptions: list[Interruption] = []
     damaged: list[str] = []
-    """The names of those that arrived with other contents."""
+    """The names of the elements and messages that arrived corrupted."""
 
 
 def check_redis_jobs(history: JobHistory) -> list[str]:
@@ -130,7 +130,7 @@ def _of_messages(history: JobHistory) -> Iterator[tuple[str, str]]:
 def _skipped(
     complete: Subscription, other: Subscription, common: set[str]
 ) -> Iterator[tuple[str, str]]:
-    """Yield the messages that only one subscription has, between those that both have."""
+    """Yield the messages that ``other`` lacks between the first and the last common message."""
     positions = [position for position, name in enumerate(complete.names) if name in common]
     for name in complete.names[positions[0] : positions[-1]] if positions else ():
         if name not in other.names:

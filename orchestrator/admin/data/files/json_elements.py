@@ -1,4 +1,4 @@
-"""Bytes and the elements of collections in JSON. Bytes that are no text are ``{"b64": "…"}``."""
+"""Converts bytes and collection elements to and from JSON. Non-UTF-8 is ``{"b64": "…"}``."""
 
 import math
 import re
@@ -35,7 +35,7 @@ _SHAPES: Final[dict[CollectionType, tuple[Any, str]]] = {
 
 
 def text_of(data: bytes) -> Text:
-    """Return bytes for JSON."""
+    """Return bytes as a string if they are UTF-8, and otherwise as Base64."""
     try:
         return data.decode()
     except UnicodeDecodeError:

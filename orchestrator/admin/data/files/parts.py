@@ -23,7 +23,7 @@ BYTES_MAX: Final = 128 * 1024
 
 
 class Part(msgspec.Struct, frozen=True):
-    """The elements from position ``offset`` on of a collection that has ``length`` in all."""
+    """A slice of a collection, starting at ``offset``. ``length`` is the whole collection's."""
 
     type: CollectionType
     length: int
@@ -46,13 +46,13 @@ class Part(msgspec.Struct, frozen=True):
 
     @property
     def largest_bytes(self) -> int:
-        """How much of its largest element counts for ``limits.value``."""
+        """The size of the largest element, as it counts toward ``limits.value``."""
         largest = max(map(len, self.strings), default=0)
         return max(0, largest - STREAM_ENTRY_EXTRA_BYTES) if self.type == "stream" else largest
 
     @property
     def lacks_last_entry(self) -> bool:
-        """Whether it ends a stream whose entry with the last ID was deleted."""
+        """Whether this is the last part of a stream whose newest entry was deleted."""
         return self.end == self.length and self.members[-1:] != [self.last_id]
 
     def split(self) -> Iterator["Part"]:
@@ -73,7 +73,7 @@ class Part(msgspec.Struct, frozen=True):
         return Part(self.type, self.length, self.offset + start, *elements, self.last_id)
 
     def actions(self) -> list[WriteAction]:
-        """Return what adds its elements to those of the earlier parts."""
+        """Return the actions that append the elements of this part to the collection."""
         if self.type == "list":
             return [Push(self.members)]
         if self.type == "zset":

@@ -20,7 +20,7 @@ _URL: Final = re.compile(
 _TLS_FILES: Final = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
 _OPTIONS: Final = ("db", "username", "password", *_TLS_FILES, "ssl_cert_reqs", "ssl_check_hostname")
 _IGNORED_OPTIONS: Final = ("socket_", "health_check_", "retry_", "protocol", "decode_responses")
-"""How the options begin that only tune the connections of a program."""
+"""The prefixes of URL options that only tune a client's connections, and are ignored."""
 
 
 @dataclass(frozen=True)

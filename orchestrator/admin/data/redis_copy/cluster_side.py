@@ -54,7 +54,10 @@ class ClusterWriter:
         self._refused_bytes = VALUE_BYTES_MAX + 1
 
     def accepts(self, size: int) -> bool:
-        """Return whether the cluster accepts a value of this size. It is rarely asked."""
+        """Return whether the cluster accepts a value of this size.
+
+        The known bounds are cached, so few calls need a request.
+        """
         while self._accepted_bytes < size < self._refused_bytes:
             tried = min(2 * size, (self._accepted_bytes + self._refused_bytes) // 2)
             if accepts_value(self._client, REDIS_PREFIXES[0], bytes(tried)):
@@ -64,7 +67,7 @@ class ClusterWriter:
         return size <= self._accepted_bytes
 
     def write(self, database: int, rows: list[Row]) -> list[bytes]:
-        """Write rows. No existing key is kept."""
+        """Write rows, overwriting any existing keys."""
         if (now := time.monotonic()) - self._renewed_at >= RENEWAL_SECONDS:
             self._client.renew(self._session)
             self._renewed_at = now

@@ -32,7 +32,7 @@ _OWN_SUBCOMMANDS: Final = {
 
 
 def check_commands(server: RedisServer, findings: Findings) -> None:
-    """Name the commands in use that the gateway lacks. Call it before reading any key."""
+    """Report the commands in use that the gateway lacks. Call this before reading any key."""
     calls = {
         name.removeprefix("cmdstat_").replace("|", " ").upper(): count
         for name, text in sorted(server.info("commandstats").items())
@@ -72,7 +72,7 @@ def is_supported(name: str) -> bool:
 
 
 def check_notifications(server: RedisServer, findings: Findings) -> None:
-    """Name keyspace notifications, which need no command of their own."""
+    """Report enabled keyspace notifications, which the command statistics do not reveal."""
     reply = server.read("CONFIG", "GET", "notify-keyspace-events")
     if isinstance(reply, Refusal) or not reply:
         findings.could_not_check("keyspace notifications, because Redis refuses CONFIG GET")

@@ -15,7 +15,7 @@ class Problem(NamedTuple):
 
 
 class Subject(NamedTuple):
-    """What has a problem: a key, or without a database something else, such as a command."""
+    """The key that has a problem. If ``database`` is None, it is another item, like a command."""
 
     database: int | None
     name: bytes

@@ -34,7 +34,7 @@ class Entry(NamedTuple):
 
 
 class Fingerprinter:
-    """Sums up the rows of each key. Neither their division nor the order of a set matters."""
+    """Hashes each key, independently of how it is split into rows and of the order of a set."""
 
     def __init__(self) -> None:
         self._sum = 0

@@ -16,7 +16,7 @@ from .server import RedisCommand, RedisServer, Refusal
 
 PAGE_BYTES: Final = 1024 * 1024
 PAGE_ELEMENTS_MAX: Final = 128
-"""Redis can't limit a reply in bytes, and large elements may follow small elements."""
+"""Pages stay short, because Redis can't limit a reply in bytes and element sizes may vary."""
 _SCANS: Final = {"hash": "HSCAN", "set": "SSCAN", "zset": "ZSCAN"}
 _HIGHEST_ID: Final = b"\xff" * 16
 
@@ -98,7 +98,10 @@ def _read_page(
 
 
 class SpooledCollection:
-    """One collection on disk, without the duplicates of a scan. It replaces the previous one."""
+    """One collection on disk, without the duplicates of a scan.
+
+    A new instance discards the previous collection.
+    """
 
     def __init__(self, scratch: sqlite3.Connection, kind: CollectionType) -> None:
         self.length = 0

@@ -30,7 +30,7 @@ from .unsupported import UnsupportedData
 SCAN_KEYS: Final = 1_000
 CHUNK_BYTES: Final = 2 * 1024 * 1024
 _ASSUMED_ELEMENT_BYTES: Final = 32 * 1024
-"""For a server without ``MEMORY USAGE``."""
+"""The assumed size of an element if the server does not offer ``MEMORY USAGE``."""
 _LENGTHS: Final = {
     "string": "STRLEN",
     "list": "LLEN",
@@ -42,7 +42,7 @@ _LENGTHS: Final = {
 _PTTL_OF_MISSING_KEY: Final = -2
 
 Admit: TypeAlias = Callable[[int, bytes, int], bool]
-"""Decides by its database, its name and the size of its largest value whether a key is wanted."""
+"""Returns whether to copy a key, given its database, name and the size of its largest value."""
 
 
 class _Key(NamedTuple):
@@ -53,7 +53,7 @@ class _Key(NamedTuple):
 
 
 class RedisReader:
-    """Never writes. A key that vanishes or changes its type while it is read is left out."""
+    """Reads without writing. A key that vanishes or changes its type meanwhile is skipped."""
 
     def __init__(
         self,

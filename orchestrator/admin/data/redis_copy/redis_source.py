@@ -65,7 +65,7 @@ class RedisSource:
         return self._routes
 
     def admit(self, database: int, name: bytes, largest_bytes: int) -> bool:
-        """Return whether a key is within the limits; otherwise name it."""
+        """Return whether a key is within the limits; otherwise report it."""
         name_bytes_max = KEY_BYTES_MAX - len(REDIS_PREFIXES[self._routes[database]])
         if len(name) > name_bytes_max:
             self._findings.add(LONG_NAME, database, name, f"the limit is {name_bytes_max:,} bytes")

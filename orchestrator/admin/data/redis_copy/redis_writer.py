@@ -1,4 +1,4 @@
-"""Writes keys to a Redis server. No client sees a part of a collection under its name."""
+"""Writes keys to a Redis server. A collection gets its real name only when it is complete."""
 
 from itertools import chain
 from typing import Any, Final
@@ -16,7 +16,11 @@ _STAGING_MS: Final = 3_600_000
 
 
 class RedisWriter:
-    """Without ``overwrite``, Redis itself keeps an existing key, even if it was just created."""
+    """Writes rows.
+
+    Without ``overwrite``, ``SET NX`` and ``RENAMENX`` keep existing keys. This also protects a key
+    that a client creates during the export.
+    """
 
     def __init__(self, server: RedisServer, *, overwrite: bool) -> None:
         self._server = server

@@ -1,4 +1,4 @@
-"""A connection to a Redis server. Replies stay as they were sent, in every version of redis-py."""
+"""A connection to a Redis server that returns raw replies with every version of redis-py."""
 
 import os
 from collections.abc import Sequence
@@ -148,7 +148,7 @@ class RedisServer:
 
 
 def as_mapping(reply: list[Any]) -> dict[bytes, Any]:
-    """Return a reply in which each name is followed by its value."""
+    """Convert a flat array of alternating names and values to a dict."""
     return dict(zip(reply[::2], reply[1::2], strict=True))
 
 

@@ -20,7 +20,7 @@ TOO_LITTLE_MEMORY: Final = Problem("too_little_memory", "the data does not fit i
 _HEADROOM: Final = 2
 """The suggested memory is this multiple of the data."""
 _VALUES_IN_REQUEST: Final = 3
-"""As in the shipped cluster.yaml."""
+"""The ratio of ``limits.request`` to ``limits.value``, as in the shipped cluster.yaml."""
 _REQUEST_EXTRA_BYTES: Final = 256
 """What a request needs besides its value."""
 
@@ -48,7 +48,7 @@ class Survey:
         return True
 
     def check_size(self, source: int, name: bytes, largest_bytes: int) -> None:
-        """Name a key that needs a higher limit."""
+        """Report a key that needs a higher limit."""
         self.largest_bytes = max(self.largest_bytes, largest_bytes)
         if largest_bytes > self._value_bytes_max:
             self._findings.add(LARGE_VALUE, source, name, f"{largest_bytes:,} bytes")
@@ -63,7 +63,7 @@ class Survey:
         return []
 
     def check_settings(self) -> None:
-        """Compare the memory and the databases with jobs with the settings."""
+        """Check that the data fits into memory, and that all jobs would be in job databases."""
         settings = self._settings
         limits = [(b"cache.max_bytes", self.memory.total(), settings.cache_bytes)]
         if settings.max_job_percent < 100:
@@ -79,7 +79,7 @@ class Survey:
             )
 
     def suggested_settings(self) -> list[str]:
-        """Return lines for cluster.yaml. They lower no setting."""
+        """Return suggested lines for cluster.yaml. They never lower a current setting."""
         settings = self._settings
         needed = max(self.memory.total(), self._job_bytes() * 100 // settings.max_job_percent)
         cache_bytes = max(settings.cache_bytes, _whole_mib(_HEADROOM * needed))

@@ -141,7 +141,10 @@ class Transfer:
             self._report(f"compared {compared:,} keys in database {database} of the {side}", chunk)
 
     def _chunks(self, reader: Reader, database: int) -> Iterator[Chunk]:
-        """Yield chunks. A stall or a failover delays writes and stops the cluster's clock."""
+        """Yield chunks, and add each stall to the tolerance for expiry times.
+
+        A stall or a failover delays writes and stops the cluster's clock.
+        """
         for chunk in reader.chunks(database):
             now = time.monotonic()
             if (pause := now - self._last_chunk_at) > _STALL_SECONDS:

@@ -1,4 +1,4 @@
-"""Recognises and names the data of a Redis server that a cluster can't hold or use."""
+"""Detects and reports the data of a Redis server that a cluster can't hold or use."""
 
 from typing import Final
 
@@ -27,7 +27,7 @@ _HYPERLOGLOG_HEADERS: Final = (b"HYLL\0\0\0\0", b"HYLL\1\0\0\0")
 
 
 class UnsupportedData:
-    """Gets what a reader finds, and asks the server for details."""
+    """Records the unsupported data that a reader finds, and asks the server for details."""
 
     def __init__(self, server: RedisServer, findings: Findings) -> None:
         self._server = server
@@ -36,7 +36,7 @@ class UnsupportedData:
         self._fields_may_expire = True
 
     def check_functions(self) -> None:
-        """Name the libraries of functions, which belong to no database."""
+        """Report Redis function libraries, which belong to no database."""
         if self._server.info("memory").get("number_of_libraries") == "0":
             return
         reply = self._server.read("FUNCTION", "LIST")
@@ -54,12 +54,12 @@ class UnsupportedData:
         self._fields_may_expire = 0 not in (in_redis, in_valkey)
 
     def check_string(self, name: bytes, value: bytes) -> None:
-        """Name a string that is a HyperLogLog."""
+        """Report a string if it is a HyperLogLog."""
         if value.startswith(_HYPERLOGLOG_HEADERS):
             self._findings.add(HYPERLOGLOG, self._database, name)
 
     def check_fields(self, name: bytes, fields: list[bytes]) -> None:
-        """Name a hash if one of these fields has a time to live."""
+        """Report a hash if any of these fields has a time to live."""
         if not self._fields_may_expire:
             return
         reply = self._server.read("HPTTL", name, "FIELDS", len(fields), *fields)
@@ -72,16 +72,16 @@ class UnsupportedData:
             self._findings.could_not_check("expiring hash fields, because Redis refuses HPTTL")
 
     def on_refusal(self, name: bytes, message: str) -> None:
-        """Name a key that can't be read. The comparison reports a key whose type has changed."""
+        """Report an unreadable key. A changed type is left to the final comparison."""
         if not message.startswith("WRONGTYPE"):
             self._findings.add(UNREADABLE, self._database, name, message)
 
     def on_other_type(self, name: bytes, kind: str) -> None:
-        """Name a key that has none of the six types."""
+        """Report a key of an unsupported type, such as the type of a module."""
         self._findings.add(OTHER_TYPE, self._database, name, kind)
 
     def on_consumer_groups(self, name: bytes) -> None:
-        """Name a stream and its consumer groups."""
+        """Report a stream that has consumer groups, with their names."""
         reply = self._server.read("XINFO", "GROUPS", name)
         groups = [] if isinstance(reply, Refusal) else [as_mapping(one)[b"name"] for one in reply]
         detail = b", ".join(groups).decode(errors="backslashreplace")
@@ -96,7 +96,7 @@ class UnsupportedData:
             self.on_refusal(name, "an empty stream needs XINFO")
 
     def on_unused_stream(self, name: bytes) -> None:
-        """Name a stream without a last ID, which only ``XGROUP CREATE`` makes."""
+        """Report a stream without a last ID, which only ``XGROUP CREATE`` creates."""
         self._findings.add(UNUSED_STREAM, self._database, name)
 
     def on_long_ttl(self) -> None:

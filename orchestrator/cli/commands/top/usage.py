@@ -34,7 +34,7 @@ class Usage(msgspec.Struct, frozen=True):
 
 
 class Panel(msgspec.Struct, frozen=True):
-    """A table with names in its first column, the most important first. No rows: not known."""
+    """A table of named rows, the most important first. ``rows`` is None if they are unknown."""
 
     head: Row
     rows: list[Row] | None

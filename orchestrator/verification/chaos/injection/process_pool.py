@@ -1,4 +1,4 @@
-"""Processes of a load, which steps kill and pause."""
+"""The processes of a load, which the steps of a scenario can kill and pause."""
 
 import signal
 import subprocess
@@ -12,7 +12,7 @@ from ....hosting.processes.environment import program_environment
 class ProcessPool:
     """Python programs by name, each with its arguments. They append to their logs in ``logs``.
 
-    ``output`` is the file for what all of them print.
+    The standard output of all programs goes to the file ``output``.
     """
 
     def __init__(self, programs: Mapping[str, Sequence[str]], logs: Path, output: Path) -> None:
@@ -73,7 +73,7 @@ class ProcessPool:
         return bool(self._failures) or any(process.poll() for process in self._processes.values())
 
     def stop(self) -> list[str]:
-        """Kill all processes, and return why some have ended before. It may be called again."""
+        """Kill all processes, and return the errors of any that exited early. It is idempotent."""
         for name in list(self._processes):
             self.kill(name)
         return self._failures

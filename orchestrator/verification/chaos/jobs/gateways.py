@@ -38,7 +38,7 @@ class Gateways(ProcessPool):
         self._nodes = [NodeAddress(*node) for node in endpoints.items()]
         self._ports = ExitStack()
         self.addresses: dict[str, str] = {}
-        """Where each serves Redis' protocol, from the first start on."""
+        """The Redis address of each gateway, which is assigned at the first start."""
 
     def start(self) -> None:
         """Start all gateways, and wait until they answer."""

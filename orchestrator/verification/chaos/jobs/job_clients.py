@@ -81,7 +81,7 @@ class JobClient:
         self.last_message = ""
 
     def repeat(self, step: Callable[["JobClient"], None]) -> None:
-        """Do a step and pause, until it is stopped."""
+        """Repeat a step with random pauses until the client is stopped."""
         try:
             while not self.stop.is_set():
                 with suppress(RequestError):
@@ -110,7 +110,7 @@ class JobClient:
         self._take(self._blocking_pop(self._chance.choice(("0.05", "1"))), lambda: None)
 
     def pop_and_leave(self) -> None:
-        """Wait for an element, and leave meanwhile. An element that was on its way counts."""
+        """Disconnect during a blocking pop. A reply that was in flight counts as a delivery."""
 
         def leave() -> None:
             time.sleep(self._chance.choice((0, 0.002, 0.05)))
@@ -155,7 +155,7 @@ class JobClient:
             self._history.deliveries.append(delivery)
 
     def _push(self, size: int) -> bool:
-        """Add an element. False: the cache has no room for it."""
+        """Add an element. Return False if the cache is full."""
         name = next(self._names)
         value = value_of(name, size)
         commands: tuple[Words, ...] = (

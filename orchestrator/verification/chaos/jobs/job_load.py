@@ -32,9 +32,9 @@ from .job_clients import DONE, LISTS, SORTED, JobClient, receive
 from .large_transactions import LargeTransactions
 
 LOST_S: Final = 60.0
-"""An element is lost if none at all is delivered for this long."""
+"""Missing elements count as lost after this long without any delivery."""
 _REPLY_S: Final = 3_600.0
-"""A client that stopped waiting for a reply could not tell whether it was written."""
+"""A very long timeout, because a client that gave up could not tell if its reply was sent."""
 _POLL_S: Final = 0.1
 _Step: TypeAlias = Callable[[JobClient], None]
 _TAKING: Final = (JobClient.pop, JobClient.pop, JobClient.pop_and_leave, JobClient.move)
@@ -42,8 +42,11 @@ _ERRORS: Final[Mapping[str, tuple[str, ...]]] = {
     **dict.fromkeys(("fill", "move"), ("OOM", "UNCERTAIN", "UNAVAILABLE the script")),
     "transact": ("OOM", "UNCERTAIN"),
 }
-"""The error replies that are allowed, if they are more than ``UNCERTAIN``. On a busy host, a script
-may take too long although the cluster answers."""
+"""The allowed error replies per step.
+
+Unlisted steps allow only ``UNCERTAIN``. On a busy host, a script may time out although the cluster
+answers.
+"""
 
 
 class JobVerdict(msgspec.Struct, frozen=True):
@@ -57,7 +60,7 @@ class JobVerdict(msgspec.Struct, frozen=True):
 
 
 class JobLoad:
-    """The Redis jobs of a load, from :meth:`start` to :meth:`stop`; none unless it has them."""
+    """Runs the Redis jobs of a load, if it has any, from :meth:`start` to :meth:`stop`."""
 
     def __init__(self, load: Load, endpoints: Mapping[str, str], *, seed: int, logs: Path) -> None:
         self._load = load
@@ -69,7 +72,7 @@ class JobLoad:
         self._transactions = LargeTransactions()
 
     def start(self) -> None:
-        """Start gateways, subscribers and senders, and those who pop once the cache is full."""
+        """Start gateways, subscribers and producers. Start consumers once the cache is full."""
         if not self._load.redis_jobs_bytes:
             return
         self.gateways.start()
@@ -146,7 +149,7 @@ class JobLoad:
                     raise TimeoutError(f"`{step.__name__}` gets no reply") from None
 
     def _finish(self) -> None:
-        """Record the rest. Elements that a gateway has forgotten return when it stops."""
+        """Drain the queues. Stopping the gateways requeues any pops left unacknowledged."""
         history = self.history
         self._stop_clients(JobClient.fill, JobClient.move, self.transact)
         history.deliveries += [
@@ -203,7 +206,7 @@ class JobLoad:
 def _await_with_progress(
     condition: Callable[[], bool], progress: Callable[[], object], seconds: float
 ) -> bool:
-    """Return whether a condition holds before ``progress`` has stayed the same for this long."""
+    """Wait for a condition. Return False if ``progress`` stays unchanged for ``seconds``."""
     last = progress()
     deadline = time.monotonic() + seconds
     while not (holds := condition()) and time.monotonic() < deadline:
@@ -215,7 +218,7 @@ def _await_with_progress(
 
 
 def _interruptions(faults: Sequence[Fault]) -> Iterator[Interruption]:
-    """Yield the faults of gateways, and those of links that may have ended their sessions."""
+    """Yield the gateway faults, and the link faults that may have ended a gateway's session."""
     for fault in faults:
         begin_s = fault.at_ms / 1_000
         end_s = math.inf if fault.undone_ms is None else fault.undone_ms / 1_000

@@ -1,4 +1,4 @@
-"""A connection to a Redis gateway that repeats nothing, and tells what each error means."""
+"""A connection to a Redis gateway that never retries, and classifies errors as definite or not."""
 
 import socket
 from contextlib import suppress
@@ -9,7 +9,7 @@ from raftcache.errors import OutcomeUnknown, OverQuota, RequestError, Unreachabl
 
 Words: TypeAlias = tuple[str | bytes | int, ...]
 _DEFINITE: Final = {b"UNAVAILABLE": Unreachable, b"OOM": OverQuota}
-"""The checks also verify the claim of these codes: that nothing was applied."""
+"""The error codes that promise that nothing was applied. The checks verify that promise."""
 
 
 class RedisConnection:
@@ -51,7 +51,7 @@ class RedisConnection:
             raise
 
     def stop_sending(self) -> None:
-        """Tell the gateway that the client has left. What it has written can still be read."""
+        """Half-close the connection. Replies that the gateway has written can still be read."""
         if self._open is not None:
             with suppress(OSError):
                 self._open[0].shutdown(socket.SHUT_WR)
@@ -95,7 +95,7 @@ class RedisConnection:
 
 
 def _complete(data: bytes, size: int = 0) -> bytes:
-    """Return data of at least this size without the end of its line."""
+    """Strip the trailing CRLF. Raise if it is missing or fewer than ``size`` bytes remain."""
     if len(data) < size + 2 or not data.endswith(b"\r\n"):
         raise OutcomeUnknown("the gateway has closed the connection")
     return data[:-2]

@@ -90,7 +90,7 @@ class _Draft:
 def execute(
     type_name: str, before: ModelCollection | None, action: a.Action
 ) -> tuple[ModelCollection | None, Fields]:
-    """Return the value after an action, which is ``before`` without a change, and the outcome."""
+    """Return the new value and the outcome of an action. An unchanged value is ``before``."""
     draft = _Draft(type_name, before)
     fields = _ACTIONS[type(action)](draft, action)
     draft.sort()

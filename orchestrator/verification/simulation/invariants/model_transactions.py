@@ -34,7 +34,7 @@ class ModelTransaction(ModelStore):
         self.rev = self.begin_rev = store.rev
         self.time_ms = self.renewed_ms = store.time_ms
         self.states = [dict(self.keys)]
-        """Its keys at the begin, and after each chunk."""
+        """The keys when the transaction began, and after each chunk."""
         self.retimed: set[bytes] = set()
         """The keys whose deadlines it has set or removed."""
         self.is_committed = False
@@ -133,7 +133,7 @@ class ModelWithTransactions(ModelStore):
         return tuple(prefix for transaction in self.open.values() for prefix in transaction.locked)
 
     def _apply_command(self, command: Any) -> None:
-        """Refuse a write to a locked database. A refused group or batch uses up its number."""
+        """Refuse a write to a locked database. A group or batch still uses up its ``seq``."""
         if not self.open or not self._writes_to(command, self._locked):
             super()._apply_command(command)
         elif isinstance(command, c.IdempotentCommand):

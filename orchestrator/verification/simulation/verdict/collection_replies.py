@@ -11,7 +11,7 @@ _UNSET |= {"updated": 0, "more": False}
 
 
 def check_write(model: ModelStore, request: Fields, reply: Fields) -> None:
-    """Check the reply to a numbered write, which may have several operations on collections."""
+    """Check the reply to a write with a sequence number. It may have several operations."""
     expected = model.outcomes[request["session"], request["seq"]]
     found = [*_outcomes_in(reply)]
     is_same = len(found) == len(expected) and all(map(_has, found, expected))

@@ -37,7 +37,8 @@ class Attempt(msgspec.Struct):
 def check_transactions_end(cluster: SimulatedCluster) -> None:
     """Check that abandoned transactions end, although nobody writes.
 
-    The end of a session is a log entry too, so the last transaction begins after all sessions.
+    The test transaction begins after all sessions have ended, because the end of a session would
+    also write a log entry.
     """
     model = cluster.checks.model
     cluster.run_until(lambda: not model.sessions)

@@ -23,17 +23,17 @@ _TYPES: Final = ("list", "list", "hash", "set", "zset", "zset", "stream")
 
 
 class CollectionRequests:
-    """The requests of one client. It delivers, returns or forgets the elements that it holds."""
+    """The requests of one client, which acknowledges, requeues or abandons its pops."""
 
     def __init__(self, random: Random) -> None:
         self._random = random
         self._holds: list[str] = []
         self._of_other_type: list[str] = []
         self._reading: Fields = {}
-        """The fields with which its last read in parts continues."""
+        """The fields with which the last chunked read continues."""
 
     def write(self, unique: str, other: Callable[[], Request]) -> Request:
-        """Return a write; ``other`` draws one that is not about elements."""
+        """Return a random write. ``other`` generates the writes that do not change elements."""
         random = self._random
         number = random.random()
         if self._of_other_type:
@@ -55,7 +55,7 @@ class CollectionRequests:
         return op, {branch: [{"op": name, **fields} for name, fields in steps]}
 
     def read(self) -> Fields:
-        """Return a read, which may begin or continue one in parts."""
+        """Return a random read, which may begin or continue a chunked read."""
         random = self._random
         reading, self._reading = self._reading, {}
         if reading:
@@ -63,7 +63,7 @@ class CollectionRequests:
         return self._read() | random.choice(({}, {"reader": random.randrange(2**32)}))
 
     def learn(self, request: Fields, reply: Fields) -> None:
-        """Remember holds, keys of another type, and reads that can be continued."""
+        """Remember unacknowledged pops, keys of the wrong type, and unfinished chunked reads."""
         if reply.get("error") == "wrong_type" and "action" in request:
             self._of_other_type.append(request.get("target") or request["key"])
         elif "hold" in request and reply.get("members"):

@@ -10,7 +10,7 @@ from ...generator import Fields, Request
 QUEUE: Final = "queue/simulated/"
 MAX_ATTEMPTS: Final = 2
 JOB_IDS: Final = range(1, 1_000)
-"""IDs are random, so that a new job may come before those that wait."""
+"""IDs are random, so that a new job may sort before the waiting jobs."""
 DUE_MS_MAX: Final = 5_000
 """Delays end by this cluster time, which is within most runs."""
 

@@ -1,7 +1,7 @@
-"""Clients that do what a Redis gateway does for a script: hold back writes, read, and commit.
+"""Clients that run scripts like a Redis gateway: acquire a write barrier, read, and commit.
 
-Between these scripts they write and flush the same keys. A commit has conditions on a key and on
-the range of all keys, and these must hold if it comes during its hold.
+Between scripts, the clients write and flush the same keys. A commit has conditions on single keys
+and on the range of all keys. They must be true if the commit arrives while its write barrier lasts.
 """
 
 from collections.abc import Callable
@@ -25,14 +25,14 @@ COMMITTED: Final = "commits during a hold"
 
 
 class ScriptClient(SimulatedClient):
-    """A client with one hold at a time. It starts at once."""
+    """A client with one write barrier at a time. It starts immediately."""
 
     def __init__(self, workload: Workload, number: int) -> None:
         super().__init__(workload, f"{workload.cluster.seed}/script/{number}", THINK_US)
         self._hold = number * 1_000_000
         self._term = 0
         self._held_until_us = 0
-        """The hold lasts at least until then, by the fastest clock."""
+        """The earliest time at which the write barrier can expire, assuming the fastest clock."""
         self._next: Callable[[], None] | None = None
         self.think()
 
