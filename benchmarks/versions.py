@@ -38,7 +38,7 @@ def _check_out(commit: str, folder: Path) -> str:
     if found.returncode:
         raise SystemExit(f"benchmarks/run: this repository has no commit {commit!r}")
     name = found.stdout.strip()
-    # The index is one of its own: that of the repository stays as it is.
+    # Use a separate Git index, so that the repository's index stays unchanged.
     environment = {**os.environ, "GIT_INDEX_FILE": str(folder / ".index")}
     checkout = [*git, f"--work-tree={folder}", "checkout", "--quiet", name, "--", ":/"]
     subprocess.run(checkout, env=environment, check=True)

@@ -1,6 +1,6 @@
 """How a collection of each type keeps its newest elements, and how they are read.
 
-An element is the value with its number as the version. So the numbers tell the whole content.
+Each element is generated from its number, so the numbers determine the whole content.
 """
 
 from collections.abc import Callable, Sequence

@@ -34,14 +34,14 @@ class Expected:
     may_vanish: bool
 
     def check_length(self, length: int) -> str | None:
-        """Record a length that was read; return what is wrong with it."""
+        """Record a length that was read. Return an error message if it is unexpected."""
         if self.may_vanish and not length:
             self.numbers.clear()
         expected = len(self.numbers)
         return None if length == expected else f"{self.key} has {length} elements, not {expected}"
 
     def check_content(self, reply: list[Any]) -> str | None:
-        """Record the content that was read; return what is wrong with it."""
+        """Record the content that was read. Return an error message if it is unexpected."""
         if not reply:
             return self.check_length(0)
         is_right = reply == self.type.content(self.numbers)

@@ -1,4 +1,4 @@
-"""Pushes elements to the database for jobs, takes them with blocking pops, and accounts for all."""
+"""Pushes elements to the job database, takes them with blocking pops, and accounts for all."""
 
 import time
 from contextlib import closing, suppress
@@ -104,7 +104,7 @@ class Jobs:
         return not missing_elements(self._history)
 
     def check(self) -> None:
-        """Account for each element. Call it when the gateways have returned what they held."""
+        """Account for each element, after the gateways have requeued unacknowledged pops."""
         history = self._history
         self._findings.count("job elements popped", len(history.deliveries))
         with closing(self._gateways.connect(GATEWAYS[0], JOB_DATABASE)) as connection:

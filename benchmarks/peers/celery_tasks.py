@@ -18,7 +18,7 @@ from redis.sentinel import Sentinel
 
 TASK_SECONDS: Final = 0.03
 PAUSE_SECONDS: Final = 0.02
-"""Between two tasks of the sender."""
+"""The sender's pause between two tasks."""
 
 
 def record(file: str, line: str) -> None:

@@ -40,7 +40,10 @@ class OtherClients(ExitStack):
         self._repeat(partial(client.set, "other", "value", fence=held.fence))
 
     def add_redis(self, address: str) -> None:
-        """Add a reader, a writer of another database, and a producer, which alone may wait."""
+        """Add a reader, a writer to another database, and a producer.
+
+        Only the producer may wait.
+        """
         self._repeat(partial(self._connect(address, JOB_DATABASE).send, ("LLEN", "queue")))
         self._repeat(partial(self._connect(address, 0).send, ("SET", "other", "value")))
         push = partial(self._connect(address, JOB_DATABASE).send, ("RPUSH", "queue", "job"))

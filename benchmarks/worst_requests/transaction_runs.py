@@ -28,7 +28,7 @@ HEADER: Final = (
 
 
 class Measurement(NamedTuple):
-    """The cells of a row below :data:`HEADER`, and what must not happen."""
+    """The cells of a row below :data:`HEADER`, and any errors and elections, which are failures."""
 
     cells: list[str]
     errors: list[str]

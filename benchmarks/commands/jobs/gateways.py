@@ -30,7 +30,7 @@ BULLMQ_CONCURRENCY: Final = 8
 
 
 def jobs_per_second(system: str, urls: Sequence[str], timed: int) -> float:
-    """Time workers that are spread over these gateways, from when each has run a job."""
+    """Measure workers spread over these gateways, starting once each worker has run a job."""
     with job_system(system) as jobs:
         for worker, url in zip(range(WORKERS), cycle(urls)):
             jobs.start(f"worker{worker}", url)

@@ -52,7 +52,7 @@ LOADS: Final = {
     "bullmq-random": Load("bullmq", 300, concurrency=50, job_ids="random"),
 }
 REDIS_FACTOR: Final = 3
-"""Redis runs this many times as many jobs, because its turns would be too short to time."""
+"""The multiplier for the jobs that Redis runs. Its turns would otherwise be too short to time."""
 WAKE_UPS: Final = 50
 IDLE_SECONDS: Final = 0.02
 HEADER: Final = """\

@@ -37,7 +37,7 @@ LOADS: Final = {
     "SISMEMBER": ("GET", f"SISMEMBER set:{{size}} {MEMBER}"),
     "ZSCORE": ("GET", f"ZSCORE zset:{{size}} {MEMBER}"),
 }
-"""By its name, the load that it is compared with, and its command."""
+"""Maps the name of each load to its baseline load and its command."""
 
 
 def fill(system: System, size: int) -> None:

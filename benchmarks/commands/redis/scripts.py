@@ -81,7 +81,7 @@ def command_of(gateway: Gateway, load: Load) -> list[str]:
 
 
 def send(gateway: Gateway, load: Load, count: int) -> tuple[float, float]:
-    """Send about this many commands; return their rate, and the processor time of one in us."""
+    """Send about ``count`` commands. Return their rate, and the CPU microseconds per command."""
     in_flight = load.callers * load.pipeline
     count = max(1, count // in_flight) * in_flight
     command = command_of(gateway, load)

@@ -17,7 +17,7 @@ STRIDE: Final = 7_919
 VALUE: Final = bytes(100)
 TIMEOUT_SECONDS: Final = 60.0
 PAUSE_SECONDS: Final = 0.01
-"""Between two writes of a client that sets single keys."""
+"""The pause between two writes of a client that sets single keys."""
 WAIT_SECONDS_MAX: Final = 300.0
 
 

@@ -41,7 +41,7 @@ KILLED: Final = "killed"
 WORKER_CUT_OFF: Final = "cut off from servers and worker"
 FAULTS: Final = (KILLED, "cut off from servers", WORKER_CUT_OFF)
 CALM_SECONDS: Final = 2.0
-"""Before the fault, and after it."""
+"""How long the load runs undisturbed before and after the fault."""
 START_SECONDS_MAX: Final = 120.0
 _PROGRAM: Final = ROOT / "benchmarks/peers/celery_tasks.py"
 
