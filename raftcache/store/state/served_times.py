@@ -7,6 +7,7 @@ excluded from snapshots and digests.
 
 from collections import OrderedDict, defaultdict
 from typing import Final
+from zlib import crc32
 
 from ...operations import REDIS_PREFIXES
 
@@ -23,7 +24,7 @@ class ServedTimes:
     def __init__(self, start_ms: int = 0) -> None:
         self._start_ms = start_ms
         self._times: defaultdict[bytes, OrderedDict[int, int]] = defaultdict(OrderedDict)
-        """For each database, maps the hash of a key to its last-served time, oldest first."""
+        """For each database, maps the checksum of a key to its last-served time, oldest first."""
         self._forgotten_ms: dict[bytes, int] = {}
 
     def record(self, key: bytes, time_ms: int) -> None:
@@ -32,14 +33,15 @@ class ServedTimes:
         if database not in _DATABASES:
             return
         times = self._times[database]
-        times[hash(key)] = time_ms
-        times.move_to_end(hash(key))
+        checksum = crc32(key)
+        times[checksum] = time_ms
+        times.move_to_end(checksum)
         if len(times) > KEYS_MAX:
             _, self._forgotten_ms[database] = times.popitem(last=False)
 
     def time_of(self, key: bytes) -> int | None:
         """Return when a key was last served, or None if not since :meth:`known_since`."""
-        return self._times[key[_DATABASE]].get(hash(key))
+        return self._times[key[_DATABASE]].get(crc32(key))
 
     def known_since(self, key: bytes) -> int:
         """Return the time after which all served keys of this key's database are remembered."""
