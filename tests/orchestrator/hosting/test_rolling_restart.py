@@ -20,18 +20,16 @@ class SlowlyJoining:
         self.names = [f"n{number}" for number in range(1, size + 1)]
         self.stopped = []
         self.state = SimpleNamespace(durability="memory")
-        self.view = SimpleNamespace(
-            statuses=self.names,
-            reported={},
-            leader="n1",
-            node=lambda _: SimpleNamespace(has_process=True),
-        )
+        self.view = SimpleNamespace(statuses=self.names, reported={}, leader="n1")
         self._polls = polls
         self.learners = Counter()
         """For how many more requests each of them is a learner."""
 
     def choose(self, _texts):
         return [*self.names]
+
+    def has_process(self, _name):
+        return True
 
     def transfer_leadership_from(self, _names):
         pass
@@ -59,7 +57,7 @@ def member(name, *, joins):
 def restart(paths, monkeypatch):
     def run(nodes, seconds):
         monkeypatch.setattr(process_control, "_begin", lambda *_: nullcontext(nodes))
-        monkeypatch.setattr(process_control, "_update_gateway", lambda *_: None)
+        monkeypatch.setattr(process_control, "_update_gateway", lambda *_, **__: None)
         monkeypatch.setattr(effects, "MembershipEffects", lambda *_: nodes)
         monkeypatch.setattr(effects, "QUIET_POLL_SECONDS", 0.001)
         process_control.restart(paths, ["all"], rolling=True, seconds=seconds)

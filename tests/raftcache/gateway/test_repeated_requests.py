@@ -304,7 +304,9 @@ def test_the_nodes_may_change_back_to_the_first_ones(tmp_path, monkeypatch):
         path.write_bytes(texts.pop(0))
 
     with pytest.raises(SystemExit):
-        asyncio.run(main._follow_file(Gateway(), str(path), Mock(check=write_next)))
+        asyncio.run(
+            main._follow_file(Gateway(), main.SettingsFile(path, settings), Mock(check=write_next))
+        )
 
     assert used == [two, one, [*one, *two]]
 

@@ -135,7 +135,9 @@ class Leader:
         for command in commands:
             frame = c.encode_commands([command], 0) + bytes(100)
             self.waiting.append(
-                SimpleNamespace(request=SimpleNamespace(command=command, arguments={}), frame=frame)
+                SimpleNamespace(
+                    request=SimpleNamespace(op="txn", command=command, arguments={}), frame=frame
+                )
             )
         evictions, admitted = self.quota.admit(self.waiting)
         if evictions or admitted:
