@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from orchestrator.admin.data import client
 from orchestrator.admin.data import importer as module
 from orchestrator.admin.data.files.rows import BadLine, Row
 from orchestrator.admin.data.importer import BATCH_BYTES, Importer
@@ -67,6 +68,21 @@ def test_a_refused_batch_is_split_and_written_in_order(stack, code):
 
     assert [op["key"] for [op] in node.batches] == [row.key for row in ROWS]
     assert (importer.written, importer.last_line) == (5, 5)
+
+
+def test_a_long_import_renews_its_session(stack, monkeypatch):
+    node = Node()
+    renewed_after = set()
+
+    def record_renewals(name, request):
+        if request["op"] == "session_keepalive":
+            renewed_after.add(len(node.batches))
+        return node(name, request)
+
+    # Each batch takes half a minute.
+    monkeypatch.setattr(client, "now_ms", lambda: len(node.batches) * 30_000)
+    importer_of(stack, record_renewals, [Row(b"k", bytes(BATCH_BYTES))] * 5).write()
+    assert renewed_after == {2, 4}
 
 
 def test_a_batch_whose_reply_is_lost_is_repeated_with_the_same_numbers(stack):

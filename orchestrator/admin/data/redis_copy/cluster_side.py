@@ -1,6 +1,5 @@
 """Reads and writes the Redis databases of a cluster, with the exporter and importer of files."""
 
-import time
 from collections.abc import Iterator
 
 from raftcache.client.requests.sessions import Session
@@ -16,8 +15,6 @@ from .sides import Chunk
 
 VALUE_BYTES_MAX = 32 * MIB
 """The maximum of the settings ``limits.value`` and ``limits.request``."""
-RENEWAL_SECONDS = 60.0
-"""The copy of a large or distant server may outlast a session that is not renewed."""
 
 
 class ClusterReader:
@@ -49,7 +46,6 @@ class ClusterWriter:
     def __init__(self, client: OneShotClient, session: Session) -> None:
         self._client = client
         self._session = session
-        self._renewed_at = time.monotonic()
         self._accepted_bytes = 0
         self._refused_bytes = VALUE_BYTES_MAX + 1
 
@@ -68,9 +64,6 @@ class ClusterWriter:
 
     def write(self, database: int, rows: list[Row]) -> list[bytes]:
         """Write rows, overwriting any existing keys."""
-        if (now := time.monotonic()) - self._renewed_at >= RENEWAL_SECONDS:
-            self._client.renew(self._session)
-            self._renewed_at = now
         renamed = [row._replace(key=REDIS_PREFIXES[database] + row.key) for row in rows]
         Importer(self._client, lambda: renamed, ProgressNotes()).write_in(self._session)
         return []

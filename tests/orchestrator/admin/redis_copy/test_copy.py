@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.admin.data.redis_copy import cluster_side
+from orchestrator.admin.data import client
 from orchestrator.admin.data.redis_copy.cluster_side import ClusterWriter
 from orchestrator.admin.data.redis_copy.redis_writer import RedisWriter
 from orchestrator.admin.data.redis_copy.server import RedisServer
@@ -45,7 +45,7 @@ def after_the_copy(monkeypatch, action):
 
 
 def test_round_trip_with_a_read_only_user_is_equal(shell, source, target, monkeypatch):
-    monkeypatch.setattr(cluster_side, "RENEWAL_SECONDS", 0)
+    monkeypatch.setattr(client, "RENEWAL_MS", 0)
     source.fill()
     source.run("SELECT 17", "SET other 1", "ACL SETUSER reader on >pw ~* +@read +select +info")
     url = source.url.replace("//", "//reader:pw@")
