@@ -20,10 +20,8 @@ _ADMINISTRATION: Final = {
     *("CLIENT CAPA", "CLIENT MAINT_NOTIFICATIONS", "CLIENT PAUSE", "CLIENT UNPAUSE"),
 }
 """Operators, monitors and replicas send these commands. A program rarely depends on them."""
-_SENT_BY_IMPORT: Final = {
-    *("FUNCTION", "FUNCTION LIST", "HPTTL"),
-    *("XINFO", "XINFO GROUPS", "XINFO STREAM"),
-}
+_BEFORE_XINFO_STREAM: Final = ("TYPE", "XLEN", "XRANGE", "PTTL")
+"""An import sends all these commands before each of its calls of ``XINFO STREAM``."""
 _OWN_SUBCOMMANDS: Final = {
     b"MEMORY": {b"USAGE"},
     b"SCRIPT": {b"EXISTS", b"FLUSH", b"HELP", b"KILL", b"LOAD"},
@@ -31,13 +29,20 @@ _OWN_SUBCOMMANDS: Final = {
 """The subcommands that a command checks itself, so that the table does not list them."""
 
 
-def check_commands(server: RedisServer, findings: Findings) -> None:
-    """Report the commands in use that the gateway lacks. Call this before reading any key."""
-    calls = {
+def count_calls(server: RedisServer) -> dict[str, int]:
+    """Return how often the server has executed each command."""
+    return {
         name.removeprefix("cmdstat_").replace("|", " ").upper(): count
         for name, text in sorted(server.info("commandstats").items())
         if name.startswith("cmdstat_") and (count := counters_of(text).get("calls"))
     }
+
+
+def check_commands(server: RedisServer, calls: dict[str, int], findings: Findings) -> None:
+    """Report the commands in use that the gateway lacks.
+
+    Count ``calls`` before reading any key, and call this function after reading all keys.
+    """
     if not calls:
         findings.could_not_check("the commands in use, because Redis hides INFO commandstats")
         return
@@ -45,7 +50,7 @@ def check_commands(server: RedisServer, findings: Findings) -> None:
     for name in (name for name in calls if not is_supported(name)):
         if {name, name.partition(" ")[0]} & _ADMINISTRATION:
             administration.append(name)
-        elif name in _SENT_BY_IMPORT and "SCAN" in calls:
+        elif _may_be_from_import(name, calls, server.probes):
             findings.could_not_check(
                 f"whether your program needs {name}: Raft Cache lacks it, but the calls may be "
                 "from an earlier import or dry run"
@@ -60,6 +65,17 @@ def check_commands(server: RedisServer, findings: Findings) -> None:
     findings.could_not_check("commands that were not used since Redis' statistics were last reset")
     if server.info("replication").get("role") in {"slave", "replica"}:
         findings.could_not_check("the commands that the master gets, because this is a replica")
+
+
+def _may_be_from_import(name: str, calls: dict[str, int], probes: set[str]) -> bool:
+    """Return whether earlier imports or dry runs can explain all calls of a command."""
+    if "SCAN" not in calls:
+        return False
+    if name in probes:
+        return True
+    streams_read_max = min(calls.get(command, 0) for command in _BEFORE_XINFO_STREAM)
+    # Redis 6 does not count subcommands separately.
+    return name in {"XINFO", "XINFO STREAM"} and calls[name] <= streams_read_max
 
 
 def is_supported(name: str) -> bool:

@@ -14,7 +14,7 @@ from ....errors import NoCluster, NoQuorum, OrchestratorError, OutcomeUnknown, T
 from ....progress import ProgressNotes
 from ..client import OneShotClient
 from .cluster_side import VALUE_BYTES_MAX, ClusterReader, ClusterWriter
-from .command_check import check_commands, check_notifications
+from .command_check import check_commands, check_notifications, count_calls
 from .findings import Findings, Problem
 from .ledger import Ledger
 from .redis_reader import Admit, RedisReader
@@ -49,7 +49,7 @@ class RedisCopy:
 
     def dry_run(self, settings: LimitSettings) -> tuple[Transfer, Survey]:
         """Check the commands and the keys of the server against these settings."""
-        check_commands(self._server, self.findings)
+        calls = count_calls(self._server)
         check_notifications(self._server, self.findings)
         survey = Survey(settings, self.findings)
         source = RedisSource(self._server, self._selection, self.findings, survey.accepts)
@@ -61,6 +61,7 @@ class RedisCopy:
 
         transfer = self._transfer(source.find_routes())
         transfer.copy(self._redis_reader(self.findings, admit), survey, source.total, "checked")
+        check_commands(self._server, calls, self.findings)
         survey.check_settings()
         self.findings.could_not_check("options of commands that are newer than Redis 7.0")
         self.findings.could_not_check("the size of transactions, scripts and future values")

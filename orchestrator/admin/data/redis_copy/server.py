@@ -40,6 +40,8 @@ class RedisServer:
 
     def __init__(self, address: RedisAddress, seconds: float) -> None:
         self.address = address
+        self.probes: set[str] = set()
+        """The commands that :meth:`probe` has sent, with and without their subcommands."""
         connection_class: Any = redis.Connection if address.tls is None else redis.SSLConnection
         self._connection = connection_class(
             host=address.host.strip("[]"),
@@ -94,6 +96,12 @@ class RedisServer:
     def read(self, *command: str | bytes | float) -> Any:
         """Return the reply to a command that changes nothing, or a :class:`Refusal`."""
         return self.read_all([command])[0]
+
+    def probe(self, name: str, *arguments: str | bytes | float) -> Any:
+        """Ask about data that can't be copied, with a command that the gateway lacks."""
+        words = name.split()
+        self.probes |= {name, words[0]}
+        return self.read(*words, *arguments)
 
     def read_all(self, commands: Sequence[RedisCommand]) -> list[Any]:
         """Send reads as a pipeline. Reconnect once, because servers close idle connections."""

@@ -39,7 +39,7 @@ class UnsupportedData:
         """Report Redis function libraries, which belong to no database."""
         if self._server.info("memory").get("number_of_libraries") == "0":
             return
-        reply = self._server.read("FUNCTION", "LIST")
+        reply = self._server.probe("FUNCTION LIST")
         if not isinstance(reply, Refusal):
             for library in reply:
                 self._findings.add(FUNCTIONS, None, as_mapping(library)[b"library_name"])
@@ -62,7 +62,7 @@ class UnsupportedData:
         """Report a hash if any of these fields has a time to live."""
         if not self._fields_may_expire:
             return
-        reply = self._server.read("HPTTL", name, "FIELDS", len(fields), *fields)
+        reply = self._server.probe("HPTTL", name, "FIELDS", len(fields), *fields)
         if not isinstance(reply, Refusal):
             if any(ttl >= 0 for ttl in reply or ()):
                 self._findings.add(FIELD_TTL, self._database, name)
@@ -82,7 +82,7 @@ class UnsupportedData:
 
     def on_consumer_groups(self, name: bytes) -> None:
         """Report a stream that has consumer groups, with their names."""
-        reply = self._server.read("XINFO", "GROUPS", name)
+        reply = self._server.probe("XINFO GROUPS", name)
         groups = [] if isinstance(reply, Refusal) else [as_mapping(one)[b"name"] for one in reply]
         detail = b", ".join(groups).decode(errors="backslashreplace")
         self._findings.add(CONSUMER_GROUP, self._database, name, detail)

@@ -42,6 +42,20 @@ def test_missing_commands_are_named(source):
     }
 
 
+@pytest.mark.parametrize("command", ["XINFO STREAM s", "XINFO GROUPS s", "FUNCTION LIST"])
+def test_scans_and_earlier_dry_runs_hide_no_call_of_a_program(source, command):
+    source.run("XADD s * f 1", "SCAN 0", command)
+    for _ in range(2):
+        found = problems(check(source.url, code=1))
+        assert found == {"missing_command": [command.removesuffix(" s")]}
+
+
+def test_second_dry_run_finds_the_same_problems(source):
+    library = "#!lua name=library\nredis.register_function('f', function() end)"
+    source.run("XADD s * f 1", "XGROUP CREATE s g 0", ("FUNCTION", "LOAD", library))
+    assert problems(check(source.url, code=1)) == problems(check(source.url, code=1))
+
+
 def test_suggested_lines_solve_the_problems(source, tmp_path):
     (tmp_path / "cluster.yaml").write_text("cache: {max_bytes: 1MiB}")
     source.run(("SET", "fits", bytes(2**20)), ("RPUSH", "celery", bytes(2**20 + 1)))
