@@ -27,6 +27,7 @@ def counted(count: int, noun: str) -> str:
 
 def shorten(text: str) -> str:
     """Shorten a text for messages."""
+    text = hide_passwords(text, [text])  # A truncated URL would not be recognized later.
     return text if len(text) <= 40 else text[:37] + "..."
 
 

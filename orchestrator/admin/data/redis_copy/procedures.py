@@ -87,6 +87,7 @@ class RedisCopy:
         counts = reader.key_counts()
         transfer = self._transfer(self._export_routes(counts))
         total = sum(counts[database] for database in transfer.routes)
+        evictions_before = self._redis_evictions()
         with _explained_stop("export", transfer), scratch_database() as other_scratch:
             transfer.copy(reader, RedisWriter(self._server, overwrite=overwrite), total)
             ignored = Findings(other_scratch)  # What a cluster can't hold is no problem in Redis.
@@ -95,7 +96,27 @@ class RedisCopy:
             )
             transfer.compare_source(reader, self._export_routes(reader.key_counts()))
             self._report_other_keys(client, reader)
+            self._report_other_databases(counts)
+            if (evicted := self._redis_evictions() - evictions_before) > 0:
+                self.findings.warn(
+                    f"Redis has reached maxmemory, and has evicted {counted(evicted, 'key')}"
+                )
         return transfer
+
+    def _redis_evictions(self) -> int:
+        return int(self._server.info("stats").get("evicted_keys", 0))
+
+    def _report_other_databases(self, counts: dict[int, int]) -> None:
+        """Warn of unselected keys: a program's URL often ends in /0, while its jobs have moved."""
+        if self.address.database is None:
+            return
+        selected = self._selection.routes(counts)
+        for database, count in counts.items():
+            if count and database not in selected:
+                self.findings.warn(
+                    f"left out database {database} with {counted(count, 'key')}; a URL without a "
+                    "database selects all databases"
+                )
 
     def _export_routes(self, counts: dict[int, int]) -> dict[int, int]:
         routes = {}

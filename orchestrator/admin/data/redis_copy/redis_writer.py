@@ -1,5 +1,6 @@
 """Writes keys to a Redis server. A collection gets its real name only when it is complete."""
 
+from hashlib import sha256
 from itertools import chain
 from typing import Any, Final
 
@@ -9,8 +10,6 @@ from ..files.parts import Part
 from ..files.rows import Row
 from .server import RedisCommand, RedisServer, Refusal
 
-STAGING_SUFFIX: Final = b".raftcache-export"
-"""A collection is filled under its name with this suffix, and then renamed."""
 _STAGING_MS: Final = 3_600_000
 """The staging key of an interrupted export expires after this time."""
 
@@ -36,12 +35,12 @@ class RedisWriter:
         complete = [row for row in rows if row.is_last]
         replies = self._send([*map(self._publish, complete)])
         kept = [row for row, reply in zip(complete, replies, strict=True) if not reply]
-        self._send([("DEL", row.key + STAGING_SUFFIX) for row in kept if row.part])
+        self._send([("DEL", _staging_name(row.key)) for row in kept if row.part])
         return [row.key for row in kept]
 
     def _publish(self, row: Row) -> RedisCommand:
         if row.part:
-            return "RENAME" if self._overwrite else "RENAMENX", row.key + STAGING_SUFFIX, row.key
+            return "RENAME" if self._overwrite else "RENAMENX", _staging_name(row.key), row.key
         lifetime = () if row.ttl_ms is None else ("PX", row.ttl_ms)
         return "SET", row.key, row.value, *lifetime, *(() if self._overwrite else ("NX",))
 
@@ -59,9 +58,17 @@ class RedisWriter:
         self._server.send_all([("DEL", name) for name in staged])
 
 
+def _staging_name(name: bytes) -> bytes:
+    """Return the name under which a collection is filled.
+
+    The digest avoids the names of other keys. A repeated export replaces the same staging key.
+    """
+    return b"%s.raftcache-export-%s" % (name, sha256(name).hexdigest()[:16].encode())
+
+
 def _stage(row: Row, part: Part) -> list[RedisCommand]:
     """Return the commands that add a part to the staging key of its collection."""
-    name = row.key + STAGING_SUFFIX
+    name = _staging_name(row.key)
     commands: list[RedisCommand] = [] if part.offset else [("DEL", name)]
     commands += _additions(name, part)
     ttl_ms = row.ttl_ms if row.is_last else _STAGING_MS

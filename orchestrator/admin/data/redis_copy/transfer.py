@@ -7,7 +7,7 @@ from typing import Final
 
 from raftcache.limits import TTL_MS_MAX
 
-from ....display import counted
+from ....display import counted, shorten
 from ....progress import ProgressNotes
 from .findings import Findings, Problem
 from .ledger import Entry, Fingerprint, Fingerprinter, Ledger
@@ -85,24 +85,31 @@ class Transfer:
         self._ledger.begin_pass()
         for database in sorted({self.routes[source] for source in self.keys}):
             other_keys = 0
+            example = b""
             for key in self._fingerprints(reader, database, "destination"):
                 if (entry := self._ledger.find(database, key.name)) is None:
                     other_keys += 1
+                    example = example or key.name
                     continue
                 self._ledger.mark_seen(database, key.name)
                 if difference := self._difference(entry, key):
                     problem = EXISTS if entry.was_kept else DESTINATION_DIFFERS
                     self._findings.add(problem, database, key.name, difference)
             if other_keys:
-                self._findings.warn(
-                    f"database {database} of the destination also has "
-                    f"{counted(other_keys, 'key')} that this copy did not write"
-                )
+                self._warn_of_other_keys(database, other_keys, example)
         for _, database, name, was_kept in self._ledger.unseen(time.monotonic() + self._tolerance):
             if was_kept:
                 self._findings.add(EXISTS, database, name)
             else:
                 self._findings.add(DESTINATION_DIFFERS, database, name, "missing")
+
+    def _warn_of_other_keys(self, database: int, count: int, example: bytes) -> None:
+        name = shorten(example.decode(errors="replace"))
+        self._findings.warn(
+            f"database {database} of the destination also has {counted(count, 'key')} that this "
+            f"copy did not write, such as {name!r}. Delete keys that remain from an earlier copy, "
+            "or finished jobs may run again"
+        )
 
     def compare_source(self, reader: Reader, routes: dict[int, int]) -> None:
         """Find the keys that have changed. ``routes`` includes databases that were empty before."""

@@ -152,6 +152,42 @@ def test_export_overwrites_only_with_force(shell, source, target):
     assert target.contents() == source.contents()
 
 
+def test_export_keeps_a_key_that_is_named_like_a_staging_key(shell, source):
+    source.run("RPUSH list a", "SET list.raftcache-export mine")
+    before = source.contents()
+    shell.document("import", source.url)
+    shell.document("export", source.url)
+    assert source.contents() == before
+
+
+def test_export_warns_of_databases_that_the_url_leaves_out(shell, target, cache):
+    cache.set("redis/15/job", "1")
+    [warning] = shell.document("export", f"{target.url}/0")["warnings"]
+    assert "left out database 15 with 1 key" in warning
+    assert shell.document("export", f"{target.url}/0", "--map-db", "15:0")["warnings"] == []
+
+
+def test_export_warns_if_redis_evicts_other_keys(shell, target, cache, monkeypatch):
+    cache.set("redis/0/a", "1")
+    target.run(("SET", "old", 1, "PX", DAY_MS), "CONFIG SET maxmemory-policy volatile-lru")
+
+    def evict():
+        target.run("CONFIG SET maxmemory 1")
+        wait_until(lambda: target.ask("EXISTS", "old") == b":0\r\n")
+
+    after_the_copy(monkeypatch, evict)
+    warnings = shell.document("export", target.url)["warnings"]
+    assert warnings == ["Redis has reached maxmemory, and has evicted 1 key"]
+
+
+def test_second_import_names_a_key_that_the_source_has_deleted(shell, source):
+    source.run("RPUSH celery task", "SET other 1")
+    shell.document("import", source.url)
+    source.run("DEL celery")
+    [warning] = shell.document("import", source.url)["warnings"]
+    assert "such as 'celery'" in warning
+
+
 def test_refused_write_keeps_the_old_collection(shell, source, target):
     source.run("RPUSH list new")
     target.run("RPUSH list old", "CONFIG SET maxmemory 1")

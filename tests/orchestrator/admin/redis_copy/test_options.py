@@ -118,3 +118,10 @@ def test_missing_redis_py_is_explained(monkeypatch):
 @pytest.mark.parametrize("name", [b"DUMP", b"MIGRATE", b"REPLICAOF", b"RESTORE", b"SYNC"])
 def test_refusals_of_the_gateway_name_import_and_export(name):
     assert "`import redis://HOST:PORT` and `export redis://" in str(refusal([name]))
+
+
+@pytest.mark.parametrize("option", ["--timeout", "--encoding", "--format", "--map-db"])
+def test_url_in_place_of_the_value_of_an_option_shows_no_password(option):
+    code, out, err = run_here("import", option, f"redis://:{'secret' * 10}@127.0.0.1")
+    assert code == 64
+    assert "secret" not in out + err
