@@ -50,7 +50,6 @@ class RedisCopy:
     def dry_run(self, settings: LimitSettings) -> tuple[Transfer, Survey]:
         """Check the commands and the keys of the server against these settings."""
         calls = count_calls(self._server)
-        check_notifications(self._server, self.findings)
         survey = Survey(settings, self.findings)
         source = RedisSource(self._server, self._selection, self.findings, survey.accepts)
 
@@ -62,6 +61,7 @@ class RedisCopy:
         transfer = self._transfer(source.find_routes())
         transfer.copy(self._redis_reader(self.findings, admit), survey, source.total, "checked")
         check_commands(self._server, calls, self.findings)
+        check_notifications(self._server, self.findings)
         survey.check_settings()
         self.findings.could_not_check("options of commands that are newer than Redis 7.0")
         self.findings.could_not_check("the size of transactions, scripts and future values")
