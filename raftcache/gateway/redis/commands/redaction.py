@@ -1,7 +1,6 @@
 """Keeps passwords out of errors and of the slow log."""
 
 import re
-from difflib import get_close_matches
 from typing import Final
 
 from .plans import Arguments
@@ -13,8 +12,6 @@ SHOWN_BYTES: Final = 128
 _CREDENTIAL: Final = re.compile(
     rb"(?i)auth(?!or)|pass(?:\b|w|phrase)|secret|token|\b(?:acl|migrate)\b|://[^/\s]*:[^/\s]*@"
 )
-_PASSWORD_BYTES_MIN: Final = 6
-_WITH_PASSWORDS: Final = ("acl", "auth", "config", "hello", "migrate")
 _FIRST_WORD: Final = re.compile(rb"\S*")
 
 
@@ -29,14 +26,16 @@ def first_word(name: bytes) -> bytes:
     return word
 
 
+def redact_unknown(argument: bytes) -> bytes:
+    """Hide an argument whose meaning is unknown, unless it is too short to be a password."""
+    return argument if len(argument) <= 1 else REDACTED
+
+
 def harmless_arguments(arguments: Arguments) -> Arguments:
     """Return the first arguments of an unknown command, up to one that may be a password."""
-    name = first_word(arguments[0]).lower().decode(errors="replace")
-    if mentions_credential(arguments[0]) or get_close_matches(name, _WITH_PASSWORDS):
-        return [REDACTED] if len(arguments) > 1 else []
     harmless: Arguments = []
-    for argument in arguments[1:SHOWN_BYTES]:
-        if len(argument) >= _PASSWORD_BYTES_MIN or mentions_credential(argument):
-            return [*harmless, REDACTED]
+    for argument in map(redact_unknown, arguments[1:SHOWN_BYTES]):
         harmless.append(argument)
+        if argument == REDACTED:
+            break
     return harmless

@@ -7,7 +7,7 @@ from typing import Final
 
 from ....access.roles import Role
 from ...commands.plans import SYNTAX_ERROR, Arguments, integer
-from ...commands.redaction import REDACTED
+from ...commands.redaction import redact_unknown
 from ...resp.replies import OK, Reply, ReplyError, Status, Verbatim, shown
 from ..state import ClientState, address_text
 from .information import REDIS_VERSION
@@ -74,10 +74,7 @@ def hello(client: ClientState, arguments: Arguments) -> Reply:
         option = arguments[position]
         end = position + {b"AUTH": 3, b"SETNAME": 2}.get(option.upper(), len(arguments))
         if end > len(arguments):
-            is_keyword = option.upper() in (b"AUTH", b"SETNAME") or (
-                option.isalpha() and option.isupper() and not options
-            )
-            name = option if is_keyword else REDACTED  # It may be a misplaced password.
+            name = option if option.upper() in (b"AUTH", b"SETNAME") else redact_unknown(option)
             raise ReplyError(f"ERR Syntax error in HELLO option '{shown(name)}'")
         options[option.upper()] = arguments[position + 1 : end]
         position = end

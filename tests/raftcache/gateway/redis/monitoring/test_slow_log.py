@@ -17,7 +17,7 @@ WITH_PASSWORDS = [
     *("HELLO 2 AUTH default hunter2", "HELLO 2 hunter2", "HELLO 2 AUTH a b hunter2"),
     *("ACL SETUSER ada on >hunter2", "CONFIG SET requirepass hunter2", "CONFIG 'SET a hunter2'"),
     *("MIGRATE host 1 a 0 1 AUTH hunter2", "SENTINEL SET a auth-pass hunter2", "LOGIN ada hunter2"),
-    "HSET ada password hunter2",
+    *("HSET ada password hunter2", "LOGIN a hunt", "HELLO 2 HUNTER"),
 ]
 SCRIPTS_WITH_PASSWORDS = [
     """EVAL "return redis.call('auth', 'hunter2')" 0""",
@@ -62,8 +62,8 @@ def test_nothing_repeats_a_password(cluster, caplog, texts):
         views = "SLOWLOG GET -1; INFO everything; CLIENT LIST; SLOWLOG RESET"
         replies = run(cluster.wire, f"{text}; MULTI; {text}; EXEC; {views}")
 
-        assert b"hunt" not in b"".join(replies), text
-    assert "hunt" not in caplog.text
+        assert b"hunt" not in b"".join(replies).lower(), text
+    assert "hunt" not in caplog.text.lower()
 
 
 def test_the_report_of_slow_requests_has_the_clients_and_the_errors(cluster, client):
