@@ -7,14 +7,14 @@ several nodes, a node that restarts forgets its alarms, and the logs of other ho
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from ...alarms import Alarm, code_of
+from ...alarms import Alarm, code_of, memory_problem_of, sentence_of
 from ...common.incidents import (
     SUPERVISOR,
     CrashParser,
@@ -61,9 +61,9 @@ class Incidents:
         incidents = [incident for found in self._by_log.values() for incident in found]
         lines: list[Line] = []
         previous = None
-        for incident in sorted(incidents, key=attrgetter("stamp")):
+        for code, incident in _in_words(sorted(incidents, key=attrgetter("stamp"))):
             line = _line_of(incident, [incident.process])
-            subject = (incident.what, code_of(incident.detail))
+            subject = (incident.what, code)
             is_same_alarm = subject == previous and incident.what.startswith("alarm")
             if is_same_alarm and line.t_ms < lines[-1].t_ms + TOGETHER_MS:
                 first = lines.pop()
@@ -141,6 +141,23 @@ class Incidents:
         # This change is the latest, even if the clock was set back.
         self._alarms.get(incident.process, {}).pop(code_of(incident.detail), None)
         self._add(GATEWAY, incident)
+
+
+def _in_words(incidents: Iterable[Incident]) -> Iterator[tuple[str, Incident]]:
+    """Yield each incident with its code, and describe the alarms about memory without the code.
+
+    The end of an alarm is logged only with the code, so its words come from the alarm's start.
+    """
+    problems: dict[tuple[str, str], str] = {}
+    for incident in incidents:
+        detail = incident.detail
+        code = code_of(detail)
+        if incident.what == "alarm ended":
+            detail = problems.get((incident.process, code), detail)
+        elif problem := memory_problem_of(detail):
+            problems[incident.process, code] = problem
+            detail = sentence_of(detail)
+        yield code, incident._replace(detail=detail)
 
 
 def _line_of(incident: Incident, names: list[str]) -> Line:

@@ -20,6 +20,11 @@ INCIDENTS = (
     "n1 has crashed (terminated by SIGKILL)",
     "the gateway has crashed (terminated by SIGKILL)",
 )
+EVENTS = (
+    "alarm started on n1: writes are refused, because the cache is full",
+    "alarm ended on n1: the cache is full",
+    *INCIDENTS[2:],
+)
 
 
 def await_log(shell, text):
@@ -47,7 +52,7 @@ def test_a_phone_shows_earlier_incidents_the_gateway_and_whole_log_messages(brow
         cluster_in(tmp_path, YAML) as shell,
         LivePage(browser, cause_incidents(shell), viewport=phone) as page,
     ):
-        for text in INCIDENTS:
+        for text in EVENTS:
             page.see("#feed .incident", text)
         page.open_tab("Nodes")
         page.see("#nodes tr:has-text('gateway')", "ready")

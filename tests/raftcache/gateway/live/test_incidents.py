@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftcache.alarms import Alarm
+from raftcache.alarms import Alarm, over_quota
 from raftcache.gateway.live.incidents import KEPT_MAX, Incidents
 from raftcache.gateway.settings import NodeAddress
 from raftcache.node.monitoring.alarm_log import AlarmLog
@@ -15,6 +15,10 @@ from raftcache.status import Status
 STAMP = "2020-01-31 23:59:59,000"
 CRASH = "WARN exited: n1 (terminated by SIGSEGV (core dumped); not expected)"
 SPAWN = "INFO spawned: 'n1' with pid 7"
+MEMORY_PROBLEMS = {
+    Alarm.OVER_QUOTA: "the memory for jobs is full",
+    Alarm.JOBS_ALMOST_FULL: "the memory for jobs is almost full",
+}
 
 
 @pytest.fixture
@@ -56,6 +60,8 @@ def listed(logs, *samples):
 
 
 def start_and_end(code):
+    if problem := MEMORY_PROBLEMS.get(code):
+        return ["alarm started on n1: why", f"alarm ended on n1: {problem}"]
     return [f"alarm started on n1: {code}: why", f"alarm ended on n1: {code}"]
 
 
@@ -80,6 +86,17 @@ def test_the_gateway_logs_an_alarm_that_no_node_logs(logs, code):
     assert listed(logs, *samples) == start_and_end(code)
     assert listed(logs) == start_and_end(code), "after a restart of the gateway"
     assert listed(None, *samples[1:3]) == start_and_end(code), "for nodes on other hosts"
+
+
+def test_a_full_cache_is_listed_in_words(logs):
+    log = AlarmLog("n1")
+    log.update([over_quota("the cache is full. Delete keys")])
+    log.update([])
+
+    assert listed(logs) == [
+        "alarm started on n1: writes are refused, because the cache is full. Delete keys",
+        "alarm ended on n1: the cache is full",
+    ]
 
 
 def test_an_alarm_that_compares_nodes_is_logged_at_the_first_sample(logs):
