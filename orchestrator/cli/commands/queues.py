@@ -108,6 +108,7 @@ def _show_listed(call: CommandCall) -> int:
     """Show what `queue` lists under a name that no work queue of the given namespace has."""
     options = call.options
     name = options.name
+    hints = [f"{PROGRAM} queue   lists them"]
     if not options.namespace:
         steps = topics.queues(os.fsencode(name))
         report: topics.Queues = collect(call, "queues", steps)
@@ -117,9 +118,10 @@ def _show_listed(call: CommandCall) -> int:
         queues = [queue for queue in report.queues if is_called(queue.name, name)]
         if queues and name != "list":
             return _show_work_queue(call, queues)
+        hints += [f"Only job databases were searched, but {text}" for text in report.warnings]
     if name == "list" and not options.action:
         return _list_queues(call)
-    raise CheckFailed("there is no such queue", hint=f"{PROGRAM} queue   lists them")
+    raise CheckFailed("there is no such queue", hint="\n".join(hints))
 
 
 def _show_backlog(call: CommandCall, backlog: list[CollectionLength]) -> int:

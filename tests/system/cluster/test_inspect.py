@@ -188,6 +188,7 @@ def test_status_warns_of_jobs_in_a_cache_database_and_stays_ok(running, client, 
 
     wait_until(lambda: "\n  never_evict: [0, 15]\n" in running("status")[1])
     wait_until(lambda: running.status("ok")["assessment"]["warnings"])
+    wait_until(lambda: "never_evict: [0, 15]" in running("queue", "celery")[2])
 
 
 def test_queues_and_their_failed_jobs_are_listed(running, client, monkeypatch):
