@@ -55,8 +55,8 @@ def shell(release, yaml, tmp_path, monkeypatch):
 
 
 def pids_without_gateway(shell):
-    """Leave out the gateway, which `up` restarts with the current settings."""
-    return {name: pid for name, pid in shell.pids().items() if name != "gateway"}
+    """Leave out the gateway, which `up` restarts with the current settings, and its children."""
+    return {name: pid for name, pid in shell.pids().items() if "gateway" not in name}
 
 
 @pytest.mark.parametrize("release", SUPPORTED_RELEASES)

@@ -22,6 +22,7 @@ _PROC = Path("/proc")
 _DELETED = " (deleted)"
 # Of /proc/PID/stat, after the name:
 _STATE_FIELD = 0
+_PARENT_FIELD = 1
 _CPU_FIELDS = slice(11, 13)
 _THREADS_FIELD = 17
 _STARTED_FIELD = 19
@@ -45,6 +46,7 @@ class Sample(msgspec.Struct, frozen=True):
     """Whether all threads have ended, and only the exit status is left for the parent."""
     resident_bytes: int
     cpu_seconds: float = 0.0
+    parent_pid: int = 0
 
 
 def sample(pid: int) -> Sample | None:
@@ -65,6 +67,7 @@ def sample(pid: int) -> Sample | None:
         zombie=state in {b"Z", b"X"} and is_alone,
         resident_bytes=int(fields[_RESIDENT_FIELD]) * os.sysconf("SC_PAGE_SIZE"),
         cpu_seconds=sum(map(int, fields[_CPU_FIELDS])) / os.sysconf("SC_CLK_TCK"),
+        parent_pid=int(fields[_PARENT_FIELD]),
     )
 
 
@@ -147,10 +150,23 @@ def processes_of_run(run_id: str) -> list[Process]:
 
 def processes_with_run_id() -> Iterator[tuple[int, str]]:
     """Yield the pid and the run id of every process that has one."""
-    pids = sorted(int(folder.name) for folder in _PROC.iterdir() if folder.name.isdigit())
-    for pid in pids:
+    for pid in _all_pids():
         if (run_id := variable_of(pid, RUN_ID_VARIABLE)) is not None:
             yield pid, run_id.decode("ascii", "replace")
+
+
+def children_of(parents: list[Process]) -> list[Process]:
+    """Return the running child processes of these processes."""
+    parent_pids = {parent.pid for parent in parents}
+    return [
+        Process(pid, seen.created)
+        for pid in _all_pids()
+        if (seen := sample(pid)) and seen.parent_pid in parent_pids and not seen.zombie
+    ]
+
+
+def _all_pids() -> list[int]:
+    return sorted(int(folder.name) for folder in _PROC.iterdir() if folder.name.isdigit())
 
 
 def variable_of(pid: int, name: str) -> bytes | None:

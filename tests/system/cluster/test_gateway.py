@@ -20,6 +20,7 @@ from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes
 from orchestrator.hosting.lifecycle.start import plan_start
 from orchestrator.hosting.processes.process import identify, wait_gone
 from orchestrator.hosting.supervision.gateway import GatewayView, read_status
+from tests.support.redis_gateway import Wire
 from tests.support.shell import BOUND_S, SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import wait_until
 
@@ -177,6 +178,15 @@ def test_ps_names_a_command_that_the_gateway_runs():
     command = "python -P -m orchestrator.cli --state .. --json kill n1"
 
     assert _name_of(command) == "command of the gateway: kill n1"
+
+
+def test_ps_lists_the_lua_processes_of_the_gateway(shell):
+    settings = YAML.replace("http: auto", "redis: auto") + "cache: {never_evict: [0]}\n"
+    (shell.folder / "cluster.yaml").write_text(settings)
+    with Wire(int(shell.document("up")["redis"].rpartition(":")[2])) as wire:
+        assert wire.ask("EVAL", "return 1", 0) == b":1\r\n"
+
+    assert "Lua process of the gateway" in shell.pids()
 
 
 def test_top_has_a_row_for_the_gateway(running):
