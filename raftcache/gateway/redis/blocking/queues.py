@@ -238,12 +238,14 @@ class Queues:
         """Yield the new commands to examine.
 
         A pop without a read may find nothing. Later commands of its database wait for its result,
-        so that commands become blocked in the order of their arrival.
+        so that commands become blocked in the order of their arrival. They do not wait during a
+        database lock, because they must be able to time out.
         """
         undecided = set()
         for waiter in self._arrived:
             if waiter.turn is not None and not waiter.was_examined:
-                undecided.add(waiter.database)
+                if not self._backend.is_locked(waiter.turn):
+                    undecided.add(waiter.database)
             elif waiter.turn is None and waiter.database not in undecided:
                 yield waiter
 

@@ -90,6 +90,11 @@ class Deadline:
         return not all(caller.departure.done() for caller in self.callers)
 
     @property
+    def holds_up_others(self) -> bool:
+        """Whether other commands wait for this write, so it must not wait for a lock or memory."""
+        return self.waits_for_locks_until == 0
+
+    @property
     def is_abandoned(self) -> bool:
         """Whether the clients have given up. In a cache database, a reservation prevents that."""
         if self.sender is not None:

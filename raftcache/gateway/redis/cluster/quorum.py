@@ -32,6 +32,8 @@ async def _await_memory(deadline: Deadline) -> bool:
     if deadline.is_shared:  # Other scripts queue behind this commit, so the script itself retries.
         return False
     deadline.callers[0].lacks_memory = False
+    if deadline.holds_up_others:  # A pop on a busy key. It reads its keys, and then waits.
+        return False
     await asyncio.sleep(MEMORY_RETRY_SECONDS)
     return deadline.extend(timed_out=False, had_outage=False)
 

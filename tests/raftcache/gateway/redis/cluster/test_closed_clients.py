@@ -26,10 +26,10 @@ LARGE_REMOVALS = [
 
 
 def close_sending_side(cluster, wire):
-    wire.socket.shutdown(socket.SHUT_WR)
     connections = cluster.gateway._gateway._redis._connections
     address = wire.socket.getsockname()
     [own] = [each for each in [*connections] if each.client.address == address]
+    wire.socket.shutdown(socket.SHUT_WR)
     wait_until(lambda: own.is_ending)
     cluster.settle()
 
