@@ -245,6 +245,8 @@ class ExecutionContext:
     """The cluster time from which the remaining time to live of keys is counted."""
     element_bytes: int = 0
     """The size of the elements of collections in the result of the current command."""
+    read_bytes_max: int | None = None
+    """A limit for the elements of the current read that replaces the limit of a request."""
     is_in_batch: bool = False
     """Whether the current operation is one of a batch."""
     has_time: Callable[[], bool] | None = None

@@ -10,7 +10,16 @@ from typing import Final
 import msgspec
 
 from ...limits import READ_MS_MAX
-from ..collections.actions import Action, CollectionType, Pop, Push, Put, Remove, WriteAction
+from ..collections.actions import (
+    Action,
+    CollectionType,
+    Increment,
+    Pop,
+    Push,
+    Put,
+    Remove,
+    WriteAction,
+)
 from ..collections.execute import execute, result_bytes
 from ..collections.outcome import Outcome, RefusedActionError
 from ..collections.values import Collection
@@ -26,7 +35,14 @@ from ..model.records import Record
 from ..model.results import CollectionResult, Failure, SingleResult, wrong_type
 from ..state.backlog import BACKLOG_TYPES
 from .context import ExecutionContext, Handler
-from .result_limits import BATCH_BYTES_MAX, RESULT_BYTES_MAX, SEARCH_DIVISOR, refuse_rest
+from .result_limits import (
+    BATCH_BYTES_MAX,
+    RESULT_BYTES_MAX,
+    SEARCH_DIVISOR,
+    SMALL_SUM_BYTES,
+    SMALL_SUMS_VERSION,
+    refuse_rest,
+)
 from .unacknowledged_pops import Origin, requeue, unacknowledged_list
 from .writes import replace_value
 
@@ -96,7 +112,7 @@ def _read(context: ExecutionContext, query: CollectionRead) -> SingleResult:
     elif context.is_query:
         remaining = BATCH_BYTES_MAX - context.element_bytes
     else:
-        remaining = _remaining_bytes(context)
+        remaining = context.read_bytes_max or _remaining_bytes(context)
     if remaining <= 0:
         return _read_too_large(context)
     _, outcome = execute(query.collection_type, collection, query.action, remaining)
@@ -112,6 +128,11 @@ def _read(context: ExecutionContext, query: CollectionRead) -> SingleResult:
 
 
 def _read_too_large(context: ExecutionContext) -> Failure:
+    if context.read_bytes_max is not None:
+        return context.too_large(
+            "these elements do not fit in the reply: ask for fewer, or read them without writes",
+            f"the limit is {context.read_bytes_max:,} bytes in a chunk that writes",
+        )
     limit = BATCH_BYTES_MAX if context.is_query else RESULT_BYTES_MAX
     return context.too_large(
         "these elements do not fit in the reply: ask for fewer, or read them in parts with "
@@ -243,6 +264,8 @@ def _returned(context: ExecutionContext, command: CollectionWrite, outcome: Outc
         return msgspec.structs.replace(outcome, members=None, values=None, scores=None)
     size = result_bytes(outcome)
     remaining = _remaining_bytes(context)
+    if type(command.action) is Increment and context.keyspace.command_version >= SMALL_SUMS_VERSION:
+        remaining = max(remaining, SMALL_SUM_BYTES)
     if size > remaining and (remaining < RESULT_BYTES_MAX or len(outcome.members or ()) > 1):
         raise _RefusedError(_RESULT_TOO_LARGE)
     context.element_bytes += size

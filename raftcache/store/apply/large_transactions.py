@@ -33,7 +33,6 @@ from ..model.results import ChunkResult, Failure, LocksResult, SingleResult
 from ..state.open_transactions import READ_ONLY_TRANSACTIONS_MAX, OpenTransaction
 from .context import ExecutionContext, Handler
 from .group_limits import can_all_be_staged
-from .result_limits import RESULT_BYTES_MAX
 from .transaction_commit import publish
 from .transaction_view import AbortError, TransactionView
 from .transactions import DELETED_MAX, REPLY_BYTES_MAX, execute_within_limits
@@ -153,14 +152,13 @@ def _execute(context: ExecutionContext, op: Any) -> tuple[SingleResult, int]:
     """Execute an operation with fresh request limits; return the result and its size in bytes."""
     # A chunk's results go into the reply cache, so large reads must be sent as queries instead.
     is_cached_read = type(op) is CollectionRead and not context.is_query
-    start = RESULT_BYTES_MAX - CHUNK_WORK * RESULT_BYTES_PER_WORK if is_cached_read else 0
-    context.element_bytes = start
+    context.read_bytes_max = CHUNK_WORK * RESULT_BYTES_PER_WORK if is_cached_read else None
     context.reply_budget = REPLY_BYTES_MAX
     context.delete_budget = DELETED_MAX
-    context.largest_bytes = context.rewritten_bytes = 0
+    context.element_bytes = context.largest_bytes = context.rewritten_bytes = 0
     result = execute_within_limits(context, op)
     string_bytes = REPLY_BYTES_MAX - context.reply_budget + context.largest_bytes
-    return result, string_bytes + context.element_bytes - start
+    return result, string_bytes + context.element_bytes
 
 
 def _is_divisible(op: Any) -> bool:

@@ -8,7 +8,7 @@ The results of a batch are limited too. Once an operation is refused, the rest o
 refused, so that the client can retry in the original order. A group or a transaction is refused
 only as a whole.
 
-All these limits are part of command version 7.
+Unless noted otherwise, these limits are part of command version 7.
 """
 
 from typing import Any, Final
@@ -21,6 +21,12 @@ RESULT_BYTES_MAX: Final = 16 * 1024 * 1024
 """The maximum size of the elements that one operation, group or transaction returns.
 
 A result with a single element may be larger.
+"""
+SMALL_SUM_BYTES: Final = 64
+SMALL_SUMS_VERSION: Final = 8
+"""From this version on, an increment may return ``SMALL_SUM_BYTES`` beyond that maximum.
+
+A gateway merges the commands of its clients, and one client's pop may fill the whole result.
 """
 BATCH_BYTES_MAX: Final = 4 * 1024 * 1024
 """Once a batch has returned this many bytes of elements, it refuses operations on collections."""

@@ -4,7 +4,7 @@ import pytest
 
 from raftcache.store.apply import list_searches
 from raftcache.store.apply.result_limits import BATCH_BYTES_MAX, RESULT_BYTES_MAX
-from raftcache.store.collections.actions import Count, Find, Ranks, RemoveEqual, Slice
+from raftcache.store.collections.actions import Count, Find, Increment, Ranks, RemoveEqual, Slice
 
 from .elements import Store, pop, push, read, write
 from .snapshots import restored, slices_of
@@ -161,6 +161,28 @@ def test_a_pop_whose_result_is_too_large_removes_nothing():
     assert length(store) == 3
     assert errors(store(op="group", do=[pop(b"k")] * 2)) == [None, "too_large"]
     assert store(pop(b"k", 2, quiet=True))["ok"]
+
+
+@pytest.mark.parametrize(("version", "error"), [(7, "too_large"), (8, None)])
+def test_an_increment_needs_no_room_in_the_reply(version, error):
+    store, _ = filled(1, RESULT_BYTES_MAX)
+    store.machine.keyspace.command_version = version
+    increment = write(b"h", "hash", Increment(b"n", -(2**63)))
+
+    assert errors(store(op="group", do=[pop(b"k"), increment])) == [None, error]
+
+
+@pytest.mark.parametrize(("writes", "limit"), [(0, "4 MiB"), (1, "1,000,000 bytes")])
+def test_a_read_in_a_large_transaction_names_its_own_limit(writes, limit):
+    store, key = Store(), b"redis/0/k"
+    store(push(key, *[bytes(MIB)] * 6))
+    transaction = {"op": "redis_transaction", "transaction": 1}
+    store(transaction, step="begin", databases=[0])
+    operations = [push(key, b"a")] * writes + [read(key, Slice(Ranks()))]
+
+    reply = store(transaction, step="execute", do=operations)
+
+    assert f"the limit is {limit}" in reply["results"][-1]["message"]
 
 
 def test_acknowledged_results_take_no_memory():

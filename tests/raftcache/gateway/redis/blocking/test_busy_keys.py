@@ -4,10 +4,20 @@ import math
 
 import pytest
 
-from raftcache.gateway.redis.blocking import busy_keys, unacknowledged
+from raftcache.gateway.redis.blocking import busy_keys, unacknowledged, waiters
 from raftcache.operations import HELD_PREFIX
 from raftcache.store.apply import elements
-from tests.support.redis_cluster import JOBS, OK, is_write, mentions, operations_in, run, send
+from tests.support.fake_node import refusal
+from tests.support.redis_cluster import (
+    JOBS,
+    OK,
+    Cluster,
+    is_write,
+    mentions,
+    operations_in,
+    run,
+    send,
+)
 from tests.support.redis_gateway import command
 from tests.support.waiting import BOUND_S, wait_until
 
@@ -220,3 +230,47 @@ def test_lengths_expire_and_their_number_is_limited(monkeypatch):
     keys.note({"key": b"2"}, result)
 
     assert [*map(keys.length_of, (b"0", b"1", b"2"))] == [0, 5, 0]
+
+
+def test_idle_workers_time_out_while_many_pops_wait_for_a_lock(monkeypatch):
+    monkeypatch.setattr(waiters, "POPS_MAX", 1)
+    with Cluster() as cluster:
+        wire = make_busy(cluster, database=JOBS)
+        wire.ask("RPUSH", "other", "a")
+        cluster.store.ask("redis_transaction", step="begin", transaction=1, databases=[JOBS])
+        first = start(cluster, "BLPOP other 0", JOBS)
+        cluster.await_answered(lambda request: request.get("step") == "locks")
+        second = start(cluster, "BLPOP q 0", JOBS)
+
+        assert wire.ask("BLPOP", "none", 0.001) == NULL
+
+        cluster.store.ask("redis_transaction", step="abort", transaction=1)
+        assert (first.read(), second.read()) == (command("other", "a"), command("q", 1))
+
+
+def test_a_move_that_waits_for_memory_does_not_stop_other_workers(cluster):
+    wire, other = cluster.connect(JOBS), cluster.connect(JOBS)
+    move = "BLMOVE rq:queue started LEFT LEFT 0"
+    run(wire, f"RPUSH other a; RPUSH rq:queue 1 2; {move}")
+    cluster.answer(mentions("started"), refusal("over_quota", "no", has_job_reserve=True))
+    send(wire, move)
+    cluster.await_answered(lambda request: request.get("job_write") == "worker")
+
+    assert other.ask("BLPOP", "other", 0) == command("other", "a")
+
+    cluster.recover()
+    assert wire.read() == b"$1\r\n2\r\n"
+
+
+def test_a_pop_that_fills_a_shared_reply_does_not_fail_other_writes(cluster, monkeypatch):
+    monkeypatch.setattr(elements, "RESULT_BYTES_MAX", 1_000)
+    wire = make_busy(cluster, "a" * 1_000)
+    stall_writes(cluster)
+    worker = start(cluster, "BLPOP q 0")
+    send(wire, "HINCRBY h n 1; HINCRBYFLOAT h n 0.5")
+    cluster.settle()
+
+    cluster.recover()
+
+    assert worker.read() == command("q", "a" * 1_000)
+    assert (wire.read(), wire.read()) == (b":1\r\n", b"$3\r\n1.5\r\n")
