@@ -94,7 +94,7 @@ ROWS = {
     "time to send a token": [TOKEN_SECONDS, TOKEN_SECONDS],
     "time in which the client's host answers no TCP packet": [SILENCE_SECONDS],
 }
-"""All figures of each row in order, in bytes or seconds, by the first cell of the row."""
+"""Maps the first cell of each table row to the row's figures, in order, in bytes or seconds."""
 
 PHRASES = {
     "A connection can watch {} keys": [limits.WATCHED_KEYS_MAX],

@@ -1,4 +1,4 @@
-"""The manual states the sizes that the shipped cluster.yaml has, and that `render` requests."""
+"""The sizes in the manual match the shipped cluster.yaml and the output of `render`."""
 
 import re
 

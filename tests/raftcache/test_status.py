@@ -1,4 +1,4 @@
-"""The declared status and alarms, with nodes of other releases."""
+"""The status and alarm types, including their compatibility with nodes of other releases."""
 
 import re
 from pathlib import Path

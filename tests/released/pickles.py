@@ -1,7 +1,8 @@
-"""Pickles of what the public modules offer: ``python -m tests.released.pickles COMMIT``.
+"""Records pickles of the public objects: ``python -m tests.released.pickles COMMIT``.
 
 Programs pickle results and errors, for a cache or as the result of a task. A pickle names the
-module that defined its class, which may be an internal one. This file runs with every release.
+module that defined its class, which may be an internal module. This file must be able to run with
+every release.
 """
 
 import importlib
@@ -20,7 +21,7 @@ from raftcache.errors import RaftCacheError, RequestError
 from .python_names import MODULES, public_names
 
 PROTOCOL = 2
-"""The oldest one that supports slots."""
+"""The oldest pickle protocol that supports classes with ``__slots__``."""
 
 
 def public_objects() -> dict[str, Any]:
@@ -86,7 +87,7 @@ def unpickled(text: str) -> Any:
 
 
 def _pickled(thing: Any) -> str | None:
-    """Return None if this release can't pickle it, or can't load its own pickle."""
+    """Return the pickle as text, or None if this release cannot pickle and reload the object."""
     try:
         text = pickle.dumps(thing, PROTOCOL).decode("latin-1")
         unpickled(text)

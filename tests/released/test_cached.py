@@ -1,4 +1,4 @@
-"""``invalidate`` also deletes the results that clients of a release have stored."""
+"""``invalidate`` also deletes the results that clients of an earlier release have stored."""
 
 import runpy
 import subprocess

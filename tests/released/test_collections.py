@@ -1,4 +1,4 @@
-"""Release 0.2.0 meets collections: as a client and as a gateway of upgraded nodes."""
+"""How the client and the gateway of release 0.2.0 handle collections on upgraded nodes."""
 
 import shutil
 import subprocess
@@ -55,7 +55,7 @@ def old_source(tmp_path):
 
 @pytest.fixture
 def shell(old_source, tmp_path, monkeypatch):
-    """Start a cluster with the release, then replace its source with the current one."""
+    """Start a cluster with release 0.2.0, then replace its source with the current source."""
     folder = shutil.copytree(old_source, tmp_path / "cluster")
     shell = Shell(folder, YAML, root=folder)
     try:
@@ -71,7 +71,7 @@ def shell(old_source, tmp_path, monkeypatch):
 
 
 def check_old_gateway(state):
-    """The gateway has not been restarted."""
+    """Check the gateway, which still runs release 0.2.0 because it has not been restarted."""
     with Wire(int(state["redis"].rpartition(":")[2])) as old:
         assert b"list" in old.ask("GET", "jobs")
         assert old.ask("GET", "text") == b"$1\r\n2\r\n"

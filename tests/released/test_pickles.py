@@ -1,4 +1,4 @@
-"""What a release could pickle is loaded, and can still be pickled."""
+"""Pickles from earlier releases still load, and the same objects can still be pickled."""
 
 import inspect
 import pickle
@@ -21,7 +21,7 @@ def test_pickled_classes_functions_and_codecs_are_the_current_ones(release):
 
         if inspect.isclass(loaded) or inspect.isfunction(loaded):
             assert loaded is current[name]
-        elif isinstance(loaded, Codec):  # and not the alias of a type
+        elif isinstance(loaded, Codec):  # Type aliases are skipped.
             assert loaded.decode(current[name].encode("é")) == "é"
             assert loaded.encode("é") == current[name].encode("é")
 

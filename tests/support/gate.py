@@ -1,4 +1,4 @@
-"""Lets a node in this process refuse all requests for a while, as one without a leader does."""
+"""Makes an in-process node refuse all requests for a while, as if it had no leader."""
 
 from contextlib import contextmanager
 from functools import partial
@@ -11,7 +11,7 @@ _NOTICED_MS = 100
 
 
 class Gate:
-    """Stands before a ``FakeNode``. It is open at first."""
+    """Passes requests to a ``FakeNode`` while open, and refuses them while closed. Starts open."""
 
     def __init__(self, node, monkeypatch):
         self.refusals = 0
@@ -29,7 +29,10 @@ class Gate:
 
     @contextmanager
     def outage(self):
-        """Refuse requests. Write queues notice it soon, but drop no write because of its age."""
+        """Refuse requests during the block.
+
+        Write queues notice the outage quickly, but do not drop writes for being too old.
+        """
         patch, send_ms = partial(self._monkeypatch.setattr, write_queue), write_queue.SEND_MS
         self.close()
         patch("ANSWER_MS", -send_ms)

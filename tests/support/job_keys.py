@@ -1,4 +1,4 @@
-"""Keys that job systems write, and similar keys of a cache: name, type and an element."""
+"""Sample keys of job systems, and similar cache keys. Each has a name, a type and an element."""
 
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.specs import RequestSpec

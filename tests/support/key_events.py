@@ -1,4 +1,4 @@
-"""The ways in which the key "a" can change, for tests of those who wait for a change."""
+"""The ways in which the key "a" can change, for tests of calls that wait for a change."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from raftcache.client import Set
 
 @dataclass
 class KeyEvent:
-    """``cause`` gets a blocking client, and changes the value from 1 to ``value``."""
+    """A change of the key "a". ``cause(blocking_client)`` changes its value from 1 to ``value``."""
 
     name: str
     cause: Callable

@@ -1,8 +1,8 @@
-"""Loses each request of a call in turn, until the deadline, and checks what the call reports.
+"""Drops each request of a call in turn, until the deadline, and checks what the call reports.
 
-- A call that succeeds has the result and the effect that it has without a loss.
+- A call that succeeds has the same result and effect as when no request is lost.
 - A call that fails with a definite error has no effect, even if its requests arrive later.
-- A call ends by itself, long before any other time limit than its own.
+- A call ends at its own deadline, and does not wait for another, longer timeout.
 """
 
 import re
@@ -21,13 +21,17 @@ from .memory_node import MemoryNode
 from .waiting import BOUND_S, wait_until
 
 TIMEOUTS_S = (0.06, 0.3, 2, 10)
-"""The first is just long enough for the direct path of a call. The others are for a busy host."""
+"""The timeouts to try, in order.
+
+The first timeout is just long enough for a call without retries. On a busy host, a call may time
+out before it sends the request that is to be dropped. It then runs again with the next timeout.
+"""
 LONG_S = 2 * BOUND_S
-"""The time limits that a call must not wait for."""
+"""The value for all other timeouts. A call that waits this long fails the test."""
 
 _OF_AN_ATTEMPT = {"id", "timeout_ms", "wait_ms", "session", "seq", "ack"}
 _RANDOM = re.compile(rb"[0-9a-f]+-[0-9a-f]+$|:\d+:[0-9a-f]+$")
-"""The names of waiters, and the tokens of claims."""
+"""Matches the random parts of the names of waiters and of the tokens of claims."""
 
 
 def _comparable(value):
@@ -38,13 +42,13 @@ def _comparable(value):
 
 
 def _content(request):
-    """Return what a request has in common with its repetitions."""
+    """Return the fields of a request that stay the same when it is retried."""
     fields = {name: value for name, value in request.items() if name not in _OF_AN_ATTEMPT}
     return fields | {"ops": [*map(_content, fields.get("ops", ()))]}
 
 
 class LossyNode(MemoryNode):
-    """A real server that does not get the requests for which ``loses`` is true."""
+    """An in-process node that drops the requests for which ``loses(request)`` is true."""
 
     def __init__(self, *arguments, **settings):
         self.loses = lambda _request: False
@@ -52,9 +56,10 @@ class LossyNode(MemoryNode):
         super().__init__(*arguments, **settings)
 
     def lose_request(self, position):
-        """Lose the request at this position from now on, with its repetitions. None: lose none.
+        """Drop the request at ``position``, counted from now, and all its retries.
 
-        Return the list that receives the requests, without repetitions.
+        If ``position`` is None, drop nothing. Return a list that records all requests except
+        retries and background requests.
         """
         seen = []
 
@@ -69,7 +74,7 @@ class LossyNode(MemoryNode):
         return seen
 
     def deliver_late(self):
-        """Execute the lost requests now, answer them, and lose no more."""
+        """Execute and answer the dropped requests now, and stop dropping requests."""
 
         def deliver():
             self.loses = lambda _request: False
@@ -88,8 +93,9 @@ class LossyNode(MemoryNode):
                 item.get("ttl_ms") is not None,
             )
             for item in self.ask("range", prefix=b"", collections=True)["items"]
-            if not item["key"].endswith(JOB_COUNTER)  # IDs may be left out
-            and not item["key"].startswith(HELD_PREFIX)  # settled in the background
+            if not item["key"].endswith(JOB_COUNTER)  # A failed call may skip job IDs.
+            # Pops are acknowledged or requeued in the background.
+            and not item["key"].startswith(HELD_PREFIX)
         )
 
     def _elements(self, key):
@@ -104,32 +110,36 @@ class LossyNode(MemoryNode):
 
 
 class Prepared(NamedTuple):
-    """A call that is ready to be made. It raises the errors of the client."""
+    """A node and a call that is ready to run. The call fails with the Python client's errors."""
 
     node: LossyNode
     call: Callable[[], Any]
     until: Callable[..., Any] = wait_until
-    """Waits for a condition while the caller does its background work."""
+    """Waits for a condition while letting the client do its background work."""
 
 
 class Promise(NamedTuple):
-    """How a call differs from the usual rules."""
+    """How the guarantees of a call differ from the rules in this module's docstring."""
 
     is_undone: bool = False
-    """After any error, its effect is undone in the background."""
+    """After any error, the call's effect is undone in the background."""
     is_completed: bool = False
-    """After any error, it is completed in the background."""
+    """After any error, the call is completed in the background."""
     is_best_effort: bool = False
-    """It succeeds even if it has no effect."""
+    """The call succeeds even if it has no effect."""
     may_find_nothing: bool = False
-    """It returns None at its deadline."""
+    """The call may return None at its deadline."""
 
 
 USUAL = Promise()
 
 
 def check_lost_requests(prepare, promise=USUAL):
-    """Check a call. The context ``prepare(timeout)`` yields it, each time with the same keys."""
+    """Run a call once without faults, and then once for each request, dropping that request.
+
+    ``prepare(timeout)`` is a context manager that yields a ``Prepared`` call. It must set up the
+    same keys each time.
+    """
     with prepare(BOUND_S) as (node, call, _):
         requests = node.lose_request(None)
         expected = call(), node.contents()
@@ -151,7 +161,10 @@ def check_lost_requests(prepare, promise=USUAL):
 
 
 def _check_loss(prepared, position, expected, promise):
-    """Return False if the call has reached its deadline before the request was sent."""
+    """Drop one request of a call, and check the outcome.
+
+    Return False if the call reached its deadline before it sent that request.
+    """
     node, call, until = prepared
     expected_result, after = expected
     before = node.contents()

@@ -1,4 +1,4 @@
-"""The real server of the simulator as a cluster of one node, without a socket or a thread."""
+"""The real server code in a simulated cluster of one node, without sockets or threads."""
 
 import threading
 import time
@@ -17,24 +17,24 @@ _REQUEST_US = 50
 
 
 class MemoryStore:
-    """A server for any thread. ``settings`` are those of a simulation profile.
+    """A thread-safe server. ``settings`` are passed to the simulation's ``Profile``.
 
-    The cluster stays at this ``version`` of commands until :meth:`upgrade`. Its time is virtual,
-    and follows the real one only while a ``MemoryNode`` serves it.
+    The cluster stays at command version ``version`` until :meth:`upgrade` is called. Its clock is
+    virtual, and follows the real clock only while a ``MemoryNode`` serves this store.
     """
 
     def __init__(self, version=COMMAND_VERSION, **settings):
         self.requests: list[Request] = []
-        """The requests that its nodes have passed on, in order."""
+        """The requests that have arrived through a ``MemoryNode``, in order."""
         self.refuse: Callable[[Request], Fields | None] = lambda _request: None
-        """Called before such a request is executed. It may return the reply instead."""
+        """Called before each such request. If it returns a reply, the request is not executed."""
         self.trouble: Callable[[FakeNode, Request], bool] = lambda _node, _request: False
-        """Called afterwards. True: the request gets no reply."""
+        """Called after each such request. If it returns True, the reply is dropped."""
         self.receives_keepalives = True
         self.follows_real_time = True
-        """False: only requests take time, so nothing expires while the test is stalled."""
+        """If False, only requests advance the clock, so nothing expires while a test is stalled."""
         self.serving = threading.Lock()
-        """Held by the node that serves a request, also while it calls these functions."""
+        """Held by a node while it serves a request, including ``refuse`` and ``trouble``."""
         self._lock = threading.RLock()
         self._events: list[Fields] = []
         profile = Profile(nodes=1, durability="memory", **_AT_ONCE, **_SHORT_ELECTION, **settings)
@@ -51,7 +51,7 @@ class MemoryStore:
     # Requests
 
     def submit(self, request: Request, on_reply: Callable[[Fields], None]) -> None:
-        """Execute a request. The reply to one that waits may come later, in any thread."""
+        """Execute a request. If it has to wait, ``on_reply`` is called later, in any thread."""
         fields = {name: value for name, value in request.items() if name != "id"}
         with self._lock:
             call = self._cluster.request(self._name, **fields)
@@ -65,7 +65,7 @@ class MemoryStore:
             return _fields_of(self._cluster.ask(self._name, op, **fields))
 
     def catch_up(self) -> None:
-        """Let the virtual time catch up with the real one."""
+        """Advance the virtual clock to the real time."""
         if not self.follows_real_time:
             return
         with self._lock:
@@ -74,7 +74,7 @@ class MemoryStore:
             scheduler.run_us(max(0, behind_us))
 
     def ops(self) -> list[str]:
-        """Return the names of all requests."""
+        """Return the operation name of each recorded request."""
         return [request["op"] for request in self.requests]
 
     # State
@@ -102,7 +102,7 @@ class MemoryStore:
 
     @property
     def bound(self) -> dict[bytes, int]:
-        """The session of each key that has one."""
+        """Maps each ephemeral key to the ID of its session."""
         with self._lock:
             sessions = self.keyspace.sessions
             return {key: owner for owner in sessions.ids() for key in sessions.get(owner).keys}
@@ -123,7 +123,7 @@ class MemoryStore:
         while (last_rev := self._events[-1]["rev"] if self._events else 0) < self.rev:
             self._events += self.ask("watch", prefix=b"", from_rev=last_rev + 1)["events"]
 
-    # Changes that no client of the test makes
+    # Changes that bypass the client under test
 
     def set(self, key: bytes, value: bytes, **fields) -> None:
         assert self.ask("set", key=key, value=value, **fields)["ok"]
@@ -153,9 +153,9 @@ class MemoryStore:
 
 
 def refusing(store: MemoryStore, rule: Callable[[Request], Fields | None]):
-    """Return a ``refuse`` that applies a rule to single operations, also those of a batch.
+    """Return a ``refuse`` hook that applies ``rule`` to each operation, even inside a batch.
 
-    A transaction is refused as a whole, as the server does it.
+    Like the real server, the hook refuses a transaction as a whole.
     """
 
     def refusal_of(operation: Request) -> Fields | None:

@@ -38,11 +38,11 @@ _NEVER_EVICT = f"redis/{JOBS}/"
 _DAY_MS = 24 * 60 * 60 * 1_000
 _STEPS_MAX = 100
 _SETTLING_TURNS = 50
-"""More turns of the event loop than a command needs on its way through the gateway."""
+"""More iterations of the event loop than a command needs to pass through the gateway."""
 
 
 def send(wire, text):
-    """Send the commands that semicolons separate as a pipeline, and return their number."""
+    """Send semicolon-separated commands as a pipeline, and return the number of commands."""
     commands = [command(*shlex.split(part)) for part in text.split("; ")]
     wire.send(b"".join(commands))
     return len(commands)
@@ -54,7 +54,7 @@ def read(wire, count):
 
 
 def run(wire, text):
-    """Send the commands that semicolons separate as a pipeline, and return their replies."""
+    """Send semicolon-separated commands as a pipeline, and return their replies."""
     return read(wire, send(wire, text))
 
 
@@ -71,7 +71,7 @@ def is_hold(request):
 
 
 def mentions(name):
-    """Return a rule for the requests that contain the key with this name."""
+    """Return a predicate that matches the requests which contain the key ``name``."""
     return lambda request: f"/{name}'" in repr(request)
 
 
@@ -92,10 +92,10 @@ def names_in(request):
 
 
 class Cluster(ExitStack):
-    """The node, the gateway with these settings, and ``wire``, a connection to database 0.
+    """A node, a gateway with the given settings, and ``wire``, a connection to database 0.
 
-    On a busy host, the gateway's client may send any request twice. So a rule for requests must
-    treat both copies alike.
+    On a busy host, the gateway's client may send any request twice. A predicate that selects
+    requests must therefore treat a request and its retry alike.
     """
 
     def __init__(self, **settings):
@@ -105,7 +105,7 @@ class Cluster(ExitStack):
         self.store.follows_real_time = False
         force_setattr(self.store.server.limits, "never_evict", (_NEVER_EVICT,))
         self._patches = self.enter_context(pytest.MonkeyPatch.context())
-        # A client that closes has given up, however fast the test is.
+        # Treat a client that half-closes as having given up, even if it does so immediately.
         self._patches.setattr(connection, "HALF_CLOSE_SECONDS", 0)
         self._skipped_seconds = 0
         settings |= {"never_evict": [_NEVER_EVICT], "body_timeout_ms": _DAY_MS, "stop_ms": 10}
@@ -173,7 +173,11 @@ class Cluster(ExitStack):
         self._await_replies()
 
     def _await_replies(self):
-        """The node answers in order. The second read also follows the copies of a request."""
+        """Wait until the gateway has received the replies to its earlier requests.
+
+        The node answers in order, so a new read is answered after these requests. The second read
+        also covers any retries that were sent during the first read.
+        """
         with self.gateway.wire() as wire:
             for _ in range(2):
                 assert wire.ask("DBSIZE").startswith(b":")
@@ -192,7 +196,7 @@ class Cluster(ExitStack):
         self.store.refuse = interfere
 
     def delay(self, matches):
-        """Keep the matching requests from the node until :meth:`recover`."""
+        """Delay the matching requests before the node executes them, until :meth:`recover`."""
         self.node.loses = matches
 
     def await_delayed(self):
@@ -203,7 +207,7 @@ class Cluster(ExitStack):
 
     @contextmanager
     def losing_majority_after_a_write(self):
-        """Apply the write that the block causes, and lose its reply together with the majority."""
+        """Apply the first write of the block, then drop its reply and start an outage."""
         is_applied = threading.Event()
 
         def lose_reply(_node, request):
@@ -227,7 +231,7 @@ class Cluster(ExitStack):
     # The gateway's time
 
     def settle(self):
-        """Wait until the gateway has done all that needs no timer and no reply of the node."""
+        """Let the gateway run until it is only waiting for timers or for the node's replies."""
 
         async def take_turns():
             for _ in range(_SETTLING_TURNS):
@@ -242,12 +246,15 @@ class Cluster(ExitStack):
         self.settle()
 
     def pass_deadlines(self, count=1):
-        """Let the time limit of a command pass this many times."""
+        """Advance the gateway's clock by the time limit of a command, ``count`` times."""
         for _ in range(count):
             self.advance(COMMAND_SECONDS)
 
     def advance_until_reply(self, wire):
-        """Advance the clock while the node answers other reads, and return the next reply."""
+        """Advance the clock until ``wire`` gets a reply, and return that reply.
+
+        Other reads succeed between the steps, so the gateway sees no outage.
+        """
         for _ in range(_STEPS_MAX):
             self._await_replies()
             if has_reply(wire):

@@ -12,7 +12,7 @@ ACTIONS = {
     "zset": [PutScores([b"a", b"b"], [0.1, float("-inf")])],
     "stream": [AddEntry(_ENTRY, 5, 0), AddEntry(b"no fields", 2**64 - 1, 1)],
 }
-"""What creates a collection with two elements."""
+"""For each type, the actions that create a collection with two elements."""
 
 
 def write(ask, key, kind, actions=None):

@@ -1,4 +1,4 @@
-"""Mistakes in collections: in their trees, their snapshots and their memory."""
+"""Seeded bugs in the trees, snapshots and memory accounting of collections."""
 
 from ..bug import Edit, bug
 

@@ -1,4 +1,4 @@
-"""Mistakes in the blocking pops and messages of the Redis gateway."""
+"""Seeded bugs in the blocking pops and pub/sub messages of the Redis gateway."""
 
 from ..bug import Edit, bug, in_gateway
 

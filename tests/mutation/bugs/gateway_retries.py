@@ -1,4 +1,4 @@
-"""Mistakes in the retries of the Redis gateway."""
+"""Seeded bugs in the retries of the Redis gateway."""
 
 from ..bug import bug, in_gateway
 

@@ -1,4 +1,4 @@
-"""Mistakes in the claims of jobs."""
+"""Seeded bugs in the claiming of jobs."""
 
 from ..bug import Edit, bug
 

@@ -1,4 +1,4 @@
-"""Mistakes in transactions that span several log entries."""
+"""Seeded bugs in transactions that span several log entries."""
 
 from ..bug import Edit, bug, in_gateway
 

@@ -1,4 +1,4 @@
-"""Mistakes in what nodes do for scripts of Redis: holds, conditions on ranges, and flushes."""
+"""Seeded bugs in the nodes' support for scripts: write barriers, range conditions and flushes."""
 
 from ..bug import Edit, bug
 

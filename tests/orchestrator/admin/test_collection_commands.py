@@ -57,7 +57,7 @@ def ask(cache):
 
 @pytest.fixture
 def keys(ask, cache):
-    """Write a collection of each type, a long list, and a stream that has lost its entries."""
+    """Write a collection of each type, a long list, and a stream whose only entry is deleted."""
     for kind in ACTIONS:
         write(ask, kind.encode(), kind)
     write(ask, b"long", "list", [Push(LONG[start : start + 200]) for start in range(0, 1_200, 200)])
@@ -91,7 +91,8 @@ def test_export_has_one_revision_of_a_key_that_changes(cache, ask, keys, monkeyp
         reads.extend([spec] * (spec.op == "collection_read"))
         if spec.op == "collection_read" and len(reads) == 2:
             write(ask, b"long", "list", [Pop(10)])
-            if change != "pop":  # As after a failover, the node does not know the reader.
+            # Simulate a failover: the node has no pinned snapshot for this reader.
+            if change != "pop":
                 spec.fields["reader"] += 1
             if change == "string":
                 cache.set("long", "text")
@@ -178,7 +179,7 @@ def test_backup_restores_collections(shell, cache, ask, keys, tmp_path, source):
 
     if source == "running":
         shell.document("snapshot", "save", path)
-    elif source == "memory":  # This is how a cluster is saved whose folder was deleted.
+    elif source == "memory":  # This is how the data is saved if the cluster's folder was deleted.
         data = data_in_memory(msgspec.convert(shell.remembered(), ClusterState), ProgressNotes())
         with open_snapshot(data, "0" * 32, tmp_path, ProgressNotes()) as reader:
             shutil.copy(reader.path, path)

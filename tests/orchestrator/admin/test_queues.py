@@ -1,4 +1,4 @@
-"""Workers and operators deal with the jobs of a full cache."""
+"""Workers and operators can retry and discard jobs while the cache is full."""
 
 from contextlib import suppress
 from types import SimpleNamespace
@@ -23,7 +23,10 @@ CACHE_BYTES = 2**21
 
 @pytest.fixture(params=[(250, 1), (3, 600_000)], ids=["many", "large"])
 def full(request, stack):
-    """A cache without room for the smallest key. Its jobs have failed, the first with an error."""
+    """Return a completely full cache whose jobs have all failed.
+
+    Only the first job has a recorded error.
+    """
     count, size = request.param
     node = stack.enter_context(MemoryNode(cache_bytes=CACHE_BYTES, eviction="none"))
     cache = stack.enter_context(Client([node.endpoint], timeout=BOUND_S, session_ttl=600))

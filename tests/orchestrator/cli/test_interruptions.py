@@ -1,4 +1,4 @@
-"""A command that a signal ends says what it has left undone."""
+"""A command that is interrupted by a signal reports which work is unfinished."""
 
 import signal
 import subprocess

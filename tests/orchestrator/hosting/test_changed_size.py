@@ -26,7 +26,7 @@ def snapshot(tmp_path_factory):
 
 @pytest.fixture
 def stopped_cluster(paths, snapshot, size):
-    """Return a function that creates a cluster of this size, whose settings say three nodes."""
+    """Return a function that creates a cluster of ``size`` nodes, although its settings say 3."""
 
     def create(durability):
         with ExitStack() as reservations, closing(read_export(str(snapshot))) as seed:

@@ -14,7 +14,7 @@ from tests.support.shell import cluster_in
 
 
 class SlowlyJoining:
-    """Nodes without a disk. A restarted one has caught up long before it is a voter again."""
+    """Fake in-memory nodes. A restarted node catches up long before it becomes a voter again."""
 
     def __init__(self, size, polls):
         self.names = [f"n{number}" for number in range(1, size + 1)]
@@ -23,7 +23,7 @@ class SlowlyJoining:
         self.view = SimpleNamespace(statuses=self.names, reported={}, leader="n1")
         self._polls = polls
         self.learners = Counter()
-        """For how many more requests each of them is a learner."""
+        """For each learner, the number of ``members`` calls until it becomes a voter."""
 
     def choose(self, _texts):
         return [*self.names]

@@ -1,4 +1,4 @@
-"""The clients never take a collection of the Redis gateway for a string."""
+"""The Python clients never mistake a Redis collection for a string."""
 
 import math
 from typing import get_args
@@ -30,7 +30,7 @@ ACCEPTED = [Expire("k", 600), Copy("k", "copy"), Delete("copy"), Set("k", "text"
 
 @pytest.fixture
 def fill(node, variant):
-    """Return a function that gives a key of the client a collection."""
+    """Return a function that stores a collection under a key in the client's namespace."""
     prefix = b"" if variant == "plain" else b"shop/"
     return lambda key, kind="list": write(node.ask, prefix + key, kind)
 

@@ -1,4 +1,4 @@
-"""No orderly end of a process loses a write with ``wait=False``."""
+"""Writes with ``wait=False`` are not lost when a process exits normally."""
 
 import subprocess
 import sys

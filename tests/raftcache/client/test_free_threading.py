@@ -24,7 +24,10 @@ FILES = [
     "test_watch.py",
 ]
 SELECTION = "not replies and not (async and namespace) and not fork_in_c"
-"""Fewer variants, to save time. This build needs its fork handlers to forget other threads."""
+"""Skips some variants to save time, and the tests that fork in C.
+
+After a fork, a free-threaded Python needs its fork handlers to discard the state of other threads.
+"""
 PROGRAM = """
 import sys
 import msgspec, pytest, zmq
@@ -44,7 +47,7 @@ def test_the_client_works_without_the_gil(tmp_path):
     options = ["-q", "-x", "-p", "no:cacheprovider", f"--basetemp={tmp_path}", "--timeout=90"]
     options += ["-m", "not processes", "-k", SELECTION]
 
-    # -E: PYTHON_GIL=0 would hide a module that needs the GIL.
+    # -E ignores PYTHON_GIL=0, which would hide a module that needs the GIL.
     done = subprocess.run(
         [free_threaded_python(), "-E", "-c", PROGRAM, *options, *files],
         cwd=ROOT,

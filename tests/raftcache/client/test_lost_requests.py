@@ -1,4 +1,7 @@
-"""Every call of both clients, with each of its requests lost in turn until the deadline."""
+"""Every call of both clients reports its outcome correctly if one of its requests is lost.
+
+Each request is dropped in turn, together with its retries, until the deadline passes.
+"""
 
 import asyncio
 import inspect
@@ -44,7 +47,10 @@ BEST_EFFORT = Promise(is_best_effort=True)
 
 
 class Case:
-    """The arguments of a call, and a function that returns its object if it needs a special one."""
+    """The arguments of a method call.
+
+    If the call needs a specially prepared object, ``of(client)`` creates that object.
+    """
 
     def __init__(self, *arguments, of=None, promise=USUAL, **options):
         self.arguments, self.options = arguments, options
@@ -63,7 +69,10 @@ def near_cache(client):
 
 
 def with_json(client):
-    """Return a view whose conditions on values need a read, because the stored bytes differ."""
+    """Return a JSON view in which a condition on the value of `a` needs an extra read.
+
+    The read is needed because the stored bytes differ from the codec's encoding of the value.
+    """
     client.set("a", b"[1,  2]")
     return client.wrap(client.namespace("", codec="json"))
 
@@ -86,7 +95,7 @@ def acquired(create):
 
 
 def queue(client):
-    """Return a queue in which job 1 is set aside, and job 2 waits."""
+    """Return a queue in which job 1 has failed and job 2 is waiting."""
     jobs = client.wrap(client.queue("mail", max_attempts=1))
     jobs.put_many([b"failed", b"waiting"])
     client.wrap(jobs.get()).release()
@@ -127,7 +136,7 @@ WRITES = {
     "update": [Case("a", lambda value: value + b"0")],
     "write": [Case("a", b"new")],
 }
-"""The calls that near caches have, too."""
+"""The cases for the methods that both clients and near caches have."""
 COMMANDS = WRITES | {
     "clear": [Case()],
     "count": [Case()],
@@ -207,12 +216,12 @@ CASES = {
         },
     ),
 }
-"""By class: the function that returns the object, and the cases of each method."""
+"""Maps each class name to a function that creates an instance, and to the cases of each method."""
 
 
 @pytest.fixture(autouse=True)
 def _small_requests(monkeypatch):
-    """Let the calls on three keys or jobs need two requests."""
+    """Lower the limits, so that a call on three keys or jobs needs two requests."""
     monkeypatch.setattr(many_keys, "OPERATIONS_MAX", 2)
     monkeypatch.setattr(pipeline, "OPERATIONS_MAX", 2)
     monkeypatch.setattr(job_steps, "OPERATIONS_MAX", 4)
@@ -223,7 +232,7 @@ def comparable(result):
     """Return a result without its times and addresses."""
     if result is None:
         return None
-    if isinstance(result, dict) and "store_rev" in result:  # a node describes itself
+    if isinstance(result, dict) and "store_rev" in result:  # a node's status
         return sorted(result)
     return re.sub(r"\d+\.\d{3,}|[\d.]+ s\b|ttl=[\d.]+|^(599|600)\.\d+", "*", repr(result))
 
@@ -262,7 +271,8 @@ def test_a_call_reports_what_has_happened(kind, name, create, method, case):
         function, options = getattr(target, method), {}
         if "timeout" in inspect.signature(getattr(target.inner, method, function)).parameters:
             options["timeout"] = seconds
-        if not options or case.promise is UNDONE:  # the timeout of these is for the wait
+        # In calls that wait for a lock or a job, `timeout` limits the wait, not the requests.
+        if not options or case.promise is UNDONE:
             set_default_timeout(client, seconds)
         return partial(function, *case.arguments, **case.options, **options)
 
@@ -361,7 +371,7 @@ def test_a_client_closes_although_its_requests_are_lost(kind):
 
 
 def test_a_ping_without_an_answer_fails(kind, dead_endpoint):
-    """A node of these tests answers each ping by itself."""
+    """Use a dead endpoint, because ``LossyNode`` always answers pings."""
     with connected(kind, dead_endpoint, timeout=LONG_S) as client, pytest.raises(RequestError):
         client.ping(timeout=TIMEOUTS_S[0])
 
@@ -379,7 +389,7 @@ def test_the_function_of_an_election_runs_only_in_a_leader(kind):
 
 
 def test_a_loop_over_a_queue_gets_its_job_after_a_loss(kind):
-    """It has no deadline, so the request is lost only once."""
+    """The loop has no deadline, so each request is dropped only once and its retry succeeds."""
     for position in range(3):
         with LossyNode() as node, connected(kind, node) as client:
             jobs = client.wrap(client.queue("mail", max_attempts=1))

@@ -31,7 +31,7 @@ def client(caplog):
 
 
 def in_threads(work, rounds):
-    """Call ``work`` this many times in each thread, with its number; return all results."""
+    """Call ``work(thread_number)`` ``rounds`` times in each thread, and return all results."""
 
     def repeat(number):
         return [work(number) for _ in range(rounds)]

@@ -28,7 +28,7 @@ SHARED = {
     "reads of a near cache": (lambda client: near_cache(client).get, None),
     "writes of a near cache": (lambda client: near_cache(client).incr, 1),
 }
-"""How to get a function that takes a key, and its result for a new key."""
+"""Each case has a function that returns the method to call, and the result for a new key."""
 
 
 @pytest.mark.parametrize("shared", SHARED)

@@ -1,6 +1,7 @@
-"""Whoever waits is woken by each event that it waits for, and not only by a timer.
+"""A waiting call is woken by the event that it waits for, without relying on a timer.
 
-The event comes while the node holds the request that waits, or while that request is on its way.
+The event happens either while the watch request is waiting at the node, or before that request
+reaches the node.
 """
 
 from contextlib import ExitStack
@@ -41,7 +42,10 @@ def client(kind, node, monkeypatch):
 
 @pytest.fixture(params=["held", "on its way"])
 def wake(request, node, client):
-    """Return a function that begins a call, causes an event once it waits, and ends the call."""
+    """Return a function that starts a call and triggers an event once the call is waiting.
+
+    The function returns the result of the call.
+    """
 
     def run(call, event):
         earlier = len(node.requests)

@@ -1,4 +1,7 @@
-"""Every Redis command and HTTP route, with each of its requests lost in turn until the deadline."""
+"""Every Redis command and HTTP route reports its outcome correctly if a request is lost.
+
+Each request is dropped in turn, together with its retries, until the deadline passes.
+"""
 
 import hashlib
 import json
@@ -75,7 +78,7 @@ COLLECTIONS = {
     "zset": PutScores([b"a", b"b"], [1.0, 2.0]),
     "stream": AddEntry(msgspec.msgpack.encode([b"a", b"1"]), 1),
 }
-"""By its type, which is also its name, the action that creates each collection."""
+"""The action that creates a collection of each type. The type is also the name of the key."""
 SCRIPTS = {
     "EVAL": ["EVAL", WRITING, 1, "a"],
     "EVAL_RO": ["EVAL_RO", READING, 1, "a"],
@@ -113,7 +116,7 @@ def node():
 
 @pytest.fixture(scope="module")
 def prepared_gateway(node):
-    """Return a function that stores the same keys again, and returns a gateway with a timeout."""
+    """Return a function that resets the keys and returns a gateway with the given timeout."""
 
     @cache
     def start(seconds):
@@ -124,13 +127,15 @@ def prepared_gateway(node):
             running._gateway.context.client,
             running._gateway._redis._state.backend.client,
         ):
-            client._routing.options = RoutingLimits(rest_ms=0)  # The next case need not wait.
+            # Do not avoid the node after a timeout, because that would delay the next case.
+            client._routing.options = RoutingLimits(rest_ms=0)
         return running
 
     def prepare(seconds):
         node.loses = lambda _request: False
         gateway = start(seconds)
-        with gateway.wire() as wire:  # It has a session, and no longer avoids the node.
+        # Wait until the gateway has a session and uses the node again.
+        with gateway.wire() as wire:
             wait_until(lambda: wire.ask("SET", "a", 1) == b"+OK\r\n")
         wait_until(lambda: gateway.ask("GET", "/api/v1/keys").status == 200)
         writes = [{"op": "delete_range", "prefix": b""}]
@@ -153,7 +158,7 @@ def prepared_gateway(node):
 
 
 def redis_result(replies):
-    """Return the replies of a pipeline, or raise the error that the worst of them stands for."""
+    """Return the replies of a pipeline, or raise the client error that matches the worst reply."""
     text = b"".join(replies).decode()
     if "-UNCERTAIN" in text:
         raise IndefiniteError(text)

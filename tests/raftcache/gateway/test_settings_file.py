@@ -28,7 +28,7 @@ class Reloading(RedisGateway):
         self.file = SettingsFile(self.path, self._settings)
 
     def reload(self, **changes):
-        """Apply the first settings with these changes, and return the report."""
+        """Reload the initial settings with these changes, and return the gateway's report."""
         self.path.write_bytes(msgspec.json.encode(replace(self._settings, **changes)))
         self.run(self.file.reload(self._gateway))
         self.port = self._gateway.port
@@ -49,7 +49,7 @@ def gateway(tmp_path):
 
 @pytest.fixture
 def wire(gateway):
-    """A Redis connection that must outlast the test."""
+    """Return a Redis connection, and check after the test that it still works."""
     with gateway.wire() as wire:
         assert wire.ask("SET", "before", "1") == OK
         yield wire

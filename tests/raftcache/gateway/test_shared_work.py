@@ -1,4 +1,4 @@
-"""Connections that share requests get their own outcomes, and each one that waits is woken."""
+"""Connections that share requests get their own results, and all waiting connections are woken."""
 
 from contextlib import ExitStack
 

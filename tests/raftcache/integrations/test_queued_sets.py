@@ -22,7 +22,7 @@ def _sent_only_on_demand(monkeypatch, node):
     monkeypatch.setattr(write_queue, "SEND_MS", 600_000)
     yield
     for shared in connection._shared.values():
-        shared.flush(None)  # while the node still answers
+        shared.flush(None)  # Send the queued writes while the node is still running.
 
 
 @pytest.fixture

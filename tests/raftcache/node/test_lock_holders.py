@@ -1,4 +1,4 @@
-"""For how long locks have been held."""
+"""The reported time for which each lock has been held."""
 
 import pytest
 
@@ -9,7 +9,10 @@ STEP_MS = 4_000
 
 
 def holders_after(steps, prefix=b""):
-    """Create or delete keys, one at each step. Return the ages of the holders, in steps."""
+    """Create or delete one key in each step, and then inspect the locks.
+
+    For each holder, return how many steps ago it requested the lock and acquired the lock.
+    """
     cluster, leader, _ = ready()
     for op, key in steps:
         assert cluster.ask(leader, op, key=key, **({"value": b""} if op == "set" else {}))["ok"]

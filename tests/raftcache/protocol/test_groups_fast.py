@@ -1,4 +1,4 @@
-"""The fast path for the contents of groups gives the same request as the general path."""
+"""The fast path for decoding groups produces the same request as the general path."""
 
 from itertools import product
 from math import nan
@@ -57,7 +57,10 @@ ACTIONS = [
 
 
 def decoded(frame, is_repetition):
-    """Return a refusal, or a request as text, in which True differs from 1 and NaN equals NaN."""
+    """Return the details of the refusal, or the ``repr`` of the decoded request.
+
+    In a comparison of ``repr`` strings, True differs from 1 and NaN equals NaN.
+    """
     try:
         request = decode_request(frame, LIMITS, is_repetition)
     except Refused as refused:

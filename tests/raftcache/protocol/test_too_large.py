@@ -1,4 +1,4 @@
-"""Whether one operation or a whole transaction is too large is a field of the error."""
+"""A field of the error says whether one operation or the whole transaction is too large."""
 
 import msgspec
 import pytest

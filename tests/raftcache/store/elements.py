@@ -40,7 +40,7 @@ def add_scores(key, scores):
 
 
 class Store:
-    """Each write is an entry of its own, at the time ``now_ms``."""
+    """Applies each write as a separate log entry, at the time ``now_ms``."""
 
     def __init__(self, machine=None, limits=LIMITS):
         self.machine = machine or StateMachine()

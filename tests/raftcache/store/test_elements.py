@@ -1,4 +1,4 @@
-"""Collections as values of records: their operations, and how everything else treats them."""
+"""Collections in the store: their own operations, and how other operations treat them."""
 
 import sys
 from itertools import pairwise

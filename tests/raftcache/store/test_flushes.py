@@ -1,4 +1,4 @@
-"""A large flush has the effect of a deletion, whenever its keys are freed."""
+"""A large flush has the same effect as a deletion, no matter when its records are freed."""
 
 from random import Random
 

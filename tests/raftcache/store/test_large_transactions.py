@@ -1,4 +1,4 @@
-"""A large transaction sees one moment, and is published at one revision or not at all."""
+"""A large transaction reads a consistent snapshot, and commits at one revision or not at all."""
 
 import pytest
 

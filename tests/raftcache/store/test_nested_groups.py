@@ -1,4 +1,4 @@
-"""Since version 8, a nested group that exceeds a limit changes nothing."""
+"""From command version 8 on, a nested group that exceeds a limit changes nothing."""
 
 import pytest
 from hypothesis import given

@@ -1,4 +1,7 @@
-"""A group stores one record for a collection that it changes repeatedly. Nothing else differs."""
+"""A group that changes a collection repeatedly stores its record only once.
+
+This optimization changes no result, revision, event or snapshot.
+"""
 
 import random
 from unittest.mock import patch

@@ -1,4 +1,7 @@
-"""A repeated pop gets its elements, and a pop whose result can't be saved changes nothing."""
+"""Size limits of replies and of the reply cache.
+
+A retried pop returns the same elements. A pop whose result does not fit changes nothing.
+"""
 
 import pytest
 

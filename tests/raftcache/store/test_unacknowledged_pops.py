@@ -1,4 +1,4 @@
-"""Popped elements that wait for their delivery, and return otherwise."""
+"""The store keeps popped elements until the pop is acknowledged or the elements are requeued."""
 
 from itertools import count
 

@@ -1,4 +1,4 @@
-"""Incidents are in `logs`, and on a page that is opened after the gateway has crashed."""
+"""Incidents appear in `logs`, and on a live page that is opened after a crash of the gateway."""
 
 import os
 import signal

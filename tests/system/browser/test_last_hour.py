@@ -1,4 +1,4 @@
-"""The live page shows the time before it was opened."""
+"""The live page shows data from before it was opened."""
 
 import pytest
 
@@ -10,7 +10,7 @@ pytestmark = pytest.mark.processes
 
 
 def test_the_page_shows_what_was_sampled_before_it_was_opened(page: LivePage) -> None:
-    """A real sample is moved back by most of an hour, to where no page has seen anything."""
+    """Backdate a real sample by 40 minutes, so that the page cannot have received it live."""
     path = "api/v1/events/last-hour"
 
     def sample() -> list[dict]:

@@ -1,4 +1,4 @@
-"""The tab Queues in a browser, with a real cluster."""
+"""The live page's Queues tab in a browser, with a real cluster."""
 
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,4 +1,4 @@
-"""A client that is pointed at another port of a cluster than its own says so."""
+"""A client that connects to the port of another protocol gets an error that explains this."""
 
 import asyncio
 import urllib.error

@@ -16,7 +16,7 @@ SYSTEMS = ("celery", "rq", "dramatiq", "huey", "bullmq", "sidekiq")
 PROGRAMS = Path(__file__).with_name("programs")
 TIMEOUT_SECONDS = 600
 REQUEST_TIMEOUT_MS = 5_000
-"""That of a real gateway."""
+"""The request timeout of a gateway in production."""
 SENDER = "sender"
 BULK = "bulk"
 WORKERS = ("first", "second")
@@ -87,11 +87,11 @@ class JobSystem(contextlib.ExitStack):
         os.killpg(self._processes[name].pid, number)
 
     def accepted(self) -> list[str]:
-        """Return the jobs whose sending has ended without an error."""
+        """Return the jobs that were sent successfully."""
         return self._lines("accepted")
 
     def refused(self) -> list[str]:
-        """Return the jobs for which there was no memory."""
+        """Return the jobs that were refused for lack of memory."""
         return self._lines("refused")
 
     def unanswered(self) -> int:

@@ -28,14 +28,14 @@ CHOSEN_SIZE = int(os.environ.get("RAFTCACHE_TEST_BULK_JOBS", "0"))
 LOOP_SIZE = int(os.environ.get("RAFTCACHE_TEST_LOOP_JOBS", "10"))
 WAIT_SECONDS = 4 * BOUND_S + CHOSEN_SIZE / 5
 JOB_SECONDS = 0.3
-"""The pace of the sender and the worker. A fast worker would use up the backlog."""
+"""The duration of a job, which also paces the sender. A fast worker would drain the backlog."""
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(2 * WAIT_SECONDS)]
 
 
 @pytest.fixture(scope="module")
 def urls():
-    """The job database at two gateways of a cluster with the shipped settings."""
+    """Return the job database's URLs at two gateways of a cluster with the shipped settings."""
     with TemporaryCluster(signals=False) as site:
         file = site.folder / "cluster.yaml"
         temporary = yaml.safe_load(file.read_text())

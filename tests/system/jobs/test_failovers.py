@@ -20,9 +20,9 @@ pytestmark = [
 ]
 
 JOBS_AT_ONCE = 6
-"""More than the workers take, so that they are sometimes busy and sometimes wait for a job."""
+"""More jobs than there are workers, so that workers alternate between running jobs and waiting."""
 JOBS_PER_STEP_MAX = 120
-"""On a busy host, more would slow the step, and the nodes would take long to replay their logs."""
+"""On a busy host, more jobs would slow down the step and the replay of the nodes' logs."""
 WAIT_SECONDS = 2 * BOUND_S
 
 

@@ -18,7 +18,7 @@ RESERVE_BYTES = MIB // 4
 JOB_SHARE = {"max_bytes": 2 * MIB, "max_job_percent": 50}
 JOB_BYTES = 30_000
 JOBS_AHEAD = 20
-"""The sender has this many jobs to send, so that it takes whatever memory becomes free."""
+"""The number of jobs kept pending at the sender, so that it refills any memory that is freed."""
 
 
 def send_until(jobs: JobSystem, condition, what: str) -> None:
@@ -110,7 +110,7 @@ def fill_reserve(nodes: Nodes, worker: redis.Redis, free_bytes: int) -> None:
 def free_memory_after_retries(nodes: Nodes, client: redis.Redis) -> None:
     before = refusals(nodes)
     wait_until(lambda: refusals(nodes) > before + 10, "the worker has retried")
-    # The waiting worker must not hold up other scripts.
+    # The waiting worker must not block other scripts.
     client.eval("return redis.call('DEL', KEYS[1])", 1, "first")
 
 

@@ -1,4 +1,4 @@
-"""A node that is told to restore something says whether its data comes from there."""
+"""A node that is started with ``--restore`` warns if its data does not come from that source."""
 
 import re
 import shutil
@@ -26,7 +26,7 @@ def save(hosts, host, path):
 
 
 def complains(host, source, *arguments):
-    """Start the node again with this source; return whether it warns and has the alarm."""
+    """Restart the node with ``--restore source``; return whether it raises and logs the alarm."""
     host.kill()
     host.log.write_text("")
     host.start(*arguments, "--restore", str(source))
@@ -105,7 +105,8 @@ def test_a_restore_that_was_interrupted_between_its_files_is_repeated(hosts, tmp
     for pattern in unwritten:
         next(state.glob(pattern)).unlink()
     host.start()
-    assert host.process.wait(60) == 78  # Without the setting, it creates no empty cluster.
+    # Without --restore, the node exits instead of creating an empty cluster.
+    assert host.process.wait(60) == 78
 
     assert not complains(host, path)
 

@@ -1,7 +1,7 @@
-"""A gateway whose large transactions wait before a chunk, while a file exists for its number.
+"""A gateway whose large transactions can be paused before any chunk.
 
-The file ``hold-2`` beside the settings holds the second chunk. The gateway creates ``held-2`` then,
-and keeps renewing the transaction.
+For example, the second chunk waits while the file ``hold-2`` exists in the folder of the settings
+file. The gateway creates ``held-2`` to show that it is waiting, and keeps renewing the transaction.
 """
 
 import asyncio

@@ -20,7 +20,7 @@ COMMITTED = [1, MEMBERS, 2]
 
 
 class HeldTransaction:
-    """A transaction at a gateway of its own. It waits before an early and before a late chunk."""
+    """A transaction at a dedicated gateway, which pauses before an early chunk and a late chunk."""
 
     def __init__(self, endpoints, folder, cleanup):
         self._folder = folder
@@ -39,7 +39,7 @@ class HeldTransaction:
         wait_until((self._folder / f"held-{LATE_CHUNK}").exists, "more chunks are staged")
 
     def finish(self):
-        """Return the reply to ``EXEC``."""
+        """Let the remaining chunks run, and return the reply to ``EXEC``."""
         self.advance()
         (self._folder / f"hold-{LATE_CHUNK}").unlink()
         return self._owner.read()

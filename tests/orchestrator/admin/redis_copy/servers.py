@@ -6,7 +6,7 @@ from tests.support.redis_gateway import Wire, redis_server
 
 DAY_MS = 86_400_000
 LONG = 1_300
-"""The length of collections that need several pages and parts."""
+"""A collection of this length is read and written in several chunks."""
 _READS = {
     b"+string\r\n": ("GET",),
     b"+list\r\n": ("LRANGE", 0, -1),
@@ -25,7 +25,7 @@ class Server(Wire):
         self.url = f"redis://127.0.0.1:{port}"
 
     def run(self, *commands):
-        """Run commands that must succeed. A text is split at its spaces."""
+        """Run commands that must succeed. A command given as a string is split at its spaces."""
         replies = self.ask_all([one.split() if isinstance(one, str) else one for one in commands])
         assert not [reply for reply in replies if reply.startswith(b"-")]
 
@@ -33,7 +33,7 @@ class Server(Wire):
         return self.ask(*command).split(b"\r\n")[2::2]
 
     def contents(self, database=0):
-        """Return the value of each key, and its time to live in days."""
+        """Return the type, the value and the time to live in days of each key."""
         self.run(("SELECT", database))
         return {name: self._describe(name) for name in self.strings("KEYS", "*")}
 
@@ -79,5 +79,5 @@ def running_redis(folder, *options):
 
 
 def problems(document):
-    """Return the names for each problem in the output of ``--json``."""
+    """Map each problem code in the output of ``--json`` to the names that it concerns."""
     return {one["code"]: [s["name"] for s in one["subjects"]] for one in document["problems"]}

@@ -1,4 +1,7 @@
-"""A small Django and Celery site. ``send N`` leaves a session and a task; ``work`` uses both."""
+"""A small Django and Celery site.
+
+``send N`` stores a session and enqueues a task. ``work`` uses the session and runs the task.
+"""
 
 import os
 import sys

@@ -26,7 +26,7 @@ base_port: auto
 gateway: {redis: auto}
 cache: {never_evict: [0, 1, 15]}
 """
-"""No command times out in a job database, however busy the host is."""
+"""The site uses only job databases, so that no command times out on a busy host."""
 PATIENCE = """
 CACHES["default"]["OPTIONS"] = CELERY_BROKER_TRANSPORT_OPTIONS = {"socket_timeout": 120}
 CELERY_BROKER_CONNECTION_TIMEOUT = 120
@@ -36,7 +36,7 @@ CELERY_BROKER_CONNECTION_TIMEOUT = 120
 def wait_until_ready(shell):
     shell.status("ok")
     with Client([node["client"] for node in shell.remembered()["nodes"]], timeout=BOUND_S) as cache:
-        cache.session()  # It waits until the nodes accept the newest commands.
+        cache.session()  # Wait until the nodes accept the newest command version.
 
 
 def run_site(folder, settings, *arguments):

@@ -1,4 +1,4 @@
-"""What the tests of the manual's recovery procedures share."""
+"""Helpers for the tests of the manual's recovery procedures."""
 
 import socket
 from urllib.parse import urlsplit
@@ -28,7 +28,7 @@ def _is_listening(endpoint):
 
 
 class Observer:
-    """Uses the three nodes at these endpoints, with the credentials in ``folder``."""
+    """Writes to a cluster of three nodes and checks it, using the credentials in ``folder``."""
 
     def __init__(self, endpoints, folder):
         self._endpoints = endpoints
@@ -36,7 +36,7 @@ class Observer:
         self._place = ("--endpoints", ",".join(endpoints), "--key", self._key)
 
     def fill(self):
-        """Count, and wait until each node has the result."""
+        """Increment the counter, and wait until every node has stored it."""
         with Client(self._endpoints, key=self._key, timeout=60) as client:
             client.incr("counter", COUNT)
         wait_until(
@@ -51,7 +51,10 @@ class Observer:
             client.incr("counter")
 
     def wait_until_settled(self, running):
-        """Give the nodes the time to create a cluster, right or wrong, if they can."""
+        """Wait until the running nodes have had the chance to form a cluster.
+
+        If a recovery procedure is faulty, that cluster may have the wrong data.
+        """
 
         def is_settled():
             answers = [status for status in self._statuses() if status]

@@ -25,14 +25,14 @@ NAMES = ("n1.example", "n2.example", "n3.example")
 
 
 class Host:
-    """A folder that stands for a host. Its node is started by hand, with ``node.yaml``."""
+    """A folder that simulates a host. Its node is started directly, with ``node.yaml``."""
 
     def __init__(self, name, addresses, folder):
         self.name = name
         self.address = addresses[name]
         self.folder = folder / name
         self.source = ROOT
-        """The release that is installed."""
+        """The source folder of the installed release."""
         self._addresses = addresses
         self._process = None
         shutil.copytree(folder / "keys", self.folder)
@@ -72,7 +72,8 @@ class Host:
                 self.kill()
             elif command.startswith(("raftcache node --config", "sudo systemctl start")):
                 self.start()
-            elif command != "sync" and self._run(command):  # That would wait for all other tests.
+            # Skip `sync`, which would wait for the disk writes of all other tests.
+            elif command != "sync" and self._run(command):
                 return False
         return True
 
@@ -100,7 +101,7 @@ class Host:
 
 
 class SystemdHost(Host):
-    """Its node has the arguments of the generated unit, and the variables in ``node.env``."""
+    """A host whose node runs with the arguments of the generated unit, and with ``node.env``."""
 
     FILES = render_systemd(Spec(hosts=NAMES))
 
@@ -115,7 +116,7 @@ class SystemdHost(Host):
 
 
 class Site:
-    """Three hosts with a cluster that has counted."""
+    """Three hosts that run a cluster, and the manual's recovery steps for these hosts."""
 
     def __init__(self, kind, folder):
         network = own_network()
@@ -142,7 +143,7 @@ class Site:
         self.observer.wait_until_settled(lambda: sum(host.is_running for host in self.hosts))
 
     def follow(self, lines, hosts):
-        """Type each line, restart the node, and repeat the line, as after an interruption."""
+        """Run each line, restart the node, and run the line again, as after an interruption."""
         for host in hosts:
             for line in lines:
                 assert host.type(line), line
@@ -163,7 +164,7 @@ class Site:
 
 @pytest.fixture
 def source():
-    """The release with which the cluster begins."""
+    """Return the source folder of the release that the cluster starts with."""
     return ROOT
 
 
@@ -221,7 +222,8 @@ class TestGoingBack:
         site.save_backup()
         site.install(ROOT)
         site.restart(site.hosts)
-        for host in site.hosts:  # The test of backups restarts the nodes between these steps.
+        # Restarts between these steps are already covered by the backup test.
+        for host in site.hosts:
             for line in site.stopping:
                 assert host.type(line), line
         site.install(source)

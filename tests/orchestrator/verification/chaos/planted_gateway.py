@@ -1,4 +1,4 @@
-"""A gateway with three planted bugs. It prints the name of one whenever that has had an effect."""
+"""A gateway with three seeded bugs. It prints the name of a bug whenever the bug is triggered."""
 
 import itertools
 import os
@@ -13,7 +13,7 @@ DELIVERIES, MESSAGES = itertools.count(1), itertools.count(1)
 
 
 def resolve(pops, number, is_delivered, original=UnacknowledgedPops.resolve):
-    """The element of a client that has left is dropped, and some delivered ones return."""
+    """Drop undelivered elements, and requeue every fifth pop that was delivered."""
     if not is_delivered:
         os.write(1, b"lost\n")
         original(pops, number, True)
@@ -25,7 +25,7 @@ def resolve(pops, number, is_delivered, original=UnacknowledgedPops.resolve):
 
 
 def deliver(channels, event, original=Channels._deliver):
-    """Some messages are passed over."""
+    """Skip every fifth message."""
     if event.get("value") is not None and next(MESSAGES) % 5 == 0:
         os.write(1, b"skipped\n")
         return 1

@@ -1,4 +1,4 @@
-"""The check of elements and messages: its rules at their limits, and a run with bugs."""
+"""The checker for elements and messages: edge cases of its rules, and a run with seeded bugs."""
 
 from collections import Counter
 from pathlib import Path
@@ -78,7 +78,11 @@ def test_each_element_is_accounted_for(outcome, deliveries, interruption, why):
     ],
 )
 def test_each_message_is_accounted_for(confirmed_s, received, why):
-    """``u`` and ``s`` have no answer, and ``s`` is also an element."""
+    """Each letter is a message, and each string in ``received`` belongs to one subscriber.
+
+    ``a``, ``b`` and ``c`` were accepted, and ``r`` was refused. The outcomes of ``u`` and ``s`` are
+    unknown. A script sent ``s`` both as a message and as an element.
+    """
     sent = {
         name: Sent(False, True, 2 * turn + 1, 2 * turn + 2, "accepted")
         for turn, name in enumerate("abc")
@@ -104,7 +108,8 @@ def test_other_contents_are_noticed(damage):
 @pytest.mark.processes
 def test_run_finds_lost_elements_repeated_elements_and_missed_messages(run, monkeypatch, tmp_path):
     monkeypatch.setattr(gateways, "PROGRAM", [Path(__file__).with_name("planted_gateway.py")])
-    monkeypatch.setattr(job_load, "LOST_S", 1)  # No gateway is killed, so the end finds the rest.
+    # No gateway is killed, so there is no need to wait long for requeued elements.
+    monkeypatch.setattr(job_load, "LOST_S", 1)
 
     def has_seen_all_bugs(_progress):
         [printed] = tmp_path.glob("runs/*/logs/gateways.log")

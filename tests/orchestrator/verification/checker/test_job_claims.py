@@ -87,7 +87,7 @@ CASES = {
     "unknown attempt": ([*put(), claim(unknown=True), RELEASE], claim(attempt=2), claim(2)),
     "refused": ([*put(), claim(error="over_quota")], claim(), claim(None)),
 }
-"""What happened before, a right answer, and a wrong one."""
+"""Each case has the preceding operations, a correct result and an incorrect result."""
 
 
 def judged(*operations):

@@ -1,4 +1,4 @@
-"""The rules for large transactions, at their limits."""
+"""Edge cases of the checker's rules for large transactions."""
 
 import pytest
 

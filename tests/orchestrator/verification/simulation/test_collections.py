@@ -1,4 +1,4 @@
-"""Runs with collections whose trees are deep."""
+"""Simulations with collections that are stored in deep trees."""
 
 from collections import Counter
 

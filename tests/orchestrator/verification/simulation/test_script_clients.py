@@ -1,4 +1,4 @@
-"""Runs with holds, flushes and conditions on ranges."""
+"""Simulations with write barriers, flushes and range conditions."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs with large transactions beside other writers, expiry, eviction and faults."""
+"""Simulations of large transactions with concurrent writers, expiry, eviction and faults."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The store agrees with the model on fixed logs, also if a snapshot replaces any first entries."""
+"""The store agrees with the model on fixed logs, even if a snapshot replaces any log prefix."""
 
 import pytest
 
@@ -46,7 +46,7 @@ LOGS = {
         COMMIT,
     ],
 }
-"""A number lets that many milliseconds pass."""
+"""The commands of each log. A number advances the time by that many milliseconds."""
 
 
 def entries_of(log):
@@ -70,7 +70,10 @@ def apply(store, entries):
 
 
 def installed_snapshot(entries, index):
-    """Return the state of a snapshot at ``index``, which is written after all later entries."""
+    """Return a store that is restored from a snapshot at ``index``.
+
+    The snapshot begins at ``index``, but is only serialized after all later entries are applied.
+    """
     store, restorer = StateMachine(), Restorer()
     apply(store, entries[:index])
     snapshot = store.begin_snapshot()

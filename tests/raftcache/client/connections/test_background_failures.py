@@ -38,7 +38,10 @@ def variant():
 
 @pytest.fixture
 def fail_twice(monkeypatch):
-    """Return a function that lets the next two calls of a function fail, and lists the errors."""
+    """Return a helper that makes the next two calls of a function fail.
+
+    The helper returns a list that collects the types of the raised errors.
+    """
 
     def patch(owner, name, error=RuntimeError):
         original, raised = getattr(owner, name), []

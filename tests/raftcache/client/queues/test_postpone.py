@@ -1,4 +1,4 @@
-"""A job that is postponed loses no attempt."""
+"""Postponing a job does not count as an attempt."""
 
 import asyncio
 from contextlib import suppress
@@ -27,7 +27,7 @@ def node(request):
 
 @pytest.fixture
 def worker(connect):
-    """A worker of a queue with one job, which has one attempt."""
+    """Return a worker whose queue has one job and allows one attempt."""
     made = Worker(connect(codec="json"), max_attempts=1, retry_delay=HOUR)
     made.queue.put("job")
     return made
@@ -185,7 +185,7 @@ def test_close_lets_a_cancelled_worker_postpone_its_job(node, monkeypatch, group
     monkeypatch.setattr(async_client, "CANCELLED_WORKERS_S", BOUND_S)
 
     async def work(queue, began, groups):
-        if groups:  # Each one delays the cancellation.
+        if groups:  # Each nested task group delays the cancellation.
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(work(queue, began, groups - 1))
         async with await queue.get() as job:

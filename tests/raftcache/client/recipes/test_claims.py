@@ -1,4 +1,4 @@
-"""No claim of ``@cached`` outlives a process that has ended in an orderly way."""
+"""A process that exits normally releases all its ``@cached`` claims."""
 
 import subprocess
 import sys

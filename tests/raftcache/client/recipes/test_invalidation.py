@@ -1,4 +1,4 @@
-"""Which calls of a cached function are the same, and what ``invalidate`` deletes."""
+"""Which calls of a cached function share a result, and which results ``invalidate`` deletes."""
 
 import functools
 import itertools
@@ -79,7 +79,7 @@ CALLS = {
     "a=1, *rest, b=[], **more": [["", "1", "a=1, b=[]"], ["1, 1"], ["x=1", "1, x=1"], ["b=()"]],
     "a=object(), b=None": [["", "b=None"], ["None"], ["[[1]] * 2", "[[1], [1]]"]],
 }
-"""For each signature, the groups of calls that are the same."""
+"""For each signature, groups of argument lists. The calls in a group share a cached result."""
 
 
 @pytest.mark.parametrize("decorator", [lambda same: same, logged])

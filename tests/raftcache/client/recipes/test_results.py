@@ -60,7 +60,7 @@ class Page(BaseModel, Generic[T]):
 
 
 class Account(BaseModel, extra="allow", strict=True):
-    """Nothing of this survives a dump and a validation."""
+    """A model whose fields would be lost or changed by dumping it and validating the dump."""
 
     owner: User = Field(validation_alias="from", serialization_alias="to")
     hidden: int = Field(0, exclude=True)
@@ -113,7 +113,7 @@ def returning(annotation):
 
 
 def through_cluster(function, result):
-    """Return what another process gets, which has not seen the result."""
+    """Encode and decode a result with separate codecs, as two processes would."""
     return ResultCodec(function).decode(ResultCodec(function).encode(result))
 
 
@@ -220,7 +220,7 @@ def test_functions_with_forward_references_are_cached(client, monkeypatch, store
 
 @pytest.mark.parametrize("decorator", ["", "@logged", "@functools.cache"])
 def test_annotations_without_the_future_import(monkeypatch, decorator):
-    """Python 3.14 evaluates them only when they are read, so that they need no quotes."""
+    """Python 3.14 evaluates annotations lazily, so forward references need no quotes there."""
     text = f"{decorator}\ndef load(a: 'Missing', b: 'functools.missing' = 1) -> 'list[Later]': ..."
     if sys.version_info >= (3, 14):
         text = text.replace("'", "")

@@ -1,4 +1,4 @@
-"""All times of the client come from clocks that the tests of a program do not change."""
+"""The client uses only clocks that tools such as freezegun do not change."""
 
 import ast
 import time
@@ -22,9 +22,9 @@ OTHER_CLOCKS = (
     "threading.BoundedSemaphore",
     "threading.Semaphore",
 )
-"""Names that read a clock which freezegun replaces, themselves or in their waits."""
+"""Prefixes of the names that use a clock which freezegun replaces, directly or for timeouts."""
 METHODS_WITH_OTHER_CLOCKS = {"call_at", "time", "timeout_at", "wait_for"}
-"""Of conditions and event loops."""
+"""Methods of conditions and event loops that use a clock which freezegun replaces."""
 ALLOWED = {"time.sleep", "queue.Empty", "queue.SimpleQueue", "asyncio.wait_for"}
 
 

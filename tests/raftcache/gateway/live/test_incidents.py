@@ -43,7 +43,10 @@ def write(path, *lines):
 
 
 def listed(logs, *samples):
-    """Return the incidents of a new gateway after these samples. Without logs, it is remote."""
+    """Return the incidents that a new gateway lists after these samples.
+
+    Without ``logs``, the gateway cannot read the nodes' logs, as if it ran on another host.
+    """
     nodes = [
         NodeAddress(name, "", log=str(logs / f"{name}.log") if logs else "")
         for name in ("n1", "n2")

@@ -1,4 +1,4 @@
-"""The routes of the tab Queues."""
+"""The HTTP routes of the live page's Queues tab."""
 
 import json
 from contextlib import suppress

@@ -10,7 +10,7 @@ from .random_commands import TIME_STEP_S
 CONNECTIONS = 3
 TIMES = {b"TTL": 1, b"PTTL": 1000, b"EXPIRETIME": 1, b"PEXPIRETIME": 1000}
 CALL = b"redis.setresp(tonumber(ARGV[1])) return redis.pcall(unpack(ARGV, 2))"
-"""A script that calls a command. The version of the protocol comes first."""
+"""A script whose arguments are the RESP version and the command to call."""
 
 UNORDERED = {
     **dict.fromkeys([b"KEYS", b"HKEYS", b"HVALS"], 1),
@@ -18,13 +18,16 @@ UNORDERED = {
     b"HGETALL": 2,
 }
 SCANS = {b"SCAN": 1, b"HSCAN": 2, b"SSCAN": 1, b"ZSCAN": 2}
-"""The commands whose elements have no order, with the number of items of an element."""
+"""Maps each scan command to the number of reply items per element. The elements are unordered."""
 RANDOM = {b"RANDOMKEY", b"HRANDFIELD", b"SRANDMEMBER", b"ZRANDMEMBER"}
-"""Only the shape of their replies is compared."""
+"""Commands with random results. Only the structure of their replies is compared."""
 
 
 def parsed(stream):
-    """Return a reply as its exact bytes. An aggregate is a list that begins with its first line."""
+    """Read a reply, and return its exact bytes.
+
+    An array, set or map is returned as a list of its header line and its items.
+    """
     line = stream.readline()
     if line[:1] in b"*~%" and (count := int(line[1:])) >= 0:
         return [line, *(parsed(stream) for _ in range(count * (2 if line[:1] == b"%" else 1)))]
@@ -43,7 +46,7 @@ def shape_of(reply):
 
 
 def comparable(reply, command, queued, start_s):
-    """Remove what Redis leaves open: some orders, random choices, and the passing of time."""
+    """Normalize the parts of a reply that may vary: undefined order, random choices and times."""
     name = (command[4] if command[1:2] == [CALL] else command[0]).upper()
     if name in RANDOM:
         return shape_of(reply)
@@ -76,7 +79,8 @@ class Connection:
         result = comparable(reply, command, self.queued, self.start_s)
         if reply == b"+QUEUED\r\n":
             self.queued.append(command)
-        elif command[0].upper() == b"EXEC" or reply == b"+OK\r\n":  # also MULTI and DISCARD
+        # MULTI and DISCARD reply with OK.
+        elif command[0].upper() == b"EXEC" or reply == b"+OK\r\n":
             self.queued = []
         return result
 
@@ -85,7 +89,7 @@ class Connection:
 
 
 class Comparison(ExitStack):
-    """Some connections to each of two empty servers."""
+    """Compares the replies of two initially empty servers, over several connections to each."""
 
     def __init__(self, our_port, their_port, protocol, commands):
         super().__init__()
@@ -111,7 +115,7 @@ class Comparison(ExitStack):
             self.send([command for _ in range(count) for command in self._commands.next()], number)
 
     def end_transactions(self):
-        """Leave no connection with a transaction or a watched key."""
+        """Discard the open transaction and the watched keys of every connection."""
         for number in range(CONNECTIONS):
             self.send([[b"DISCARD"], [b"UNWATCH"]], number)
 

@@ -1,4 +1,4 @@
-"""An example of each command that uses data, with arguments and keys of any shape."""
+"""An example of each data command, which can be generated with any number and size of items."""
 
 import re
 from itertools import chain
@@ -51,7 +51,7 @@ EXAMPLES = {
         XADD new 1-1 pairs; XDEL key ids; XLEN key; XRANGE key - +; XREAD STREAMS key key 0 0
         XREVRANGE key + -; XTRIM key MAXLEN 0""",
 }
-"""By the type of ``key``. :func:`arguments_of` replaces the words in lower case."""
+"""The examples for each type of ``key``. :func:`arguments_of` fills in the lowercase words."""
 CASES = {
     example.split()[0]: (kind, example.split())
     for kind, examples in EXAMPLES.items()
@@ -86,7 +86,7 @@ def arguments_of(words, shape):
 
 
 def setup_of(kind, shape):
-    """Return the commands that store data of a shape, as far as the limits allow it."""
+    """Return the commands that store data of this shape, with sizes capped at the limits."""
     item_bytes = min(shape.item_bytes, VALUE_BYTES - (8 if kind == "stream" else 0))
     shape = Shape(shape.count, item_bytes, min(shape.name_bytes, NAME_BYTES))
     key, *items = arguments_of(["key", "items"], shape)

@@ -1,4 +1,4 @@
-"""Seeded random ``BITFIELD`` commands, among commands for strings."""
+"""Seeded random ``BITFIELD`` commands, mixed with string commands."""
 
 from .random_commands import RandomCommands
 

@@ -1,4 +1,4 @@
-"""Seeded random commands for collections, among commands for keys and strings."""
+"""Seeded random collection commands, mixed with key and string commands."""
 
 from .comparison import CALL
 from .random_commands import FORMS, INTEGERS, ODD_NUMBERS, VALUES, RandomCommands
@@ -6,9 +6,13 @@ from .random_sets import SET_FORMS, SORTED_SET_FORMS, SetArguments
 from .random_streams import STREAM_FORMS, StreamArguments
 
 FORMS_BY_TYPE = {}
-"""A name, and the methods of :class:`RandomCollections` that make its arguments."""
+"""The command templates for each type.
+
+A template such as ``LINDEX list_key index`` has the command's name, followed by the methods of
+:class:`RandomCollections` that generate its arguments.
+"""
 READ_ALL = {}
-"""By type, the command that reads a whole collection, without its key."""
+"""For each type, the command that reads a whole collection. The key is inserted later."""
 
 FORMS_BY_TYPE["list"] = [
     *["LPUSH list_key elements", "RPUSH list_key elements"] * 3,
@@ -47,13 +51,17 @@ KEYS_BY_TYPE = {
     "zset": [b"z1", b"z2", b"z3"],
     "stream": [b"x1", b"x2"],
 }
-"""Commands prefer the keys for their type, so that collections grow."""
+"""The keys for each type. Most commands use a key of their own type, so that collections grow."""
 MEMBERS = [*VALUES, *(b"m%d" % number for number in range(40)), b"long" * 40]
 OTHER_FORMS = [form for form in FORMS if not form.startswith(("SELECT", "rarely"))]
 
 
 class RandomCollections(SetArguments, StreamArguments, RandomCommands):
-    """``others`` is the share of commands for keys and strings, ``scripted`` that of scripts."""
+    """Generates random commands for collections of the given types.
+
+    ``others`` is the fraction of key and string commands. ``scripted`` is the fraction of the
+    collection commands that are wrapped in a script.
+    """
 
     def __init__(self, seed, types, *, others=0.1, scripted=0.0):
         keys = [key for name in types for key in KEYS_BY_TYPE[name]]
@@ -101,7 +109,7 @@ class RandomCollections(SetArguments, StreamArguments, RandomCommands):
         return [self._one(*self._one(INTEGERS, INTEGERS, [index], [index], [index], ODD_NUMBERS))]
 
     def count(self):
-        """No huge one: Redis would try to reply with that many random members."""
+        """Avoid huge counts, because Redis would try to return that many random members."""
         return [self._one(*INTEGERS, *INTEGERS, b"100", b"x", b"", b"%d" % -(2**63))]
 
     def count_option(self):

@@ -1,4 +1,4 @@
-"""The forms of random commands for sets and sorted sets, and their arguments."""
+"""Templates and arguments of random commands for sets and sorted sets."""
 
 from .random_commands import INTEGERS, ODD_NUMBERS
 
@@ -41,7 +41,7 @@ SORTED_SET_FORMS = [
 ]
 
 # Redis keeps the sign of -0 in large sorted sets only, and formats integers around 2**60 in two
-# ways. No scores here lead to these.
+# ways. These scores avoid both cases.
 SCORES = [*INTEGERS, b"3", b"0.1", b"-2.5", b"1e-3", b"1703670000.123", b"+inf", b"-inf"]
 ODD_SCORES = [
     *(number for number in ODD_NUMBERS if number != b"-0"),
@@ -51,7 +51,7 @@ WEIGHTS = [b"1", b"2", b"0.5", b"3", b"inf"] * 4 + [b"x", b"nan"]
 
 
 class SetArguments:
-    """A part of ``RandomCollections``."""
+    """A mixin of ``RandomCollections`` that generates arguments for sets and sorted sets."""
 
     def set_key(self):
         return self._key_for("set")
@@ -63,7 +63,10 @@ class SetArguments:
         return self._counted(self.set_key)
 
     def all_or_none(self):
-        """Other counts would leave different members behind."""
+        """Return a count with which ``SPOP`` removes all members or none.
+
+        With any other count, the two servers would remove different random members.
+        """
         return [self._one(b"1000", b"%d" % (2**63 - 1), b"0", b"-1", b"x")]
 
     def limit_option(self):
@@ -73,7 +76,7 @@ class SetArguments:
         return self._key_for("zset")
 
     def equal_scores_key(self):
-        """Ranges by member are defined only if all scores are equal."""
+        """Return the key for lexicographical ranges, which require all scores to be equal."""
         return [b"equal scores"]
 
     def counted_sorted_sets(self):

@@ -1,4 +1,4 @@
-"""The forms of random commands for streams, and their arguments."""
+"""Templates and arguments of random commands for streams."""
 
 STREAM_FORMS = [
     *["XADD stream_key next_id entry"] * 10,
@@ -24,7 +24,7 @@ LAST_ID = b"%d-%d" % (2**64 - 1, 2**64 - 1)
 
 
 class StreamArguments:
-    """A part of ``RandomCollections``."""
+    """A mixin of ``RandomCollections`` that generates arguments for streams."""
 
     _time_ms = 1
 
@@ -51,7 +51,11 @@ class StreamArguments:
         return [self._one(end, end, b"-", b"+")]
 
     def add_option(self):
-        """Trimming with ``~`` depends on how Redis packs entries, so its limit is too low here."""
+        """Return a trimming option or ``NOMKSTREAM``.
+
+        The result of trimming with ``~`` depends on how Redis packs entries, so the arguments for
+        ``~`` are chosen to remove nothing.
+        """
         threshold = self._one([b"MAXLEN", *self.index()], [b"minid", *self.entry_id()])
         exact = [threshold[0], b"=", threshold[1]]
         approximate = [b"MAXLEN", b"~", b"1000", b"LIMIT", *self.number()]

@@ -1,4 +1,4 @@
-"""The limits of commands, made small in a copy of the source, and data just within and beyond them.
+"""A copy of the source with small limits, and data sizes at and just above these limits.
 
 Nodes and Lua processes need the same limits as the gateway, so patching one process is not enough.
 """
@@ -18,7 +18,7 @@ NAME_BYTES = KEY_BYTES_MAX - len("redis/0/")
 KEYS_MAX = 125
 COMMANDS_MAX = 250
 DATA_BYTES_MAX = 96 * KIB
-"""What a transaction may carry and return."""
+"""The size limit for the arguments of a transaction, and also for its replies."""
 
 COUNTS = {
     ("store/collections/actions.py", "ELEMENTS_MAX"): 20,
@@ -53,7 +53,7 @@ _THRESHOLDS = {
     ("gateway/redis/scripts/sandbox/read_ahead.py", "LISTED_KEYS_MAX"): 16,
     ("gateway/redis/scripts/messages.py", "FETCH_KEYS"): 5,
 }
-"""They must stay below the limits, or only shorten the tests."""
+"""Constants that are changed to fit the small limits, or only to make the tests faster."""
 
 
 class Shape(NamedTuple):
@@ -65,13 +65,13 @@ class Shape(NamedTuple):
 
     @property
     def is_within_limits(self) -> bool:
-        """Whether every command must accept it."""
+        """Whether every command must accept data of this shape."""
         is_storable = self.item_bytes <= VALUE_BYTES and self.name_bytes <= NAME_BYTES
         return is_storable and self.count * self.item_bytes <= DATA_BYTES_MAX
 
 
 def shapes() -> list[Shape]:
-    """Return the shapes at each limit and just above it. The first is within all limits."""
+    """Return a small shape, followed by the shapes at each limit and just above it."""
     found = [Shape()]
     for excess in (0, 1):
         found += [Shape(limit + excess) for limit in COUNTS.values()]

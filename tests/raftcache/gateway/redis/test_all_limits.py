@@ -38,7 +38,7 @@ WRITES = {
     "stream": "XADD 1-1 field",
 }
 TAKES = {"string": "GETDEL", "list": "LPOP", "set": "SPOP"}
-"""Their replies have nothing but the item."""
+"""For each type, a command that removes an item and returns only that item."""
 READS = {
     b"+string\r\n": lambda key, _: ["GET", key],
     b"+list\r\n": lambda key, third: ["LRANGE", key, *((0, 8), (9, 17), (18, -1))[third]],
@@ -47,10 +47,10 @@ READS = {
     b"+set\r\n": lambda key, _: ["SCARD", key],
     b"+stream\r\n": lambda key, _: ["XLEN", key],
 }
-"""They stay below the limit of a reply."""
+"""For each type, a read that samples a key's contents without exceeding the reply size limit."""
 NAMES_A_LIMIT = re.compile(rb"(at most|limit is|more than|exceeds?|may have) (the )?\d|limits\.")
 DOUBLING = {"APPEND", "SETRANGE", "XREAD", "PUBLISH"}
-"""Their examples write or return up to twice their data, or have a longer prefix."""
+"""Commands whose examples write or return up to twice their data, or use a longer key prefix."""
 
 
 @pytest.fixture(scope="module")
@@ -73,7 +73,7 @@ def servers(real_redis, tmp_path_factory):
 
 
 def effective_shape(name, shape):
-    """Return a bound for the data that the example of a command makes of a shape."""
+    """Return an upper bound for the data that a command's example produces from this shape."""
     if name == "XADD":  # All items form one entry.
         return Shape(1, shape.count * shape.item_bytes, shape.name_bytes)
     factor = 2 if name in DOUBLING else 1
@@ -121,7 +121,7 @@ def is_error(reply):
 
 
 def compare(servers, setup, command, run):
-    """Run a command at both servers, and return whether ours has refused it."""
+    """Compare a command at the gateway and at Redis. Return whether only the gateway refused it."""
     ours, theirs = servers
     writes = COMMANDS[command[0]].writes
     state_of = data_of if writes else counters_of
@@ -168,7 +168,8 @@ def test_a_command_at_a_limit_equals_redis_or_changes_nothing(servers, name):
 @pytest.mark.parametrize("name", ["MSETNX", "MSET", "DEL"])
 def test_the_limit_of_changed_keys_is_exact_for_one_command(servers, name, run):
     kind, words = CASES[name]
-    limit = KEYS_MAX - (0 if run is alone else 2)  # Two counters change too.
+    # The transaction or script also changes two counter keys.
+    limit = KEYS_MAX - (0 if run is alone else 2)
 
     refusals = [
         compare(servers, setup_of(kind, shape), arguments_of(words, shape), run)
@@ -206,7 +207,7 @@ def writes_of(kind, sizes):
 
 
 def commands_at(limit, kind, excess):
-    """Return the setup and the commands of a transaction that exceeds a limit by this much."""
+    """Return the setup and the commands of a transaction that exceeds a limit by ``excess``."""
     size = VALUE_BYTES // 2
     large = writes_of(kind, [size + excess] + [size] * (DATA_BYTES_MAX // size - 1))
     match limit:

@@ -1,4 +1,4 @@
-"""Commands for collections get the replies of redis-server."""
+"""Collection commands return the same replies as in redis-server."""
 
 import pytest
 
@@ -15,7 +15,7 @@ MIXES = {name: {"types": [name]} for name in FORMS_BY_TYPE} | {
     "all": {"types": [*FORMS_BY_TYPE], "others": 0.5}
 }
 WAYS = {"singly": (400, 1, 0.0), "pipelines": (40, 30, 0.0), "scripts": (60, 6, 0.6)}
-"""The number of steps, the most commands in each, and the share of scripts."""
+"""For each mode: the number of steps, the longest pipeline, and the fraction of scripts."""
 
 
 @pytest.mark.parametrize("way", WAYS)
@@ -39,7 +39,7 @@ CHANGES = {
         SET k 1 XX GET; GETEX k EX 1000; APPEND k a; INCR k; SET k 1; EXPIRE k 1000; COPY k x""",
     "DEL k": "LPUSHX k a; LPOP k; LTRIM k 0 1; LREM k 0 a; HDEL k a; HINCRBYFLOAT k a inf",
 }
-"""By the command that prepares a key, commands that may change it."""
+"""Maps a command that prepares the key `k` to the commands that may then change that key."""
 
 
 @pytest.mark.parametrize("start", CHANGES)

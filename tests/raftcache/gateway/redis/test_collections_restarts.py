@@ -1,4 +1,4 @@
-"""Random commands get the replies of Redis with deep trees, and across snapshots and restarts."""
+"""Replies to random commands match Redis, with deep trees and across snapshots and restarts."""
 
 import pytest
 
@@ -19,7 +19,7 @@ from raftcache.store.collections import pages, tree
 pages.PAGE_ITEMS_MAX, tree.CHILDREN_MAX = {}, {}
 runpy.run_module("raftcache.node", run_name="__main__")
 """
-"""A node with this many items in a page, and this many children of an inner node."""
+"""A program that runs a node. It takes the maximum items per page and children per tree node."""
 
 
 @pytest.mark.slow
@@ -29,7 +29,8 @@ runpy.run_module("raftcache.node", run_name="__main__")
 def test_deep_trees_get_the_replies_of_redis_across_restarts(
     real_redis, tmp_path, monkeypatch, seed, items, children
 ):
-    monkeypatch.setattr(pages, "PAGE_ITEMS_MAX", items)  # for the copies of scripts
+    # Use the same limits in this process, which runs the gateway.
+    monkeypatch.setattr(pages, "PAGE_ITEMS_MAX", items)
     monkeypatch.setattr(tree, "CHILDREN_MAX", children)
     program = ["-c", SMALL_NODE.format(items, children)]
     commands = RandomCollections(f"{seed} {items}", [*FORMS_BY_TYPE], others=0.02, scripted=0.2)
@@ -41,7 +42,7 @@ def test_deep_trees_get_the_replies_of_redis_across_restarts(
     with Nodes(tmp_path, 1) as nodes:
         start()
         with Client(nodes.endpoints, timeout=BOUND_S) as client:
-            client.session()  # It waits until the node accepts the newest commands.
+            client.session()  # Wait until the node accepts the newest command version.
         with (
             RedisGateway(nodes.endpoints) as gateway,
             Comparison(gateway.redis_port, real_redis, 2 + children % 2, commands) as comparison,
@@ -49,7 +50,7 @@ def test_deep_trees_get_the_replies_of_redis_across_restarts(
             for _ in range(ROUNDS):
                 comparison.run(40, pipeline=20)
                 assert nodes.ask_at(nodes["n1"].values["admin_endpoint"], "snapshot")["ok"]
-                comparison.run(20, pipeline=20)  # These are replayed from the log.
+                comparison.run(20, pipeline=20)  # These writes are replayed from the log.
                 comparison.end_transactions()
                 nodes["n1"].kill()
                 start()

@@ -1,4 +1,4 @@
-"""Messages and popped elements reach their clients once, also if requests fail or are late."""
+"""Messages and popped elements are delivered once, even if requests fail or are delayed."""
 
 from raftcache.operations import HELD_PREFIX
 from raftcache.store.collections.actions import Push
@@ -79,7 +79,8 @@ def test_a_waiter_gets_an_element_whose_push_is_no_longer_in_the_history(cluster
     cluster.delay(is_poll)
     send(cluster.wire, "BLPOP a 0")
     cluster.await_delayed()
-    cluster.connect().ask("BLPOP", "other", 0.001)  # The gateway has found both keys empty.
+    # After this pop, the gateway has found both keys empty.
+    cluster.connect().ask("BLPOP", "other", 0.001)
     cluster.store.ask("collection", key=b"redis/0/a", type="list", action=Push([b"1"]))
     cluster.store.compact()
 

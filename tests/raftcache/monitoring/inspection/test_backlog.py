@@ -1,4 +1,4 @@
-"""The number of jobs, and the longest lists and sorted sets in the databases for jobs."""
+"""The number of jobs, and the longest lists and sorted sets in job databases."""
 
 from random import Random
 

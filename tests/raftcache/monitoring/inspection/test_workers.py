@@ -1,4 +1,4 @@
-"""Waiting workers, the time since a backlog was served, and jobs in cache databases."""
+"""Reports of waiting workers, of the time since a queue's last pop, and of evictable jobs."""
 
 import msgspec
 import pytest
@@ -20,7 +20,7 @@ CELERY = b"redis/15/celery"
 
 
 class Jobs:
-    """A simulated cluster whose database 15 is for jobs."""
+    """A simulated cluster in which database 15 is a job database."""
 
     def __init__(self):
         self.cluster, self.leader, _ = ready(SNAPPY)

@@ -12,7 +12,7 @@ BYTES_PER_US = 1
 def limit_bandwidth(cluster):
     """Make each frame wait for the earlier frames of its connection.
 
-    Return the list that collects the frames of the second connections.
+    Return a list that records the frames sent over the bulk connections.
     """
     send, scheduler = cluster.network.send, cluster.scheduler
     busy_until_us, bulk_frames = {}, []

@@ -1,4 +1,4 @@
-"""The share of the job databases, and the workers' reserve above the share and above the cache."""
+"""The memory limit of job databases, and the workers' reserve beyond the job and cache limits."""
 
 import msgspec
 import pytest
@@ -19,7 +19,7 @@ AT_BOTH_LIMITS = pytest.mark.parametrize(
 
 
 class Cache:
-    """A cluster with a job database, which one value fills to an exact size."""
+    """A cluster with a job database, which a test can fill to an exact size with a single value."""
 
     def __init__(self, percent):
         self.cluster, self.leader, _ = ready()

@@ -1,4 +1,4 @@
-"""The staged data of a large transaction needs room in the cache and in the share of jobs."""
+"""A large transaction's staged data counts towards the limits of the cache and of job databases."""
 
 import pytest
 from msgspec.structs import force_setattr

@@ -1,4 +1,4 @@
-"""Keys under the prefixes of `cache.never_evict` stay, and do not count as evictable."""
+"""Keys under the prefixes of `cache.never_evict` are neither evicted nor counted as evictable."""
 
 from random import Random
 

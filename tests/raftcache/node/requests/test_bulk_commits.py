@@ -1,4 +1,4 @@
-"""Watches beside a commit that exceeds the history."""
+"""What watches receive when a commit is too large for the history."""
 
 import pytest
 

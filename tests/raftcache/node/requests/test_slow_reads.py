@@ -1,4 +1,4 @@
-"""An expensive read ends at its time limit, and its copies are not executed."""
+"""An expensive read is stopped at its time limit, and its immediate retries are refused."""
 
 from types import SimpleNamespace
 
@@ -10,7 +10,7 @@ from raftcache.store.model.commands import CollectionRead, Group
 
 
 class Node:
-    """Each read of a collection takes ``read_ms``."""
+    """A fake node on whose clock each read of a collection takes ``read_ms``."""
 
     def __init__(self, read_ms):
         self.store = StateMachine()

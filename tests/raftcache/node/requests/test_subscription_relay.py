@@ -1,4 +1,4 @@
-"""The leader relays the updates of gateways, and forgets the gateways that are gone."""
+"""The leader relays subscription updates between gateways, and drops unresponsive gateways."""
 
 from raftcache.node.requests import subscription_relay
 from raftcache.node.requests.subscription_relay import SILENCE_MS

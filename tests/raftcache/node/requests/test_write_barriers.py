@@ -1,4 +1,4 @@
-"""The leader delays the writes to a Redis database for a script, fairly and for a limited time."""
+"""A write barrier delays other writes to a script's database, fairly and for a limited time."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A repeated write gets its first answer, whatever limit the node has by then."""
+"""A retried write gets its original reply, even if the node's limits have changed meanwhile."""
 
 import msgspec
 import pytest
@@ -125,7 +125,7 @@ def test_a_refused_write_is_applied_when_the_limit_is_raised():
 
 @pytest.mark.parametrize("name", ["append", "batch", "numbered operations", "group"])
 def test_a_digest_with_the_fields_of_the_node_is_still_recognised(name, monkeypatch):
-    """0.2.0 has saved such digests."""
+    """In 0.2.0, the digests in the reply cache included fields that the node adds to a command."""
     cluster, leader, _ = ready(profile=with_limit(LIMIT))
     request = {**WRITES[name], "session": open_session(cluster, leader)}
     with monkeypatch.context() as released:

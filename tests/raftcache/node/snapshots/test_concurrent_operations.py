@@ -1,6 +1,6 @@
-"""Each pair of long operations of one node, the second beginning in the middle of the first.
+"""Every pair of long operations on a node, where the second starts while the first is running.
 
-An operation is a generator that yields the conditions that it waits for.
+Each operation is a generator that yields the conditions that it waits for.
 """
 
 from itertools import product
@@ -22,7 +22,10 @@ ATTEMPTS = 50
 
 
 class Operations:
-    """A cluster whose stopped node needs a snapshot. ``node`` was its leader at first."""
+    """Operations on a cluster in which the stopped node ``behind`` needs a snapshot.
+
+    ``node`` is the initial leader.
+    """
 
     def __init__(self, seed, folder):
         self.cluster, self.node, _, self.behind = left_behind(seed, SLOW)
@@ -35,7 +38,7 @@ class Operations:
         return call.reply
 
     def ask_leader(self, op, **fields):
-        """Repeat a request while it is refused because of the other operation."""
+        """Send a request to the leader, and retry while the other operation causes a refusal."""
         for _ in range(ATTEMPTS):
             yield self.cluster.leader
             reply = yield from self.ask(self.cluster.leader(), op, **fields)
@@ -54,7 +57,7 @@ class Operations:
         assert reply["index"] >= applied
 
     def replace(self):
-        """Write until newer snapshots have replaced all present ones."""
+        """Write until all existing snapshots have been replaced by newer snapshots."""
         for _ in range(30):
             yield from self.ask_leader("set", key=b"filler", value=bytes(200))
 
@@ -89,7 +92,10 @@ class Operations:
 
 
 def run(cluster, waiting, until):
-    """Advance operations, which are mapped to their conditions, until a condition holds."""
+    """Run the operations until they have all finished or ``until()`` is true.
+
+    ``waiting`` maps each operation to the condition that it is waiting for.
+    """
 
     def advance():
         for operation in [*waiting]:

@@ -1,1 +1,1 @@
-"""Tests of the state machine."""
+"""Tests of raftcache.store.collections."""

@@ -1,4 +1,4 @@
-"""Random actions give the results of plain lists and dictionaries, on whole and partial trees."""
+"""Random actions on whole and partial trees give the same results as a simple model."""
 
 import random
 from collections import Counter

@@ -23,7 +23,7 @@ def page_limits(request, monkeypatch):
 
 
 def random_item(rng):
-    """Return a key or a value. They are often equal, and may look like two items."""
+    """Return a random key or value. Duplicates are common, and some items contain a separator."""
     if rng.random() < 0.04:
         return rng.choice([b"\xff", b"1\xff1", b"1\xff", b"x" * 5000])
     return b"%d" % rng.randrange(15) * rng.randrange(4)

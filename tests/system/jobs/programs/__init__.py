@@ -1,11 +1,20 @@
 """A worker and a sender for each job system, with the settings that the guide recommends.
 
 ``PROGRAM work`` runs one job at a time, and ``PROGRAM send`` sends a job for each line of input.
-Both connect to ``REDIS_URL``, and have ``TIMEOUT`` seconds for whatever their library can time out.
-They record what they do in files of the current folder, so that this does not depend on the server:
-``accepted`` gets the name of each job that was sent, and ``ran`` that name and the ``WORKER``.
-``refused`` gets the name of each job for which there was no memory. Optionally, each job has an
-argument of ``JOB_BYTES``, and is due after ``DELAY`` seconds. With ``FAILS_ONCE``, the first
-attempt of each job fails in Celery, Dramatiq and Sidekiq. Celery and BullMQ take a ``KEY_PREFIX``.
-A job goes on for ``JOB_SECONDS`` after it has recorded its run.
+The programs read these environment variables:
+
+- ``REDIS_URL``: the server to connect to.
+- ``TIMEOUT``: the value for the library's timeouts, in seconds.
+- ``WORKER``: the name of the worker.
+- ``JOB_BYTES`` (optional): the size of each job's argument.
+- ``JOB_SECONDS`` (optional): how long a job keeps running after it has recorded its run.
+- ``DELAY`` (optional): the number of seconds until a job is due.
+- ``FAILS_ONCE`` (optional): each job's first attempt fails in Celery, Dramatiq and Sidekiq.
+- ``KEY_PREFIX`` (optional): the key prefix for Celery and BullMQ.
+
+They record their work in files in the current folder, so the records do not depend on the server:
+
+- ``accepted``: the name of each job that was sent successfully.
+- ``refused``: the name of each job that was refused for lack of memory.
+- ``ran``: the names of the job and of the worker, for each run.
 """

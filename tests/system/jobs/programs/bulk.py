@@ -1,8 +1,9 @@
-"""What the programs that make bulk calls share. Those in JavaScript and Ruby work in the same way.
+"""Helpers for the Python programs that make bulk calls.
 
-They use the queue of the sender and the worker, with backlogs of ``BULK_JOBS`` jobs. Where a
-library sends commands for each job in a loop, only ``LOOP_JOBS`` jobs take that way, and the rest
-of the backlog is written directly.
+The JavaScript and Ruby programs work in the same way. Each program uses the same queue as the
+sender and the worker, with backlogs of ``BULK_JOBS`` jobs. If a library call sends separate
+commands for each job, it gets only ``LOOP_JOBS`` jobs, and the rest of the backlog is written
+directly.
 """
 
 import contextlib
@@ -29,5 +30,8 @@ def timed(call: str, count: int = SIZE) -> Iterator[None]:
 
 
 def expect(expected: list[str], actual: Iterable[str]) -> None:
-    """Let the test check that exactly these jobs were found, unless the worker has taken them."""
+    """Record the expected and the actual jobs in the file ``found``, for the test to compare.
+
+    The test allows for jobs that the worker has taken or the sender has added meanwhile.
+    """
     append("found", json.dumps({"expected": expected, "actual": [*actual]}))

@@ -30,7 +30,7 @@ const isOurs = (id) => Number.isNaN(Number(id));
 const jobOf = (id, options) => ({ name: id, data, opts: { jobId: id, ...options } });
 const idsIn = async (state) => (await queue.getRanges([state], 0, -1)).filter(isOurs);
 
-// Running the jobs would take much longer than the calls that are tested.
+// Move the jobs directly to a finished state. Running them would take longer than the tested calls.
 async function finishWaitingJobs(state) {
   const key = queue.toKey("wait");
   const [[, ids]] = await redis.multi().lrange(key, 0, -1).del(key).exec();
@@ -105,7 +105,7 @@ async function addAndRemoveFlow() {
   const found = await timed("getDependencies", () => job.getDependencies(), ids.length);
   assert.equal(Object.keys(found.processed).length + found.unprocessed.length, ids.length);
   await timed("removeUnprocessedChildren", () => job.removeUnprocessedChildren(), ids.length);
-  // Without children, the parent joins the queue.
+  // Once its children are removed, the parent job is queued and the worker runs it.
   while (!(await job.isCompleted())) await setTimeout(200);
   await expectRemoved(ids, "wait");
 }

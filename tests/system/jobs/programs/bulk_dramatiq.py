@@ -14,7 +14,7 @@ redis = broker.client
 
 
 def store_messages(key: str, names: list[str]) -> dict[str, str]:
-    """Return the names by their IDs."""
+    """Store a message for each job name, and return a mapping from message IDs to names."""
     by_id = {str(uuid4()): name for name in names}
     messages = {
         uuid: task.message_with_options(args=(name, PADDING), redis_message_id=uuid).encode()

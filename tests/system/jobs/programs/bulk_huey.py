@@ -32,7 +32,7 @@ def add_list_and_empty() -> None:
 
 
 def schedule_and_promote() -> None:
-    """A later task remains, because removing a whole sorted set is much cheaper."""
+    """Leave one task in the schedule, because removing a whole sorted set is a much easier case."""
     names = names_of("scheduled")
     moment = datetime.now(UTC) + timedelta(days=1)
     scores = dict.fromkeys(serialized(names), storage.convert_ts(moment))

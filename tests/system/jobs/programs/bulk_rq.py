@@ -52,7 +52,7 @@ def schedule_and_promote() -> None:
 
 
 def retry_and_clean_up() -> None:
-    """Treat the queued jobs as failed."""
+    """Move the queued jobs to the registry of failed jobs, then requeue some and clean up."""
     ids, _ = redis.pipeline().lrange(queue.key, 0, -1).delete(queue.key).execute()
     registry, expiry = queue.failed_job_registry, time.time() + 86_400
     redis.zadd(registry.key, dict.fromkeys(ids, expiry))

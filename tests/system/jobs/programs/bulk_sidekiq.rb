@@ -28,7 +28,7 @@ def push_bulk(names, options = {})
   Sidekiq::Client.push_bulk(options.merge("class" => RecordRun, "args" => arguments))
 end
 
-# Queue#each reads pages, which shift while others use the queue.
+# Avoid Queue#each: it reads page by page, and the pages shift while other clients use the queue.
 def queued_names
   jobs = Sidekiq.redis { |redis| redis.lrange("queue:default", 0, -1) }
   jobs.map { |job| JSON.parse(job)["args"].first }

@@ -1,4 +1,4 @@
-"""What the programs in Python share."""
+"""Helpers for the Python senders and workers."""
 
 import os
 import secrets
@@ -11,7 +11,7 @@ URL = os.environ["REDIS_URL"]
 TIMEOUT = int(os.environ["TIMEOUT"])
 DELAY = int(os.environ.get("DELAY", "0"))
 PADDING = secrets.token_hex(int(os.environ.get("JOB_BYTES", "0")) // 2)
-"""It is random, because RQ compresses its jobs."""
+"""The argument of each job. It is random, because RQ compresses its jobs."""
 
 
 def append(file: str, line: str) -> None:
@@ -35,7 +35,7 @@ def main(work: Callable[[], object], send: Callable[[str, str], object]) -> None
     for line in sys.stdin:
         try:
             send(line.strip(), PADDING)
-        except Exception as error:  # Each library has its own class.
+        except Exception as error:  # Each library raises a different exception class.
             if "maxmemory" not in str(error):
                 raise
             append("refused", line.strip())

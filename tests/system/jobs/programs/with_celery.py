@@ -14,7 +14,8 @@ task = app.task(record_run, autoretry_for=[RuntimeError], default_retry_delay=0.
 def work() -> None:
     options = ["--concurrency=1", f"--hostname={os.environ['WORKER']}@tests"]
     if "RECONNECTS_SOON" in os.environ:
-        # Other commands would hold up the worker, so that it would not check its connections.
+        # Turn off background commands. They would block the worker during an outage, so it would
+        # not run the health check of its connections.
         options += ["--without-heartbeat", "--without-gossip", "--without-mingle"]
         intervals = {"health_check_interval": 1, "unacked_restore_interval": TIMEOUT}
         app.conf.update(broker_transport_options=intervals, worker_enable_remote_control=False)

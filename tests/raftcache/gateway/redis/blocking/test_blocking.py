@@ -1,4 +1,4 @@
-"""Blocking pops: their replies and order, what wakes them, and what becomes of their elements."""
+"""Blocking pops: their replies, order and wakeups, and the requeueing of undelivered elements."""
 
 import asyncio
 import logging
@@ -31,7 +31,7 @@ POPS = {
     "BZPOPMAX a b 0": "ZADD b 1.5 x 2 y",
     "BZMPOP 0 2 a b MIN COUNT 2": "ZADD b 1.5 x 2 y 3 z",
 }
-"""Each command that holds its elements, and a write that serves it."""
+"""Maps each blocking pop that needs an acknowledgement to a write that unblocks it."""
 COMMANDS = {**POPS, "BLMOVE b c LEFT RIGHT 0": "RPUSH b 1 2", "BRPOPLPUSH b b 0": "RPUSH b 1 2"}
 TIMEOUTS = ["0.001", "1e-9", "0x0.01", "-1", "-0.01", "x", "''", "' 1'", "nan", "inf", "1e17"]
 INVALID = [
@@ -46,7 +46,7 @@ INVALID = [
 
 
 def run(wire, text):
-    """Send the commands that semicolons separate as a pipeline, and return their replies."""
+    """Send semicolon-separated commands as a pipeline, and return their replies."""
     return wire.ask_all([shlex.split(part) for part in text.split("; ")])
 
 
@@ -56,13 +56,13 @@ def blocked_clients(wire):
 
 @pytest.fixture
 def wire(wire):
-    """Wait until the shared gateway has noticed that the waiters of earlier tests have left."""
+    """Return the connection once the shared gateway has no blocked clients from earlier tests."""
     wait_until(lambda: not blocked_clients(wire))
     return wire
 
 
 def block(waiter, text, observer):
-    """Send a command, and wait until it has its place."""
+    """Send a command, and wait until the server counts its client as blocked."""
     before = blocked_clients(observer)
     waiter.send(command(*shlex.split(text)))
     wait_until(lambda: blocked_clients(observer) > before)
@@ -93,7 +93,7 @@ def compare(gateway, real_redis, scenario, connections=2):
 
 
 class Pops:
-    """Stops the next pop of a gateway after the cluster has applied it, until ``go`` is set."""
+    """Delays the cluster's reply to the next blocking pop until ``go`` is set."""
 
     def __init__(self, monkeypatch):
         self.applied = threading.Event()
@@ -143,7 +143,8 @@ def test_waiters_are_served_in_the_order_of_their_arrival(gateway, real_redis):
     def scenario(wire, *waiters):
         for waiter, text in zip(waiters, texts, strict=True):
             block(waiter, text, wire)
-        wire.ask("BLPOP", "none", 0.001)  # Now the keys of the others were found empty too.
+        # After this pop, the gateway has also found the keys of the waiters empty.
+        wire.ask("BLPOP", "none", 0.001)
         run(wire, "RPUSH b 1 2 3 4 5")
         replies = [waiters[position].read() for position in (0, 2, 3, 4)]
         run(wire, "ZADD b 1 x")
@@ -433,7 +434,7 @@ def test_a_flush_drops_held_elements(endpoints, wire, monkeypatch):
 def test_the_end_of_a_gateways_session_follows_the_setting(
     endpoints, wire, monkeypatch, mode, left
 ):
-    # As if the gateway had died, it leaves the hold as it is.
+    # Simulate a dead gateway, which neither acknowledges nor requeues the pop.
     monkeypatch.setattr(
         unacknowledged.UnacknowledgedPops,
         "resolve",
@@ -477,7 +478,8 @@ def test_an_element_returns_to_a_cache_that_has_become_full(tmp_path, monkeypatc
         nodes.start()
         with RedisGateway(nodes.endpoints) as gateway, gateway.wire() as wire:
             wait_until(lambda: wire.ask("RPUSH", "b", bytes(300_000)).startswith(b":"))
-            # The writes of the same gateway would queue behind the stopped pop.
+            # Fill the cache through a second gateway. At the first gateway, the writes would queue
+            # behind the delayed pop.
             with (
                 RedisGateway(nodes.endpoints) as other,
                 other.wire() as filler,

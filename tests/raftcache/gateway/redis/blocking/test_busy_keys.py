@@ -34,7 +34,10 @@ def await_acknowledged(cluster):
 
 
 def make_busy(cluster, left="1 2 3", database=0):
-    """Leave these elements in the list `q` after a blocking pop, and return the connection."""
+    """Make the list `q` a busy key with a blocking pop, and return the connection.
+
+    Afterwards, the list contains the elements in ``left``.
+    """
     wire = cluster.connect(database)
     assert run(wire, f"RPUSH q 0 {left}; BLPOP q 0")[1] == command("q", 0)
     await_acknowledged(cluster)
@@ -45,7 +48,7 @@ def make_busy(cluster, left="1 2 3", database=0):
 
 
 def start(cluster, text, database=0):
-    """Send a blocking command on a new connection, and wait until it has its place."""
+    """Send a blocking command on a new connection, and wait until the gateway has queued it."""
     wire = cluster.connect(database)
     waiting = cluster.gateway._gateway._redis._state.waiters.roles
     cluster.settle()

@@ -1,4 +1,4 @@
-"""A read that needs several replies of the node returns what a single reply would."""
+"""A chunked read returns the same result as a read that fits into one reply."""
 
 import pytest
 from msgspec.structs import replace

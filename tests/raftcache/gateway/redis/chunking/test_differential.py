@@ -25,7 +25,7 @@ ROUNDS = 12
 LEFT_OUT = {b"MULTI", b"EXEC", b"DISCARD"} | {
     name for name, row in COMMANDS.items() if row.is_for_scripts
 }
-"""They would end the transaction, or move all its commands to a Lua process."""
+"""Commands that would end the transaction, or make all of it run in a Lua process."""
 
 
 @pytest.fixture(params=[1, 300], ids=["all divided", "short chunks"])

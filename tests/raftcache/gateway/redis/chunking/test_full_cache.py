@@ -11,7 +11,7 @@ MSET = "MSET " + " ".join(f"{number} {'v' * 200}" for number in range(KEYS))
 
 
 def set_many(expiring):
-    """Return the commands that Django sends, with a time to live for this many keys."""
+    """Return the transaction of Django's ``set_many``, in which ``expiring`` keys get a TTL."""
     return "; ".join(["MULTI", MSET, *(f"EXPIRE {key} 600" for key in range(expiring)), "EXEC"])
 
 
@@ -23,7 +23,7 @@ def _small_requests(monkeypatch):
 
 
 def write(text, eviction, database=0, setting="split"):
-    """Return the last reply and the stored keys."""
+    """Run commands on a small cache, and return the last reply and the stored keys."""
     with Cluster(large_transactions=setting) as cluster:
         force_setattr(cluster.store.server.limits, "cache_bytes", 50_000)
         force_setattr(cluster.store.server.limits, "eviction", eviction)

@@ -18,7 +18,7 @@ MIB = 1024 * 1024
 MANY = 2 * ELEMENTS_MAX + 7
 NAMES = [b"%06d" % number for number in range(MANY)]
 LARGE = {b"%02d" % number: bytes([number]) * MIB for number in range(20)}
-"""More than one reply has room for."""
+"""Data that exceeds the size limit of a node's reply."""
 
 
 @pytest.fixture
@@ -29,7 +29,10 @@ def r(gateway, wire):
 
 @pytest.fixture
 def requests(monkeypatch):
-    """Return the requests on collections. ``before(count)`` is awaited before each is sent."""
+    """Return a list that records the gateway's requests on collections.
+
+    Before each request is sent, the list's ``before`` hook is awaited with the request's number.
+    """
 
     class Requests(list):
         async def before(self, _count):

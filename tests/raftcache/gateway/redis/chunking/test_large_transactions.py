@@ -8,7 +8,7 @@ from tests.support.redis_gateway import command
 from tests.support.waiting import wait_until
 
 MEMBERS = 3_000
-"""A ``ZADD`` of this many members has too much work for one request."""
+"""A ``ZADD`` of this many members exceeds the work limit of one request."""
 
 
 def is_step(name):
@@ -20,7 +20,7 @@ def large_zadd(count=MEMBERS):
 
 
 def send_large(wire, *commands):
-    """Send a large transaction without ``EXEC``'s reply being read."""
+    """Send a large transaction, and leave the reply to ``EXEC`` unread."""
     wire.send(b"".join([command("MULTI"), large_zadd(), *(command(*c.split()) for c in commands)]))
     read(wire, 2 + len(commands))
     send(wire, "EXEC")

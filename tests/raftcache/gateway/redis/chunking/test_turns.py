@@ -1,4 +1,4 @@
-"""A long reply is encoded while other connections have their turns."""
+"""The gateway yields to other connections while it encodes a long reply."""
 
 import asyncio
 

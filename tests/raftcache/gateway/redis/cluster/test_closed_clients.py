@@ -1,4 +1,4 @@
-"""The delayed writes of clients that have closed their connection, or only its sending side."""
+"""What happens to a delayed write when its client closes or half-closes the connection."""
 
 import math
 import socket
@@ -35,7 +35,7 @@ def close_sending_side(cluster, wire):
 
 
 def reply_after_lock(cluster, database, text):
-    """Return the last reply to a client that closes its sending side while it waits for a lock."""
+    """Return the last reply to a client that half-closes while it waits for a database lock."""
     wire = cluster.connect(database)
     run(wire, "ZADD z 1 a")
     cluster.store.ask("redis_transaction", step="begin", transaction=1, databases=[database])

@@ -1,4 +1,4 @@
-"""Who waits for the lock of a large transaction, and who does not."""
+"""Which commands wait for the database lock of a large transaction."""
 
 import asyncio
 from types import SimpleNamespace

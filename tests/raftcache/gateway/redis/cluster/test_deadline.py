@@ -1,4 +1,4 @@
-"""A request in a job database gets a few extensions, and any number during an outage."""
+"""In a job database, a deadline is extended a few times, or without limit during an outage."""
 
 import asyncio
 

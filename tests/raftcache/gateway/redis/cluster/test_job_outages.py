@@ -1,4 +1,4 @@
-"""Without a majority, the commands of a job database wait for as long as their client does."""
+"""During an outage, a command in a job database waits as long as its client stays connected."""
 
 import socket
 

@@ -1,4 +1,4 @@
-"""In a full job database, producers are refused and the writes of workers go on."""
+"""A full job database refuses the writes of producers, but accepts the writes of workers."""
 
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -51,7 +51,7 @@ def connect(gateway):
 
 
 def fill(connect, write):
-    """Write with several connections at once, until each is refused."""
+    """Write on several connections concurrently, until each connection gets an OOM error."""
 
     def until_refused(_number):
         with connect() as client, pytest.raises(redis.OutOfMemoryError):  # noqa: PT012
@@ -112,7 +112,8 @@ def test_each_connection_of_a_dramatiq_worker_may_enqueue(connect):
 
         worker.enqueue(message)
 
-        # The sender's maintenance removes a dead worker, which does not make it a worker.
+        # The sender removes a dead worker during maintenance. The gateway must still treat the
+        # sender as a producer.
         of_sender.zadd("dramatiq:__heartbeats__", {"dead": 1})
         of_sender.zrem("dramatiq:__heartbeats__", "dead")
         with pytest.raises(redis.OutOfMemoryError):

@@ -1,4 +1,7 @@
-"""A command that no other can join is sent without a task, and keeps the rules of the others."""
+"""The fast path that sends a single command without an asyncio task.
+
+Such a command has the same ordering and the same errors as batched commands.
+"""
 
 import pytest
 

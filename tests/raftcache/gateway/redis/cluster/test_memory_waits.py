@@ -1,4 +1,4 @@
-"""When the reserve of workers is used up, a write that holds an accepted job waits for memory."""
+"""When the workers' reserve is used up, a write that stores an accepted job waits for memory."""
 
 import pytest
 

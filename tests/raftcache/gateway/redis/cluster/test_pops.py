@@ -1,4 +1,4 @@
-"""Pops whose results the nodes cannot keep yet are repeated, in the order of each connection."""
+"""If the reply cache is full, pops are retried and keep their order on each connection."""
 
 from contextlib import ExitStack
 
@@ -16,7 +16,7 @@ TIMEOUT = {"ok": False, "error": "timeout", "message": "timed out", "applied": "
 
 @pytest.fixture
 def node(monkeypatch):
-    """Return a node with room for few elements."""
+    """Return a node whose replies and reply cache are limited to a few elements."""
     monkeypatch.setattr(elements, "BATCH_BYTES_MAX", 3 * SIZE)
     monkeypatch.setattr(elements, "RESULT_BYTES_MAX", 5 * SIZE)
     with MemoryNode() as running:

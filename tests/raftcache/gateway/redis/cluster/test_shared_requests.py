@@ -23,7 +23,7 @@ from tests.support.waiting import wait_until
 
 
 def block_the_queue(cluster, name):
-    """Let further commands of this name wait in the gateway, behind delayed requests."""
+    """Delay enough requests that further commands with this name queue up in the gateway."""
     cluster.delay(mentions("blocker"))
     for _ in range(READS_IN_FLIGHT if name == "GET" else 1):
         send(cluster.connect(), f"{name} blocker")
@@ -42,7 +42,7 @@ def send_together(cluster, name):
 
 
 def keys_of(requests):
-    """Return the keys of each request that has a, b or c, as one string."""
+    """Return one string, such as "ab", for each request that uses only the keys a, b and c."""
     joined = ["".join(names_in(request)) for request in requests]
     return [keys for keys in joined if keys and keys in "abc"]
 
@@ -78,7 +78,7 @@ def test_writes_are_not_sent_again_after_other_errors(cluster, code, applied, er
 
 
 def keep_only_the_first_result(request, reply):
-    """Change a reply as if it had no room for further results."""
+    """Change a reply as if all results after the first exceeded its size limit."""
     rest = range(1, len(operations_in(request)))
     if "strings" in reply:
         errors = [refusal("too_large", position=position) for position in rest]
@@ -144,7 +144,7 @@ def transaction(prefix, count):
 def test_bulk_calls_and_other_writes_leave_each_other_sequence_numbers(
     monkeypatch, bulk_call, count
 ):
-    """A write that finds too few would wait until its timeout while others take the free ones."""
+    """A write that lacks sequence numbers could time out while other writes keep taking them."""
 
     def is_chunk(request):
         return is_write(request) and "compare" not in request

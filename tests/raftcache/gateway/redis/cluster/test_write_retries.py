@@ -1,4 +1,4 @@
-"""However a write is sent, it is applied at most once, and not for a client that has left."""
+"""Every kind of write is applied at most once, and is dropped if its client gives up first."""
 
 import socket
 
@@ -21,7 +21,7 @@ WRITES = [
     pytest.param("BLMOVE source done LEFT LEFT 0", id="blocking move"),
     pytest.param(SCRIPT, id="script", marks=WITH_LUA),
 ]
-"""Each appends one element to the list `done`, and takes another path through the gateway."""
+"""Each write appends one element to the list `done`, by a different path through the gateway."""
 
 
 def connect_with_source(cluster, database=JOBS):

@@ -1,4 +1,4 @@
-"""Set algebra on collections with many pages, beside writers, and at its limits."""
+"""Set algebra on collections with many pages, with concurrent writers, and at its limits."""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -67,7 +67,7 @@ def test_only_the_pages_that_matter_are_read(r, monkeypatch, command):
     intercept_requests(monkeypatch, count_pages)
     r.execute_command(*command.split())
 
-    assert 0 < sum(page_counts) < 30  # of more than 300
+    assert 0 < sum(page_counts) < 30  # The data has more than 300 pages.
 
 
 def test_a_union_never_sees_a_member_between_two_sets(r):

@@ -1,4 +1,7 @@
-"""What random commands can't compare with Redis: chance, clocks, large sizes and limits."""
+"""Behaviour of sets and streams that the comparison of random commands with Redis cannot check.
+
+This includes random results, IDs that depend on the clock, large collections and limits.
+"""
 
 import pytest
 import redis

@@ -15,7 +15,7 @@ from tests.support.redis_gateway import RedisGateway, command
 from tests.support.waiting import BOUND_S, wait_until
 
 JOB = b"x" * 500_000
-"""More than the client's kernel receives, and less than the gateway's kernel accepts."""
+"""A job that overflows the client's receive buffer, but fits into the gateway's send buffer."""
 JOB_REPLY = b"$%d\r\n%b\r\n" % (len(JOB), JOB)
 
 

@@ -1,4 +1,4 @@
-"""A reply counts as delivered only when no buffer of the gateway's host has a byte of it."""
+"""A reply counts as delivered only when all its bytes have left the gateway's host."""
 
 import asyncio
 import socket

@@ -26,7 +26,10 @@ with_all_nodes = pytest.mark.parametrize("node", [5, 6, COMMAND_VERSION], indire
 
 @pytest.fixture(params=[COMMAND_VERSION])
 def node(request, monkeypatch):
-    """Return a node that deletes 10 keys at once; older ones get parts of 4 keys."""
+    """Return a node that can delete at most 10 keys in one range deletion.
+
+    If the node has an older command version, the gateway flushes in chunks of 4 keys.
+    """
     monkeypatch.setattr(machine, "DELETED_MAX", 10)
     monkeypatch.setattr(machine, "FREED_MAX", 1)
     monkeypatch.setattr(clearing, "PAGE_KEYS", 4)
@@ -45,7 +48,11 @@ def native(node):
 
 @pytest.fixture
 def control(monkeypatch):
-    """Hold up the requests for which ``holds`` is true, and raise the errors of ``fails``."""
+    """Return an object through which a test delays the gateway's requests or makes them fail.
+
+    A request waits while ``holds(op, fields)`` is true. It then fails if ``fails(op, fields)``
+    returns an error.
+    """
     found = SimpleNamespace(holds=lambda *_: False, fails=lambda *_: None, held=threading.Event())
 
     async def controlled(request):
@@ -83,7 +90,7 @@ def has_operation(name):
 
 
 def give_up(gateway, control, *arguments):
-    """Send a command, and leave as soon as a request is held up."""
+    """Send a command, and disconnect as soon as one of its requests is delayed."""
     control.held.clear()
     with gateway.wire() as wire:
         wire.send(command(*arguments))

@@ -1,4 +1,4 @@
-"""The commands that wait on one connection share commits, and fail together only in an outage."""
+"""Pipelined commands share commits, and fail together only during an outage."""
 
 import asyncio
 import random
@@ -19,7 +19,7 @@ MIB = 1024 * 1024
 
 @pytest.fixture
 def commits(wire, monkeypatch):
-    """Return the list of the gateway's writes."""
+    """Return a list that records the gateway's write requests."""
     sent = []
 
     async def note(request):
@@ -99,7 +99,8 @@ def test_only_commands_that_have_arrived_fail_after_an_outage(wire, monkeypatch,
         finish(self, replies)
 
     intercept_requests(monkeypatch, fail_once)
-    monkeypatch.setattr(connection, "OPERATIONS_MAX", 1)  # Each error takes a turn of the loop.
+    # Make each error reply take one iteration of the event loop.
+    monkeypatch.setattr(connection, "OPERATIONS_MAX", 1)
     monkeypatch.setattr(pipeline.Pipeline, "_finish", send_at_the_first_reply)
 
     replies = wire.ask_all([words, ["DBSIZE"]] * 50)

@@ -1,4 +1,4 @@
-"""A client of the gateway, and a slow log that takes every command."""
+"""Fixtures: a client of the gateway, and a slow log that records every command."""
 
 import pytest
 import redis

@@ -24,7 +24,7 @@ SETUP = ("select", "flushall", "hello", "info", "config", "client|set", "client|
 
 
 def counts_of(client):
-    """Return the calls, failed calls and rejected calls, without the setup of connections."""
+    """Return each command's calls, failed calls and rejected calls, omitting connection setup."""
     lines = {name[len("cmdstat_") :]: line for name, line in client.info("commandstats").items()}
     return {
         name: (line["calls"], line["failed_calls"], line["rejected_calls"])

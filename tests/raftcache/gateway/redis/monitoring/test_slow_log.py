@@ -1,4 +1,4 @@
-"""The slow log names clients, reaches ``inspect slow``, and never repeats a password."""
+"""The slow log names clients, appears in ``inspect slow``, and never reveals a password."""
 
 import asyncio
 import json

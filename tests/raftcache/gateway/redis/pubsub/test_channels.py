@@ -1,4 +1,4 @@
-"""Publish/subscribe, compared with Redis, and where it meets the limits of a cluster."""
+"""Publish/subscribe: comparisons with Redis, limits and failovers."""
 
 import asyncio
 import shlex
@@ -44,7 +44,7 @@ def subscribed(gateway, *channels):
 
 
 def transcript(port, protocol, text):
-    """Return all that a server sends for a pipeline. A connection is closed after its QUIT."""
+    """Send a pipeline followed by QUIT, and return all bytes that the server sends back."""
     with Wire(port) as wire:
         wire.ask("HELLO", protocol)
         wire.send(b"".join(command(*shlex.split(part)) for part in [*text.split("; "), "QUIT"]))
@@ -105,7 +105,7 @@ def test_redis_py_gets_results_as_celery_publishes_them(gateway, protocol):
     with redis.from_url(gateway.redis_url, **options) as client, client.pubsub() as listener:
         listener.subscribe("result")
         assert listener.get_message(timeout=BOUND_S)["type"] == "subscribe"
-        for _ in range(12):  # more than the history keeps
+        for _ in range(12):  # Together, these messages exceed the size of the history.
             client.pipeline().set("result", result, ex=600).publish("result", result).execute()
             assert listener.get_message(timeout=BOUND_S)["data"] == result
 

@@ -58,7 +58,8 @@ def test_a_script_counts_the_subscribers_of_other_gateways(cluster, start_gatewa
 
 
 def test_a_single_gateway_sends_nothing_until_another_gateway_starts(cluster, start_gateway):
-    names = [b"%01000d" % number for number in range(200)]  # They need several updates.
+    # These channel names do not fit into one update.
+    names = [b"%01000d" % number for number in range(200)]
     cluster.wire.ask("SUBSCRIBE", *names)
     assert not any(map(is_update, [*cluster.node.requests]))
 

@@ -17,5 +17,5 @@ def script(*texts):
 
 
 def array(*replies):
-    """Return the array of these replies, which are given without their last line end."""
+    """Return a RESP array of these replies, which are given without their final CRLF."""
     return b"\r\n".join([b"*%d" % len(replies), *replies, b""])

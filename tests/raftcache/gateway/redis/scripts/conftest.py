@@ -22,7 +22,10 @@ def lua_cluster():
 
 @pytest.fixture
 def cluster(lua_cluster, monkeypatch):
-    """Return the module's cluster without keys and faults. A Lua process is slow to start."""
+    """Return the module's cluster, without the keys and faults of earlier tests.
+
+    The tests share the cluster because a Lua process is slow to start.
+    """
     monkeypatch.setattr(group_runs, "GROUP_SECONDS", 1_000)
     lua_cluster.wire.ask(*script())
     lua_cluster.node.requests.clear()

@@ -1,4 +1,4 @@
-"""A flush comes after the scripts that have reached its gateway before."""
+"""A flush waits for the scripts that reached the same gateway before it."""
 
 import threading
 
@@ -13,7 +13,10 @@ HEARTBEAT = ("EVAL", "return redis.call('zadd', 'heartbeats', 1, 'worker')", 0)
 
 @pytest.fixture
 def delayed_commit(wire, monkeypatch):
-    """Delay the next write. Return the events that it has begun, and that it may go on."""
+    """Delay the next write, and return two events.
+
+    The first event is set when the write is waiting. The test sets the second event to release it.
+    """
     has_begun, may_go_on = threading.Event(), threading.Event()
 
     async def delay(request):

@@ -83,7 +83,7 @@ def test_scripts_on_large_collections_get_the_replies_of_redis(wire, real_redis,
 
 @pytest.fixture
 def reads(monkeypatch):
-    """Return a list with the size of the results of each read for scripts."""
+    """Return a list that records the result size, in bytes, of each read for a script."""
     sizes = []
     read = Responder.read
 
@@ -105,7 +105,7 @@ def test_a_script_reads_few_pages_of_a_large_collection(wire, reads):
 
     assert reply.split()[2:5:2] == [b"m0", b"m5001"]
     assert len(reads) <= 5
-    assert sum(reads) < 30_000  # The three have about 250,000.
+    assert sum(reads) < 30_000  # The three keys contain about 250,000 bytes.
 
 
 def test_the_size_of_a_collection_includes_the_pages_that_a_script_has_not_read(wire):
@@ -230,7 +230,7 @@ def test_a_script_publishes_with_its_commit(gateway, wire):
 
 @pytest.mark.slow
 def test_a_script_adds_more_elements_one_by_one_than_a_commit_has_operations(wire):
-    """Dramatiq returns the messages of a dead worker to their queue in this way."""
+    """This is how Dramatiq requeues the messages of a dead worker."""
     count = max(GROUP_OPS_MAX, ELEMENTS_MAX) + 1
     script = """
         for n = 1, ARGV[1] do

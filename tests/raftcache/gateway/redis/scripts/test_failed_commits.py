@@ -17,7 +17,7 @@ FAULTS = {
     "malformed": {"results": [{"ok": True}]},
     "too large": {"results": [refusal("too_large")]},
 }
-"""Replies of the node. After a timeout, the gateway waits for the deadline."""
+"""The node's reply for each fault. The long retry delay of "timeout" prevents retries."""
 
 
 def ask_with_fault(cluster, scripts, matches, fault):
@@ -61,7 +61,8 @@ def test_a_script_is_uncertain_only_if_its_commit_has_no_answer(cluster, fault, 
 
 
 def test_a_script_whose_commit_finds_no_leader_is_unavailable(cluster, monkeypatch):
-    # The client gives up a refused write shortly before its deadline. Here it does so at once.
+    # The client normally retries a refused write until shortly before its deadline. Make it give up
+    # at the first refusal.
     gives_up = RoutedCall._has_its_answer
     monkeypatch.setattr(
         RoutedCall, "_has_its_answer", lambda call, _: gives_up(call, call.deadline_ms)

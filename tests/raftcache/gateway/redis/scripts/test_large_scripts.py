@@ -1,4 +1,4 @@
-"""Long and large scripts run in large transactions, while other scripts go on or wait."""
+"""Long and large scripts run in large transactions, while other scripts continue or wait."""
 
 import itertools
 import random
@@ -20,7 +20,7 @@ from tests.support.waiting import wait_until
 from .calls import array, script
 
 LONG = f"for n = 0, {SMALL_CALLS} do redis.call('exists', 'none') end "
-"""The start of a script that is too long for an optimistic run."""
+"""Lua code that makes a script exceed the number of commands allowed in an optimistic run."""
 INCREMENT = "return redis.call('incr', 'a')"
 MANY = ELEMENTS_MAX + 1
 
@@ -213,7 +213,8 @@ def test_a_script_whose_client_left_during_a_lock_is_not_applied(cluster):
     unlock = lock(cluster, 0)
     abandoned.send(command(*script("SET a old")))
     wait_until(lambda: any(map(is_step("locks"), [*cluster.node.requests])))
-    cluster.wire.ask(*script("GET a"))  # It runs after the first script has begun to wait.
+    # When this script returns, the first script is already waiting for the lock.
+    cluster.wire.ask(*script("GET a"))
     abandoned.socket.shutdown(socket.SHUT_WR)
     cluster.settle()
     unlock()

@@ -1,4 +1,4 @@
-"""Scripts that list or count keys are atomic, and can delete many, also beside other writers."""
+"""Scripts that list, count or delete many keys are atomic, even with concurrent writers."""
 
 import asyncio
 import threading
@@ -183,7 +183,7 @@ def test_every_script_succeeds_beside_the_writers_of_another_gateway(gateway, wi
 
 @pytest.fixture
 def expiring(monkeypatch):
-    """Let the first key expire during each hold or run, before the commit."""
+    """Create a key before each attempt of a script, and let that key expire before the commit."""
     monkeypatch.setattr(barrier, "MARGIN_SECONDS", HOLD_MS_MAX / 1_000)
     attempt, commit = scheduler.Scheduler._attempt, scheduler.commit_group
     keys = []

@@ -22,11 +22,11 @@ from tests.support.waiting import BOUND_S, wait_until
 from .calls import array, script
 
 MANY = 6
-"""More time limits than a script gets while the cluster answers."""
+"""This many timeouts would make a script fail if there were no outage."""
 
 
 def lose_majority_at(cluster, matches):
-    """Let an outage begin with the next matching request; return the event of that moment."""
+    """Start an outage at the next matching request. Return an event that is set when it starts."""
     has_begun = threading.Event()
 
     def refuse(request):
@@ -78,7 +78,7 @@ def test_the_time_of_a_script_begins_with_its_turn_while_its_client_stays(cluste
     delayed = {f"k{number}" for number in range(MANY)}
     cluster.delay(lambda request: is_write(request) and delayed.intersection(names_in(request)))
     for wire in earlier:
-        wire.ask("WATCH", "unchanged")  # Such a transaction does not share its commit.
+        wire.ask("WATCH", "unchanged")  # A transaction with WATCH does not share its commit.
     for number, wire in enumerate(earlier):
         wire.ask_all([["MULTI"], script(f"SET k{number} 1")])
         send(wire, "EXEC")

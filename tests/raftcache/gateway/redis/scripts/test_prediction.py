@@ -19,12 +19,12 @@ INCREMENT = {"op": "incr", "key": b"redis/0/a"}
 
 @pytest.fixture
 def _no_barriers_for_earlier_conflicts():
-    """These tests need the holds."""
+    """Override the fixture in conftest.py, because these tests need predicted write barriers."""
 
 
 @pytest.fixture
 def lua_cluster():
-    """Return a gateway that has learned nothing from other tests."""
+    """Return a new cluster, whose gateway has learned nothing from other tests."""
     with Cluster() as running:
         yield running
 
@@ -51,7 +51,8 @@ def test_scripts_that_arrive_while_a_group_waits_for_its_hold_join_it(cluster):
         wire.send(command(*script("INCR a")))
         cluster.await_delayed()
         cluster.settle()
-    cluster.wire.ask("SCRIPT", "EXISTS", "0" * 40)  # Now the earlier scripts were looked up too.
+    # When this returns, the gateway has also looked up the sources of the earlier scripts.
+    cluster.wire.ask("SCRIPT", "EXISTS", "0" * 40)
 
     cluster.recover()
 

@@ -1,4 +1,7 @@
-"""The limits of a scratch copy, made small. ``SUNION`` makes a transaction run like a script."""
+"""The limits of a script's private copy of its keys, tested with lowered values.
+
+The tests use transactions that contain ``SUNION``, because these transactions run like scripts.
+"""
 
 import asyncio
 import itertools
@@ -23,7 +26,10 @@ from .calls import array
 
 
 class Threads(Workers):
-    """Takes the place of Lua processes, for commands without Lua. So a test can change limits."""
+    """Replaces the Lua processes with threads, so that a test can patch their limits.
+
+    The threads can only run commands that need no Lua.
+    """
 
     def __init__(self):
         super().__init__()
