@@ -244,7 +244,7 @@ class SessionExpired(IndefiniteError):
 
 
 class StaleSeq(IndefiniteError):
-    """The write was already settled, and its result is no longer stored."""
+    """The client has already acknowledged this write, so its result has left the reply cache."""
 
     code = "stale_seq"
 

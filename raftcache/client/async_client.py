@@ -40,7 +40,7 @@ T = TypeVar("T")
 
 _POLL_S = 0.002
 CANCELLED_WORKERS_S = 1.0
-"""How long ``close`` waits for cancelled tasks to give their jobs back."""
+"""How long ``close`` waits for cancelled tasks to requeue their jobs."""
 _CLOSED = "this AsyncClient is closed; an `async with` block opens it again"
 
 

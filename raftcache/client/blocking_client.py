@@ -43,13 +43,13 @@ class Client(BlockingClientBase[V], Closeable):
             list or separated by commas. One reachable node is enough.
         timeout: The deadline of each call in seconds. Each method can override it.
         codec: How values are stored: "bytes", "str", "json", "msgpack" or a :class:`Codec`.
-        exactly_once: Number the writes in a session, so that a write can be repeated safely.
+        exactly_once: Number the writes in a session, so that a write can be retried safely.
         session_ttl: The cluster ends the session after this many seconds without contact.
         key: The credential file of this client, for a cluster that requires one. By default, it
             is named by the environment variable RAFTCACHE_KEY, if that is set. "": none.
 
     By default every write is applied at most once, even if nodes fail. With the first write the
-    client opens a session and numbers its writes in it. It then repeats a write until a node
+    client opens a session and numbers its writes in it. It then retries a write until a node
     answers or the timeout passes. With ``exactly_once=False`` the client sends each write only
     once. If the reply is lost, the outcome is unknown.
 

@@ -196,7 +196,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     def _delete_later(self, session: Session, spec: specs.RequestSpec[specs.Results]) -> None:
         """Delete keys in the background, for recipes that could not delete them.
 
-        If ``session`` has ended, their write may have been repeated in the current one.
+        If ``session`` has ended, their write may have been retried in the current one.
         """
         if not session.is_inherited and (current := self._session) is not None:
             self._start_cleanup(Cleanup(current, spec, current.numbers.last))

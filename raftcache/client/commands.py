@@ -450,7 +450,7 @@ class WriteCommands(Generic[V]):
 
         Raises:
             DefiniteError: No key was written.
-            IndefiniteError: Some keys may have been written. The call can be repeated.
+            IndefiniteError: Some keys may have been written. The call can be retried.
         """
         seconds = self._seconds(timeout)
         return self._run(many_keys.store(self._requests, values, ttl, fence, seconds))
@@ -622,7 +622,7 @@ class Commands(
 
         Raises:
             DefiniteError: No key was deleted.
-            IndefiniteError: Some keys may have been deleted. The call can be repeated.
+            IndefiniteError: Some keys may have been deleted. The call can be retried.
         """
         return self._run(Clearing(b"", "recipes", self._seconds(timeout), self._prefix).run())
 

@@ -122,8 +122,8 @@ class Connection:
         self._outdated_bytes += len(name) + KEY_OVERHEAD_BYTES
         if not is_full and self._outdated_bytes >= OUTDATED_BYTES_MAX:
             log.warning(
-                "too many keys were changed during this outage: further ones keep their old values"
-                " until they expire. To remove those, clear the cache after the outage"
+                "too many keys were changed during this outage: further keys keep their old values"
+                " until they expire. To remove these values, clear the cache after the outage"
             )
 
     def _delete_outdated(self, client: Client[bytes]) -> None:

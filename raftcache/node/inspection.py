@@ -50,7 +50,7 @@ PAGE_KEYS: Final = 1_000
 """About how many keys one request examines. That takes a few milliseconds."""
 LARGEST_KEYS: Final = 10
 LONGEST_COLLECTIONS: Final = 20
-"""This many lists, and this many sorted sets, are shown of each database for jobs."""
+"""The number of lists, and the number of sorted sets, shown for each job database."""
 BOUND_KEYS_SHOWN: Final = 10
 ERRORS_READ: Final = 500
 """Of this many jobs of a queue the errors are read."""

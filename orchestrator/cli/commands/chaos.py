@@ -23,7 +23,7 @@ _REPEATS_MAX = 1_000
         "what",
         choices=["run", "list", "show"],
         metavar="run|list|show",
-        help="run a scenario, list those that are included, or print one",
+        help="run a scenario, list the included scenarios, or print a scenario",
     ),
     argument("scenario", nargs="?", metavar="FILE|NAME", help="scenario to run or print"),
     argument(

@@ -1,4 +1,4 @@
-"""The commands for data: `get`, `set`, `keys` and others. A write is sent once, not repeated."""
+"""The commands for data: `get`, `set`, `keys` and others. A write is sent once, not retried."""
 
 import itertools
 import math
@@ -155,7 +155,7 @@ def run_set(call: CommandCall) -> None:
     """Write a key.
 
     Exit code 0: the write is committed. 1: the condition does not hold. 2: no answer came, so the
-    write may or may not have happened; it is not repeated.
+    write may or may not have happened; it is not retried.
 
     Examples:
         bin/cluster set greeting hello

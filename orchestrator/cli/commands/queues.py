@@ -148,7 +148,7 @@ def _show_work_queue(call: CommandCall, queues: list[QueueInfo]) -> int:
 
 
 def _queues_of(namespace: bytes) -> Collection[topics.Queues]:
-    """Collect the queues of a namespace; empty: all, with the lists of the databases for jobs."""
+    """Collect the queues of a namespace; empty: all, with the lists of the job databases."""
     report = yield from topics.queues()
     if not namespace:
         return report

@@ -35,11 +35,11 @@ FLAGS: Final = {
     "tls-key": ("FILE", "key of the certificate"),
     "tokens": ("FILE", "tokens that requests need; created if missing, required outside loopback"),
     "names": ("A,B,C", "host names by which clients reach the gateway, besides its address"),
-    "limits-value": ("SIZE", "largest value, as the nodes have it (default: 1MiB)"),
+    "limits-value": ("SIZE", "largest value, as set on the nodes (default: 1MiB)"),
     "limits-clients": ("COUNT", "connections for Redis' protocol (default: 10000)"),
     "cache-never-evict": (
         "A,B,C",
-        "the databases for jobs, as the nodes have them; used until one answers (default: none)",
+        "the job databases, as set on the nodes; used until a node answers (default: none)",
     ),
     "large-transactions": (
         "MODE",
@@ -47,7 +47,7 @@ FLAGS: Final = {
     ),
     "unconfirmed-pops": (
         "MODE",
-        "`drop` loses a popped element rather than repeat it if the gateway dies (default: return)",
+        "if the gateway dies, `return` (requeue) or `drop` unacknowledged pops (default: return)",
     ),
 }
 """The flags that only this command has, with their placeholders and meanings."""

@@ -78,7 +78,7 @@ class Held(NotCopyable):
         """Return the name and the state of the place."""
         state = self.state()
         if self.given_back:
-            how = "given back"
+            how = "released"
         elif state is State.LOST:
             how = "lost"
         else:
@@ -130,8 +130,8 @@ class Held(NotCopyable):
     def loss(self) -> LeaseLost:
         """Return the error that says why the place is no longer held."""
         how = "its key was deleted" if self._is_deleted else "the session ended"
-        how = "it was given back" if self.given_back else how
-        return LeaseLost(f"{self.name}: {how}, and another may hold it by now")
+        how = "it was released" if self.given_back else how
+        return LeaseLost(f"{self.name}: {how}, and another client may hold it by now")
 
     def state(self) -> State:
         """Return the state of the place, without recording that the holder has checked it."""
@@ -275,7 +275,7 @@ class Queue:
         return held
 
     def leaving(self, held: Held) -> RequestSpec[Results]:
-        """Return the request that releases a place. It is safe to repeat."""
+        """Return the request that releases a place. It is safe to retry."""
         operations = [Delete(held.fence.key)]
         if self._delay > 0:  # a client that only waited has not written the mark
             operations.insert(0, Delete(self._mark, if_value=held.fence.key))

@@ -31,7 +31,7 @@ class RoutingLimits(msgspec.Struct, frozen=True):
     connect_ms: float = 250
     """The timeout for connecting to a node. Too small: a busy node seems to be down."""
     silence_ms: float = 100
-    """The first timeout of a request that can be repeated, before response times are known. It is
+    """The first timeout of a request that can be retried, before response times are known. It is
     doubled after each timeout. Too small: slow nodes get unnecessary requests and even more work.
     Too large: a client waits for a failed node while others could answer."""
     silence_ms_min: float = 75
@@ -40,10 +40,10 @@ class RoutingLimits(msgspec.Struct, frozen=True):
     """For how long a node is avoided after it did not answer."""
     search_ms: float = 1_000
     """How long a node may hold a write if it is not known to be the leader, or any node a request
-    that can be repeated. A node without a leader holds requests. If it is cut off from the
+    that can be retried. A node without a leader holds requests. If it is cut off from the
     majority, it would hold them until the deadline."""
     backoff_ms: float = 4
-    """The pause before a refused request is repeated, doubled each time, with jitter."""
+    """The pause before a refused request is retried, doubled each time, with jitter."""
     backoff_ms_max: float = 100
     stranger_ms: float = 10_000
     """For how long an unreachable leader that is not one of the configured endpoints is avoided,
@@ -52,7 +52,7 @@ class RoutingLimits(msgspec.Struct, frozen=True):
     """For how long a member that the client was not given is avoided after a failure, while all
     given endpoints fail, too. Too small: unreachable members delay the return to those."""
     last_try_ms: float = 200
-    """A refused write is not repeated if less time than this is left. Too small: refusals become
+    """A refused write is not retried if less time than this is left. Too small: refusals become
     unknown outcomes. Too large: calls fail earlier than necessary."""
     redirects_max: int = 3
     """How many redirects to another leader are followed without a pause. Two nodes may briefly

@@ -64,7 +64,7 @@ class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
     """False: the call fails as soon as its connection is refused or lost."""
     extend_deadline: Callable[[], Awaitable[float]] | None = None
     """Asked when the outcome of a numbered write is unknown at its deadline. It returns for how
-    many further seconds the write is repeated with the same number; 0: the call fails."""
+    many further seconds the write is retried with the same number; 0: the call fails."""
 
     @property
     def any_node(self) -> bool:

@@ -305,19 +305,19 @@ class _Collector(Collector):
         return lag, contact
 
     def _jobs(self) -> Iterable[Metric]:
-        """Return the jobs of work queues, and the backlog in the databases for jobs."""
+        """Return the jobs of work queues, and the backlog in the job databases."""
         jobs = GaugeMetricFamily(
             "raftcache_jobs", "Jobs of all work queues.", labels=["node", "state"]
         )
         labels = ["node", "database", "type"]
         elements = GaugeMetricFamily(
             "raftcache_backlog_elements",
-            "Elements of all lists or sorted sets in a database for jobs.",
+            "Elements of all lists or sorted sets in a job database.",
             labels=labels,
         )
         longest = GaugeMetricFamily(
             "raftcache_backlog_longest",
-            "Length of the longest list or sorted set in a database for jobs.",
+            "Length of the longest list or sorted set in a job database.",
             labels=labels,
         )
         for node, counts in self._values(lambda status: status.jobs):
@@ -335,7 +335,7 @@ def _named_backlogs(longest: Sequence[CollectionLength]) -> Iterable[Metric]:
     names = ["database", "type", "key"]
     length = GaugeMetricFamily(
         "raftcache_backlog_length",
-        "Length of one of the longest lists and sorted sets in the databases for jobs.",
+        "Length of one of the longest lists and sorted sets in the job databases.",
         labels=names,
     )
     workers = GaugeMetricFamily(

@@ -54,7 +54,7 @@ class Load(LoadStats, frozen=True, kw_only=True):
     """Of all work queues, like the next field."""
     failed_jobs: int | None = None
     list_elements: int | None = None
-    """In the databases for jobs, like the next field."""
+    """In the job databases, like the next field."""
     sorted_set_elements: int | None = None
 
 

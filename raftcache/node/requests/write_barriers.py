@@ -149,7 +149,7 @@ class WriteBarriers:
             self._node.scheduler.wake(Task.REPLICATE)
 
     def _refuse(self, pending: Pending) -> None:
-        self._node.replies.refuse_overloaded(pending, "holds writes back for a script")
+        self._node.replies.refuse_overloaded(pending, "has a write barrier for a script")
 
 
 def as_received(pending: Pending) -> Pending:

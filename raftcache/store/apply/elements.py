@@ -67,7 +67,7 @@ _NOT_PINNED: Final = Failure(
 )
 _TOO_MANY_READERS: Final = Failure(
     "overloaded",
-    f"too many collections are being read in parts: try again in {_RETRY_AFTER_MS} ms",
+    f"too many collections are being read in chunks: try again in {_RETRY_AFTER_MS} ms",
     retry_after_ms=_RETRY_AFTER_MS,
 )
 
@@ -134,6 +134,7 @@ def _read_too_large(context: ExecutionContext) -> Failure:
             f"the limit is {context.read_bytes_max:,} bytes in a chunk that writes",
         )
     limit = BATCH_BYTES_MAX if context.is_query else RESULT_BYTES_MAX
+    # Do not reword this released text: cached replies are part of the digest that nodes compare.
     return context.too_large(
         "these elements do not fit in the reply: ask for fewer, or read them in parts with "
         "`reader`",

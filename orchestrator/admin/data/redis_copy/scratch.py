@@ -18,5 +18,5 @@ def scratch_database() -> Iterator[sqlite3.Connection]:
     except sqlite3.OperationalError as error:
         raise BadConfiguration(
             f"a temporary file can't be written, so the command is incomplete: {error}",
-            hint="set TMPDIR to a folder with free space, and repeat the command",
+            hint="set TMPDIR to a folder with free space, and run the command again",
         ) from error

@@ -23,7 +23,7 @@ EXISTS: Final = Problem(
 )
 SOURCE_CHANGED: Final = Problem(
     "source_changed",
-    "the source has changed during the copy; stop its clients, and repeat the command",
+    "the source has changed during the copy; stop its clients, and run the command again",
     names_all=False,
 )
 DESTINATION_DIFFERS: Final = Problem(

@@ -190,21 +190,21 @@ def _session_rows(session: ClientSession) -> list[list[str]]:
 
 
 def print_queues(console: Console, report: Queues, limit: int) -> None:
-    """Print the work queues, and the backlog in the databases for jobs."""
+    """Print the work queues, and the backlog in the job databases."""
     backlog = [*(report.longest or ()), *report.idle][:limit]
     if report.queues:
         _print_work_queues(console, report)
     if backlog:
         if report.queues:
             console.say()
-        title = "the longest lists and sorted sets in databases for jobs"
+        title = "the longest lists and sorted sets in job databases"
         console.say(console.paint(title, "bold"))
         print_backlog(console, backlog)
     elif report.longest is None:
-        note = "the lists in databases for jobs are not counted yet: try again in a few seconds"
+        note = "the lists in job databases are not counted yet: try again in a few seconds"
         console.say(console.paint(note, "yellow"))
     elif not report.queues:
-        console.say("the databases for jobs have no backlog" if report.warnings else "no queues")
+        console.say("the job databases have no backlog" if report.warnings else "no queues")
     for warning in report.warnings:
         console.say_warning(warning)
 

@@ -1,6 +1,6 @@
 # Every operation that changes something, at the same time: sets with a time to live, sliding, bound to a
 # session or behind a fence; deleted ranges; transactions and groups; appends, copies, deadlines and marks.
-# Each client numbers its writes and repeats them across faults, and the whole history must fit one order.
+# Each client numbers its writes and retries them across faults, and the whole history must fit one order.
 
 name: all-operations
 about: Leaders die and are cut off while clients do everything that there is.

@@ -1,4 +1,4 @@
-# The clients speak the Redis protocol and repeat nothing. For them a failover is a delay. Without a
+# The clients speak the Redis protocol and retry nothing. For them a failover is a delay. Without a
 # majority they get errors, and one that says "not applied" must be right.
 
 name: redis-clients

@@ -114,7 +114,7 @@ class AsyncDirectCalls:
                 return False
             kind = _ONCE
             fields = numbered.fields
-        elif kind is not _READ and connection.has_ended():  # the write could not be repeated
+        elif kind is not _READ and connection.has_ended():  # the write could not be retried
             return False
         timeout_ms = routing.timeout_ms(kind, connection.endpoint, deadline_ms - now, work)
         try:

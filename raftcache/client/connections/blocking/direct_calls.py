@@ -2,7 +2,7 @@
 
 Nearly every call ends with the reply to it. In any other case the worker continues the call, as if
 it had sent that request itself (:mod:`.worker`). So only the worker connects, opens sessions and
-decides what to repeat. A :class:`Driver` has both the connections and the worker.
+decides what to retry. A :class:`Driver` has both the connections and the worker.
 
 A signal handler can run between any two instructions of this file. It may raise an exception, use
 the client, or close it. Rules of this file:
@@ -178,7 +178,7 @@ class Driver:
         return attempt.numbered
 
     def _send(self, connection: Connection, kind: Kind, request: bytes, now: float) -> bool:
-        """Return whether the request was sent. One that can't be repeated needs more care."""
+        """Return whether the request was sent. One that can't be retried needs more care."""
         if not connection.has_answered or (kind is _MUTATION and connection.has_ended()):
             return False
         is_named = self._routing.nodes.ask(connection, self._routing.leader, now)

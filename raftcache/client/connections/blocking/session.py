@@ -131,7 +131,7 @@ class BlockingSessionManager(SessionManager):
                 self._call_until_done(listener, state)
 
     def _call_until_done(self, listener: Listener, state: State) -> None:
-        """Call a listener, and repeat the call while the cluster cannot serve its requests.
+        """Call a listener, and retry the call while the cluster cannot serve its requests.
 
         A session is usually lost because the cluster is unreachable. A listener that writes its
         keys again would then fail at first.

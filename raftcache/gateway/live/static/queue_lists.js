@@ -63,7 +63,7 @@ export class QueueLists {
   }
 
   drawBacklog(longest) {
-    this.backlog.say("In the Redis databases for jobs, which cache.never_evict names. A busy worker does not count as waiting.");
+    this.backlog.say("In the job databases, which cache.never_evict names. A busy worker does not count as waiting.");
     if (!longest?.length) return this.backlog.show(nothing(longest ? "There are none." : "The nodes are counting them."));
     const name = (item) => bar(element("span", { class: "mono" }, keyText(item.key)), item.length, longest[0].length);
     const headings = [

@@ -78,7 +78,7 @@ function overviewOf({ leader, summary, may_fail, load }) {
     fill: cache_bytes_max ? share(cache_bytes, cache_bytes_max) : UNKNOWN,
     "hit ratio": percent(hit_percent),
     queues: typeof waiting_jobs === "number" ? `${count(waiting_jobs)} waiting, ${count(failed_jobs)} failed` : UNKNOWN,
-    "lists for jobs": typeof list_elements === "number" ? counted(list_elements, "element") : UNKNOWN,
+    "job lists": typeof list_elements === "number" ? counted(list_elements, "element") : UNKNOWN,
   });
 }
 

@@ -33,7 +33,7 @@ def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
     if writes and error.applied != "no":
         return ReplyError(
             "UNCERTAIN the cluster did not confirm the write, which may have been applied or may"
-            f" still be: read before you repeat it ({error})"
+            f" still be: read before you retry it ({error})"
         )
     if isinstance(error, errors.WrongType) and error.extra.get("type"):
         return ReplyError(WRONG_TYPE)
@@ -61,7 +61,7 @@ def is_unavailable(error: errors.RequestError | ReplyError, *, writes: bool) -> 
 def partly_done(what: str, error: RequestError) -> ReplyError:
     """Return the reply of a write that has failed after some of its chunks were applied."""
     return ReplyError(
-        f"UNCERTAIN the command was interrupted, and may have been applied only to {what}: repeat"
+        f"UNCERTAIN the command was interrupted, and may have been applied only to {what}: retry"
         f" it ({error})"
     )
 

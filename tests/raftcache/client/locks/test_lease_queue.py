@@ -43,7 +43,7 @@ def test_free_lock_is_acquired_and_released(store):
     actor.begin_again(lambda: queue.leave(held)).run()
     assert store.values == {}
     assert (held.lost, held.at_risk, held.remaining) == (True, True, 0.0)
-    with pytest.raises(LeaseLost, match="given back"):
+    with pytest.raises(LeaseLost, match="it was released"):
         held.check()
 
 

@@ -48,7 +48,7 @@ def test_on_risk_is_called_when_keepalives_go_unanswered(connect, store):
 
     assert {id(one) for one in seen} == {id(held)}
     assert held.remaining == 0
-    with pytest.raises(LeaseLost, match="another may hold it"):
+    with pytest.raises(LeaseLost, match="another client may hold it"):
         held.check()
     store.receives_keepalives = True
 
@@ -59,7 +59,7 @@ def test_unnoticed_lock_loss_raises_at_the_end_of_the_block(client):
     assert not held.at_risk
     held.session.ended = True
 
-    with pytest.raises(LeaseLost, match="another may hold it"):
+    with pytest.raises(LeaseLost, match="another client may hold it"):
         lock.__exit__(None, None, None)
 
 

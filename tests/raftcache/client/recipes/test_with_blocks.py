@@ -167,7 +167,7 @@ def test_repr_shows_the_lock_name_and_state(client, kind):
     held = lock.acquire()
     assert repr(held).startswith("<Held 'l': held for ")
     lock.release(held)
-    assert repr(held) == "<Held 'l': given back>"
+    assert repr(held) == "<Held 'l': released>"
 
 
 def _deletes(request: Request) -> bool:
