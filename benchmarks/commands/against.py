@@ -3,11 +3,11 @@
     benchmarks/run against COMMIT [--mix set,get] [--callers 1,64,256]
                                   [--client req|async|blocking|queue] [--seconds 3] [--rounds 5]
 
-A cluster of three nodes of each version is up at the same time, and they are measured in turn, so
-that other load on the host affects both. Each pair of runs gives one ratio; printed are the median
-and, in brackets, the lowest and highest. With ``--client async`` each version is measured through
-its own ``AsyncClient``, and with ``--client blocking`` on the cache workload through its own
-``Client``. Both versions use the Python and the packages of this checkout's .venv.
+Each version runs a cluster of three nodes. Both clusters stay up and are measured in turn, so that
+other load on the host affects both. Each pair of runs gives one ratio. The output shows the median
+ratio, with the range in brackets. With ``--client async`` each version is measured through its own
+``AsyncClient``, and with ``--client blocking`` on the cache workload through its own ``Client``.
+Both versions use the Python and the packages of this checkout's .venv.
 
 With ``--client queue`` an operation is a job of one work queue, and a caller is a worker that takes
 a job and acknowledges it. Up to eight workers share a process and its ``AsyncClient``.

@@ -5,13 +5,14 @@
 
 The mix ``cache`` is what a web application does: 1 or 8 processes make one blocking call at a time,
 90 % are reads, few keys get most calls, every key has a time to live, and the cache is full.
-``cache-get``, ``cache-set`` and ``cache-get-10/s`` are single kinds of calls of one such process.
-In ``set``, ``get`` and ``90/10``, many callers use keys that do not expire, and memory is free.
+``cache-get``, ``cache-set`` and ``cache-get-10/s`` each measure one kind of call from a single
+process. In ``set``, ``get`` and ``90/10``, many callers use keys that do not expire, and the cache
+is not full.
 
-Systems that are not installed are left out, with the command that installs them. The systems take
-turns (A B A B …), so that other load on the host affects all of them. Compare ratios within one
-run. The results are written to FOLDER, by default benchmarks/results: peers.md, peers.svg and
-peers.json.
+Systems that are not installed are skipped, and the output shows the command that installs them. The
+systems take turns (A B A B …), so that other load on the host affects all of them. Compare ratios
+within one run. The results are written to FOLDER, by default benchmarks/results: peers.md,
+peers.svg and peers.json.
 """
 
 import argparse

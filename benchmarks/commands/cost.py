@@ -3,9 +3,10 @@
     benchmarks/run cost [COMMIT] [--calls 200] [--no-strace]
 
 One caller makes gets, sets, and sets into a full cache, with Client and through the Redis gateway.
-The clock of the processes is stopped, so timers add nothing. Bytecodes and iterations of the loop
-repeat on a busy host too; system calls and context switches depend on its load. This needs Linux,
-and strace for the system calls. Both versions use the Python and the packages of this checkout.
+The clock of the processes is stopped, so timers add nothing. The counts of bytecodes and event loop
+iterations are reproducible even on a busy host. System calls and context switches depend on the
+host's load. This needs Linux, and strace for the system calls. Both versions use the Python and the
+packages of this checkout.
 """
 
 import argparse

@@ -2,10 +2,10 @@
 
     benchmarks/run encryption [--callers 1,8,64] [--seconds 4] [--rounds 3] [--out FOLDER]
 
-Both clusters have three standalone nodes; those of one have keys. Each load is measured with one
-request for each operation, and with an AsyncClient that sends concurrent calls in one request. The
-results are written to FOLDER, by default benchmarks/results: encryption.md, encryption.svg and
-encryption.json.
+Both clusters have three standalone nodes, and one cluster has credentials, which turn on
+encryption. Each load is measured with one request for each operation, and with an AsyncClient that
+sends concurrent calls in one request. The results are written to FOLDER, by default
+benchmarks/results: encryption.md, encryption.svg and encryption.json.
 """
 
 import argparse

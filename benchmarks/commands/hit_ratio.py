@@ -3,10 +3,10 @@
     benchmarks/run hit_ratio TRACE [--keys 1500,5000] [--value 1000] [--requests 200000]
                                    [--same-keys]
 
-TRACE has one key for each request, as a 32-bit big-endian integer, and may be compressed with xz.
-A key that is missing is set. This cache runs within the process, with the store and the eviction
-code of a node. Redis is a real server; it gets the same memory limit on top of what it uses when it
-is empty, or with --same-keys the memory in which it holds as many keys.
+TRACE has one key for each request, as a 32-bit big-endian integer, and may be compressed with xz. A
+key that is missing is set. This cache runs within the process, with the store and the eviction code
+of a node. Redis is a real server. It gets the same memory limit on top of what it uses when it is
+empty. With --same-keys, Redis instead gets enough memory for as many keys as this cache holds.
 """
 
 import argparse

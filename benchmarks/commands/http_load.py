@@ -2,8 +2,8 @@
 
     benchmarks/run http_load http://127.0.0.1:7480 [--connections 64] [--seconds 5]
 
-/healthz under the same load shows what the gateway does without a node. The load comes from one
-process with plain sockets, which shares the processors with the cluster.
+/healthz under the same load shows the gateway's speed when it contacts no node. The load comes from
+one process with plain sockets, which shares the processors with the cluster.
 """
 
 import argparse

@@ -1,10 +1,10 @@
-"""Measures one caller through each client, beside etcd, Redis and the floors.
+"""Measures one caller through each client, beside etcd, Redis and minimal Python baselines.
 
     benchmarks/run one_caller [--rounds 5] [--seconds 0.6] [--only TEXT,TEXT]
 
 The load is the cache workload of ``benchmarks/run --mix cache``. All systems run at the same time,
-and are measured in turn. Printed are the medians of the rounds and, in brackets, the lowest and
-highest. A ratio compares the median latencies of the same round.
+and are measured in turn. The output shows the median of the rounds, with the range in brackets. A
+ratio compares the median latencies of the same round.
 """
 
 import argparse

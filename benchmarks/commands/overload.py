@@ -5,12 +5,12 @@
                             [--steady-seconds 10] [--out FOLDER]
 
 Each client writes batches of 100 values to the leader of three nodes (durability: fsync). With many
-clients, a batch waits for longer than a client waits for the reply before it sends the batch again.
-The throughput is measured for each number of clients: with those of this project, which learn how
-long replies take, and with clients that send a batch again every 50 ms.
+clients, a reply takes longer than the client's retry timeout, so the client sends its batch again.
+The throughput is measured for each number of clients: with this project's clients, which adapt
+their timeout to the response times, and with clients that retry every 50 ms.
 
-Then 4 clients of this project are measured, before many clients with the fixed timeout have written
-for a minute, and from one second after it on.
+Then many clients with the fixed timeout overload the cluster for a minute. To show the recovery,
+four of this project's clients are measured before the overload, and again one second after its end.
 
 The results are written to FOLDER, by default benchmarks/results: overload.md, overload.svg and
 overload.json.

@@ -1,4 +1,4 @@
-"""Measures a cluster with keys while strangers without a key keep connecting to its leader.
+"""Measures a cluster while strangers (clients without credentials) keep connecting to its leader.
 
     benchmarks/run strangers [--count 10000] [--pause 1] [--seconds 6] [--rounds 3] [--callers 64]
 
@@ -10,7 +10,7 @@ the node has closed its connection:
 - greeting: begins a ZeroMQ handshake
 
 For comparison, the same strangers connect to a program that closes all connections at once, because
-they need processor time, too. New clients with a key connect meanwhile.
+they need processor time, too. New clients with credentials connect meanwhile.
 """
 
 import argparse

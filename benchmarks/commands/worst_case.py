@@ -6,9 +6,9 @@ Each operation is sent with its worst arguments: alone, and repeated in batches,
 groups. Another process keeps a processor busy meanwhile.
 
 Then Redis transactions and scripts run at each of their limits, beside other clients at two
-gateways (alone: --only Redis). The table has the longest wait of these clients, the most
-processor time of one server during a wait, and the peak memory of the largest process of each kind.
-A lower --size shrinks the transactions in proportion.
+gateways. ``--only Redis`` runs only this part. The table has the longest wait of these clients, the
+most processor time of one server during a wait, and the peak memory of the largest process of each
+kind. A lower --size shrinks the transactions in proportion.
 
 The exit code is 1 after an election, or after an error of a client.
 """

@@ -1,9 +1,9 @@
-"""Compares the jobs per second of BullMQ and Dramatiq at three gateways with those at one.
+"""Compares the jobs per second of BullMQ and Dramatiq with one gateway and with three gateways.
 
     benchmarks/run jobs gateways [--jobs 100000] [--timed 500] [--rounds 3] [--only bullmq,dramatiq]
 
 All their workers run scripts on the same keys. The jobs are sent to a Redis server and copied from
-there, which is quicker. Six worker processes then run some of them; those of BullMQ have a
+there, which is quicker. Six worker processes then run some of the jobs. BullMQ's workers have a
 concurrency of 8. An error that a worker logs ends the run.
 """
 

@@ -3,13 +3,13 @@
     benchmarks/run jobs speed [COMMIT] [--rounds 7] [--jobs N]
                               [--only celery,rq,sidekiq,bullmq,bullmq-random]
 
-This cache has three nodes, Redis has one server, and both sync every write. The programs are those
-of tests/system/jobs, and the jobs do next to nothing. Celery and RQ have four worker processes,
+This cache has three nodes, Redis has one server, and both sync every write. The programs come from
+tests/system/jobs, and the jobs do next to nothing. Celery and RQ have four worker processes,
 Sidekiq has 10 threads, and BullMQ has a concurrency of 50, with numbered or random job IDs.
 
 All servers stay up, each with a backlog and its own workers. The workers take turns of a few
 seconds, and are paused in between. The beginning of a turn is not timed. Each round gives one
-ratio; printed are the median and, in brackets, the lowest and highest. The processor time is the
+ratio. The output shows the median ratio, with the range in brackets. The processor time is the
 total of the nodes, the gateway and its Lua processes.
 """
 

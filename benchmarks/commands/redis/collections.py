@@ -3,9 +3,9 @@
     benchmarks/run redis collections [--seconds 2] [--rounds 5] [--elements 1000000]
 
 redis-benchmark sends each load over 50 connections, to a cluster of three nodes and to one Redis
-server, all with fsync. A small collection has 100 elements, and a large one --elements. RPOP takes
-as many elements as LPUSH has just added. Each round gives one ratio; printed are the median and, in
-brackets, the lowest and highest.
+server, all with fsync. A small collection has 100 elements, and --elements sets the size of a large
+collection. RPOP takes as many elements as LPUSH has just added. Each round gives one ratio. The
+output shows the median ratio, with the range in brackets.
 """
 
 import argparse

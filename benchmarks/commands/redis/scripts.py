@@ -2,11 +2,11 @@
 
     benchmarks/run redis scripts COMMIT [--seconds 2] [--rounds 9]
 
-A cluster of three nodes of each version is up at the same time, and redis-benchmark sends each load
-to them in turn. Each round gives one ratio; printed are the median and, in brackets, the lowest and
-highest. The limiter is a script that calls INCRBY, and EXPIRE for a new key. It is also compared
-with INCR from as many callers on as many keys. The time of a call is the processor time of the
-gateway and its Lua processes for a script of 50 calls, divided by 50.
+Each version runs a cluster of three nodes. Both clusters stay up, and redis-benchmark sends each
+load to them in turn. Each round gives one ratio. The output shows the median ratio, with the range
+in brackets. The limiter is a script that calls INCRBY, and EXPIRE for a new key. It is also
+compared with INCR, with the same number of callers and keys. The time of a call is the processor
+time of the gateway and its Lua processes for a script of 50 calls, divided by 50.
 """
 
 import argparse

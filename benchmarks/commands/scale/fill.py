@@ -3,13 +3,13 @@
     benchmarks/run scale fill [--keys 3000000] [--client batch|async] [--scatter] [--busy 0]
                               [--file cluster.yaml]
 
-One program writes new keys of 13 bytes with values of 100, 1,000 in each ``Client.batch`` or as the
-calls of 256 tasks of one ``AsyncClient``, while another program sets single keys. Three nodes,
-fsync, cache.max_bytes 4GiB. A line is printed at 100,000 keys and at each million, about the time
-since the previous line: sets per second, the nodes' CPU time and the writing program's per set, the
-slowest batch (with ``async``: call), the other program's 50th and 99th percentile, the
-term, elections that began, the longest turn of a node's event loop by its CPU time, and the
-process memory of the leader per key.
+One program writes new keys of 13 bytes with values of 100 bytes. It sends 1,000 keys in each
+``Client.batch``, or uses 256 tasks that share one ``AsyncClient``. Meanwhile another program sets
+single keys. The cluster has three nodes with fsync, and cache.max_bytes is 4GiB. A line is printed
+at 100,000 keys and at each million. It covers the time since the previous line: sets per second,
+the CPU time per set of the nodes and of the writer, the slowest batch (with ``async``: call), the
+other program's 50th and 99th latency percentiles, the term, elections that began, the longest turn
+of a node's event loop by its CPU time, and the process memory of the leader per key.
 
 ``--busy`` starts this many processes that use a CPU all the time. ``--file`` uses a cluster
 that is up, and leaves the keys there.

@@ -6,7 +6,7 @@
 64 clients set values of 100 bytes with fsync, on existing keys from the whole keyspace. A small and
 a large cluster run at the same time and take turns (A B A B); idle clients come and go on one
 cluster. The results are ratios of the operations per second and of the nodes' CPU time for each
-operation. On a busy host only the second is reliable.
+operation. On a busy host only the CPU time is reliable.
 
 With many keys the leader also takes snapshots under that load, the memory of a key is measured, and
 all nodes are restarted.

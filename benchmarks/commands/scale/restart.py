@@ -3,13 +3,13 @@
     benchmarks/run scale restart [--keys 1000000] [--ttl] [--large] [--eviction volatile-lru]
                                  [--snapshot-wal 64MiB]
 
-Three nodes (fsync) are filled with keys of 13 bytes and values of 100, and take a snapshot. All of
-them are killed and started, then one follower, and then a follower without its data, which installs
-the leader's snapshot. The times last until the nodes have caught up; the CPU time is that of one
-node since its process began.
+Three nodes (fsync) are filled with keys of 13 bytes and values of 100 bytes, and take a snapshot.
+Three restarts are measured: of all nodes, of one follower, and of a follower without its data,
+which installs the leader's snapshot. Each measurement ends when the nodes have caught up. The CPU
+time is one node's total since its process started.
 
 Then the keys are overwritten until a node begins its next snapshot, and the starts are repeated. So
-each node also has to apply a long log. At last, a client writes during a rolling restart.
+each node also has to apply a long log. Finally, a client writes during a rolling restart.
 """
 
 import argparse

@@ -4,8 +4,9 @@
 
 Each system has three servers that sync every write. One process sends up to 50 tasks of 30 ms per
 second, and a worker with two processes and ``acks_late`` runs them. The leader or primary is
-killed, or cut off from the other servers. In one cut the worker still reaches it, and in the other
-only the sender does. With this cache both use the gateway, so the two cuts are the same.
+killed, or cut off from the other servers. In one partition the worker still reaches that server,
+and in the other partition only the sender does. With this cache, sender and worker use the gateway,
+so the two partitions are the same.
 
 A task is lost if it was accepted, has not run, and is not stored in the end. The pause is the
 longest time in which no task ended, from the fault until the sender stops.

@@ -4,8 +4,8 @@
 
 Each system has three servers that sync every write. redis-py writes new keys all the time, here
 through the Redis gateway. The primary or leader is cut off from the other servers, while clients
-still reach it. Afterwards all acknowledged keys are read. The pause is the longest time without an
-acknowledged write, and without one that was kept.
+still reach it. Afterwards all acknowledged keys are read. Two pauses are reported: the longest time
+without an acknowledged write, and the longest time without a write that survived the failover.
 
 The clients of Redis ask the Sentinels for the primary ten times per second. The pool of redis-py
 asks only after an error, and would lose all writes until the end of the cut.

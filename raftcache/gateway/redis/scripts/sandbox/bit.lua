@@ -1,9 +1,9 @@
--- The library `bit`. It computes with unsigned numbers of 32 bits, and returns signed ones.
+-- The library `bit`. It computes with unsigned 32-bit numbers, and returns signed numbers.
 local bad_argument = ...
 local abs, floor, frexp, huge, min = math.abs, math.floor, math.frexp, math.huge, math.min
 local select, tonumber = select, tonumber
 
--- As in Redis, these are the last 32 bits of the double that results from adding 2^52 + 2^51.
+-- As in Redis, the result is the low 32 bits of the double `value + 2^52 + 2^51`.
 local function unsigned(name, position, value)
   local sum = abs((tonumber(value) or bad_argument(name, position, "number", value)) + 3 * 2^51)
   return sum < huge and frexp(sum) * 2^53 % 2^32 or 0
@@ -11,7 +11,7 @@ end
 
 local function signed(x) return (x + 2^31) % 2^32 - 2^31 end
 
-local common = {[0] = 0} -- At 16 * x + y, the bits that two hexadecimal digits have in common.
+local common = {[0] = 0} -- common[16 * x + y] is the bitwise AND of the hex digits x and y.
 for index = 1, 255 do
   local x, y = floor(index / 16), index % 16
   common[index] = 2 * common[16 * floor(x / 2) + floor(y / 2)] + x * y % 2

@@ -10,7 +10,7 @@ local DEFAULTS = {
   encode_invalid_numbers = false, decode_invalid_numbers = true, encode_keep_buffer = true,
   sparse_convert = false, sparse_ratio = 2, sparse_safe = 10,
 }
-local settings = DEFAULTS -- A change replaces it with a copy.
+local settings = DEFAULTS -- Copied on every change, so DEFAULTS is never modified.
 
 local null = newproxy(true)
 getmetatable(null).__tostring = function() return "userdata: (nil)" end
@@ -69,7 +69,7 @@ local function encode(value, depth)
   return "{" .. concat(parts, ",") .. "}"
 end
 
--- The functions that read take a text and a position, and return a value and the next position.
+-- The read functions take a text and a position, and return a value and the next position.
 
 local function refuse(expected, found, at)
   fail(("Expected %s but found %s at character %d"):format(expected, found, at))
@@ -83,7 +83,7 @@ local function read_code_point(text, at)
     code, after = 0x10000 + code % 1024 * 1024 + tonumber(low, 16) % 1024, at + 12
   end
   if code < 128 then return char(code), after end
-  local rest, room = "", 64 -- UTF-8: with each further byte, the first has half as much room.
+  local rest, room = "", 64 -- In UTF-8, each continuation byte leaves the first byte a bit less.
   repeat
     rest, code, room = char(128 + code % 64) .. rest, floor(code / 64), room / 2
   until code < room
@@ -116,7 +116,7 @@ local function is_invalid_number(word)
   return match(word, "^%+") or match(word, "^%-?0[%dxX]") or match(word, "^%-?[iInN]")
 end
 
--- Also returns the name that Redis has for the token in errors, and its position.
+-- Also returns the token's name in Redis' error messages, and the token's position.
 local function read_token(text, from)
   local at, first = match(text, "^[ \t\r\n]*()(.?)", from)
   if MARKS[first] then return nil, at + 1, MARKS[first], at end

@@ -1,11 +1,11 @@
--- `math.random` and `math.randomseed` with the numbers of Redis, which are those of POSIX' lrand48.
+-- `math.random` and `math.randomseed`. Like Redis, they use the generator of POSIX' lrand48.
 local bad_argument, fail = ...
 local floor, select, tonumber = math.floor, select, tonumber
 
 local LARGEST = 2^31 - 1
 local high, low = 0, 0 -- The state has 48 bits. Products of its halves are exact in a double.
 
--- Converts an argument as C does: to an integer of 64 bits, and then to one of 32.
+-- Converts an argument as C does: to a 64-bit integer, and then to a 32-bit integer.
 local function integer(name, position, value)
   local number = tonumber(value) or bad_argument(name, position, "number", value)
   if not (-2^63 < number and number < 2^63) then return 0 end

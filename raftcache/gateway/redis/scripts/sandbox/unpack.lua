@@ -21,7 +21,7 @@ local function read_unsigned(data, position, size)
 end
 
 local function read_signed(data, position, size)
-  if size == 8 then -- In two halves, so that the number is rounded only once.
+  if size == 8 then -- Read two halves, so that the number is rounded only once.
     local high, low = read_signed(data, position, 4), read_unsigned(data, position + 4, 4)
     return high * 2 ^ 32 + low, position + 8
   end
@@ -71,7 +71,8 @@ local function read_map(data, position, count, depth)
   return map, position
 end
 
--- By the first byte of a value: the value itself, or its reader with a size or the size of a length.
+-- Maps the first byte of an encoded value to a constant or to a reader. A reader comes with the
+-- value's fixed size, or with the size of its length prefix.
 local formats = {
   [0xc0] = {}, [0xc2] = {value = false}, [0xc3] = {value = true},
   [0xca] = {read = read_float, size = 4}, [0xcb] = {read = read_float, size = 8},
