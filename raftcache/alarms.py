@@ -1,4 +1,4 @@
-"""The alarms of nodes: their kinds and all their sentences.
+"""Defines the kinds of alarms that nodes raise, and the message of each alarm.
 
 On the wire, an alarm is ``CODE: SENTENCE``. Programs identify it with :meth:`Alarm.of`; the
 sentence is only for people.
@@ -50,7 +50,10 @@ def sentence_of(alarm: str) -> str:
 
 
 def memory_problem_of(alarm: str) -> str | None:
-    """Return an alarm about memory in a few words. It concerns the cluster, and not one node."""
+    """Return a short description of a memory alarm, or None for any other alarm.
+
+    A memory alarm concerns the whole cluster, not a single node.
+    """
     match Alarm.of(alarm):
         case Alarm.OVER_QUOTA:
             return CACHE_IS_FULL if CACHE_IS_FULL in alarm else "the memory for jobs is full"

@@ -78,13 +78,16 @@ def encode_state(attempts: int, due_ms: int) -> bytes:
 
 
 def parse_state(value: bytes) -> tuple[int, int] | None:
-    """Return the arguments of :func:`encode_state` for a value; None: it is not a state."""
+    """Decode a job's state into (attempts, due time). Return None if the value is invalid."""
     match = _STATE.fullmatch(value)
     return match and (int(match[1]), int((match[2] or b"0").translate(_TO_DIGITS), 4))
 
 
 def replace_state(value: bytes, attempts: int, due_ms: int) -> bytes:
-    """Encode a state with the same length as ``value``. It has a due time only if ``value`` has."""
+    """Encode a job's state with the same length as the old state, ``value``.
+
+    The new state has a due time field only if the old state has that field.
+    """
     return encode_state(attempts, due_ms)[: len(value)]
 
 

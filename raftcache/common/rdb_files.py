@@ -16,7 +16,10 @@ def is_rdb(head: bytes) -> bool:
 
 
 def explain_rdb(path: str | None) -> str:
-    """Return the error for an RDB file, with the commands that import it. None: it has no path."""
+    """Return the error message for an RDB file, with the commands that import the file.
+
+    ``path`` is None if the input has no file name.
+    """
     file = Path(path or "FOLDER/FILE")
     place = shlex.join(["--dir", str(file.parent), "--dbfilename", file.name])
     return (

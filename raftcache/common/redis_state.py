@@ -220,7 +220,7 @@ class RedisState:
         return {"value": found, "generation": self.scripts.generation}
 
     def _flush(self, generation: int, *, catch_up: bool = False) -> dict[str, Any]:
-        """Forget all scripts, and begin this generation or a later one.
+        """Drop all scripts, and raise the generation number to at least ``generation``.
 
         With ``catch_up``, do so only if the node has missed that generation.
         """

@@ -19,7 +19,7 @@ _TCP_CLOSE: Final = b"\x07"
 
 
 def unsent_bytes(transport: asyncio.Transport) -> int | None:
-    """Return how much output has not left this host. None: unknown, because it is closing."""
+    """Return how many bytes have not left this host, or None if the connection is closing."""
     if transport.is_closing():  # After an error, its buffer is empty too.
         return None
     unsent = transport.get_write_buffer_size()

@@ -60,7 +60,7 @@ def draw_cluster_id(random: Random, origin: str) -> str:
 
 
 def origin_of(cluster_id: str) -> str | None:
-    """Return the origin of a cluster; None if its id does not record one."""
+    """Return the origin of a cluster, or None if its id does not record an origin."""
     start, check = cluster_id[:-_DIGITS], cluster_id[-_DIGITS:]
     return start[-_DIGITS:] if check == _digest(start) else None
 

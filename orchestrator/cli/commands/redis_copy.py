@@ -60,7 +60,10 @@ def export_to_redis(call: CommandCall) -> int:
 
 
 def check_redis(call: CommandCall) -> int:
-    """Say whether the programs of a server would work with a cluster; return the exit code."""
+    """Run ``import --dry-run`` against a Redis server, and return the exit code.
+
+    It reports whether the applications that use the server would work with a cluster.
+    """
     console = call.console
     began = time.monotonic()
     settings, origin = _settings(call)

@@ -1,4 +1,4 @@
-"""Draws the commands of a load on lists, hashes, sets and sorted sets."""
+"""Generates random Redis commands on lists, hashes, sets and sorted sets for a chaos run."""
 
 import random
 from typing import Final

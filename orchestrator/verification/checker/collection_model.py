@@ -83,7 +83,7 @@ class Command(NamedTuple):
     """A command on one key."""
 
     type: str
-    """The type of the key; empty: any."""
+    """The type that the key must have, or empty if any type is allowed."""
     arguments: str
     """A letter for each argument after the key: ``t`` for text, ``i`` for an integer."""
     writes: bool
@@ -119,7 +119,10 @@ COMMANDS: Final = {
 
 
 def next_states(state: State, words: tuple[str, ...], reply: Any) -> Iterator[State]:
-    """Yield the possible states after a command with this reply. An impossible reply has none."""
+    """Yield the states that a collection may have after a command has returned this reply.
+
+    Yield nothing if the reply is impossible in ``state``.
+    """
     name, *arguments = words
     command = COMMANDS[name]
     type_name = command.type or state[0]

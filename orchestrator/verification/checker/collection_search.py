@@ -81,7 +81,10 @@ def search_collection(operations: Sequence[Operation], go_on: Callable[[int], bo
 
 
 def _possible_next(node: _Node, answered: Sequence[Operation]) -> Iterator[int]:
-    """Yield the positions of the remaining commands sent before any remaining command returned."""
+    """Yield the positions of the commands that may come next in the linearization.
+
+    A remaining command may come next unless another remaining command returned before it was sent.
+    """
     returned_ns = math.inf
     for position in range(node.first, len(answered)):
         if answered[position].call_ns > returned_ns:

@@ -47,7 +47,7 @@ class _Job:
 
 
 class _Queue:
-    """The claims of a queue that took effect or may have, and its jobs by their IDs."""
+    """A work queue's jobs by ID, and the claims that succeeded or have an unknown outcome."""
 
     def __init__(self, prefix: bytes) -> None:
         self.prefix = prefix
@@ -59,7 +59,7 @@ class _Queue:
 
 
 def rewrite_claims(operations: Sequence[Operation]) -> Iterator[Operation]:
-    """Yield the operations on keys that stand for all claims of a history."""
+    """Translate each ``claim_job`` in a history into equivalent operations on keys."""
     for queue in _queues(operations):
         for claim in queue.claims:
             if claim.outcome == "unknown":
@@ -168,7 +168,10 @@ def _side_effects(first_claim: Operation, job: _Job) -> Iterator[Operation]:
 
 
 def _possibly(cause: Operation, op: Any, key: Text, args: Arguments) -> Operation:
-    """Return an operation that may take effect at any time after the call of its cause."""
+    """Return an operation with an unknown outcome, which models a side effect of ``cause``.
+
+    It may take effect at any time after ``cause`` was sent.
+    """
     return replace(cause, op=op, key=key, args=args, outcome="unknown", result=Result())
 
 

@@ -19,7 +19,7 @@ _SHOWN_MAX: Final = 3
 
 
 class Sent(msgspec.Struct):
-    """An element or a message. If it is both, a script has sent them together."""
+    """A pushed element or a published message. A script can send both under one name."""
 
     is_element: bool
     is_message: bool
@@ -34,7 +34,7 @@ class Delivery(msgspec.Struct, frozen=True):
 
     name: str
     gateway: str = ""
-    """The gateway whose blocking pop returned it; empty: it left in another way."""
+    """The gateway whose blocking pop returned the element. Empty for any other delivery."""
     asked_s: float = 0
     received_s: float = math.inf
 
@@ -55,7 +55,10 @@ class Subscription(msgspec.Struct):
 
 
 class JobHistory(msgspec.Struct):
-    """What was recorded, until the queues were empty and each subscriber had a last message."""
+    """The sends, deliveries, subscriptions and gateway faults of one run.
+
+    Recording ends when the queues are empty and each subscriber has received a final message.
+    """
 
     sent: dict[str, Sent] = {}
     deliveries: list[Delivery] = []

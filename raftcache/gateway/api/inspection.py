@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 async def collect(context: Context, steps: Collection[T]) -> T:
-    """Perform the steps of a topic with the present nodes."""
+    """Run the steps of an ``inspect`` topic against the current nodes."""
     nodes = {node.id: node.client for node in context.nodes}
 
     async def ask(node: str, request: dict[str, Any]) -> Reply | None:

@@ -45,14 +45,17 @@ class FailedJobRow(msgspec.Struct, frozen=True):
 
 
 class FailedJobs(msgspec.Struct, frozen=True):
-    """Failed jobs. Others follow the ID `next`, unless that is null."""
+    """A page of failed jobs. Unless `next` is null, more jobs follow the job with that ID."""
 
     jobs: list[FailedJobRow]
     next: int | None
 
 
 class JobsChanged(msgspec.Struct, frozen=True):
-    """How many jobs were changed. Others may follow the ID `next`, unless that is null."""
+    """The number of jobs that were retried or discarded.
+
+    Unless `next` is null, more failed jobs may follow the job with that ID.
+    """
 
     jobs: int
     next: int | None

@@ -94,7 +94,7 @@ class LastHour:
             await self._incidents.on_sample(_statuses_in(by_node))
 
     def add(self, at_ms: float, replies: Mapping[str, Mapping[str, Any] | None]) -> None:
-        """Add a sample, given each node's reply to ``status``; None: it has not answered."""
+        """Add a sample from each node's ``status`` reply, which is None for a silent node."""
         statuses = _statuses_in(replies)
         absent = self._states_of_absent(at_ms, [*replies], statuses)
         nodes = [Observation(name, state_of(status), status) for name, status in statuses.items()]

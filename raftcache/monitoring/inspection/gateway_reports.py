@@ -37,7 +37,10 @@ def command_totals(replies: Iterable[Reply]) -> list[CommandTotals]:
 
 
 def _latest_reports(replies: Iterable[Reply]) -> Iterator[tuple[GatewayReport, int]]:
-    """Yield one report of each gateway, and its age. A former leader has earlier reports."""
+    """Yield the newest report of each gateway, and the report's age.
+
+    Several nodes may have a report, because a former leader keeps its outdated reports.
+    """
     # Compatibility with 0.3.0: its nodes keep no reports.
     items = [item for reply in replies for item in reply.get("gateways", ())]
     items.sort(key=itemgetter("age_ms"), reverse=True)

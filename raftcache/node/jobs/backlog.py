@@ -74,7 +74,7 @@ class BacklogReport:
         return None if is_polled else count
 
     def _unserved_since(self, key: bytes, record: Record) -> int:
-        """Return since when a key is known to have had elements without being served."""
+        """Return the time since which a key is known to have had elements, but no removals."""
         times = self._keyspace.times
         served_ms = self._served.time_of(key)
         if served_ms is None:

@@ -40,7 +40,10 @@ class Assumptions:
         return keys
 
     def staged_keys(self, command: Any, steps: Collection[type] = RESERVING) -> Collection[bytes]:
-        """If a command is one of the given ``steps``, return its transaction's staged keys."""
+        """Return the keys that a command's large transaction has staged.
+
+        Return no keys unless the type of the command is in ``steps``.
+        """
         step: Any = command.op if type(command) is IdempotentCommand else command
         return self._staged_by(step.number) if type(step) in steps else ()
 
@@ -49,7 +52,7 @@ class Assumptions:
         return () if transaction is None else transaction.staged
 
     def find(self, key: bytes) -> Record | None:
-        """Return the record of a key; None: it does not exist, or is about to be evicted."""
+        """Return a key's record, or None if the key does not exist or is about to be evicted."""
         record = self._store.keyspace.get(key)
         if record is None or key in self._chosen:
             return None

@@ -66,7 +66,7 @@ class SubscriptionRelay:
         self._complete_ms = 0
 
     def add(self, pending: Pending) -> None:
-        """Take a poll, an update, or the notice that a gateway stops."""
+        """Handle a gateway's poll, its subscription update, or its notice that it is stopping."""
         arguments = pending.request.arguments
         name = arguments["gateway"]
         until_ms = min(self._node.now_ms + arguments["wait_ms"], pending.deadline_ms)

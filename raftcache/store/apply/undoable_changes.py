@@ -16,7 +16,7 @@ class UndoableChanges(StagedChanges):
         """The lengths of ``records`` and ``_kinds`` at the savepoint."""
 
     def set_savepoint(self) -> None:
-        """Let :meth:`roll_back` return to the present state."""
+        """Save the current state, so that :meth:`roll_back` can return to it."""
         self._replaced = {}
         self._counts = len(self.records), len(self._kinds)
 

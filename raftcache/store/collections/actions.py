@@ -45,7 +45,10 @@ class Scores(_Array, frozen=True, tag=2):
 
 
 class Members(_Array, frozen=True, tag=3):
-    """The members from ``low`` to ``high`` in bytewise order; None: no bound. Not for lists."""
+    """Selects the members from ``low`` to ``high`` in bytewise order.
+
+    A bound of None means unbounded. This selection does not apply to lists.
+    """
 
     low: bytes | None = None
     high: bytes | None = None

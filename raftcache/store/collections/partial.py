@@ -87,7 +87,7 @@ def _outline(root: Node, pages: dict[int, Page]) -> list[Leaf]:
 
 
 def copy_of(outcome: Outcome) -> Collection | None:
-    """Return the partial copy in the outcome of :class:`ReadPages`; None: the key is missing."""
+    """Build a partial copy from the outcome of :class:`ReadPages`, or None for a missing key."""
     if outcome.collection_type is None:
         return None
     width = width_of(outcome.collection_type)

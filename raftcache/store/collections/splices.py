@@ -39,7 +39,10 @@ def find(page: Page, key: bytes) -> tuple[int, int, bytes] | None:
 
 
 def with_value(page: Page, key: bytes, value: bytes | None) -> tuple[Page | None, bytes | None]:
-    """Set a key, or delete it if ``value`` is None. Return the new page and the old value."""
+    """Set a key, or delete it if ``value`` is None. Return the new page and the old value.
+
+    The returned page is None if the caller has to split or re-encode the page.
+    """
     data = page.data
     found = find(page, key)
     old = None if found is None else found[2]
@@ -62,14 +65,14 @@ def with_value(page: Page, key: bytes, value: bytes | None) -> tuple[Page | None
 
 
 def pushed(page: Page, element: bytes, *, left: bool) -> Page | None:
-    """Return a page of a list with another element at one end."""
+    """Return a list's page with an element added at one end, or None if it does not fit."""
     added = SEPARATOR + element
     data = added + page.data if left else page.data + added
     return _page_if_fitting(data, page.count + 1, b"", 1)
 
 
 def popped(page: Page, *, last: bool) -> tuple[Page, bytes]:
-    """Return a page of a list without its first or last element, and that element."""
+    """Remove the first or last element of a list's page. Return the new page and the element."""
     if last:
         data, _, element = page.data.rpartition(SEPARATOR)
     else:

@@ -67,7 +67,7 @@ class OpenTransaction:
 
     @property
     def deadline_ms(self) -> int:
-        """The cluster time at which it is aborted, unless it is renewed."""
+        """The cluster time at which the transaction is aborted, unless it is renewed."""
         return min(self.renewed_ms + TRANSACTION_IDLE_MS, self.time_ms + TRANSACTION_MS_MAX)
 
     def grow(self, key: bytes, size: int) -> bool:
@@ -172,7 +172,10 @@ def _keep_pre_image(
 
 
 def _shared_bytes(pre_image: Record | None, present: Record | None) -> int:
-    """Return the size of a pre-image that is not counted yet, because its collection exists."""
+    """Return the size of a pre-image that may share its pages with a live collection.
+
+    These bytes are not counted as long as the collection exists. Return 0 for any other pre-image.
+    """
     if pre_image is None or present is None or type(pre_image.value) is bytes:
         return 0
     return len(pre_image.value) if pre_image.create_rev == present.create_rev else 0

@@ -164,7 +164,7 @@ class RunReader:
 
 
 def other_operation(seq: int) -> Failure:
-    """Return the failure of a mutation whose digest differs from the cached digest."""
+    """Return the failure for a sequence number that was already used for a different write."""
     return Failure(
         "bad_request",
         f"`seq` {seq} was used for another operation, so nothing was changed: use a new "

@@ -61,7 +61,7 @@ def example_line(kind: CollectionType) -> str:
 
 
 def parse_elements(kind: CollectionType, given: list[Any]) -> tuple[list[bytes], list[Any]]:
-    """Return the members and the values of a part; raise ``ValueError`` for a mistake."""
+    """Return the members and the values of a part. Raise ``ValueError`` if they are invalid."""
     shape, example = _SHAPES[kind]
     try:
         elements = msgspec.convert(given, shape)

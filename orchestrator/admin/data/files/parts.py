@@ -23,7 +23,10 @@ BYTES_MAX: Final = 128 * 1024
 
 
 class Part(msgspec.Struct, frozen=True):
-    """A slice of a collection, starting at ``offset``. ``length`` is the whole collection's."""
+    """A slice of a collection's elements, starting at position ``offset``.
+
+    ``length`` is the number of elements in the whole collection.
+    """
 
     type: CollectionType
     length: int

@@ -1,4 +1,7 @@
-"""The URL of a Redis server. No message repeats a URL, because it may contain a password."""
+"""Parses the URL of a Redis server.
+
+Error messages never quote the URL, because it may contain a password.
+"""
 
 import os
 import re
@@ -30,9 +33,9 @@ class RedisAddress:
     host: str
     port: int
     database: int | None
-    """None: all databases."""
+    """The database that the URL selects, or None for all databases."""
     tls: dict[str, Any] | None
-    """The TLS options for redis-py; None: no TLS."""
+    """The TLS options for redis-py, or None without TLS."""
     user: str = field(repr=False)
     password: bytes = field(repr=False)
 
@@ -49,7 +52,7 @@ def is_url(text: str) -> bool:
 
 
 def parse_url(url: str) -> RedisAddress:
-    """Return the address in a URL. If the URL has no password, the environment may have one."""
+    """Return the address in a URL. A missing password is taken from the environment."""
     found = _URL.fullmatch(url)
     if found is None:
         raise _invalid("it has another form")

@@ -1,4 +1,4 @@
-"""Reads and writes the Redis databases of a cluster, with the exporter and importer of files."""
+"""Reads and writes the Redis databases of a cluster, using the code for file export and import."""
 
 from collections.abc import Iterator
 

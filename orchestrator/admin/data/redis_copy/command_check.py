@@ -1,4 +1,4 @@
-"""Compares the commands that a Redis server has executed with the table of the gateway."""
+"""Finds the commands that a Redis server has executed and that the gateway does not support."""
 
 from typing import Final
 

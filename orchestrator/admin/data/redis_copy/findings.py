@@ -15,7 +15,10 @@ class Problem(NamedTuple):
 
 
 class Subject(NamedTuple):
-    """The key that has a problem. If ``database`` is None, it is another item, like a command."""
+    """The key that a problem concerns.
+
+    If ``database`` is None, ``name`` is not a key but, for example, a command.
+    """
 
     database: int | None
     name: bytes
@@ -23,7 +26,10 @@ class Subject(NamedTuple):
 
 
 class Findings:
-    """Collects findings, each only once. The subjects are on disk, since there may be millions."""
+    """Collects problems and warnings, without duplicates.
+
+    The affected keys are stored on disk, because there may be millions.
+    """
 
     def __init__(self, scratch: sqlite3.Connection) -> None:
         self.problems: dict[Problem, int] = {}

@@ -34,13 +34,17 @@ class Entry(NamedTuple):
 
 
 class Fingerprinter:
-    """Hashes each key, independently of how it is split into rows and of the order of a set."""
+    """Computes a digest of each key's value.
+
+    The digest depends neither on how the value is split into rows, nor on the order of a set's
+    members.
+    """
 
     def __init__(self) -> None:
         self._sum = 0
 
     def completed_by(self, chunk: Chunk) -> Iterator[Fingerprint]:
-        """Yield the fingerprints of the keys that end in the next chunk."""
+        """Add a chunk's rows, and yield a fingerprint for each key that is now complete."""
         for row in chunk.rows:
             self._sum += _digest(row)
             if row.is_last:
@@ -96,9 +100,10 @@ class Ledger:
         self._scratch.execute(statement, (self._pass, destination, name))
 
     def unseen(self, alive_at: float) -> Iterator[tuple[int, int, bytes, bool]]:
-        """Yield the keys that this pass has not found, unless they expire before this time.
+        """Yield the copied keys that the current comparison pass has not found.
 
-        Each key has its source, its destination, its name, and whether it was kept.
+        Keys that expire by ``alive_at`` are skipped. Each item has the source database, the
+        destination database, the key's name, and whether the destination kept its existing key.
         """
         query = (
             "SELECT source, db, name, was_kept FROM ledger"

@@ -31,7 +31,10 @@ BOUND_KEYS: Final = Problem("bound_keys", "keys that are bound to a session can'
 
 
 class RedisCopy:
-    """Runs one of the three procedures with a server. ``findings`` has its problems afterwards."""
+    """Runs an import, a dry run or an export against a Redis server.
+
+    The problems and warnings are collected in ``findings``.
+    """
 
     def __init__(
         self,
@@ -107,7 +110,10 @@ class RedisCopy:
         return int(self._server.info("stats").get("evicted_keys", 0))
 
     def _report_other_databases(self, counts: dict[int, int]) -> None:
-        """Warn of unselected keys: a program's URL often ends in /0, while its jobs have moved."""
+        """Warn about databases that have keys, but that the URL does not select.
+
+        An application's URL often ends in ``/0``, although its jobs are now in another database.
+        """
         if self.address.database is None:
             return
         selected = self._selection.routes(counts)
@@ -151,7 +157,7 @@ class RedisCopy:
 
 @contextmanager
 def _explained_stop(verb: str, transfer: Transfer) -> Iterator[None]:
-    """Add to an error how far the copy has come, and how to complete it."""
+    """If the copy fails, add its progress and advice on completing it to the error."""
     try:
         yield
     except OrchestratorError as error:

@@ -68,7 +68,11 @@ def part_of(kind: CollectionType, reply: list[Any]) -> Part:
 def read_pages(
     server: RedisServer, kind: CollectionType, name: bytes, length: int
 ) -> Iterator[Part]:
-    """Yield the elements of a collection. Writers can't prolong this by appending elements."""
+    """Yield the elements of a collection, one page at a time.
+
+    For a list or a stream, reading stops after about ``length`` elements, even if writers keep
+    appending. Hashes, sets and sorted sets are scanned until Redis ends the scan.
+    """
     position: _Position | None = 0
     wanted = 1
     remaining = length
@@ -83,7 +87,7 @@ def read_pages(
 def _read_page(
     server: RedisServer, kind: CollectionType, name: bytes, position: _Position, wanted: int
 ) -> tuple[Part, _Position | None]:
-    """Return some elements, and the position of the next page if there may be one."""
+    """Return a page of elements and the position of the next page, which is None at the end."""
     if kind in _SCANS:
         cursor, reply = accepted(server.read(_SCANS[kind], name, position, "COUNT", wanted))
         return part_of(kind, reply), None if cursor == b"0" else cursor
@@ -98,7 +102,7 @@ def _read_page(
 
 
 class SpooledCollection:
-    """One collection on disk, without the duplicates of a scan.
+    """Buffers one collection on disk, and drops the elements that a scan returns twice.
 
     A new instance discards the previous collection.
     """

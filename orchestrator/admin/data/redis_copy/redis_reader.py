@@ -186,7 +186,10 @@ class RedisReader:
                 yield Row(key.name, b"", self._ttl_ms(ttl), part=replace(part, last_id=last_id))
 
     def _last_id(self, name: bytes, last_entry: bytes) -> bytes:
-        """Return the highest ID that a stream has had; empty if it is gone or has had no entry."""
+        """Return the highest ID that a stream has ever had.
+
+        Return empty bytes if the stream no longer exists or has never had an entry.
+        """
         reply = self._server.read("XINFO", "STREAM", name)
         if isinstance(reply, Refusal):
             if "no such key" in reply.message:

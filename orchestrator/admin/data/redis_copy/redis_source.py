@@ -1,4 +1,4 @@
-"""A Redis server as the source of an import or a dry run: its databases, and our limits."""
+"""Selects the databases and keys to import from Redis, and checks them against our limits."""
 
 import re
 from collections.abc import Callable
@@ -28,7 +28,10 @@ _PROBED_DATABASES_MAX: Final = 1_024
 
 
 class RedisSource:
-    """Decides what is read. ``accepts`` says whether the cluster accepts a value of a size."""
+    """Decides which databases and keys are read from Redis.
+
+    ``accepts(size)`` returns whether the cluster can store a value of that many bytes.
+    """
 
     def __init__(
         self,

@@ -59,9 +59,10 @@ class RedisWriter:
 
 
 def _staging_name(name: bytes) -> bytes:
-    """Return the name under which a collection is filled.
+    """Return the temporary key in which a collection is built before it is renamed.
 
-    The digest avoids the names of other keys. A repeated export replaces the same staging key.
+    The name contains a digest, so that it does not collide with other keys. A repeated export
+    replaces the same temporary key.
     """
     return b"%s.raftcache-export-%s" % (name, sha256(name).hexdigest()[:16].encode())
 

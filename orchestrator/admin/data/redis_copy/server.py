@@ -98,7 +98,10 @@ class RedisServer:
         return self.read_all([command])[0]
 
     def probe(self, name: str, *arguments: str | bytes | float) -> Any:
-        """Ask about data that can't be copied, with a command that the gateway lacks."""
+        """Send a command that detects unsupported data, and record its name in ``probes``.
+
+        The gateway itself does not support these commands.
+        """
         words = name.split()
         self.probes |= {name, words[0]}
         return self.read(*words, *arguments)
@@ -124,7 +127,7 @@ class RedisServer:
             raise self._unavailable(error) from None
 
     def refused(self, command: object, refusal: Refusal) -> CheckFailed:
-        """Return the error for the refusal of a command that the copy can't do without."""
+        """Return the error to raise when Redis refuses a command that the copy requires."""
         return CheckFailed(f"{self.address} has refused {command}: {refusal.message}")
 
     def _next_reply(self) -> Any:

@@ -1,4 +1,7 @@
-"""What a copy needs of its source and its destination. The key of a row is its name in Redis."""
+"""The interfaces for reading the source of a copy and for writing to its destination.
+
+The key of a row is the name that Redis clients use, without a database prefix.
+"""
 
 import time
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Measures what the keys of a dry run need, and derives the settings for them."""
+"""Measures the keys during a dry run, and suggests the cluster settings that they require."""
 
 from collections import Counter, defaultdict
 from typing import Final
@@ -26,7 +26,10 @@ _REQUEST_EXTRA_BYTES: Final = 256
 
 
 class Survey:
-    """A destination that writes nothing. Its databases are the databases of the cluster."""
+    """The destination of a dry run, which measures the keys instead of writing them.
+
+    Database numbers here refer to the cluster, not to the source.
+    """
 
     def __init__(self, settings: LimitSettings, findings: Findings) -> None:
         self.memory: Counter[int] = Counter()
@@ -39,7 +42,10 @@ class Survey:
         )
 
     def accepts(self, size: int) -> bool:
-        """Return whether any setting allows a value of this size, so that its memory counts."""
+        """Return whether the cluster could be configured to store a value of this size.
+
+        Such a value counts towards the required memory, even if the current limit is lower.
+        """
         if size > VALUE_BYTES_MAX - _REQUEST_EXTRA_BYTES:
             self._findings.warn(
                 f"no setting allows a value of {write_size(VALUE_BYTES_MAX)} or more"
@@ -102,7 +108,10 @@ class Survey:
 
 
 def _memory_bytes(database: int, row: Row) -> int:
-    """Return what a row takes of ``cache.max_bytes``. The store's own code measures elements."""
+    """Return how many bytes of ``cache.max_bytes`` a row would use.
+
+    Collection elements are measured with the store's own code.
+    """
     size = len(row.value)
     if row.part is not None:
         collection = None

@@ -39,7 +39,10 @@ _STALL_SECONDS: Final = 0.5
 
 
 class Transfer:
-    """One copy. ``routes`` has the destination of each database of the source."""
+    """Copies keys from a source to a destination, and verifies the copy.
+
+    ``routes`` maps each source database to its destination database.
+    """
 
     def __init__(
         self, routes: dict[int, int], ledger: Ledger, findings: Findings, notes: ProgressNotes
@@ -112,7 +115,10 @@ class Transfer:
         )
 
     def compare_source(self, reader: Reader, routes: dict[int, int]) -> None:
-        """Find the keys that have changed. ``routes`` includes databases that were empty before."""
+        """Report the source keys that were created, changed or deleted since they were copied.
+
+        ``routes`` also includes the databases that were empty during the copy.
+        """
         self._ledger.begin_pass()
         for source, destination in routes.items():
             for key in self._fingerprints(reader, source, "source"):
@@ -128,7 +134,7 @@ class Transfer:
             self._findings.add(SOURCE_CHANGED, source, name, "deleted; its copy remains")
 
     def _difference(self, entry: Entry, key: Fingerprint) -> str:
-        """Return how a key differs from what was copied; empty if it is equal."""
+        """Describe how a key differs from what was copied, or return "" if it is equal."""
         if entry.digest != key.digest:
             return "different value"
         if entry.deadline is None or key.deadline is None:

@@ -72,7 +72,10 @@ class UnsupportedData:
             self._findings.could_not_check("expiring hash fields, because Redis refuses HPTTL")
 
     def on_refusal(self, name: bytes, message: str) -> None:
-        """Report an unreadable key. A changed type is left to the final comparison."""
+        """Report a key that Redis has refused to read.
+
+        ``WRONGTYPE`` is ignored: the key has changed, which the final comparison reports.
+        """
         if not message.startswith("WRONGTYPE"):
             self._findings.add(UNREADABLE, self._database, name, message)
 

@@ -26,7 +26,7 @@ Row = tuple[str, ...]
 
 
 class Usage(msgspec.Struct, frozen=True):
-    """What clients do with a cluster. None: it is not known."""
+    """How clients use a cluster. A field is None if its value is unknown."""
 
     queues: topics.Queues | None = None
     clients: topics.Clients | None = None
@@ -108,7 +108,10 @@ def _backlog(report: topics.Queues | None) -> list[Row] | None:
 
 
 def _locks(report: topics.Clients | None) -> list[Row] | None:
-    """Return each lock, semaphore and election with its first holder, and how many follow it."""
+    """Return a row for each lock, semaphore and election.
+
+    A row has the name, the first holder, and the number of clients queued behind that holder.
+    """
     if report is None or report.sessions is None:
         return None
     counts: Counter[tuple[bytes, str]] = Counter()

@@ -28,7 +28,7 @@ class ProcessPool:
         return sorted(self._processes.keys() - self._paused)
 
     def restore(self, name: str) -> None:
-        """Let a process continue, or start it."""
+        """Resume a paused process, or start a process that is not running."""
         self._paused.discard(name)
         if name in self._processes:
             self._processes[name].send_signal(signal.SIGCONT)

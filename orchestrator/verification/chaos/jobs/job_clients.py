@@ -41,7 +41,7 @@ def value_of(name: str, size: int) -> bytes:
 
 
 def receive(history: JobHistory, value: bytes) -> str:
-    """Return the name of an element or a message, and record if it is damaged."""
+    """Return the name of an element or a message, and record it if it is corrupted."""
     name, _, rest = value[:JOB_BYTES_MIN].decode(errors="replace").partition(" ")
     if not rest.startswith(f"{len(value)} ") or value != value_of(name, len(value)):
         history.damaged.append(name)
@@ -91,7 +91,10 @@ class JobClient:
             self.connection.close()
 
     def fill(self) -> None:
-        """Add elements of all sizes. If one does not fit, fill the rest of the cache, and pause."""
+        """Push elements of random sizes until the cache is full.
+
+        Then fill the remaining memory with smaller and smaller elements, and pause.
+        """
         size = draw_job_bytes(self._chance)
         while self._push(size) and not self.stop.is_set():
             size = draw_job_bytes(self._chance)
@@ -122,7 +125,7 @@ class JobClient:
             self.connection.close()
 
     def move(self) -> None:
-        """Move an element to the second list, or take one with a script."""
+        """Move an element to the second list with ``BLMOVE``, or pop an element with a script."""
         if self._chance.random() < 0.5:
             value = self.connection.send(("BLMOVE", *LISTS, "RIGHT", "LEFT", "0.05"))
         else:

@@ -1,4 +1,4 @@
-"""The load of ``load.redis_jobs``: two gateways, their clients, and the count of what was sent."""
+"""Runs the ``load.redis_jobs`` workload on two gateways, and accounts for all that it sends."""
 
 import math
 import random
@@ -60,7 +60,7 @@ class JobVerdict(msgspec.Struct, frozen=True):
 
 
 class JobLoad:
-    """Runs the Redis jobs of a load, if it has any, from :meth:`start` to :meth:`stop`."""
+    """Runs a scenario's Redis job workload, if any, from :meth:`start` to :meth:`stop`."""
 
     def __init__(self, load: Load, endpoints: Mapping[str, str], *, seed: int, logs: Path) -> None:
         self._load = load
@@ -94,7 +94,7 @@ class JobLoad:
         self._cleanup.close()
 
     def end(self, faults: Sequence[Fault]) -> JobVerdict:
-        """Stop the senders, wait until all that they sent has arrived, and check it."""
+        """Stop the producers, wait until everything is delivered, and check the history."""
         if not self._clients:
             return JobVerdict()
         history = self.history
@@ -173,7 +173,7 @@ class JobLoad:
             self._transactions.observe(connection)
 
     def _await_messages(self) -> None:
-        """Wait until each subscriber has a message that was sent from now on."""
+        """Wait until each subscriber has received a message that was sent after this call."""
         before = {"", *self.history.sent}
         subscribers = self._doing(JobClient.subscribe)
 

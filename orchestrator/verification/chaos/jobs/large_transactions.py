@@ -20,7 +20,10 @@ _LAST: Final = "transactions:last"
 
 
 class LargeTransactions:
-    """The transactions of all clients. They reuse their keys, so most fit into a full cache."""
+    """Sends and records the large transactions of all clients.
+
+    The transactions overwrite the same keys, so most of them succeed even in a full cache.
+    """
 
     def __init__(self) -> None:
         self.history = TransactionHistory()

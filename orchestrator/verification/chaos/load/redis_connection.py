@@ -25,7 +25,7 @@ class RedisConnection:
         """The error replies so far."""
 
     def send(self, *commands: Words) -> Any:
-        """Send commands together; return the reply to the last one."""
+        """Send commands as a pipeline, and return the reply to the last command."""
         self.write(*commands)
         return [self.read() for _ in commands][-1]
 

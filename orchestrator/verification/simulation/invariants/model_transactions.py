@@ -218,7 +218,10 @@ class ModelWithTransactions(ModelStore):
 
 
 def _check_growth(store: StateMachine, number: int, deadlines: int) -> None:
-    """Check a node's running total for a commit. It does not count changes of deadlines alone."""
+    """Check the memory growth that a node has calculated for an open transaction.
+
+    The node's total leaves out keys of which only the expiry time changes.
+    """
     keyspace = store.keyspace
     transaction = keyspace.transactions[number]
     counted = sum(transaction.growth.values())

@@ -1,4 +1,4 @@
-"""Compares the replies to operations on collections with those of the model."""
+"""Checks the replies to operations on collections against the model store."""
 
 from collections.abc import Iterator
 

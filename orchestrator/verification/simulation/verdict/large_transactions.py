@@ -1,4 +1,4 @@
-"""Compares what the clients of large transactions were told with the model."""
+"""Checks the replies to the steps of large transactions against the model store."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -31,7 +31,7 @@ class Attempt(msgspec.Struct):
     """The acknowledged requests with their replies."""
     reads: list[Read] = []
     is_committed: bool | None = False
-    """None: the outcome of its commit is unknown."""
+    """Whether the transaction was committed, or None if the outcome is unknown."""
 
 
 def check_transactions_end(cluster: SimulatedCluster) -> None:

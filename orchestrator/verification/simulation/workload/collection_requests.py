@@ -1,4 +1,4 @@
-"""Draws the requests of a simulated client on lists, hashes, sets, sorted sets and streams."""
+"""Generates a simulated client's requests on lists, hashes, sets, sorted sets and streams."""
 
 from collections.abc import Callable
 from random import Random

@@ -1,4 +1,4 @@
-"""Draws the requests of a simulated client that adds jobs to a work queue, and works on them."""
+"""Generates the requests of a simulated client that produces and consumes work queue jobs."""
 
 from random import Random
 from typing import Final
@@ -16,7 +16,10 @@ DUE_MS_MAX: Final = 5_000
 
 
 class JobRequests:
-    """The requests of one client. It also ends claims that it has lost, which must be refused."""
+    """Generates the work queue requests of one client.
+
+    The client also tries to end claims that it has lost, which the cluster must refuse.
+    """
 
     def __init__(self, random: Random) -> None:
         self._random = random
@@ -24,7 +27,7 @@ class JobRequests:
         """The replies to the claims that it has not tried to end."""
 
     def draw(self, value: str) -> Request:
-        """Return a request that adds a job with this value, claims one, or ends a claim."""
+        """Return a request that adds a job with this value, claims a job, or ends a claim."""
         number = self._random.random()
         if self._claims and number < 0.6:
             return "txn", self._end(self._claims.pop(0))

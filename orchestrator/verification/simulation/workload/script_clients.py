@@ -37,7 +37,7 @@ class ScriptClient(SimulatedClient):
         self.think()
 
     def request(self) -> None:
-        """Continue a script, begin one, or write."""
+        """Continue the current script, begin a new script, or send a write."""
         step, self._next = self._next, None
         (step or self.random.choice((self._ask_for_hold, self._write, self._write)))()
 

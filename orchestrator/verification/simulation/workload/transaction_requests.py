@@ -1,4 +1,4 @@
-"""Draws operations on a few keys of Redis databases, for large transactions and other writers."""
+"""Generates operations on a few Redis keys, for large transactions and concurrent writers."""
 
 from collections.abc import Sequence
 from random import Random
@@ -26,7 +26,7 @@ class TransactionRequests:
         self._holds: list[str] = []
 
     def read(self, databases: Sequence[int]) -> list[Fields]:
-        """Return reads of all keys of a database, of their number, and of its list."""
+        """Return operations that read a database's keys, count them, and read its list."""
         prefix = self._prefix(databases)
         elements = {"type": "list", "action": actions.Slice(actions.Ranks())}
         return [

@@ -49,7 +49,7 @@ class KeyWatches:
         self._tasks: dict[_Scope, asyncio.Task[None]] = {}
 
     def watch(self, key: bytes) -> None:
-        """Watch a key. No change since it was added to ``keys`` goes unreported."""
+        """Watch a key, and report every change since the key was added to ``keys``."""
         if any(scope.covers(key) for scope in self._tasks):
             return
         scope = _Scope(key, is_prefix=False)

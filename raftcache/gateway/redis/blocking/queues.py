@@ -31,7 +31,10 @@ from .key_watches import KeyWatches
 
 @dataclass(slots=True, eq=False)
 class Waiter:
-    """A command in the queues. ``changed`` is set whenever it has something to do."""
+    """A blocking command that waits in the queues of its keys.
+
+    The event ``changed`` wakes the command when it has something to do.
+    """
 
     command: Blocking
     database: int
@@ -69,7 +72,7 @@ class Queues:
         self._has_removed = asyncio.Event()
         self._changed: dict[bytes, None] = {}
         self._promised: Counter[bytes] = Counter()
-        """How many elements the present turns may take from each key."""
+        """For each key, how many elements are promised to commands that may now pop."""
         self._is_due = False
         self._is_examining = False
         self._watches = KeyWatches(backend, self._by_key, self._has_blocked, self._on_change)
@@ -105,7 +108,7 @@ class Queues:
         return busy if busy and all(other.is_popping for other in earlier) else None
 
     def block(self, waiter: Waiter) -> None:
-        """Let a command wait for writes to its keys."""
+        """Block a command until one of its keys is written."""
         waiter.is_blocked = waiter.was_examined = True
         self._arrived.pop(waiter, None)
         for key in waiter.command.keys:
@@ -154,7 +157,7 @@ class Queues:
                 yield database, key.removeprefix(REDIS_PREFIXES[database]), kind, count
 
     def may_change(self, key: bytes) -> bool:
-        """Return whether a waiting pop takes elements from a key, or moves one to it."""
+        """Return whether a waiting command may pop from this key or move an element to it."""
         return key in self._sources or len(self._by_key.get(key, ())) > len(
             self._readers.get(key, ())
         )
@@ -183,7 +186,10 @@ class Queues:
                     await asyncio.wait_for(has_removed.wait(), RETRY_SECONDS)
 
     def _with_sources(self, keys: Iterable[bytes]) -> list[bytes]:
-        """Return the unlocked keys that have waiters, and the sources of moves to these keys."""
+        """Return the keys whose waiting commands may change ``keys``, except for locked keys.
+
+        For example, while ``BLMOVE a b`` waits, the result for ``b`` includes ``a``.
+        """
         reached = [*keys]
         known = {*reached}
         for key in reached:
@@ -235,11 +241,11 @@ class Queues:
         return any(waiter.turn is None for waiter in self._by_key.get(key, ()))
 
     def _ready_arrivals(self) -> Iterator[Waiter]:
-        """Yield the new commands to examine.
+        """Yield the new commands whose keys should be read next.
 
-        A pop without a read may find nothing. Later commands of its database wait for its result,
-        so that commands become blocked in the order of their arrival. They do not wait during a
-        database lock, because they must be able to time out.
+        A pop that skips the initial read may find nothing. Later commands in its database wait for
+        its result, so that commands become blocked in the order of their arrival. They do not wait
+        during a database lock, because they must be able to time out.
         """
         undecided = set()
         for waiter in self._arrived:

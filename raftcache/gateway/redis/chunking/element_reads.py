@@ -89,9 +89,10 @@ class Collected:
 
 
 class Reader:
-    """One attempt at a chunked read. ``used_bytes`` is the size of the command's reply so far.
+    """Reads a collection in chunks from one pinned snapshot. A retry needs a new reader.
 
-    ``request`` executes an operation of up to ``request_bytes``, or raises its error.
+    ``request`` sends an operation of up to ``request_bytes``, and raises an error if the operation
+    fails. ``used_bytes`` is the size of the command's reply so far.
     """
 
     def __init__(
@@ -108,7 +109,7 @@ class Reader:
         self._collected.size = used_bytes
 
     async def read(self, action: ReadAction) -> Fields:
-        """Return the result of an action.
+        """Execute a collection read in as many chunks as it needs, and return the merged result.
 
         Raises:
             Compacted: The leader no longer has the pinned snapshot.
@@ -178,7 +179,7 @@ class Reader:
 
 
 def _fitting(members: list[bytes], bytes_max: int) -> int:
-    """Return how many of the first members certainly fit into a request; at least one."""
+    """Return how many leading members are sure to fit into a request, but at least one."""
     count = min(len(members), ELEMENTS_MAX)
     while count > 1 and sum(map(len, members[:count])) + 4 * count > bytes_max:
         count //= 2

@@ -91,7 +91,10 @@ class KeyChunks:
 
 
 def _with_present_ttl(operation: Fields) -> Fields:
-    """Recompute a TTL from its Unix time, because the operation has waited for earlier chunks."""
+    """Recompute an operation's TTL from its absolute expiry time, if it has such a time.
+
+    The original TTL is too long by the time that the earlier chunks have taken.
+    """
     if "unix_ms" in operation:
         return operation | {"ttl_ms": operation["unix_ms"] - unix_ms()}
     return operation
@@ -100,7 +103,11 @@ def _with_present_ttl(operation: Fields) -> Fields:
 def _by_key(
     chunk: dict[bytes, list[Fields]], results: Results, *, may_retry: bool
 ) -> dict[bytes, Results]:
-    """Group results by key. Reads that did not fit behind other keys wait for the next chunk."""
+    """Group the results of a chunk by key.
+
+    With ``may_retry``, leave out the keys whose reads did not fit into the reply. The next chunk
+    reads these keys again.
+    """
     done: dict[bytes, Results] = {}
     end = 0
     for key, operations in chunk.items():

@@ -31,7 +31,7 @@ def _reads_keys(plan: Plan) -> bool:
 
 
 def _read_in(operation: Fields) -> Fields:
-    """Return an operation without the condition that the first page of a scan has."""
+    """Unwrap a read from a conditional group, such as the first page of a scan."""
     inner: list[Fields] = operation.get("do", [])
     return inner[0] if len(inner) == 1 else operation
 

@@ -37,7 +37,7 @@ async def write_all_or_none(backend: Backend, plan: Plan, deadline: Deadline) ->
 
 
 async def write_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
-    """Execute ``MSET`` or ``DEL``. For a key that is repeated, the last operation is enough."""
+    """Execute ``MSET`` or ``DEL``. If a key occurs twice, only its last operation is sent."""
     pending = {operation["key"]: (operation,) for operation in plan.operations}
     plan = Plan([operation for [operation] in pending.values()], plan.reply)
     with backend.reservations.reserve(pending, deadline) as reservation:
@@ -51,7 +51,11 @@ async def write_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
 
 
 def _may_succeed_in_chunks(keys: Mapping[bytes, Sequence[Fields]], refusal: RequestError) -> bool:
-    """Return whether to split a call. In a full cache, each chunk must evict earlier chunks."""
+    """Return whether a write that was refused as a whole may succeed in chunks.
+
+    In a full cache, that requires evictable keys, so that later chunks can evict the keys of
+    earlier chunks.
+    """
     if not isinstance(refusal, OverQuota):
         return True
     policy: str = refusal.extra.get("eviction", "none")
@@ -152,7 +156,10 @@ def _is_unconditional(operation: Fields) -> bool:
 
 
 def _merge(write: Fields, ending: Fields) -> bool:
-    """Make ``EXPIRE`` a part of the ``SET`` before it, which halves the work of the nodes."""
+    """Merge an ``EXPIRE`` into the preceding ``SET``, and return whether that was possible.
+
+    The nodes then execute one write instead of two.
+    """
     is_plain = write["op"] == "set" and "keep_ttl" not in write and "unix_ms" not in ending
     if is_plain and ending["op"] == "set_deadline" and 0 < (ending["ttl_ms"] or 0) <= TTL_MS_MAX:
         write["ttl_ms"] = ending["ttl_ms"]

@@ -42,14 +42,14 @@ class Transaction(Protocol):
     chunk_bytes: int
 
     async def execute_one(self, operation: Fields) -> Fields:
-        """Return the result of an operation in a request of its own."""
+        """Send one operation in a separate request, and return its result."""
 
     async def execute_all(self, operations: list[Fields]) -> Results:
         """Return the results of any operations."""
 
 
 async def execute_divided(transaction: Transaction, operation: Fields) -> Fields:
-    """Return the result that an operation would have without the limits of a request."""
+    """Execute an oversized operation in pieces, and combine their results into one result."""
     divide = _DIVIDERS.get(type(operation.get("action"))) or _DIVIDERS.get(operation["op"])
     if divide is None or "target" in operation:
         return await transaction.execute_one(operation)
@@ -83,7 +83,7 @@ async def _write_elements(transaction: Transaction, operation: Fields) -> Fields
 
 
 def _pieces(sizes: list[int], count_max: int, bytes_max: int) -> Iterator[slice]:
-    """Divide items with these sizes. A piece with several items is within both limits."""
+    """Split items of these sizes into pieces. Only a single item may exceed the limits."""
     start = used = 0
     for position, size in enumerate(sizes):
         used += size
@@ -109,7 +109,7 @@ async def _remove_range(transaction: Transaction, operation: Fields) -> Fields:
 
 
 def remaining_removal(action: RemoveRange, count: int) -> RemoveRange:
-    """Return the action for the selected elements that are left after the first ``count``."""
+    """Return the action that continues a range removal after ``count`` removed elements."""
     ranks = action.selection
     if not isinstance(ranks, Ranks):
         return action

@@ -106,7 +106,10 @@ async def run(
 
 
 class LargeTransaction:
-    """One attempt. Its methods raise ``Conflict`` if the store has aborted it."""
+    """One attempt to run a large transaction.
+
+    Its methods raise ``Conflict`` if the store has aborted the transaction.
+    """
 
     def __init__(
         self, backend: Backend, databases: Collection[int], deadline: Deadline, *, writes: bool
@@ -237,12 +240,15 @@ class LargeTransaction:
         return results
 
     async def execute_one(self, operation: Fields) -> Fields:
-        """Return the result of an operation in a request of its own."""
+        """Send one operation in a separate request, and return its result."""
         [result] = await self._execute_chunk([operation])
         return result
 
     def _next_chunk(self, operations: list[Fields], start: int) -> list[Fields]:
-        """Return the operations that fit in a chunk. It is empty if the first must be divided."""
+        """Return the operations from ``start`` on that fit into one chunk.
+
+        Return an empty list if the first operation must itself be divided.
+        """
         chunk: list[Fields] = []
         size = work = 0
         for operation in operations[start : start + self._count_max]:
@@ -273,7 +279,7 @@ class LargeTransaction:
         return result
 
     async def _step(self, step: str, *, writes: bool = True, **fields: Any) -> Fields:
-        """Send a step before the commit. Whatever its outcome is, no key has changed."""
+        """Send a step that precedes the commit. It changes no key, even if it times out."""
         try:
             return await self._send({"step": step, **fields}, self._deadline, writes=writes)
         except (SessionExpired, StaleSeq) as error:
@@ -294,7 +300,10 @@ class LargeTransaction:
 
 
 def _may_need_division(operation: Fields) -> bool:
-    """Return whether a group is more than a small command. The store can't interrupt a group."""
+    """Return whether an operation is a ``group`` that may be too large for one chunk.
+
+    The store can't stop in the middle of a group, so the gateway has to divide it.
+    """
     parts = operation.get("do", ())
     if not parts or len(parts) > SMALL_OPERATIONS:
         return bool(parts)
@@ -306,5 +315,8 @@ def _may_need_division(operation: Fields) -> bool:
 
 
 def _as_page(read: Fields) -> Fields:
-    """Keep a range read to one page. In a transaction, ``RANGE_LIMIT_MAX`` means all keys."""
+    """Limit a range read to one page.
+
+    Inside a transaction, a limit of ``RANGE_LIMIT_MAX`` would ask for all keys of the range.
+    """
     return read | {"limit": RANGE_LIMIT_MAX - 1} if read.get("limit") == RANGE_LIMIT_MAX else read

@@ -14,7 +14,7 @@ _T = TypeVar("_T")
 
 
 async def in_turns(items: list[_T]) -> AsyncIterator[list[_T]]:
-    """Yield consecutive slices of a list, with a turn of the event loop between them."""
+    """Yield consecutive slices of a list, and let other tasks run between the slices."""
     for start in range(0, len(items), ITEMS_PER_TURN):
         if start:
             await asyncio.sleep(0)
@@ -22,7 +22,10 @@ async def in_turns(items: list[_T]) -> AsyncIterator[list[_T]]:
 
 
 async def encode_in_turns(reply: list[Any] | dict[Any, Any], protocol: int) -> Encoded:
-    """Encode a reply that may have millions of elements. The result is only for this protocol."""
+    """Encode a reply that may have millions of elements, and let other tasks run meanwhile.
+
+    The result is valid only for the RESP version ``protocol``.
+    """
     output = io.BytesIO()
     turn_ends_at = ENCODED_BYTES_PER_TURN
     for piece in encode_in_pieces(reply, protocol):

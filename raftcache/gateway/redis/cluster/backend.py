@@ -77,7 +77,7 @@ _READ, _MUTATION = Kind.READ, Kind.MUTATION
 
 
 def lane_of(operations: list[Fields]) -> Lane:
-    """Return the lane of the operations, which decides how they are batched."""
+    """Classify operations as reads, writes, pops, or operations that need a separate request."""
     if len(operations) == 1 and (lane := COMMON_LANES.get(operations[0]["op"])):
         return lane
     if len(operations) == 1 and operations[0]["op"] == "collection":
@@ -97,7 +97,9 @@ def _resolve(future: asyncio.Future[list[Fields]], outcome: Outcome) -> None:
 
 
 async def _pause_after(refusal: ResultsFull) -> None:
-    """Wait before a retry, which acknowledges the results that have arrived.
+    """Pause before retrying a request that was refused because the reply cache is full.
+
+    The retry acknowledges the replies that have arrived meanwhile, which frees the reply cache.
 
     Raises:
         LockedError: The cause is the lock of a database, and not a full reply cache.
@@ -108,7 +110,7 @@ async def _pause_after(refusal: ResultsFull) -> None:
 
 
 class Backend:
-    """The cluster, as the commands of one gateway use it.
+    """Sends the operations of a gateway's commands to the cluster.
 
     ``seconds`` is the time limit of a command, and ``value_bytes`` the maximum length of a value.
     ``probe_seconds`` is the timeout of a quorum probe.
@@ -315,7 +317,9 @@ class Backend:
         return await self.results_of(operations, lane or lane_of(operations), size, deadline)
 
     async def execute_with_next_write(self, writes: list[Fields], seconds: float) -> list[Fields]:
-        """Execute writes outside the databases with a client's next write, or after ``seconds``.
+        """Send background writes together with the next client write, or after ``seconds``.
+
+        The written keys must be outside the Redis databases.
 
         Raises:
             RequestError: The request has failed as a whole.
@@ -328,7 +332,7 @@ class Backend:
         return await future
 
     async def execute_large(self, operations: list[Fields], deadline: Deadline) -> list[Fields]:
-        """Like :meth:`execute`, but many operations do not share their request with others."""
+        """Like :meth:`execute`, but send a long list of operations in a separate request."""
         count = count_operations(operations)
         # A batch of only `set` runs twice as fast, but only the write queue may send it.
         if count <= SMALL_OPERATIONS or (count <= OPERATIONS_MAX and only_sets(operations)):
@@ -370,7 +374,9 @@ class Backend:
         return await self.quorum.retry(attempt, deadline, writes=writes)
 
     async def send(self, op: str, fields: Fields, deadline: Deadline, *, writes: bool) -> Fields:
-        """Send a request at once. A write that waits through outages gets a known outcome.
+        """Send a request immediately, and return its reply.
+
+        If a write waits through outages, its deadline is extended to learn whether it was applied.
 
         Raises:
             RequestError: The request has failed.
@@ -437,7 +443,10 @@ class Backend:
         await self.client.count(CHECKED_PREFIX, timeout=seconds)
 
     def failure(self, error: BaseException) -> RequestError:
-        """Report an outage or log a defect, and return the outcome of the commands."""
+        """Turn a request's error into the outcome of its commands.
+
+        An outage is reported, and an unexpected exception is logged.
+        """
         if not isinstance(error, RequestError):
             _log.error("an error in the Redis gateway", exc_info=error)
             return InternalError("an error in the gateway: see its log")

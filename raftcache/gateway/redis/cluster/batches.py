@@ -84,7 +84,10 @@ def request_of(
 
 
 def request_of_values(operations: list[Fields]) -> Fields | None:
-    """Return the fields of ``get_many`` for several ``get``; None for other operations."""
+    """Merge several ``get`` operations into the fields of one ``get_many`` request.
+
+    Return None for any other list of operations.
+    """
     if len(operations) <= BATCH_OPS_MAX and _READS_IN_BATCHES.issuperset(map(_NAME, operations)):
         return {"keys": [*map(_KEY, operations)]}
     return None
@@ -116,13 +119,16 @@ def outcome_after(error: RequestError, op: str, operations: list[Fields]) -> Out
 
 
 def _in_place_of_result(operation: Fields) -> Fields:
-    """Return a substitute for a lost result. A conditional write has an unknown outcome."""
+    """Return a substitute for a result that the reply cache has not kept.
+
+    The outcome of a conditional write is then unknown.
+    """
     if "if_mod_rev" in operation:
         return _RESULT_LOST | {"applied": "unknown"}
     return _DONE if operation["op"] == "set" else _RESULT_LOST
 
 
 def count_executed(results: list[Fields]) -> int:
-    """Return how many operations of a batch ran before it had returned too many elements."""
+    """Return how many operations of a batch ran before the first ``results_full`` error."""
     errors = [result.get("error") for result in results]
     return errors.index(ResultsFull.code) if ResultsFull.code in errors else len(errors)

@@ -95,7 +95,10 @@ class Sender(Protocol):
         """Requeue the commands that a database lock has rejected."""
 
     def failure(self, error: BaseException) -> RequestError:
-        """Report an outage or log a defect, and return the outcome of the commands."""
+        """Turn a request's error into the outcome of its commands.
+
+        An outage is reported, and an unexpected exception is logged.
+        """
 
 
 class BatchingDelay:
@@ -110,7 +113,7 @@ class BatchingDelay:
         self._ends: list[tuple[asyncio.TimerHandle, Callable[[], None]]] = []
 
     def begin(self, count: int, seconds: float, on_end: Callable[[], None]) -> None:
-        """Call ``on_end`` when this many further entries have arrived, or the time is over."""
+        """Call ``on_end`` when ``count`` more entries are queued, or after ``seconds``."""
         self.awaited += count
         self._ends.append((asyncio.get_running_loop().call_later(seconds, self.end), on_end))
 
@@ -130,10 +133,11 @@ class BatchingDelay:
 
 
 class CommandQueue(RequestQueue[Entry]):
-    """The reads or the writes of a gateway.
+    """A queue that batches either the reads or the writes of a gateway.
 
-    Batches of writes are sent one at a time, so that their results fit into the reply cache for a
-    failover. The entries of a batch have similar deadlines, and all fail at the first deadline.
+    Batches of writes are sent one at a time, so that their results fit into the reply cache and
+    survive a failover. The entries of a batch have similar deadlines, and all entries fail when the
+    first deadline passes.
     """
 
     def __init__(
@@ -170,7 +174,7 @@ class CommandQueue(RequestQueue[Entry]):
             self._send_batch()
 
     async def send_alone(self, entry: Entry, *, may_end_early: bool) -> None:
-        """Send an entry that must not share its request. No other may be added to this queue."""
+        """Send an entry in a separate request. This queue must not get any other entry."""
         self._may_end_early = may_end_early
         await self._send([entry])
 

@@ -37,7 +37,10 @@ class MustWaitError(DefiniteError):
 
 
 class DatabaseLocks(dict[int, Reservation]):
-    """The locks by database, each as a reservation of all keys. ``ask`` lists the locks."""
+    """Maps each locked database to a reservation of all its keys, for which writes wait.
+
+    ``ask`` fetches the numbers of the locked databases from the cluster.
+    """
 
     def __init__(
         self,
@@ -60,7 +63,7 @@ class DatabaseLocks(dict[int, Reservation]):
         return any(key.startswith(lock.prefixes) for lock in self.values())
 
     async def refresh(self) -> None:
-        """Learn the present locks after a refusal."""
+        """Fetch the current database locks, after the nodes have refused a write."""
         if self._polling is None or self._polling.done():
             self._polling = self._start(self._poll())
         await self._has_polled.wait()
@@ -76,7 +79,10 @@ class DatabaseLocks(dict[int, Reservation]):
             self._is_in_series[database] = since_pause < SERIES_SECONDS
 
     def note_released(self, databases: Collection[int], *, has_waiters: bool) -> None:
-        """Record the end of this gateway's own lock, and pause if writes may wait for it."""
+        """Record that this gateway's large transaction has released its locks.
+
+        If writes may be waiting, delay the next large transaction so that they can go first.
+        """
         is_awaited = any(database in self or self._is_in_series[database] for database in databases)
         if has_waiters or is_awaited:
             self._note_unlocked(databases, OWNER_PAUSE_SECONDS)

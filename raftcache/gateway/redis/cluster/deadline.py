@@ -30,7 +30,7 @@ class Caller:
         """Whether its next retry waits for memory, and not for a quorum."""
 
     def leave(self, *, awaits_replies: bool = False) -> None:
-        """Record that the client sends nothing more, or that the gateway stops."""
+        """Record that the client has stopped sending, or that the gateway is shutting down."""
         self.has_given_up = self.has_given_up or not awaits_replies
         if not self.departure.done():
             self.departure.set_result(None)
@@ -77,7 +77,7 @@ class Deadline:
 
     @classmethod
     def shared(cls, deadlines: Sequence["Deadline"]) -> "Deadline":
-        """Return the deadline of a request for several commands. It expires with the first."""
+        """Return the deadline of a request for several commands: the first command's deadline."""
         callers = tuple([caller for deadline in deadlines for caller in deadline.callers])
         shared = cls(deadlines[0].seconds, callers)
         shared.expires_at = deadlines[0].expires_at
@@ -96,14 +96,17 @@ class Deadline:
 
     @property
     def is_abandoned(self) -> bool:
-        """Whether the clients have given up. In a cache database, a reservation prevents that."""
+        """Whether the clients of the command have stopped waiting for its reply.
+
+        In a cache database, a command that has reserved its keys never counts as abandoned.
+        """
         if self.sender is not None:
             return self.sender.has_given_up
         return bool(self.callers) and all(caller.has_given_up for caller in self.callers)
 
     @property
     def seconds_left(self) -> float:
-        """The remaining time of the present request."""
+        """The remaining time of the current request."""
         return self.expires_at - monotonic()
 
     @property
@@ -116,7 +119,7 @@ class Deadline:
         self.expires_at = monotonic() + self.seconds
 
     def begin_request(self) -> None:
-        """Give a new request of the command, such as a chunk, its full time and all extensions."""
+        """Restart the timeout and the count of extensions for the command's next request."""
         self.extensions = 0
         self.renew()
 

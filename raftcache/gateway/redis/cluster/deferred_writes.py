@@ -7,14 +7,17 @@ from .command_queue import Entry
 
 
 class DeferredWrites(list[Entry]):
-    """The writes that wait for another write. If none comes in time, ``enqueue`` gets them."""
+    """Background writes that wait to share a commit with a client's write.
+
+    If no client writes in time, they are passed to ``enqueue``.
+    """
 
     def __init__(self, enqueue: Callable[[Entry], None]) -> None:
         self._enqueue = enqueue
         self._timer: asyncio.TimerHandle | None = None
 
     def add(self, entry: Entry, seconds: float) -> None:
-        """Defer a write. All writes are sent when the time of the first write is over."""
+        """Defer a write. All deferred writes are sent when the oldest write's delay ends."""
         entry.is_deferred = True
         entry.deadline_ms = entry.deadline.expires_at * 1_000
         self.append(entry)

@@ -113,7 +113,10 @@ class JobWrites:
         return "delayed_job" if any(map(_schedules, writes)) else "other"
 
     def kind_of_many(self, callers: Callers, operations: list[Fields]) -> JobWrite:
-        """Classify a large transaction by a sample, because it repeats the same writes per job."""
+        """Classify a large transaction by its first and last operations.
+
+        That sample is enough, because such a transaction repeats the same writes for each job.
+        """
         if len(operations) == 1:
             operations = operations[0].get("do", operations)
         sample = operations[:SMALL_OPERATIONS] + operations[-SMALL_OPERATIONS:]

@@ -82,7 +82,7 @@ class Nodes:
 
     @property
     def message_bytes(self) -> int:
-        """How much content fits into a report, or into an update for other gateways."""
+        """The maximum payload of a report to a node, or of an update for other gateways."""
         return min(self.backend.request_bytes, GATEWAY_MESSAGE_BYTES_MAX) - _ENVELOPE_BYTES
 
     async def ask_leader(self, op: str, fields: Fields, wait_ms: int | None = None) -> Fields:
@@ -179,7 +179,10 @@ class SharedRefresh:
         self._started = -math.inf
 
     async def wait(self, age_seconds: float = 0) -> None:
-        """Wait for a refresh that began at most ``age_seconds`` ago. Callers keep their order."""
+        """Refresh, unless the last refresh began at most ``age_seconds`` ago.
+
+        Concurrent callers return in the order in which they called.
+        """
         oldest = time.monotonic() - age_seconds
         async with self._turn:
             if self._started <= oldest:

@@ -39,7 +39,10 @@ async def _await_memory(deadline: Deadline) -> bool:
 
 
 class Quorum:
-    """The state of the cluster. ``probe`` is a linearizable read, and ``start`` runs a task."""
+    """Tracks whether the gateway can reach a majority of the nodes.
+
+    ``probe`` tests that with a linearizable read. ``start`` runs a coroutine as a background task.
+    """
 
     def __init__(
         self,
@@ -67,7 +70,7 @@ class Quorum:
 
     @property
     def is_recovering(self) -> bool:
-        """Whether a request has failed, and commands wait for a probe that is answered."""
+        """Whether a request has failed, and commands are waiting for a successful probe."""
         return self._recovering is not None
 
     def defers(self, deadline: Deadline) -> bool:
@@ -150,12 +153,15 @@ class Quorum:
                 failure = error
 
     async def extend(self, deadline: Deadline) -> float:
-        """Return further seconds for a write whose outcome is unknown, or 0 to give it up."""
+        """Return the seconds to add to the deadline of a write with an unknown outcome.
+
+        Return 0 if the gateway should stop waiting for the outcome.
+        """
         self.report_unanswered()
         return deadline.seconds if await self._await_recovery(deadline, timed_out=True) else 0
 
     async def _await_recovery(self, deadline: Deadline, *, timed_out: bool) -> bool:
-        """Wait for a quorum, or until the callers have left; return whether the command goes on."""
+        """Wait for a quorum, or until the clients disconnect. Return whether to continue."""
         if deadline.callers and deadline.callers[0].lacks_memory:
             return await _await_memory(deadline)
         began = monotonic()

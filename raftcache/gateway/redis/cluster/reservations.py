@@ -50,7 +50,7 @@ class Reservation:
         self._has_changed = asyncio.Event()
 
     def covers(self, keys: set[bytes], prefixes: tuple[bytes, ...]) -> bool:
-        """Return whether a pending key is one of these, or has one of the prefixes."""
+        """Return whether this reservation includes any of ``keys``, or a key under ``prefixes``."""
         if self.prefixes and any(name.startswith(self.prefixes) for name in (*keys, *prefixes)):
             return True
         if not self.pending.keys().isdisjoint(keys):
@@ -67,7 +67,10 @@ class Reservation:
 
 
 class Reservations(dict[Deadline, Reservation]):
-    """The reservations of a gateway, oldest first. A deadline identifies its command."""
+    """The key reservations of a gateway, oldest first.
+
+    The dict is indexed by each command's ``Deadline`` object, which identifies the command.
+    """
 
     @contextlib.contextmanager
     def reserve(

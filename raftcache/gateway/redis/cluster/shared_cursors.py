@@ -19,7 +19,10 @@ class SharedCursors(Cursors):
         self._sharing: asyncio.Task[object] | None = None
 
     def keep(self, added: list[tuple[int, bytes, int]]) -> None:
-        """Store new cursors and send them to the nodes, except old cursors that were used up."""
+        """Store new cursors, and send them to the nodes.
+
+        Older cursors that a scan has already continued from are not sent.
+        """
         super().keep(added)
         nodes = self._nodes
         passed = {used for _, _, used in added[:-_RECENT]}

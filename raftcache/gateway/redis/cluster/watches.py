@@ -15,7 +15,10 @@ RETRY_SECONDS: Final = 0.05
 
 
 class Watch:
-    """The position of a watch. ``keys`` has its field ``key`` or ``prefix``."""
+    """A watch on the leader, with the revision at which it continues.
+
+    ``keys`` selects what is watched, with the request field ``key`` or ``prefix``.
+    """
 
     def __init__(self, backend: Backend, keys: Fields) -> None:
         self.next_rev = 0

@@ -49,7 +49,10 @@ class Execution(enum.Enum):
 
 
 class Needs(enum.Enum):
-    """What must be awaited before a command begins; in a transaction, before it is queued."""
+    """A prerequisite that the gateway waits for before it starts a command.
+
+    Inside ``MULTI``, the gateway waits before it queues the command.
+    """
 
     QUORUM = enum.auto()
     SENTINEL_MONITOR = enum.auto()
@@ -86,7 +89,7 @@ class Command(msgspec.Struct, frozen=True):
     subcommands: Mapping[bytes, int] | None = None
     """The arity of each subcommand."""
     key_count_at: int = 0
-    """The position of an argument that says how many keys follow it; 0: there is none."""
+    """The position of the ``numkeys`` argument, or 0 if the command has no such argument."""
     find_keys: Callable[[Arguments], Arguments] | None = None
     """Returns the names of the keys, if their positions depend on options."""
     is_queued: bool = True
@@ -103,7 +106,7 @@ class Command(msgspec.Struct, frozen=True):
 
     @property
     def is_for_scripts(self) -> bool:
-        """Whether it runs or manages scripts, or runs like one."""
+        """Whether the command runs or manages scripts, or is executed like a script."""
         return self.execution in (Execution.SCRIPT, Execution.SCRIPT_CACHE)
 
     def keys_in(self, arguments: Arguments) -> Arguments:

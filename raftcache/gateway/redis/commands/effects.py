@@ -68,7 +68,7 @@ def returns_string(operation: Fields) -> bool:
 
 
 def uses_request_budget(operation: Fields) -> bool:
-    """Return whether an operation counts against what one request may return or delete."""
+    """Return whether an operation counts towards a request's limits on returned or deleted data."""
     is_bulk = operation["op"] in ("range", "delete_range", "collection_read")
     if type(operation.get("action")) is RemoveRange:
         is_bulk = operation["type"] == "zset"
@@ -115,7 +115,7 @@ def _always_stores(action: object) -> bool:
 
 
 def created_keys(operations: list[Fields]) -> list[bytes]:
-    """Return keys to which operations add members. They certainly change if they do not exist."""
+    """Return the keys to which operations add members. If such a key is missing, it is created."""
     return [part["key"] for part in operations if _adds_members(part.get("action"))]
 
 
@@ -126,7 +126,10 @@ def _adds_members(action: object) -> bool:
 
 
 def deleted_or_expiring_keys(operations: list[Fields]) -> list[bytes]:
-    """Return keys that operations delete or give a deadline. They change if they exist."""
+    """Return the keys that operations unconditionally delete or set an expiry time for.
+
+    Such a key is sure to change if it exists.
+    """
     return [
         part["key"]
         for part in operations
@@ -188,7 +191,7 @@ def needs_large_transaction(operations: list[Fields], results: list[Fields]) -> 
 
 
 def carried_bytes(arguments: Iterable[bytes]) -> int:
-    """Return the bytes that count toward a transaction's size limit. Short arguments are free."""
+    """Return the bytes that count towards a transaction's size limit, without short arguments."""
     return sum([size for size in map(len, arguments) if size > SHORT_ARGUMENT_BYTES])
 
 

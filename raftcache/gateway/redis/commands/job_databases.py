@@ -37,5 +37,8 @@ class JobDatabases:
         self.prefixes = tuple(REDIS_PREFIXES[number] for number in sorted(self.numbers))
 
     def keep_only(self, endpoints: Collection[str]) -> None:
-        """Forget the settings of all other nodes. This takes effect with the next answer."""
+        """Forget the settings of the nodes that are not in ``endpoints``.
+
+        The job databases are recomputed when the next node answers.
+        """
         self._told = {name: told for name, told in self._told.items() if name in endpoints}

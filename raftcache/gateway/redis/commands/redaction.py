@@ -16,7 +16,7 @@ _FIRST_WORD: Final = re.compile(rb"\S*")
 
 
 def mentions_credential(argument: bytes) -> bool:
-    """Return whether the start of an argument may contain a password, or may precede one."""
+    """Return whether an argument's start suggests a password, there or in a later argument."""
     return _CREDENTIAL.search(argument, 0, 4 * SHOWN_BYTES) is not None
 
 

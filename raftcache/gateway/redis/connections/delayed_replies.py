@@ -21,7 +21,10 @@ _QUEUED: Final = encode(QUEUED, 2)  # It is the same in RESP3.
 
 
 class DelayedReplies:
-    """The delayed replies of a connection, which ``flush`` writes once they are in ``output``."""
+    """The ``QUEUED`` replies that a connection has not sent yet.
+
+    A reply is sent by appending it to ``output`` and calling ``flush``.
+    """
 
     def __init__(self, output: list[bytes], flush: Callable[[], None]) -> None:
         self.pending = bytearray()
@@ -38,7 +41,7 @@ class DelayedReplies:
         self._release(len(self.pending))
 
     def release_slowly(self) -> None:
-        """Move the replies beyond the limit to the output now, and send the rest with pauses."""
+        """Release all but the last ``DELAYED_BYTES_MAX`` bytes now, and send the rest slowly."""
         self._release(len(self.pending) - DELAYED_BYTES_MAX)
         self._start_timer()
 
@@ -57,7 +60,10 @@ class DelayedReplies:
             self._timer = asyncio.get_running_loop().call_later(seconds, self._send_next)
 
     def _send_next(self) -> None:
-        """Send a whole reply, which some clients need in time, or one byte of the last reply."""
+        """Send the next reply, or a single byte if only the last reply is left.
+
+        Whole replies come first, because some clients time out unless a reply is complete in time.
+        """
         self._timer = None
         if self.pending:
             self._release(max(self.pending.find(b"+", 1), 1))

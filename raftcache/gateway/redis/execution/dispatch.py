@@ -1,4 +1,4 @@
-"""Checks a command of a connection by its row in the table, and turns it into work."""
+"""Validates a command against the command table, and prepares it for execution."""
 
 from typing import Final, TypeAlias
 
@@ -46,7 +46,7 @@ def needs_token(arguments: Arguments) -> bool:
 def begin(  # noqa: C901 - one flat list of checks, on the path of every command
     client: ClientState, arguments: Arguments
 ) -> Work:
-    """Return what a command of a connection has to do.
+    """Validate a command, and return the work that the pipeline must run for it.
 
     Raises:
         ReplyError: The command is refused.

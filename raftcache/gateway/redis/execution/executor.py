@@ -1,4 +1,7 @@
-"""Executes the plans that may need more than a shared request, in the way that their row names."""
+"""Executes commands that may be too large to share a request with other commands.
+
+The ``Execution`` in a command's row of the command table selects the method.
+"""
 
 from collections.abc import Callable, Mapping
 from functools import partial

@@ -36,7 +36,7 @@ _KEEP_SIZE: Final = frozenset(
 
 
 def candidates(steps: Iterable[object]) -> list[Plan]:
-    """Return the first steps, up to the last write that may share a commit with them."""
+    """Return the leading plans of a pipeline that may share a commit, ending with a write."""
     plans = []
     count = 0
     for step in steps:
@@ -126,7 +126,10 @@ def _size_of(stat: Fields) -> int:
 
 
 def _fitting(plans: list[Plan], sizes: dict[bytes, int]) -> tuple[list[Plan], int]:
-    """Return the first plans whose results certainly fit, and a bound for their values."""
+    """Return the leading plans whose results are sure to fit into one reply.
+
+    Also return an upper bound for the bytes of the strings that these plans read.
+    """
     total = elements = 0
     for position, plan in enumerate(plans):
         before = total

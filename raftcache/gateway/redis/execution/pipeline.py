@@ -47,7 +47,7 @@ _log = logging.getLogger("raftcache.gateway")
 
 
 def reply_to(error: Exception) -> ReplyError:
-    """Return the reply of a command that has raised an exception, and log a defect."""
+    """Convert an exception to a command's error reply, and log it if it is unexpected."""
     if isinstance(error, ReplyError):
         return error.detached()
     _log.error("an error in the Redis gateway", exc_info=error)
@@ -67,7 +67,7 @@ class Owner(Protocol):
         """Take the reply of the last command in the pipeline, and continue with new input."""
 
     def abort_transaction(self) -> None:
-        """Make the present transaction fail, if there is one."""
+        """Abort the open transaction, if any."""
 
 
 class Pipeline:
@@ -163,7 +163,7 @@ class Pipeline:
         self._backend.submit(operations, lane, size, self._on_outcome, self._client.deadline)
 
     def _of_lane(self, lane: Lane) -> tuple[list[Plan], list[Fields]]:
-        """Return the first plans that can share a request in this lane, and their operations."""
+        """Return the leading plans that can be batched as ``lane``, and their operations."""
         steps: Any = self.steps
         if lane in _COMMON_NAMES and {*map(type, steps)} == {Plan}:  # The common case.
             operations = [*chain.from_iterable(map(_OPERATIONS, steps))]
@@ -207,7 +207,7 @@ class Pipeline:
             self._resume()
 
     def _on_last(self, outcome: Outcome) -> None:
-        """Like :meth:`_on_outcome`, but faster for the one operation of the only command."""
+        """A fast path of :meth:`_on_outcome` for a single command with a single operation."""
         plan: Any = self.steps[0]
         if (
             type(outcome) is not list
@@ -251,7 +251,10 @@ class Pipeline:
             self.is_failing = not deadline.waits_through_outage if self.callers else has_failed
 
     async def _run_scripts(self, first: ScriptCommand) -> Reply:
-        """Answer a script and the commands that share its commit, but return the last reply."""
+        """Run a script together with the pipelined commands that can share its commit.
+
+        The last reply is returned. The earlier replies are passed directly to the connection.
+        """
         others: list[Plan | ScriptCommand] = []
         for step in islice(self.steps, 1, self._shared_max):
             if not (

@@ -8,7 +8,7 @@ from ..resp.replies import ReplyError
 
 
 def command_bytes(arguments: Sequence[bytes], keys: int) -> int:
-    """Return about the memory of a command, of which this many keys become operations."""
+    """Estimate the memory of a command. ``keys`` of its arguments each become an operation."""
     return sum(map(len, arguments)) + ARGUMENT_OVERHEAD_BYTES * (1 + len(arguments) + 2 * keys)
 
 

@@ -14,7 +14,10 @@ QueuedSteps: TypeAlias = list[tuple[Command, Arguments] | Plan]
 
 
 class Session:
-    """The state of a connection. With ``may_split``, a large transaction may be chunked."""
+    """A connection's selected database, watched keys and commands queued after ``MULTI``.
+
+    With ``may_split``, a transaction that is too large to be atomic may run key by key.
+    """
 
     def __init__(self, first_database: Database, *, may_split: bool) -> None:
         self._first_database = first_database
@@ -47,7 +50,7 @@ class Session:
         return self.queue_bytes + self.watch_tokens_bytes
 
     def refuse(self, arguments: Arguments, error: ReplyError) -> ReplyError:
-        """Make the transaction fail because of a command, and return its reply."""
+        """Abort the open transaction because a command was refused, and return the error reply."""
         if arguments[0].upper() != b"EXEC":
             self.abort()
             return error
@@ -55,7 +58,7 @@ class Session:
         return discarded(error)
 
     def abort(self) -> None:
-        """Make the present transaction fail, if there is one, because a command was refused."""
+        """Abort the open transaction, if any, because a command was refused."""
         self.is_aborted = self.in_multi
         self.queue, self.queued_names, self.queue_bytes = [], [], 0
 

@@ -50,7 +50,7 @@ class GatewayState:
     backend: Backend
     sentinel: SentinelMonitor
     role_of: Callable[[bytes], Role] | None
-    """Returns the role of a token, or raises a ``ReplyError``. None: no token is needed."""
+    """Returns the role of a token, or raises ``ReplyError``. It is None if no token is needed."""
     nodes: Nodes
     statistics: Statistics
     channels: Channels

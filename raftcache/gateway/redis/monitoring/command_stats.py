@@ -22,7 +22,10 @@ class CommandStats:
         self.errors: Counter[str] = Counter()
 
     def of(self, name: str) -> CommandCounts:
-        """Return the counts of a command. Beyond the limit, unknown commands share their counts."""
+        """Return the counters of a command.
+
+        Once ``UNKNOWN_NAMES_MAX`` unknown names are tracked, further names share one entry.
+        """
         if name not in self.by_name:
             if len(self.by_name) >= len(KNOWN_NAMES) + UNKNOWN_NAMES_MAX:
                 return self.by_name[UNKNOWN]

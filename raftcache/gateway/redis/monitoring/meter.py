@@ -30,7 +30,10 @@ class _Exec(list[bytes]):
 
 
 class Meter:
-    """Pairs the replies of a connection with its commands. ``labels`` has the client's name."""
+    """Counts and times the commands of a connection, by matching each reply to its command.
+
+    ``labels`` contains the client's name, for the slow log.
+    """
 
     def __init__(
         self, stats: CommandStats, slow_log: SlowLog, address: str, labels: dict[bytes, bytes]
@@ -56,7 +59,7 @@ class Meter:
         arguments.queued = queued
 
     def count_one(self, reply: Reply, deadline: Deadline) -> None:
-        """Count the next reply. Every lone command passes here, so this must be cheap."""
+        """Count the next reply. Every unpipelined command calls this, so keep it cheap."""
         arguments = self.begun.popleft()
         self.answered_at = now = monotonic()
         seconds = now - deadline.started_at - deadline.idle_seconds
@@ -138,7 +141,11 @@ class Meter:
                     self._stats.count_error(reply)
 
     def _log_slow(self, calls: list[tuple[str, Arguments, str]], seconds: float) -> None:
-        """Log each script of a request once. Without scripts, log each command once."""
+        """Add the commands of a slow request to the slow log.
+
+        Each distinct script gets one entry. If there is no script, each command name gets one
+        entry.
+        """
         scripts = {call[1][1]: call for call in calls if call[0].startswith("eval")}
         distinct = [*scripts.values()] or [*{call[0]: call for call in calls}.values()]
         client = self._address, self._labels.get(b"name", b"")

@@ -61,9 +61,10 @@ class Channels:
         self._unflushed: dict[Subscriber, None] = {}
 
     async def catch_up(self, subscriber: Subscriber) -> bool:
-        """Wait until all messages so far are delivered. False: no majority has answered in time.
+        """Wait until all messages published so far are delivered.
 
-        A subscription that is added afterwards receives exactly the later messages.
+        Return False if no majority has answered in time. A subscription that is added afterwards
+        receives exactly the later messages.
         """
         await self.exchange.has_started.wait()
         self._listeners.add(subscriber)

@@ -1,4 +1,4 @@
-"""How many subscribers each channel and each pattern has, at this gateway and at the others."""
+"""Counts the subscribers of each channel and each pattern, across all gateways."""
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field

@@ -142,7 +142,10 @@ class SubscriberExchange:
             await asyncio.sleep(PAUSE_SECONDS if update.is_last else 0)
 
     def _next_update(self) -> Update:
-        """Take the unsent topics that fit into a message. A topic that never fits is left out."""
+        """Build the next update from as many unsent subscriber counts as fit into a message.
+
+        A channel or pattern whose name is too long for any message is skipped.
+        """
         counts = []
         room = self._nodes.message_bytes
         name_bytes_max = min(PATTERN_BYTES_MAX, room - _TOPIC_BYTES)

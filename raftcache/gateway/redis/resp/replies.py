@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 
 
 class ErrorCode(enum.Enum):
-    """What the gateway itself needs to know about an error. It never examines the text."""
+    """Classifies an error reply, so that the gateway never has to parse the error's text."""
 
     OTHER = enum.auto()
     UNKNOWN_COMMAND = enum.auto()
@@ -62,20 +62,20 @@ class Members(list[Any]):
 
 
 class Pairs(list[Any]):
-    """Pairs, such as members with scores: an array of arrays, but one flat array in RESP2."""
+    """Pairs, such as members with scores: an array of arrays in RESP3, a flat array in RESP2."""
 
     __slots__ = ()
 
 
 class NestedMap(list[Any]):
-    """Lists of a key and a value: a map, but an array of these arrays in RESP2."""
+    """Key-value pairs: a map in RESP3, and an array of ``[key, value]`` arrays in RESP2."""
 
     __slots__ = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Encoded:
-    """A reply that the other types cannot express, as it is sent in each protocol."""
+    """A reply that is already encoded for each protocol, because no other type can express it."""
 
     resp2: bytes
     resp3: bytes
@@ -96,7 +96,7 @@ PONG: Final = Status(b"PONG")
 QUEUED: Final = Status(b"QUEUED")
 NULL_ARRAY: Final = Null.ARRAY
 NO_REPLY: Final = Encoded(b"", b"")
-"""The reply was written already, or the connection is closed without one."""
+"""Nothing to send: the reply was already written, or the connection closes without a reply."""
 
 ITEMS_PER_PIECE: Final = 1_000
 

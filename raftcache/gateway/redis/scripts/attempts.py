@@ -52,9 +52,10 @@ class Attempts:
         self.scheduler = Scheduler(backend, self._new_responder)
 
     async def outcomes(self, deadline: Deadline, make: NewTransactions) -> list[ScriptOutcome]:
-        """Return the outcomes of a transaction and of the first commands pipelined behind it.
+        """Run a transaction and the pipelined commands that can join it; return their outcomes.
 
-        After an outage, the transactions are made and run again if the deadline allows that.
+        After an outage, ``make`` builds the transactions again for a retry, if the deadline allows
+        it.
         """
         quorum = self._backend.quorum
         outcomes: list[ScriptOutcome] = [unavailable(TOO_LATE)]

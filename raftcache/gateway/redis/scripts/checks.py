@@ -1,4 +1,4 @@
-"""Checks what a process that runs scripts asks for. A script may have taken control of it."""
+"""Validates the requests of a Lua process, in case a script has escaped from the sandbox."""
 
 from typing import Final
 
@@ -44,7 +44,10 @@ def check_changes(changes: Changes, *, may_write: bool) -> None:
 
 
 def check_written_keys(changes: Changes, allowed: set[bytes] | None) -> None:
-    """Raise an ``InternalError`` if a commit writes other keys than these. None allows all."""
+    """Raise ``InternalError`` if a commit writes a key that is not in ``allowed``.
+
+    If ``allowed`` is None, any key may be written.
+    """
     _require(allowed is None or allowed.issuperset(keys_of(changes.writes)))
 
 

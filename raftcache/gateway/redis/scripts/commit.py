@@ -83,7 +83,10 @@ async def _send(
 
 
 def _as_one_set(conditions: list[Fields], writes: list[Fields]) -> Fields | None:
-    """Return a conditional ``set``, if that is the whole commit. It costs the nodes much less."""
+    """Convert a commit to a single conditional ``set``, or return None if that is impossible.
+
+    The nodes execute a ``set`` much faster than a group.
+    """
     if len(writes) != 1 or len(conditions) != 1:
         return None
     write, check = writes[0], conditions[0]

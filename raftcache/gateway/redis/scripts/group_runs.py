@@ -1,4 +1,4 @@
-"""Has a Lua process run a group of transactions once, and answers its reads."""
+"""Runs a group of transactions in a Lua process, and serves the reads that the process requests."""
 
 import asyncio
 import logging
@@ -43,9 +43,10 @@ _log = logging.getLogger("raftcache.gateway")
 
 
 class GroupRun:
-    """One run. Transactions that take no part in it are removed from ``group``.
+    """One attempt to run the transactions that will share a commit.
 
-    ``on_shortened`` is called when a slow group has been cut after the running transaction.
+    Transactions that do not run are removed from ``group``. If the run is slow, the transactions
+    behind the running transaction are removed, and ``on_shortened`` is called.
     """
 
     def __init__(
@@ -63,7 +64,7 @@ class GroupRun:
         self._timer: asyncio.TimerHandle
 
     async def run(self, run: Run) -> Finished | None:
-        """Return the checked result of the process. None: nothing may be committed."""
+        """Return the Lua process's validated result, or None if nothing may be committed."""
         group = self._group
         try:
             async with self._limit:
@@ -132,7 +133,10 @@ class GroupRun:
         )
 
     def _end_period(self, progress: memoryview, periods_left: int, earlier_count: int) -> None:
-        """End a slow group with the transaction that runs, unless the group is still reading."""
+        """Shorten a slow group, by removing the transactions behind the running transaction.
+
+        A group that is still fetching keys gets up to ``periods_left`` more periods first.
+        """
         if periods_left and self._request_count > earlier_count:
             self._start_period(progress, periods_left - 1)
             return
@@ -146,7 +150,10 @@ class GroupRun:
 
 
 def _stop(group: list[Transaction], position: int, error: StoppedError) -> None:
-    """Fail the whole transaction of a step that was stopped. The group can then run again."""
+    """Fail the transaction at ``position``, because one of its scripts or commands was stopped.
+
+    The other transactions of the group can then run again.
+    """
     if position >= len(group):
         return
     transaction = group[position]
@@ -168,6 +175,6 @@ def stopped_reply(transaction: Transaction, error: StoppedError) -> ReplyError:
 
 
 def error_of_failure(failed: Failed) -> RequestError:
-    """Log the defect that has ended a run, and return the error for its clients."""
+    """Log the unexpected exception that ended a run, and return the error reply for its clients."""
     _log.error("an error in a Lua process of the Redis gateway: %s", failed.text)
     return InternalError("an error in the gateway: see its log", applied="no")

@@ -52,7 +52,8 @@ class Predictor:
     def note_undeclared(self, declared: frozenset[bytes], used: set[bytes]) -> None:
         """Record the undeclared keys that a run with these declared keys has read.
 
-        Without declared keys, a wrong guess would cost a request of its own.
+        Runs without declared keys are ignored. They have no initial read to which a prefetch could
+        be added, so a wrong guess would cost an extra request.
         """
         before = self._scores.pop(declared, {})
         if not (before or used) or not 0 < len(declared) <= _RECURRING_MAX:
@@ -71,7 +72,10 @@ class Predictor:
         self._barrier_runs.update(dict.fromkeys(declared, BARRIER_RUNS))
 
     def take_contended(self, declared: Iterable[bytes]) -> list[bytes]:
-        """Return the declared keys with recent conflicts, which need a barrier. Count the run."""
+        """Return the declared keys that need a write barrier because of a recent conflict.
+
+        A key needs the barrier for a limited number of runs, and this call uses up one run.
+        """
         contended = [*self._barrier_runs.keys() & declared] if self._barrier_runs else []
         for key in contended:
             self._barrier_runs[key] -= 1

@@ -128,7 +128,11 @@ class Scheduler:
             self._backend.start(self._serve(batch))
 
     def _fill(self, batch: Batch) -> None:
-        """Add waiting transactions that share no key with other batches or skipped transactions."""
+        """Move waiting transactions into a batch.
+
+        A transaction keeps waiting if it shares a key with another running batch, or with an
+        earlier transaction that is still waiting.
+        """
         taken = set[bytes]().union(*(other.keys for other in self._running - {batch}))
         left = []
         size = sum(first.size for first in batch.waiting)
@@ -160,7 +164,7 @@ class Scheduler:
         self._start_soon()
 
     def _shorten(self, batch: Batch, group: list[Transaction]) -> None:
-        """Let the transactions that have left a slow group go on in other batches."""
+        """Requeue the transactions that were removed from a slow group, for other batches."""
         while batch.waiting and batch.waiting[-1] not in group:
             self._waiting.appendleft(batch.waiting.pop())
         members = (member for first in batch.waiting for member in (first, *first.pipelined))
@@ -255,7 +259,10 @@ class Scheduler:
     async def _run(
         self, batch: Batch, group: list[Transaction], responder: Responder, expected: list[bytes]
     ) -> Finished | None:
-        """Run a group, and reduce it to the transactions that ran. None: do not commit."""
+        """Run a group, and remove the transactions that did not run.
+
+        Return None if nothing may be committed.
+        """
         details = self._predictor.details()
         reads = reads_of(expected[:FETCH_KEYS], details)
         results = await responder.read(reads) if reads else []
@@ -300,7 +307,10 @@ def _drop_abandoned(group: list[Transaction]) -> bool:
 
 
 def _remove_blocked(group: list[Transaction], writes: list[Fields]) -> None:
-    """Let the writers of a group wait for a lock elsewhere, so that the other scripts go on."""
+    """Take the transactions that have written out of the scheduler, to wait for a lock.
+
+    The other scripts can then continue.
+    """
     for transaction in group:
         transaction.is_committing = False
     if len(group) > 1 and len(databases_of(writes)) > 1:  # Perhaps only one database is locked.

@@ -42,7 +42,10 @@ class Rights(NamedTuple):
 
 
 class Blocked(NamedTuple):
-    """A transaction must run again when no lock or reservation delays these writes."""
+    """The outcome of a transaction whose ``writes`` must wait for a lock or a reservation.
+
+    The transaction runs again after that wait.
+    """
 
     writes: list[Fields]
 
@@ -75,7 +78,7 @@ class Transaction:
 
     @property
     def size(self) -> int:
-        """The slots that it takes in a batch. A transaction with conditions fills a batch."""
+        """How many slots of a batch the transaction takes. With conditions, it takes all slots."""
         return SCRIPTS_PER_COMMIT_MAX if self.conditions else 1 + len(self.pipelined)
 
     def is_like(self, other: "Transaction") -> bool:
@@ -93,7 +96,9 @@ class Transaction:
             self.outcome.set_result(None)
 
     def check_client(self) -> None:
-        """Give up a delayed transaction whose client has left, and may have written again since.
+        """Fail a delayed transaction if its client has disconnected.
+
+        The client may have written newer values since, which the transaction must not overwrite.
 
         Raises:
             ReplyError: The client has left.
@@ -130,7 +135,11 @@ class Transaction:
             self.timer.cancel()
 
     def time_out(self) -> None:
-        """Fail the transaction, unless its client waits for its commit or for its turn."""
+        """Fail the transaction because its timeout has passed.
+
+        If the client waits through outages, a transaction that is committing or has not started
+        keeps waiting instead.
+        """
         if self.is_committing and self.deadline.waits_through_outage:
             return  # Its commit goes on until the outcome is known.
         if not self.has_begun and self.deadline.waits_through_outage:

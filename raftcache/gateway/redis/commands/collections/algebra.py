@@ -79,9 +79,10 @@ class _Source:
             done += len(members)
 
     def covering(self, candidates: Scored) -> Scored:
-        """Return the candidates that are members, and perhaps other members.
+        """Return members of this set, including all ``candidates`` that it contains.
 
-        The candidates must be sorted. If their range has few members, the whole range is read.
+        The candidates must be sorted. If there are few members between the first and the last
+        candidate, that whole range is read and returned.
         """
         if not (candidates and self.length):
             return {}

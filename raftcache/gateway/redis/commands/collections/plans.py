@@ -22,7 +22,7 @@ from .arguments import sample_size
 def reading(
     key: bytes, kind: CollectionType | None, action: ReadAction, reply: Callable[[Results], Reply]
 ) -> Plan:
-    """Return the plan that reads a collection of this type; None: of any type."""
+    """Return the plan that reads a collection. A type of None accepts any collection."""
     return Plan([{"op": "collection_read", "key": key, "type": kind, "action": action}], reply)
 
 
@@ -38,7 +38,10 @@ def writing(
 
 
 def error_if_found(key: bytes, kind: CollectionType, error: ReplyError, otherwise: Reply) -> Plan:
-    """Return the plan for an invalid argument that Redis checks only after the key and its type."""
+    """Return a plan that replies with ``error`` if the key exists, and else with ``otherwise``.
+
+    Redis validates some arguments only after it has checked the key and its type.
+    """
     return reading(
         key, kind, Count(), lambda results: error if results[0]["collection_type"] else otherwise
     )
@@ -109,7 +112,10 @@ def pop_first(
     action: Pop,
     reply: Callable[[bytes, Results], Reply],
 ) -> Plan:
-    """Return the plan that pops from the first key that exists. ``reply`` also gets its name."""
+    """Return the plan that pops from the first existing key.
+
+    ``reply`` is called with that key's name and the results.
+    """
     key, *others = map(database.lookup, names)
 
     def reply_if_found(results: Results) -> Reply:

@@ -58,7 +58,7 @@ def scan(kind: CollectionType, database: Database, arguments: Arguments) -> Plan
 
 
 def _is_whole(group: Fields) -> bool:
-    """Return whether the conditional read has found a collection that is returned at once."""
+    """Return whether a scan's first read found a collection small enough for a single reply."""
     if not (group["succeeded"] and group["results"][0]["ok"]):
         return False
     [result] = group["results"]

@@ -26,7 +26,7 @@ def score(argument: bytes, problem: str = "ERR value is not a valid float") -> f
 
 
 def score_end(argument: bytes) -> tuple[float, bool]:
-    """Parse an end of a range of scores, and return also whether it is excluded."""
+    """Parse one bound of a score range. Return the score and whether the bound is exclusive."""
     is_excluded = argument.startswith(b"(")
     text = argument[is_excluded:].partition(b"\0")[0]
     if not text:

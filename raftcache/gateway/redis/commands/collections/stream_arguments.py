@@ -42,7 +42,7 @@ def entry_id(argument: bytes, missing_sequence: int = 0) -> bytes:
 
 
 def by_id(start: bytes, end: bytes) -> Members:
-    """Parse the ends of a range: IDs, which ``(`` excludes, or ``-`` and ``+``."""
+    """Parse the bounds of a stream range: an ID, ``(ID`` for an exclusive bound, ``-`` or ``+``."""
     low, low_open = _end(start, 0)
     if low_open and low == _LAST_ID:
         raise ReplyError("ERR invalid start ID for the interval")
@@ -120,7 +120,10 @@ def _not_negative(option: bytes, argument: bytes) -> int:
 
 
 class ReadOptions(NamedTuple):
-    """The arguments of ``XREAD``. A ``timeout_ms`` of 0 is for ever, and None does not block."""
+    """The arguments of ``XREAD``.
+
+    ``timeout_ms`` is 0 to block indefinitely, and None if the command does not block.
+    """
 
     names: Arguments
     ids: Arguments

@@ -120,7 +120,7 @@ def xread(database: Database, arguments: Arguments) -> Plan:
 
 
 def _blocking_read(database: Database, arguments: Arguments) -> BlockingRead | None:
-    """Return what ``XREAD`` waits for; None: it has no ``BLOCK``, or an invalid ID."""
+    """Return what ``XREAD`` waits for, or None if it has no ``BLOCK`` or has an invalid ID."""
     names, ids, limit, timeout_ms = read_options(arguments[1:])
     if timeout_ms is None:
         return None

@@ -1,4 +1,4 @@
-"""The functions behind the rows of the command table that need the state of a connection."""
+"""Maps the commands about the connection or the server to their handler functions."""
 
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -60,7 +60,10 @@ PREREQUISITES: Final[Mapping[Needs, Callable[[ClientState, Arguments], Wait | No
 
 
 class ServerPlan(Plan, frozen=True):
-    """A plan that may change how the next command is treated, so the next command waits for it."""
+    """The plan of a command that may change the state of its connection.
+
+    The next command may depend on that state, so it waits until this plan has finished.
+    """
 
 
 def prerequisite_of(client: ClientState, command: Command, arguments: Arguments) -> Wait | None:
@@ -69,7 +72,10 @@ def prerequisite_of(client: ClientState, command: Command, arguments: Arguments)
 
 
 def server_plan(client: ClientState, command: Command, arguments: Arguments) -> Plan:
-    """Return the plan of a command with ``Execution.SERVER``. It takes effect with its reply."""
+    """Return the plan of a command with ``Execution.SERVER``.
+
+    The plan has no operations. The command's handler runs when the reply is built.
+    """
 
     def reply(_results: object) -> Reply:
         try:
@@ -83,7 +89,7 @@ def server_plan(client: ClientState, command: Command, arguments: Arguments) -> 
 def script_command(
     client: ClientState, command: Command, database: Database, arguments: Arguments
 ) -> ScriptCommand:
-    """Return a command for a Lua process, with what it needs of its connection."""
+    """Wrap a command for a Lua process, with its connection's role and protocol version."""
     call_server = partial(_reply_to_script, client)
     return ScriptCommand(
         command, database, arguments, client.role, client.protocol, call_server, client.link.caller

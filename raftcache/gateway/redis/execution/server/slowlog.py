@@ -33,7 +33,7 @@ def slowlog(client: ClientState, arguments: Arguments) -> Reply:
 
 
 def _count_in(options: Arguments) -> int | None:
-    """Return how many entries are wanted; None: all entries."""
+    """Return how many entries are requested, or None for all entries."""
     if len(options) > 1:
         raise wrong_arity([b"slowlog|get"])
     try:

@@ -19,7 +19,7 @@ _PING: Final = Command(
 
 
 def needs_earlier_messages(client: ClientState, _arguments: Arguments) -> Wait:
-    """Let a command take effect after the messages that were published before it."""
+    """Return a callback that waits until all earlier published messages are delivered."""
     return partial(_catch_up, client)
 
 
@@ -29,7 +29,10 @@ def needs_last_messages(client: ClientState, _arguments: Arguments) -> Wait | No
 
 
 def needs_counts(client: ClientState, _arguments: Arguments) -> Wait | None:
-    """Let a gateway that has just started learn the subscribers of the other gateways."""
+    """Return a callback that waits for the subscriber counts of the other gateways.
+
+    Only a gateway that has just started needs to wait. Otherwise return None.
+    """
     has_started = client.gateway.channels.exchange.has_started
     return None if has_started.is_set() else has_started.wait
 
@@ -85,7 +88,7 @@ def unsubscribe(client: ClientState, arguments: Arguments, *, is_pattern: bool) 
 
 
 def _confirm(client: ClientState, pushes: list[Encoded]) -> Encoded:
-    """Return the confirmations, which the client gets when all gateways count the change."""
+    """Return the confirmations, which are sent once all gateways have the new subscriber counts."""
     if (shared := client.gateway.channels.exchange.when_shared()) is not None:
         client.link.hold_output(shared)
     return Encoded(b"".join(each.resp2 for each in pushes), b"".join(each.resp3 for each in pushes))
@@ -118,7 +121,7 @@ def pubsub(client: ClientState, arguments: Arguments) -> Reply:
 
 
 def when_subscribed(client: ClientState, command: Command, arguments: Arguments) -> Command:
-    """Return the row that a command has on a connection with subscriptions.
+    """Return the definition of a command that applies while the connection has subscriptions.
 
     Raises:
         ReplyError: RESP2 does not allow it, because its reply could be taken for a message.

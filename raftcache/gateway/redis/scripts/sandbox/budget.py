@@ -1,6 +1,7 @@
-"""Counts the work of one transaction, and ends its run if the work is too much.
+"""Limits the commands, keys, bytes and processor time of a transaction in a Lua process.
 
-An optimistic run ends early, so that little is wasted when it is repeated in a large transaction.
+An optimistic run has low limits, so that little work is wasted when it is repeated in a large
+transaction.
 """
 
 from time import monotonic, thread_time
@@ -38,7 +39,7 @@ class FullError(Exception):
 
 
 class EscalationError(Exception):
-    """The transaction must run again in a large transaction, or in one with more locks."""
+    """The transaction must run again as a large transaction, or with more database locks."""
 
 
 class Budget:
@@ -74,7 +75,10 @@ class Budget:
             self._check_total_time()
 
     def count_locked_read(self, arguments: list[bytes]) -> None:
-        """Count a command that has changed nothing. A script that repeats it may be in a loop."""
+        """Count a command that has changed nothing while the script holds a database lock.
+
+        Repeats of the same command are counted, because they suggest an endless loop.
+        """
         digest = hash(tuple(arguments))
         if digest in self._read_hashes:
             self._repeated_calls += 1
@@ -115,7 +119,7 @@ class Budget:
             raise FullError(f"its keys have more than {SCRIPT_DATA_BYTES_MAX >> 20} MiB")
 
     def count_write(self, encoded_bytes: int, changed_keys: int) -> None:
-        """Count a command that has written, after which the copy has ``changed_keys``."""
+        """Count a write command. ``changed_keys`` is the number of keys changed so far."""
         self.has_written = True
         self._writing_calls += 1
         self._written_bytes += encoded_bytes

@@ -72,7 +72,7 @@ class _Series:
 
 
 class CombinedWrites:
-    """The operations that have the effect of all writes that were added."""
+    """Collects writes, and merges them into fewer operations with the same effect."""
 
     def __init__(self) -> None:
         self._series: list[_Series] = []

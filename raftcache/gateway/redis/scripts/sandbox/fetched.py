@@ -32,9 +32,10 @@ class OutdatedError(Exception):
 
 
 class Fetched:
-    """The results of reads, by key. Results of different requests may contradict each other.
+    """Fetches keys from the cluster, and caches the results for one scratch copy.
 
-    ``details`` are fetched with the value of each key.
+    Keys can change between two requests, so the cached results may be inconsistent. ``details``
+    selects what is fetched together with each key's value.
     """
 
     def __init__(self, read: Reader, details: Details, templates: KeyTemplates) -> None:
@@ -77,7 +78,7 @@ class Fetched:
                 self._bytes += _size_of(result)
 
     def revision(self, key: bytes) -> int | None:
-        """Return the ``mod_rev`` of a key, which is 0 if it is missing; None: it is not known."""
+        """Return a key's ``mod_rev``, 0 if the key does not exist, or None if that is unknown."""
         for results in (self._values, self._pages, self._stats):
             if (result := results.get(key)) is not None and result["ok"]:
                 return int(result["mod_rev"])
@@ -97,7 +98,9 @@ class Fetched:
         return bool(self.revision(key))
 
     def content(self, key: bytes, others: Iterable[bytes]) -> Fields:
-        """Return the result of ``get``, or the first and last pages of a collection.
+        """Return the ``get`` result for a string, or the first and last pages of a collection.
+
+        If the key has to be fetched, the same request prefetches the keys in ``others``.
 
         Raises:
             OutdatedError: The key was a collection, and no longer is.
@@ -153,7 +156,10 @@ class Fetched:
             self._templates.note_read(op, key)
 
     def _fetch_by_templates(self, op: str, key: bytes) -> bool:
-        """Fetch a key with the keys that its templates predict; return False if there are none."""
+        """Fetch a key together with the keys that :class:`KeyTemplates` predicts.
+
+        Without a prediction, fetch nothing and return False.
+        """
         if not self._may_guess() or not (predicted := self._templates.reads_with(op, key)):
             return False
         predicted.sort(key=lambda read: read[1] != key)  # A reply may end after the first key.
@@ -175,7 +181,7 @@ class Fetched:
         return [*map(pages_of, dict.fromkeys([key, *islice(self._lacking_pages, FETCH_KEYS)]))]
 
     def _is_skipped(self, key: bytes) -> bool:
-        """Return whether a listing has shown that a key does not exist, and note that."""
+        """Return whether a key listing shows that a key is missing, and cache that result."""
         if is_absent := self._neighbours.is_absent(key):
             self._values.setdefault(key, _ABSENT)
         return is_absent
@@ -183,7 +189,10 @@ class Fetched:
     def _plan(
         self, key: bytes, others: Iterable[bytes], is_lacking: Callable[[bytes], bool]
     ) -> tuple[list[bytes], list[Fields]]:
-        """Return a key with the keys that will probably be needed next, and perhaps a listing."""
+        """Choose what to prefetch together with ``key``.
+
+        Return the keys to fetch, and an optional range read that lists the neighbouring keys.
+        """
         listing = []
         if self._bytes - self._used_bytes > _UNUSED_BYTES_MAX:
             likely = []

@@ -68,13 +68,13 @@ class KeyTemplates:
         self._has_lacked_key = False
 
     def end_call(self) -> None:
-        """Learn from the call, unless all its keys had been fetched in advance."""
+        """Learn templates from the keys that the script has read, unless all were prefetched."""
         if self._call and self._has_lacked_key and (templates := self._templates_of(self._reads)):
             _RECENT_CALLS.appendleft((self._call.digest, templates))
         self._call = None
 
     def note_read(self, op: str, key: bytes) -> None:
-        """Record that the call needs the result of a read of an undeclared key."""
+        """Record that the running script reads a key that it has not declared."""
         if len(self._reads) < READS_MAX:
             self._reads.append((op, key))
 
@@ -84,7 +84,7 @@ class KeyTemplates:
             self._popped[end] = element
 
     def reads_with(self, op: str, key: bytes) -> list[KeyRead]:
-        """Return the reads that will probably follow a read whose result is lacking."""
+        """Predict the reads that will follow the read of a key that is not fetched yet."""
         if self._call is None or (op, key) not in self._reads or not key.startswith(PREFIXES):
             return []
         self._has_lacked_key = True
@@ -104,7 +104,10 @@ class KeyTemplates:
         ]
 
     def members_like(self, member: bytes) -> list[bytes]:
-        """Predict the members of the next calls, if ``member`` ends with a script argument."""
+        """Predict the members that the next calls of this script will look up.
+
+        This works only if ``member`` ends with an argument of the current call.
+        """
         if self._call is None or not self._calls or len(member) > _NAME_BYTES_MAX:
             return []
         strings = strings_by_position(self._call)
@@ -117,7 +120,10 @@ class KeyTemplates:
         return [before + string for string in self._strings_from(source, calls)]
 
     def _next_calls(self, count: int) -> list[dict[Position, bytes]]:
-        """Return the strings of this call, and of the calls of its script among the next calls."""
+        """Return the argument strings of the current call and of upcoming calls of its script.
+
+        Only the next ``count`` calls are examined.
+        """
         assert self._call is not None, "a script is running"
         calls = [self._call, *islice(self._calls, count)]
         return [strings_by_position(call) for call in calls if call.digest == self._call.digest]
@@ -145,9 +151,10 @@ class KeyTemplates:
 
 
 def _recurring_with(digest: str, templates: set[_Template]) -> list[_Template]:
-    """Return the templates of the last calls that had one of the given templates.
+    """Return the templates that occurred together with ``templates`` in a script's recent calls.
 
-    A key may contain an argument by chance. Such a template rarely occurs in two calls.
+    A key may contain an argument by chance. A template must therefore occur in two calls, unless
+    only one call is known.
     """
     similar = (
         known

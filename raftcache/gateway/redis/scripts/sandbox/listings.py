@@ -1,4 +1,4 @@
-"""The names of keys that scripts have listed, and the conditions that they are still the same."""
+"""Lists keys for scripts, and builds the commit conditions that detect added or deleted keys."""
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
@@ -19,7 +19,7 @@ class Bounds(NamedTuple):
 
 
 class Page(NamedTuple):
-    """All keys of a span, in order, and the revision at which the newest was created."""
+    """The sorted keys in a key range, and the highest ``create_rev`` among them."""
 
     span: Bounds
     keys: list[bytes]
@@ -60,7 +60,10 @@ class Listings:
         """The keys of all pages, which may overlap."""
 
     def first_page(self, span: Bounds, wanted: int) -> Page:
-        """Return a page that includes the start of a span, if possible with ``wanted`` keys."""
+        """Return a page of keys that covers the start of the key range ``span``.
+
+        If no such page is cached, fetch a page, with at least ``wanted`` keys if possible.
+        """
         for page in reversed(self.pages):
             if page.covers(span.start):
                 return page

@@ -79,7 +79,7 @@ class PartialCopies:
         return {**completing, Copy: self._copy}
 
     def load(self, key: bytes, result: Fields) -> Collection:
-        """Return the collection with the first pages that were fetched of it."""
+        """Build the partial copy of a collection from the result of its first read."""
         collection = collection_in(result)
         self._originals[key] = _Original(key, result["mod_rev"], collection.size)
         return collection
@@ -136,7 +136,7 @@ class PartialCopies:
 
 
 def collection_in(result: Fields) -> Collection:
-    """Return the partial copy with the pages in the result of a read."""
+    """Build a partial copy of a collection from the pages in a read's result."""
     collection = copy_of(_outcome_of(result))
     assert collection is not None, "the key exists"
     return collection
@@ -162,13 +162,13 @@ def _first_gaps(collection: Collection, count: int) -> Iterator[Wanted]:
 
 
 def _fitting(wanted: list[Wanted], request_bytes: int) -> list[Wanted]:
-    """Return the first of the wanted pages: as many as one request can name."""
+    """Return as many of the leading wanted pages as one request can ask for."""
     sizes = accumulate(_WANTED_BYTES + len(pages.key or b"") for pages in wanted[:ELEMENTS_MAX])
     return wanted[: max(1, bisect([*sizes], request_bytes))]
 
 
 def _key_with_gap(context: ExecutionContext, command: Any) -> bytes:
-    """Return the key of the collection in which a command has reached a gap."""
+    """Return the key of the collection in which a command needs a page that is not fetched."""
     if isinstance(command, CollectionPop):
         return next(key for key in (command.key, *command.others) if context.view.get(key))
     if isinstance(command, CollectionMove):

@@ -57,7 +57,11 @@ class Blocks:
 
 
 class KeyPatterns:
-    """Finds the keys that differ from a needed key only in an ID that the script knows."""
+    """Predicts key names from the IDs that a script has read from collections.
+
+    For example, a script reads the IDs 7, 8 and 9 from a list, and then uses ``job:7:logs`` and
+    ``job:8:logs``. It will probably need ``job:9:logs`` too.
+    """
 
     def __init__(self) -> None:
         self._ids = Blocks()
@@ -71,7 +75,7 @@ class KeyPatterns:
             self._unindexed += [item for item in elements if len(item) <= _ID_BYTES_MAX]
 
     def keys_like(self, key: bytes) -> list[bytes]:
-        """Return the keys for the IDs near the ID in ``key``, if its pattern is known."""
+        """Return ``key`` with its ID replaced by each nearby ID, if the pattern was seen before."""
         self._ids.extend(self._unindexed)
         self._unindexed.clear()
         if not self._ids.positions or (span := self._find_id(key)) is None:
@@ -93,7 +97,7 @@ class KeyPatterns:
 
 
 class Neighbours:
-    """The listings that were read ahead. They are in order, and do not overlap."""
+    """The prefetched listings of key ranges. The ranges are sorted, and do not overlap."""
 
     def __init__(self) -> None:
         self._starts: list[bytes] = []
@@ -116,8 +120,9 @@ class Neighbours:
         return [{"op": "range", "start": start, "end": end, "keys_only": True, "limit": limit}]
 
     def _start_before(self, key: bytes, end: bytes, position: int) -> bytes:
-        """Return the first unlisted key with a prefix that a key and the next listing share.
+        """Return where a listing should start so that it also covers keys before ``key``.
 
+        The start is a prefix that ``key`` shares with ``end``, but not within an earlier listing.
         Successive calls try prefixes of different lengths, because the density of keys is unknown.
         """
         shared = len(commonprefix([key, end]))  # noqa: RUF071 - these are no paths
@@ -137,7 +142,10 @@ class Neighbours:
         return key not in self._listed and self._page_with(key) is not None
 
     def keys_near(self, key: bytes, count: int) -> list[bytes]:
-        """Return the next few keys, and ``count`` keys of the same length, such as later jobs."""
+        """Return the next few listed keys, and up to ``count`` keys with equally long names.
+
+        For example, ``job:18`` is a good guess after ``job:17``.
+        """
         if (page := self._page_with(key)) is None:
             return []
         later = [*page.keys_in(key, page.span.end)]

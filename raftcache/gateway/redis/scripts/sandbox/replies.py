@@ -8,7 +8,7 @@ from ...resp.replies import Reply, encode
 
 
 def as_in_lua(reply: Reply, protocol: int) -> Any:
-    """Return a reply with lists and dicts for the tables of Lua."""
+    """Convert a reply to the value that Lua sees, with lists and dicts in place of tables."""
     kind = type(reply)
     if kind is bytes or kind is int:
         return reply

@@ -141,7 +141,7 @@ class Scratch:
         return results
 
     def _run_on_key(self, operations: list[Fields]) -> Results:
-        """Like :meth:`run`, for a single operation on a single key, as most commands have."""
+        """A fast path of :meth:`run` for the common case of one operation on one key."""
         [operation] = operations
         name, key = operation["op"], operation["key"]
         if key not in self._used or ("action" in operation and not self.fetched.used.pages):
@@ -172,7 +172,10 @@ class Scratch:
             self.templates.note_pop(QueueEnd(operation["key"], action.last), members[0])
 
     def _peek(self, end: QueueEnd, count: int) -> list[bytes]:
-        """Return what the next pops would return, without a request or a condition."""
+        """Return the elements that the next pops would take, if they are already fetched.
+
+        This sends no request, and adds no condition to the commit.
+        """
         value: object = None
         if (record := self._copy.records.get(end.key)) is not None:
             value = record.value
@@ -219,7 +222,7 @@ class Scratch:
             raise EscalationError
 
     def _require(self, key: bytes, field: str, value: object) -> None:
-        """Let the commit check a field of a key."""
+        """Make the commit conditional on a key's field having this value."""
         if not self._is_large:
             self.conditions.append(condition(key, field, value))
             if len(self.conditions) > GROUP_OPS_MAX:
@@ -235,7 +238,11 @@ class Scratch:
         return self.listings.revisions.get(key) if known is None else known
 
     def _add(self, key: bytes, use: str, others: Iterable[bytes]) -> None:
-        """Put a key into the copy, with as much of it as its first operation needs."""
+        """Add a key to the scratch copy, and fetch only what its first operation needs.
+
+        A ``set`` needs nothing, a ``delete`` needs to know whether the key exists, and any other
+        operation needs the value.
+        """
         if use == "delete" and key in self.listings.revisions:
             self._copy.put(key, b"", None)
         elif use == "set":
@@ -253,7 +260,7 @@ class Scratch:
         return exists
 
     def _load(self, key: bytes, fetched: Fields) -> None:
-        """Put a fetched key into the copy, and note what the commit checks."""
+        """Put a fetched key into the scratch copy, and record its condition for the commit."""
         if not fetched["mod_rev"]:
             self._require(key, "exists", False)
             self._absent.add(key)
@@ -293,7 +300,7 @@ class Scratch:
             self._copy.touch(key, record, deadline_ms, UNIX_TIME + stat["unix_ms"])
 
     def _reset_limits(self) -> None:
-        """Let the next command read as much as the copy can hold."""
+        """Reset the store's request limits, so that only the scratch copy's size limits reads."""
         context = self._context
         context.reply_budget = SCRIPT_DATA_BYTES_MAX
         context.element_bytes = RESULT_BYTES_MAX - SCRIPT_DATA_BYTES_MAX
@@ -360,7 +367,7 @@ class Scratch:
             raise EscalationError
 
     def _complete_stat(self, key: bytes, result: Fields) -> None:
-        """Mark a deadline as being in Unix time, and count the pages that the copy lacks."""
+        """Add the Unix expiry time and the size of unfetched pages to a ``stat`` result."""
         if result.get("ttl_ms") is not None:
             result["unix_ms"] = result["unix_ms"] or result["deadline_ms"]
         if result.get("type"):
@@ -375,7 +382,7 @@ class Scratch:
             self._used[key] = size
 
     def _range(self, operation: Fields) -> Fields:
-        """List or count the keys of the cluster, as the writes so far have changed them."""
+        """List or count the keys with a prefix, including the effects of uncommitted writes."""
         prefix, after = operation["prefix"], operation.get("after", b"")
         self._listed_prefixes.add(prefix)
         self._check_database(prefix)

@@ -19,7 +19,10 @@ _OF_VALUES: Final = frozenset({"set", "incr", "incr_float", "append"})
 
 
 def without_decisions(write: Fields) -> Fields:
-    """Return a successful write in the form for the commit, in which pops return no elements."""
+    """Prepare a write for the commit, after it has succeeded on the scratch copy.
+
+    The options ``only`` and ``prev`` are removed, and a pop returns no elements.
+    """
     if write.keys().isdisjoint(_DECIDED):
         return write | {"quiet": True} if write["op"] == "collection" else write
     return {name: value for name, value in write.items() if name not in _DECIDED}
