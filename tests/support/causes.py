@@ -44,6 +44,7 @@ class _States:
         self._silent = set()
         self._down = set()
         self._seen = set()
+        self._stopping = set()
 
     def check(self, event, what):
         match event["kind"]:
@@ -52,7 +53,10 @@ class _States:
                 change = set.add if is_down else set.discard
                 change(self._down, event["node"])
                 change(self._silent, event["node"])
+                self._stopping.discard(event["node"])
                 return
+            case "stopping":  # The node closes its sockets before its process ends.
+                self._stopping.add(event["node"])
             case "fault":
                 self._down |= {*event["fault"]["targets"]}
             case "members":
@@ -63,7 +67,7 @@ class _States:
                     f"{what} does not fit the events before"
                 )
             case "leader_gone":
-                assert event["leader"] in self._down, (
+                assert event["leader"] in self._down | self._stopping, (
                     f"{what} is listed before the end of a process"
                 )
         assert event.get("node") not in self._silent, f"{what} is listed before the node runs"

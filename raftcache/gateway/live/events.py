@@ -298,7 +298,8 @@ class _Collector:
         ``until_ms``: all events until then have arrived. Return until when events can be shown:
         later ones may be consequences of a change whose time is not known yet.
         """
-        self._changes += self._processes.look([node.id for node in self._nodes], now_ms)
+        names = [node.id for node in self._nodes]
+        self._changes += self._processes.look(names, lambda: time.monotonic() * 1_000)
         known = [pending for pending in self._changes if pending.noticed_ms <= until_ms]
         for at_ms, change in sorted((pending.time(self._held), pending) for pending in known):
             self._changes.remove(change)

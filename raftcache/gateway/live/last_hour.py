@@ -121,7 +121,7 @@ class LastHour:
             if status.pid is not None:
                 event = {"t_ms": at_ms, "node": name, "kind": "status", "pid": status.pid}
                 self._processes.on_event(event)
-        self._processes.look(names, at_ms)
+        self._processes.look(names, lambda: at_ms)
         states = self._processes.states
         return {name: _PROCESS_STATES.get(states[name].state, SILENT) for name in absent}
 

@@ -1,7 +1,7 @@
 """Tells whether the processes of the nodes run, as the kernel of this host sees them."""
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -10,6 +10,8 @@ from ...monitoring.narration.stream import time_of
 
 _STOPPED = frozenset("Tt")
 _ENDED = frozenset("ZXx")
+_PF_EXITING = 0x4
+"""Linux sets this flag before it closes the sockets of a process, and changes the state later."""
 _EXISTS = frozenset({"running", "paused"})
 _NO_PROCESS = 0
 
@@ -33,7 +35,7 @@ def process_state(pid: int) -> ProcessState:
         fields = Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")[2].split()
     except OSError:
         return ENDED
-    if fields[0] in _ENDED:
+    if fields[0] in _ENDED or int(fields[6]) & _PF_EXITING:
         return ENDED
     memory = int(fields[21]) * os.sysconf("SC_PAGE_SIZE")
     return ProcessState("paused" if fields[0] in _STOPPED else "running", memory)
@@ -130,10 +132,18 @@ class ProcessWatch:
                 self._endings.pop(node, None)
             raise
 
-    def look(self, nodes: Sequence[str], now_ms: float) -> list[ProcessChange]:
-        """Read the present states; return the changes."""
+    def look(self, nodes: Sequence[str], clock_ms: Callable[[], float]) -> list[ProcessChange]:
+        """Read the present states, and return the changes.
+
+        Reading takes time on a busy host. A change has happened between the start of the previous
+        call and the end of this call.
+        """
+        began_ms = clock_ms()
         self._find_processes(nodes)
-        found = {node: self._state_of(node, now_ms) for node in nodes}
+        kernel = {node: process_state(self._pids[node]) for node in nodes if node in self._pids}
+        now_ms = clock_ms()
+        found = dict.fromkeys(nodes, UNKNOWN)
+        found.update({node: self._state_of(node, kernel[node], now_ms) for node in kernel})
         changes = [
             ProcessChange(
                 node,
@@ -145,7 +155,7 @@ class ProcessWatch:
             if self.states.get(node, UNKNOWN).state not in {process.state, UNKNOWN.state}
         ]
         self.states = found
-        self._looked_ms = now_ms
+        self._looked_ms = began_ms
         return changes
 
     def _find_processes(self, nodes: Sequence[str]) -> None:
@@ -154,15 +164,12 @@ class ProcessWatch:
         if not lost or (running := supervised_nodes()) is None:
             return
         for node in lost:
-            if node in running:
+            if node in running and running[node] != self._pids.get(node):
                 self._endings.pop(node, None)
             self._pids[node] = running.get(node, _NO_PROCESS)
 
-    def _state_of(self, node: str, now_ms: float) -> ProcessState:
-        pid = self._pids.get(node)
-        if pid is None:
-            return UNKNOWN
-        found = process_state(pid)
+    def _state_of(self, node: str, found: ProcessState, now_ms: float) -> ProcessState:
+        """Combine the state that the kernel reports with the events of the node."""
         if found.state == "running":
             if self.states.get(node, UNKNOWN).state == "running":
                 self._down_ms.pop(node, None)

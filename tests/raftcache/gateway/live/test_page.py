@@ -212,3 +212,13 @@ def test_the_state_of_a_process_is_that_of_the_kernel():
     process.communicate()
 
     assert process_state(process.pid).state == "ended"
+
+
+def test_a_process_has_ended_as_soon_as_its_connections_are_closed():
+    """Followers notice the closed connections, so the process must not be shown as running."""
+    for _ in range(50):
+        with subprocess.Popen(["sleep", "600"], stdout=subprocess.PIPE) as process:
+            process.kill()
+            process.stdout.read()
+
+            assert process_state(process.pid).state == "ended"

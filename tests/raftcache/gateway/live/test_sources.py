@@ -38,7 +38,7 @@ def test_the_state_of_a_node_follows_its_processes(monkeypatch):
         kernel[pid] = state
         for one in heard:
             watch.on_event(one)
-        found = watch.look(["n1", "n2"], now_ms)
+        found = watch.look(["n1", "n2"], lambda: now_ms)
         return [(one.process.state, one.after_ms, one.noticed_ms) for one in found]
 
     assert changes(10, 7, "running") == changes(20, 7, "running", event("status", 15, pid=7)) == []
@@ -60,6 +60,21 @@ def test_the_state_of_a_node_follows_its_processes(monkeypatch):
     with pytest.raises(TimeoutError), watch.killing(["n1"]):
         raise TimeoutError
     assert changes(150, 10, "ended") == [("ended", 145, 150)]
+
+
+def test_a_process_that_ends_while_the_gateway_is_stalled_is_not_taken_for_a_new_process(
+    monkeypatch,
+):
+    states = iter(["running", "ended"])
+    monkeypatch.setattr(processes, "process_state", lambda _: ProcessState(next(states), 1))
+    watch = ProcessWatch()
+    watch.on_event(event("status", 5, pid=7))
+    watch.look(["n1"], iter([10, 15]).__next__)
+
+    watch.on_event(event("state", 30))
+    [change] = watch.look(["n1"], iter([20, 40]).__next__)
+
+    assert (change.process.state, change.after_ms, change.noticed_ms) == ("ended", 10, 40)
 
 
 @pytest.mark.parametrize(
