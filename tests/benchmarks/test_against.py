@@ -31,7 +31,7 @@ def test_scripts_and_pipelines_are_compared_with_a_commit_and_with_incr():
     done = run_benchmark("redis_speed", "HEAD", "--seconds", "0.1", "--rounds", "1")
 
     ratios = [re.findall(r"\d\.\d+ \[", row) for row in done.stdout.splitlines()[1:]]
-    assert [*map(len, ratios)] == [2, 2, 2, 1, 1, 1]
+    assert [*map(len, ratios)] == [2] * 3 + [1] * 7
 
 
 def test_commands_on_collections_are_compared_with_those_on_strings():
