@@ -56,6 +56,7 @@ class Worker(threading.Thread):
 
     def __init__(self, findings: Findings) -> None:
         super().__init__(daemon=True)
+        self.expected_errors: tuple[type[Exception], ...] = (*TEMPORARY_ERRORS, LeaseLost)
         self.stopping = threading.Event()
         self.findings = findings
 
@@ -72,7 +73,7 @@ class Worker(threading.Thread):
         while not self.stopping.is_set():
             try:
                 self.step()
-            except (*TEMPORARY_ERRORS, LeaseLost) as error:
+            except self.expected_errors as error:
                 self.on_error(error)
                 self.stopping.wait(PAUSE_SECONDS)
             except Exception as error:  # noqa: BLE001 - no thread may end unnoticed

@@ -54,7 +54,7 @@ class Collector(RedisWorker):
     def __init__(
         self, connection: RedisConnection, findings: Findings, cache_bytes: int, *, expiring: bool
     ) -> None:
-        super().__init__(connection, findings)
+        super().__init__(connection, findings, is_producer=not expiring)
         self._expiring = expiring
         self._small = 1 + cache_bytes // CACHE_BYTES_PER_SMALL
         self._large_capacity = max(SMALL_CAPACITY, cache_bytes // CACHE_BYTES_PER_LARGE_ELEMENT)

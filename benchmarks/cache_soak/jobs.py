@@ -40,7 +40,7 @@ class Pusher(RedisWorker):
     def __init__(
         self, connection: RedisConnection, findings: Findings, history: JobHistory, backlog: int
     ) -> None:
-        super().__init__(connection, findings)
+        super().__init__(connection, findings, is_producer=True)
         self._history = history
         self._backlog = backlog
         self._random = Random(self.name)  # noqa: S311 - not a secret

@@ -22,6 +22,7 @@ from raftcache.settings import KIB, MIB
 
 from ..peers.report import describe_host
 from . import backups, volumes
+from .backlog import REFUSALS, Backlog
 from .clients import HOLDERS, PATIENCE_SECONDS, WATCHERS, Holder, Holders, Watcher, Worker, Writer
 from .collector import Collector
 from .findings import Findings
@@ -71,7 +72,8 @@ class Failed(Exception):  # noqa: N818 - the violation is in the findings
 
 def settings_of(cache: str, more: str) -> str:
     """Return the lines of cluster.yaml. A node that crashes stays down, so that it is noticed."""
-    section = f"max_bytes: {cache}, eviction: volatile-lru, never_evict: [{JOB_DATABASE}]"
+    jobs = f"never_evict: [{JOB_DATABASE}], max_job_percent: 50"
+    section = f"max_bytes: {cache}, eviction: volatile-lru, {jobs}"
     return f"cache: {{{section}}}\nrestart: never\n{more}".strip()
 
 
@@ -139,7 +141,10 @@ class Soak:
             for name, db in zip(GATEWAYS, (0, JOB_DATABASE), strict=True)
         ]
         self._transactions = transactions = LargeTransactions()
+        producer, consumer = (gateways.connect(name, JOB_DATABASE) for name in GATEWAYS)
+        self._backlog = Backlog(producer, consumer, findings)
         self._workers: list[Worker] = [
+            self._backlog,
             *self._writers,
             *self._collectors,
             *self._jobs.pushers,
@@ -204,6 +209,7 @@ class Soak:
     def _apply_load(self) -> None:
         with _running(self._workers):
             self._await("the cache is full", lambda: self._node_count("evictions") > 0)
+            self._await_more(REFUSALS, 0)
             self._inject_faults()
             self._await("a key expires", lambda: self._node_count("expiries") > 0)
 
@@ -219,6 +225,7 @@ class Soak:
             writer.read_all(PATIENCE_SECONDS)
         for collector in self._collectors:
             collector.read_all()
+        self._backlog.drain()
         self._gateways.restart()
         self._jobs.check()
         with closing(self._gateways.connect(GATEWAYS[0], JOB_DATABASE)) as connection:

@@ -13,7 +13,7 @@ class TransactionWriter(RedisWorker):
     def __init__(
         self, connection: RedisConnection, findings: Findings, transactions: LargeTransactions
     ) -> None:
-        super().__init__(connection, findings)
+        super().__init__(connection, findings, is_producer=True)
         self._transactions = transactions
 
     def step(self) -> None:

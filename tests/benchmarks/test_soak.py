@@ -7,6 +7,7 @@ from collections import deque
 import msgspec
 import pytest
 
+from benchmarks.cache_soak.backlog import ExpectedBacklog
 from benchmarks.cache_soak.collection_types import TYPES
 from benchmarks.cache_soak.collector import Expected
 from benchmarks.cache_soak.expected import ExpectedCounter, ExpectedValues, value_of, version_of
@@ -39,6 +40,7 @@ def test_a_full_cache_under_faults_stays_within_its_bounds_and_loses_nothing(tmp
     }
     assert len(result["backups"]) == 5
     assert result["counts"]["collections read and compared"] > 0
+    assert result["counts"]["backlog pushes refused"] > 0
     assert result["counts"]["job elements popped"] >= result["counts"]["job elements pushed"] > 0
     for usage in (result["memory"], result["disk"]):
         assert [max(peaks) > 16 for peaks in usage["peaks_mib"].values()] == [True] * 3
@@ -137,3 +139,23 @@ def test_a_collection_has_what_was_written_or_vanishes_whole(kind, may_vanish, r
     *first, last = [expected.check_content(TYPES[kind].content(read)) for read in reads]
 
     assert (any(first), last) == (False, error and f"key {error}")
+
+
+@pytest.mark.parametrize(
+    ("found", "is_right"),
+    [
+        ([1, 2, 4], True),
+        ([1, 4], True),
+        ([], False),
+        ([4], False),
+        ([1, 1], False),
+        ([1, 3, 4], False),
+        ([1, 4, 5], False),
+    ],
+)
+def test_the_backlog_has_every_accepted_job_in_order_and_no_refused_job(found, is_right):
+    backlog = ExpectedBacklog()
+    backlog.accepted.extend([1, 4])
+    backlog.uncertain.add(2)
+
+    assert (backlog.take(found) is None) == is_right
