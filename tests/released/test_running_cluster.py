@@ -26,7 +26,9 @@ base_port: auto
 gateway: {http: auto}
 chaos: {enabled: true}
 """
-WITH_REDIS = "base_port: auto\ngateway: {redis: auto}\ncache: {never_evict: [0]}\n"
+JOB_DATABASE = "cache: {never_evict: [0]}\n"
+"""No command times out in a job database, however busy the host is."""
+WITH_REDIS = "base_port: auto\ngateway: {redis: auto}\n" + JOB_DATABASE
 
 
 @pytest.fixture
@@ -69,7 +71,7 @@ def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
         *("lock job -- true", "snapshot save kept", "faults", "heal", "resume", "start"),
         *("transfer", "pause one-follower", "resume", "link all all --delay 1ms", "heal", "wait"),
     )
-    with Client.local(shell.folder) as cache:
+    with Client.local(shell.folder, timeout=BOUND_S) as cache:
         assert cache.get("greeting") == b"hello"
     assert pids_without_gateway(shell) == before, "no command has ended or restarted a node"
 
@@ -123,8 +125,9 @@ def test_a_gateway_that_needs_its_installed_files_is_replaced_before_the_nodes(s
 
 
 @pytest.mark.parametrize("release", ["a5b116db"])
-def test_a_redis_port_that_opens_after_the_update_runs_scripts_on_the_old_nodes(shell):
-    settings = YAML.replace("http: auto", "http: auto, redis: auto")
+@pytest.mark.parametrize("yaml", [YAML + JOB_DATABASE], ids=["jobs"])
+def test_a_redis_port_that_opens_after_the_update_runs_scripts_on_the_old_nodes(shell, yaml):
+    settings = yaml.replace("http: auto", "http: auto, redis: auto")
     (shell.folder / "cluster.yaml").write_text(settings)
     before = pids_without_gateway(shell)
 

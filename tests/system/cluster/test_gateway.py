@@ -15,9 +15,11 @@ import pytest
 from orchestrator.cli.commands.status import _name_of
 from orchestrator.cli.commands.top.terminal import Monitor
 from orchestrator.hosting.cluster import Cluster
-from orchestrator.hosting.folder.state import save
+from orchestrator.hosting.config.spec import GATEWAY_OFFSET
+from orchestrator.hosting.folder.state import port_offsets, save
 from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes
 from orchestrator.hosting.lifecycle.start import plan_start
+from orchestrator.hosting.processes.ports import reserve_ports
 from orchestrator.hosting.processes.process import identify, wait_gone
 from orchestrator.hosting.supervision.gateway import GatewayView, read_status
 from tests.support.redis_gateway import Wire
@@ -77,10 +79,9 @@ def test_the_gateway_starts_stops_and_moves_with_up_and_down(shell: Shell) -> No
     pid = shell.document("up")["gateway"]["pid"]
     assert http("GET", f"{url}/api/v1/key/greeting") == (200, b"hello")
 
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
     yaml = shell.folder / "cluster.yaml"
     base = shell.remembered()["base_port"]
+    port = base + GATEWAY_OFFSET + 1  # No other test can take a port of the reserved range.
     fixed = YAML.replace("auto\nnodes", f"{base}\nnodes")
 
     yaml.write_text(fixed.replace("http: auto", f"http: 127.0.0.1:{port}"))
@@ -106,10 +107,12 @@ def test_a_second_up_leaves_the_gateway_alone(running: Shell) -> None:
 
 
 def test_status_and_logs_include_the_gateway(running: Shell) -> None:
-    running.status("ok")
-    code, out, _ = running("status")
+    def healthy_status() -> str:
+        code, out, _ = running("status")
+        return out if code == 0 else ""
 
-    assert code == 0
+    out = wait_until(healthy_status, "the node and the gateway answer in time")
+
     assert f"HTTP at {seen(running).url}" in out
     assert running.status("ok")["gateway"]["pid"] == running.pids()["gateway"]
     assert "listens at" in running("logs", "gateway")[1]
@@ -201,11 +204,12 @@ def test_top_has_a_row_for_the_gateway(running):
 
 
 def test_a_taken_port_is_found_before_anything_is_started(shell: Shell) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as other:
+    with (
+        socket.create_server(("127.0.0.1", 0)) as other,
+        closing(reserve_ports("127.0.0.1", port_offsets(1), start=os.getpid())) as reserved,
+    ):
         port = other.getsockname()[1]
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            base = probe.getsockname()[1] // 100 * 100 - 1_000
-        text = YAML.replace("base_port: auto", f"base_port: {base}")
+        text = YAML.replace("base_port: auto", f"base_port: {reserved.base}")
         (shell.folder / "cluster.yaml").write_text(text.replace("auto", f"127.0.0.1:{port}"))
 
         code, _, err = shell("up")

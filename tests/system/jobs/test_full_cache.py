@@ -88,7 +88,7 @@ def url(nodes):
 
 @pytest.fixture
 def other_worker(url):
-    with redis.Redis.from_url(url) as client:
+    with redis.Redis.from_url(url, socket_timeout=BOUND_S) as client:
         client.lpop("empty")
         yield client
 
