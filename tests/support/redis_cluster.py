@@ -120,7 +120,7 @@ class Cluster(ExitStack):
         self._connections.close()
         self.wire = self.connect()
         assert self.wire.ask("FLUSHALL") == OK
-        self.node.requests.clear()
+        self.forget_requests()
 
     def connect(self, database=0):
         wire = self._connections.enter_context(self.gateway.wire())
@@ -140,6 +140,12 @@ class Cluster(ExitStack):
     def names(self):
         """The stored keys, without the prefix of their database."""
         return [key.rpartition(b"/")[2].decode() for key in self.store.values]
+
+    def forget_requests(self):
+        """Clear the recorded requests, including retries that are still on their way."""
+        client = self.gateway._gateway._redis._state.backend.client
+        self.gateway.run(client.ping(self.node.endpoint))  # The node answers in order.
+        self.node.requests.clear()
 
     def record_replies(self, matches):
         """Return a list that receives the node's replies to the matching requests."""

@@ -91,7 +91,7 @@ def keep_only_the_first_result(request, reply):
 @pytest.mark.parametrize("is_pipeline", [False, True])
 def test_reads_are_retried_if_the_reply_had_no_room(cluster, is_pipeline):
     cluster.wire.ask("MSET", "a", 1, "b", 2, "c", 3)
-    cluster.node.requests.clear()
+    cluster.forget_requests()
     cluster.node.edit = keep_only_the_first_result
 
     if is_pipeline:

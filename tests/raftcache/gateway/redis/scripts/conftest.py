@@ -28,6 +28,6 @@ def cluster(lua_cluster, monkeypatch):
     """
     monkeypatch.setattr(group_runs, "GROUP_SECONDS", 1_000)
     lua_cluster.wire.ask(*script())
-    lua_cluster.node.requests.clear()
+    lua_cluster.forget_requests()
     yield lua_cluster
     lua_cluster.reset()

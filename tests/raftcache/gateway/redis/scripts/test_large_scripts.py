@@ -120,7 +120,7 @@ def test_jobs_with_random_ids_are_fetched_in_bulk(cluster):
     ids = [f"{choose.getrandbits(32):x}-{choose.getrandbits(32):x}" for _ in range(4_000)]
     cluster.wire.ask("MSET", *(part for name in ids for part in (f"job:{name}", 1)))
     cluster.wire.ask("RPUSH", "queue", *ids[:SMALL_KEYS])
-    cluster.node.requests.clear()
+    cluster.forget_requests()
     source = """
         local count = 0
         for _, id in ipairs(redis.call('lrange', 'queue', 0, -1)) do
@@ -149,7 +149,7 @@ def test_scripts_with_a_random_id_each_fetch_their_keys_together(cluster, encode
     source = f"return redis.call('exists', 'job:' .. {decoded})"
     malformed = [b"\x92\x01", b"\x91\xa1\xff", b"\x91\xdd\xff\xff\xff\xff", b"\x91" * 1_000]
     queued = [["EVAL", source, 0, encode(name), *malformed] for name in ids[:60]]
-    cluster.node.requests.clear()
+    cluster.forget_requests()
 
     reply = cluster.wire.ask_all([["MULTI"], *queued, ["EXEC"]])[-1]
 

@@ -62,7 +62,7 @@ def test_scripts_that_arrive_while_a_group_waits_for_its_hold_join_it(cluster):
 
 def test_undeclared_keys_that_recur_are_fetched_with_the_declared_ones_while_they_are_used(cluster):
     def fetched_first(*texts):
-        cluster.node.requests.clear()
+        cluster.forget_requests()
         cluster.wire.ask(*script(*texts))
         first = next(filter(mentions("lock"), cluster.node.requests))
         return "".join({*names_in(first)} - {"lock"})
