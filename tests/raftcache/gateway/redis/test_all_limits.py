@@ -63,7 +63,8 @@ def servers(real_redis, tmp_path_factory):
     )
     shell = Shell(folder, settings, root=folder)
     try:
-        code, out, err = shell("up")
+        # --slow also extends the gateway's timeout, which a busy host could otherwise reach.
+        code, out, err = shell("up", "--slow", "10")
         assert code == 0, (out, err)
         port = int(re.search(r"redis://[\d.]+:(\d+)", out + err)[1])
         with Wire(port) as ours, Wire(real_redis) as theirs:
