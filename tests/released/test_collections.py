@@ -8,6 +8,7 @@ from urllib.request import urlopen
 
 import pytest
 
+from raftcache.client import Client
 from tests.support.paths import ROOT
 from tests.support.redis_gateway import RedisGateway, Wire
 from tests.support.shell import Shell
@@ -88,7 +89,10 @@ def test_collections_begin_after_the_upgrade_and_old_programs_go_on(shell, old_s
     state = shell.remembered()
     endpoints = [node["client"] for node in state["nodes"]]
     command = [sys.executable, "-c", OLD_CLIENT, ",".join(endpoints), str(old_source)]
-    succeed("set redis/0/hits 1", "set redis/0/text 1", "stop n1 n2 n3", "start", "wait")
+    with Client(endpoints, timeout=BOUND_S) as cache:
+        for name in ("hits", "text"):
+            cache.set(f"redis/0/{name}", "1")
+    succeed("stop n1 n2 n3", "start", "wait")
     with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
         wait_until(lambda: wire.ask("RPUSH", "jobs", "a") == b":1\r\n")
 
