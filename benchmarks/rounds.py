@@ -1,4 +1,4 @@
-"""Measurements that take turns, so that other load on the host affects all of them."""
+"""Interleaves measurements in rounds, so that other load on the host affects all of them."""
 
 import sys
 from collections.abc import Callable, Sequence
@@ -31,7 +31,11 @@ def in_rounds(
 
 
 def ratio(pairs: Sequence[tuple[Sample, Sample]], field: str) -> tuple[str, str]:
-    """Return the median ratio of a field, with the lowest and highest; and both medians."""
+    """Compare one field of (new, old) pairs of samples, and return two table cells.
+
+    The first cell has the median, lowest and highest ratio. The second cell has the medians of the
+    new and the old samples.
+    """
     new, old = ([getattr(sample, field) for sample in side] for side in zip(*pairs, strict=True))
     return spread_of(new, old), f"{median(new):,.1f} and {median(old):,.1f}"
 

@@ -113,7 +113,7 @@ class NoLeader(DefiniteError):
 
 
 class Conflict(DefiniteError):
-    """A condition does not match the key; ``mod_rev`` and ``value`` are its current ones."""
+    """A condition does not match the key. ``mod_rev`` and ``value`` show its current state."""
 
     code = "conflict"
 
@@ -137,7 +137,7 @@ class Fenced(DefiniteError):
 
 
 class WrongType(DefiniteError):
-    """The key has a collection of the Redis gateway, or ``incr`` has found no integer.
+    """The key holds a Redis collection, or ``incr`` found a value that is not an integer.
 
     For a collection, ``extra["type"]`` is its type, such as ``list``.
     """

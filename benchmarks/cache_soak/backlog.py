@@ -38,10 +38,10 @@ class ExpectedBacklog:
 
 
 class Backlog(RedisWorker):
-    """Pushes jobs to a list until it is refused, and then removes the oldest jobs.
+    """Pushes jobs to a list until a push is refused, and then removes the oldest jobs.
 
-    Removing needs a second connection, because a connection that removes jobs may use the
-    reserve of workers.
+    Removing needs a second connection, because a connection that removes jobs counts as a worker,
+    and may use the memory that is reserved for workers.
     """
 
     def __init__(

@@ -20,7 +20,7 @@ _ROOT = Path(__file__).resolve().parents[2]
 
 
 def save(cluster: Cluster, file: Path) -> str | None:
-    """Run `snapshot save`; return why it failed."""
+    """Run `snapshot save`. Return an error message if it fails."""
     command = [sys.executable, "-m", "orchestrator.cli", "snapshot", "save", str(file), "--force"]
     command += ["--file", str(cluster.paths.file)]
     done = subprocess.run(command, cwd=_ROOT, capture_output=True, text=True, check=False)
@@ -28,7 +28,7 @@ def save(cluster: Cluster, file: Path) -> str | None:
 
 
 def check(file: Path, counters: Mapping[str, int]) -> str | None:
-    """Restore a backup in memory; return what is wrong with it.
+    """Restore a backup in memory. Return an error message if its content is wrong.
 
     ``counters`` are the values that were acknowledged before it was requested.
     """

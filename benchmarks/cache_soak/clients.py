@@ -33,9 +33,10 @@ from .expected import (
 from .findings import Findings
 
 TEMPORARY_ERRORS = (IndefiniteError, NoLeader, Overloaded, Timeout, Unreachable)
-"""What faults and load may cause. Every other error is a violation, such as a full disk."""
+"""The errors that faults and load may cause. Any other error, such as a full disk, is a
+violation."""
 PATIENCE_SECONDS = 300.0
-"""How long anything may take that must happen, such as catching up under full load."""
+"""The timeout for anything that must happen eventually, such as catching up under full load."""
 PAUSE_SECONDS = 0.05
 LOCK_SECONDS = 60.0
 """Far longer than a write takes at full load. Otherwise each waiter gives up before its turn."""
@@ -69,7 +70,7 @@ class Worker(threading.Thread):
         raise NotImplementedError
 
     def run(self) -> None:
-        """Take steps. An unexpected error is a violation."""
+        """Repeat :meth:`step` until the worker is stopped. An unexpected error is a violation."""
         while not self.stopping.is_set():
             try:
                 self.step()
@@ -179,7 +180,7 @@ def _raise_errors(results: Sequence[object]) -> None:
 
 
 class Holders:
-    """What the holders of the lock know of each other, since they share a process."""
+    """The state that the lock's holders share. They all run in one process."""
 
     def __init__(self) -> None:
         self.present: Held | None = None
@@ -187,7 +188,7 @@ class Holders:
 
 
 class Holder(NativeWorker):
-    """Takes one lock again and again. Checks that it is alone, and that old fences are refused."""
+    """Acquires a lock repeatedly. Checks mutual exclusion, and that stale fences are refused."""
 
     KEY = "guarded"
 

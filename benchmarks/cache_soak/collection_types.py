@@ -13,12 +13,12 @@ from .expected import VALUE_BYTES_MIN, value_of
 
 
 class Change(NamedTuple):
-    """Adds elements to a collection, and removes the oldest ones beyond its capacity."""
+    """A write that adds elements to a collection, and trims the oldest elements to ``capacity``."""
 
     key: str
     added: Sequence[int]
     removed: Sequence[int]
-    """The elements beyond the capacity, unless the collection has vanished."""
+    """The oldest elements, which the write trims if the collection still exists."""
     capacity: int
 
 

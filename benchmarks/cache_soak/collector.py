@@ -49,7 +49,7 @@ class Expected:
 
 
 class Collector(RedisWorker):
-    """Has one large and many small collections of each type, with a time to live or without."""
+    """A client with one large and many small collections of each type, with or without TTLs."""
 
     def __init__(
         self, connection: RedisConnection, findings: Findings, cache_bytes: int, *, expiring: bool
@@ -116,7 +116,10 @@ class Collector(RedisWorker):
         return Change(collection.key, added, removed, capacity)
 
     def _expiry(self, change: Change) -> list[Words]:
-        """A large collection gets the longest time to live until it is full, so that it grows."""
+        """Return the command that sets a TTL, if this client uses TTLs.
+
+        A large collection gets the longest TTL until it is full, so that it has time to grow.
+        """
         if not self._expiring:
             return []
         is_growing = change.capacity > SMALL_CAPACITY and not change.removed

@@ -1,8 +1,8 @@
 """What a writer may find in the cache, given the answers to its writes.
 
 A missing key with a time to live proves nothing, since it may have been evicted. So each request
-also increments a counter without one, which ``volatile-lru`` never evicts. A request is applied as
-a whole, so the counter reveals every acknowledged request that is lost or applied twice.
+also increments a counter without a time to live, which ``volatile-lru`` never evicts. A request is
+applied as a whole, so the counter reveals every acknowledged request that is lost or applied twice.
 """
 
 from random import Random
@@ -28,7 +28,7 @@ def value_of(version: int, size: int) -> bytes:
 
 
 def version_of(value: bytes) -> int | None:
-    """Return the version of a value; None: it is damaged."""
+    """Return the version of a value, or None if the value is corrupted."""
     if len(value) < _HEADER.size:
         return None
     version, size = _HEADER.unpack_from(value)
@@ -53,7 +53,7 @@ class ExpectedValues:
         self._unanswered.setdefault(key, set()).add(version)
 
     def check(self, key: str, value: bytes | None) -> str | None:
-        """Record the result of a read; return what is wrong with it."""
+        """Record the result of a read. Return an error message if it is unexpected."""
         expected = self.versions.pop(key, None)
         if value is None:
             is_lost = expected is not None and kind_of(key) == PERMANENT
@@ -83,7 +83,7 @@ class ExpectedCounter:
         self._unanswered += 1
 
     def check(self, value: int, *, added: int) -> str | None:
-        """Record the value after ``added`` more; return what is wrong with it."""
+        """Record the value after an increment by ``added``. Return an error message if wrong."""
         expected, self.value = self.value + added, value
         if value < expected:
             return f"{self.key} is {value} instead of {expected}: acknowledged writes are lost"

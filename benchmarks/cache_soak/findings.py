@@ -7,7 +7,7 @@ VIOLATIONS_MAX = 20
 
 
 class Findings:
-    """Shared by all threads. The first violation ends the run."""
+    """The counters and violations of all threads. The first violation ends the run."""
 
     def __init__(self) -> None:
         self.violations: list[str] = []

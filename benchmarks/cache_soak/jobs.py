@@ -63,7 +63,7 @@ class Pusher(RedisWorker):
 
 
 class Popper(RedisWorker):
-    """Waits for elements, and sometimes leaves while it waits."""
+    """A client that sends blocking pops, and sometimes disconnects while it is blocked."""
 
     def __init__(
         self, connection: RedisConnection, findings: Findings, history: JobHistory, gateway: str

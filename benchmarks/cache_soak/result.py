@@ -37,7 +37,7 @@ class Result(msgspec.Struct, kw_only=True):
     host: str
     settings: str
     volume_gib: int | None
-    """None: the disk space was only measured."""
+    """The size of each node's volume, or None if the disk space was measured but not limited."""
     seconds: float
     interval_seconds: float
     counts: dict[str, int]

@@ -33,11 +33,11 @@ from .usage import Meter
 
 PROGRESS_SECONDS = 10.0
 ROUND_SECONDS = 1_200.0
-"""One round of faults. A shorter run has one round, in which everything is shorter."""
+"""The duration of one round of faults. A shorter run has a single round, which is scaled down."""
 CONNECTIONS_PER_CLIENT = 3
-"""To one node: for calls, for the session, and for a watch."""
+"""A client's connections to one node: for calls, for the session, and for a watch."""
 SPARE_CONNECTIONS = 20
-"""For the gateways, and for the commands that control the cluster."""
+"""The connections for the gateways, and for the commands that control the cluster."""
 PROGRESS = (
     *("writes", "locks held", "events watched"),
     *("collection elements written", "job elements pushed", "large transactions"),
@@ -219,7 +219,7 @@ class Soak:
             self._await("all job elements are popped", self._jobs.are_delivered)
 
     def _read_back(self) -> None:
-        """Check all data. The gateways restart first, which returns the elements that they hold."""
+        """Check all data. The gateways restart first, which requeues unacknowledged pops."""
         self._cluster.wait("ready", seconds=PATIENCE_SECONDS)
         for writer in self._writers:
             writer.read_all(PATIENCE_SECONDS)
@@ -274,7 +274,11 @@ class Soak:
         self._say(f"{name} has caught up after {fault.catch_up} s")
 
     def _await_catch_up(self, name: str) -> None:
-        """Wait for the log of a node. After a pause, it calls itself ready until it hears more."""
+        """Wait until the log of a node has caught up.
+
+        Its status is not enough: after a pause, a node reports that it is ready until it receives
+        newer messages.
+        """
         committed = max(self._of_nodes("commit").values(), default=0)
         self._await(
             f"{name} catches up", lambda: self._of_nodes("applied").get(name, 0) >= committed

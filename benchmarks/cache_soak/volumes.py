@@ -15,7 +15,10 @@ _OWN_MOUNTS = ("unshare", "--map-root-user", "--mount")
 
 
 def restart_with_own_mounts(arguments: Sequence[str]) -> None:
-    """Run this program again with more arguments, where it may mount; return if it may not."""
+    """Run this program again, with more arguments, in a namespace where it may mount volumes.
+
+    The function returns only if that is not possible.
+    """
     if shutil.which(_OWN_MOUNTS[0]) is None:
         return
     with tempfile.TemporaryDirectory() as folder:

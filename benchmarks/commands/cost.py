@@ -26,7 +26,7 @@ PROTOCOLS: Final = {"native": "", "redis": "Redis "}
 COLUMNS: Final = ("bytecodes", "system calls", "context switches", "loop iterations")
 
 Costs: TypeAlias = dict[tuple[str, str], Cost]
-"""By the title of the operation, and the role of the process."""
+"""The measured costs, keyed by the title of the operation and the role of the process."""
 
 
 def measure(name: str, checkout: Path, calls: int, *, strace: bool) -> Costs:
@@ -46,7 +46,10 @@ def measure(name: str, checkout: Path, calls: int, *, strace: bool) -> Costs:
 
 
 def table(now: Costs, before: Costs | None = None) -> str:
-    """Return a row for each operation and process; with ``before``, also that and the ratio."""
+    """Return a row for each operation and process.
+
+    With ``before``, each row also shows the earlier cost and the ratio.
+    """
     rows = [["operation", "process", *COLUMNS]]
     for key, cost in now.items():
         cells = [[_number(value, column)] for column, value in enumerate(cost)]

@@ -33,7 +33,7 @@ from ..peers.cluster import running_cluster
 from ..peers.report import summary
 
 PAUSE_SECONDS: Final = 0.002
-"""Between two writes of a client, because the nodes and this process share few processors."""
+"""The pause between a client's writes, because the nodes and this process share few processors."""
 SETTLE_SECONDS: Final = 0.3
 LOST_SECONDS: Final = 0.7
 """How long a leader stays paused or isolated: more than twice the longest election timeout."""
@@ -71,7 +71,7 @@ def write(endpoints: Sequence[str], callers: int, parent: Connection) -> None:
 
 
 def fail(cluster: Cluster, fault: str) -> tuple[float, float, float]:
-    """Take the leader away; return the times of that, and of the next election's start and end."""
+    """Make the leader fail. Return the times of the fault and of the election's start and end."""
     before = cluster.wait("ready", seconds=READY_SECONDS_MAX)
     leader = before.node(str(before.leader))
     assert leader.pid is not None, "a ready node has a process"

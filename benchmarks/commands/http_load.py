@@ -25,7 +25,7 @@ LOADS: Final = {
 
 
 def request(address: tuple[str, int], method: str, path: str, number: int) -> bytes:
-    """Return a request. All keys are used, and neighbours are far apart."""
+    """Return a request. The requests cover all keys, in a scattered order."""
     path = path % (number * 7_919 % KEYS) if "%" in path else path
     body = VALUE if method == "PUT" else b""
     host = f"{address[0]}:{address[1]}"  # The gateway refuses other names.
@@ -36,7 +36,7 @@ def request(address: tuple[str, int], method: str, path: str, number: int) -> by
 def drive(
     address: tuple[str, int], load: tuple[str, str], connections: int, seconds: float
 ) -> tuple[list[float], int]:
-    """Keep a request under way on each connection; return the latencies, and how many failed."""
+    """Keep a request in flight on each connection; return the latencies, and how many failed."""
     selector = selectors.DefaultSelector()
     sent: dict[socket.socket, float] = {}
     latencies: list[float] = []

@@ -27,11 +27,11 @@ from ..rounds import ratio
 LOADS: Final = {"90 % gets": "cache", "gets": "cache-get", "sets": "cache-set"}
 
 Samples: TypeAlias = dict[tuple[str, str], list[Sample]]
-"""By the name of the row, and the load."""
+"""The results, keyed by the name of the row and the load."""
 
 
 class Row(NamedTuple):
-    """A system, the driver if it is not that of the system, and the mix of each load."""
+    """A system to measure, an optional replacement for its driver, and the mix of each load."""
 
     system: System
     driver: str = ""
@@ -88,7 +88,7 @@ def measure(rows: dict[str, Row], seconds: float, rounds: int) -> Samples:
 
 
 def report(names: Sequence[str], samples: Samples) -> str:
-    """Return the table of the rows, and that of the ratios, in Markdown."""
+    """Return the table of results and the table of ratios, in Markdown."""
     lines = [f"| one caller | {' | '.join(LOADS)} |", "| --- |" + " ---: |" * len(LOADS)]
     for name in names:
         cells = [_cell(samples[name, load]) if (name, load) in samples else "" for load in LOADS]

@@ -28,7 +28,8 @@ from ..peers.cluster import running_cluster
 from ..peers.report import RESULTS
 
 ROUND_SECONDS = 20.0
-"""The latencies of one round are kept: those of an hour would need too much memory."""
+"""The duration of a round. Only one round's latencies are kept, because the latencies of an hour
+would need too much memory."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -82,7 +82,7 @@ class Strangers:
 
 
 def visit(address: tuple[str, int], data: bytes, count: int, pause: float) -> None:
-    """Be the strangers; the main function of their process."""
+    """Run the unauthenticated clients. This is the main function of their process."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     Strangers(address, data, count, pause).run()

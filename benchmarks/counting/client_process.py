@@ -13,7 +13,7 @@ from typing import Final
 from raftcache.client import Client, Set
 
 PREFIX: Final = b"redis/0/"
-"""Where the gateway keeps its keys. Both protocols use the same ones."""
+"""The prefix of the gateway's keys. Both protocols use the same keys."""
 KEYS: Final = 1_000
 VALUE: Final = bytes(256)
 TTL_SECONDS: Final = 3_600

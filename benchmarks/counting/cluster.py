@@ -26,7 +26,7 @@ _PROGRAMS: Final = Path(__file__).parent
 
 
 class Cost(NamedTuple):
-    """The work of a process, or of both followers, for one operation. None: not counted."""
+    """The work of a process, or of both followers, per operation. Uncounted fields are None."""
 
     bytecodes: float
     system_calls: float | None
@@ -58,7 +58,7 @@ class CountedCluster(RaftCache):
         self._client = self.run(str(_PROGRAMS / "counted_process.py"), *client)
         self.ask("prepare")
         self._roles = {LEADER: "leader", "n2": "followers", "n3": "followers"}
-        """By the name of each process, in the order in which they are scheduled."""
+        """The role of each process by its name, in scheduling order."""
         if redis_url:
             self.protocols.append("redis")
             self._roles["gateway"] = "gateway"

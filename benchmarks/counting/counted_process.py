@@ -3,8 +3,8 @@
 Only the clock and the functions that wait are replaced, so any version can be counted unchanged.
 The process shares a ``Control`` and its ``Counts`` with the benchmark, through files in FOLDER.
 
-Bytecodes of this folder are not counted. Those of the standard library are, so the replacements
-call only functions that are written in C.
+Bytecodes of this folder are not counted. Bytecodes of the standard library are counted, so the
+replacements call only functions that are written in C.
 """
 
 import ctypes
@@ -78,7 +78,7 @@ class Probe:
         ctypes.CDLL(None).prctl(_PR_SET_PTRACER, ctypes.c_ulong(self._control.pid), 0, 0, 0)
 
     def now_ns(self) -> int:
-        """Return the time. Every thread asks for it, so its counting begins and ends here."""
+        """Return the time. Every thread calls this, so it also starts and stops the counting."""
         is_counting = self._control.is_counting
         if is_counting != (sys.gettrace() is not None):
             frame: FrameType | None = sys._getframe()  # noqa: SLF001 - `inspect` would be counted

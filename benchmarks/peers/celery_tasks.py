@@ -28,7 +28,7 @@ def record(file: str, line: str) -> None:
 
 
 def run_task(task_id: str) -> None:
-    """Take a moment, and record the run."""
+    """Simulate a short task, and record that it has run."""
     time.sleep(TASK_SECONDS)
     record("ran", f"{task_id} {time.monotonic()}")
 

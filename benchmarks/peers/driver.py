@@ -117,7 +117,7 @@ def ours_queue(target: str, work: Work) -> Sample:
 
 
 class _Caller(msgspec.Struct):
-    """A connection that sends batches in a session, and repeats each one after a fixed time."""
+    """A connection that sends batches in a session, and retries each batch after a fixed time."""
 
     socket: zmq.Socket[bytes]
     keys: list[bytes]
@@ -155,7 +155,7 @@ class _Caller(msgspec.Struct):
 def ours_fixed(target: str, work: Work) -> Sample:
     """Write batches with a fixed timeout, unlike the clients of this project.
 
-    The writes are numbered in a session, as the protocol asks, so repetitions are safe.
+    The writes are numbered in a session, as the protocol asks, so retries are safe.
     """
     context = zmq.Context()
     context.set(zmq.MAX_SOCKETS, work.callers + 10)
@@ -381,7 +381,7 @@ class _EtcdConnection:
         self._put(_field(1, name) + _field(2, value) + self._lease)
 
     def fill(self, keys: Sequence[bytes], value: bytes, _: int) -> None:
-        """Write only the most popular keys: etcd evicts nothing, and all would take minutes."""
+        """Write only the most popular keys: etcd never evicts, and all keys would take minutes."""
         rest = _field(2, value) + self._lease
         popular = [name for name in keys if int(name.partition(b":")[2]) <= ETCD_FILLED_KEYS]
         for pending in [self._put.future(_field(1, name) + rest) for name in popular]:

@@ -25,7 +25,7 @@ class Redis(System):
         return "Debian's package redis-server"
 
     def start(self) -> None:
-        """Start it, and wait until it accepts connections."""
+        """Start the server, and wait until it accepts connections."""
         [port] = free_ports(1)
         self.target = str(port)
         settings = 'save ""\n'

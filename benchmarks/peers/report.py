@@ -112,7 +112,10 @@ def chart(groups: Groups) -> str:
 
 
 def svg(parts: Sequence[str], height: int) -> str:
-    """Return an SVG image of these elements. Text of class h is a heading, of l right-aligned."""
+    """Return an SVG image of these elements.
+
+    Text of class ``h`` is a heading, and text of class ``l`` is right-aligned.
+    """
     return (
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{_WIDTH}" height="{height}" '
         f'viewBox="0 0 {_WIDTH} {height}"><style>{_STYLE}</style>'

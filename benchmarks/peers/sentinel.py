@@ -25,7 +25,7 @@ _NAME: Final = "primary"
 
 
 def connect(port: int) -> Any:
-    """Return a client that repeats nothing by itself."""
+    """Return a client that never retries."""
     return redis.Redis(HOST, port, retry=Retry(NoBackoff(), 0), socket_timeout=10, protocol=2)
 
 
@@ -55,7 +55,10 @@ class _Relay(socketserver.ThreadingTCPServer):
 
 
 class RedisWithSentinel(Redis):
-    """The six processes. With ``replicas``, a primary writes only if this many are current."""
+    """Three Redis servers and three Sentinels.
+
+    The primary accepts writes only while at least ``replicas`` replicas are up to date.
+    """
 
     def __init__(self, down_after: float, replicas: int) -> None:
         super().__init__("redis with Sentinel", "fsync")
@@ -63,7 +66,7 @@ class RedisWithSentinel(Redis):
         self._replicas = replicas
 
     def start(self) -> None:
-        """Start them, and wait until the replicas are current and all Sentinels know them."""
+        """Start all processes. Wait until the replicas are in sync and known to all Sentinels."""
         ports = free_ports(6)
         self._first, *replicas = servers = ports[:3]
         self._relay = relay = _Relay(self._first)
@@ -102,7 +105,7 @@ class RedisWithSentinel(Redis):
         self._relay.is_open.clear()
 
     def heal(self) -> None:
-        """End the cut. If it has been replaced, wait until the first primary is a replica."""
+        """Heal the partition. After a failover, wait until the old primary is a replica."""
         self._relay.is_open.set()
         self._wait(lambda: self.primary_port() == self._first or _follows(self._first))
 

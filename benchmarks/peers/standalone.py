@@ -26,7 +26,7 @@ class StandaloneNodes(System):
 
     @property
     def key(self) -> Path | str:
-        """The file of a client; empty: the nodes have no keys."""
+        """The credential file of a client, or "" if the nodes use no credentials."""
         return self.folder / "keys/client-admin.json" if self._has_keys else ""
 
     def start(self) -> None:

@@ -14,7 +14,7 @@ from benchmarks.peers.work import VALUE, Meter, Work, key, say
 
 
 def drive(table: Any, work: Work) -> None:
-    """Keep the calls of all callers under way. Callbacks run in a thread of PySyncObj."""
+    """Keep the calls of all callers in flight. Callbacks run in a thread of PySyncObj."""
     meter = Meter(work)
     done = threading.Event()
     numbers = count()

@@ -45,18 +45,18 @@ class System:
         """Where the driver connects."""
 
     def as_cache(self, driver: str = "") -> Self:
-        """Make it a system for the cache workload: with a memory limit and a blocking client."""
+        """Configure the system for the cache workload: a memory limit and a blocking client."""
         self.is_cache = True
         self.mixes = tuple(CACHE_MIXES)
         self.driver = driver or f"{self.driver.partition('_')[0]}_blocking"
         return self
 
     def missing(self) -> str:
-        """Return what must be installed first; empty: nothing."""
+        """Return what must be installed first, or "" if nothing is missing."""
         return ""
 
     def start(self) -> None:
-        """Start it, and wait until it serves."""
+        """Start the system, and wait until it serves requests."""
         raise NotImplementedError
 
     def stop(self) -> None:
@@ -106,7 +106,7 @@ class System:
                 process.kill()
 
     def listen(self, output: IO[bytes] | None) -> Sample:
-        """Read the results from a driver's output, and add those of the servers."""
+        """Read the results from a driver's output, and add the servers' resource usage."""
         assert output is not None, "the output is a pipe"
         pids = self.pids or [process.pid for process in self.processes]
         servers = [psutil.Process(pid) for pid in pids]
@@ -124,7 +124,7 @@ class System:
         )
 
     def _environment(self) -> dict[str, str]:
-        """Let a program import the modules of this version, and those of the benchmarks."""
+        """Let a program import the modules of this version and of the benchmarks."""
         path = f"{self.checkout}:{ROOT}"
         return {**os.environ, "PYTHONPATH": path, **self.environment}
 
@@ -165,7 +165,7 @@ class RaftCache(System):
 
 
 class Gateway(RaftCache):
-    """Such a cluster, with a Redis gateway. ``leader`` is its endpoint."""
+    """A cluster of three nodes with a Redis gateway. ``leader`` is the leader's endpoint."""
 
     def __init__(self, name: str, durability: str, checkout: Path = ROOT) -> None:
         super().__init__(name, durability, "redis", checkout)
@@ -192,7 +192,7 @@ class Gateway(RaftCache):
 
 
 def first_line(process: "subprocess.Popen[bytes]") -> str:
-    """Wait for the next line that a process prints; empty: it has ended."""
+    """Return the next line that a process prints, or "" if the process has ended."""
     assert process.stdout is not None, "the output is a pipe"
     return process.stdout.readline().decode().strip()
 
@@ -207,7 +207,7 @@ def free_ports(count: int) -> list[int]:
 
 
 def how_to_install(module: str, package: str) -> str:
-    """Return the command that installs a package for the benchmarks; empty: it is installed."""
+    """Return the command that installs a package for the benchmarks, or "" if it is installed."""
     if importlib.util.find_spec(module) is not None:
         return ""
     python = os.path.relpath(sys.executable)

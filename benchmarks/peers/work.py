@@ -45,7 +45,7 @@ class Sample(msgspec.Struct, frozen=True):
     driver_us: float
     """CPU time of the load generator, in microseconds per operation."""
     driver_cores: float
-    """The same as a share of the time: near 1, the load generator limits the result."""
+    """The load generator's CPU time per elapsed time. Near 1, the generator is the bottleneck."""
     server_us: float = 0.0
     """CPU time of all server processes, in microseconds per operation."""
     resident_bytes: int = 0
@@ -55,7 +55,7 @@ class Sample(msgspec.Struct, frozen=True):
 
 
 def works_of(mixes: str, callers: str, seconds: float, batch: int = 1) -> list[Work]:
-    """Combine mixes and numbers of callers, both with commas.
+    """Return a load for each combination of the comma-separated mixes and numbers of callers.
 
     A caller of the cache workload is a process, so its numbers are limited.
     """

@@ -34,7 +34,7 @@ Send: TypeAlias = Callable[[Fields], Fields]
 
 _LIMITS: Final = LimitSettings()
 LARGEST: Final = "1" * _LIMITS.value_bytes
-"""It consists of digits, so that only its end shows whether it is a number."""
+"""The largest value. It consists of digits, so only its end shows whether it is a number."""
 LARGE_KEYS: Final = 16
 _CONTAINED: Final = _LIMITS.request_bytes // _LIMITS.value_bytes - 1
 """This many of the largest values fit in a request."""
@@ -46,7 +46,7 @@ _NAME: Final = "n" * 64 * 1024
 
 
 class Case(NamedTuple):
-    """One request. ``prepare`` stores its data, and returns it."""
+    """One expensive request. ``prepare`` stores the data that it needs, and returns the request."""
 
     op: str
     title: str
@@ -62,7 +62,7 @@ class _Step(NamedTuple):
     stored: str | None = None
     """The value of its keys."""
     most: int = GROUP_OPS_MAX
-    """How often a request may contain it."""
+    """How many times a request may contain this operation."""
 
 
 _KEY: Final = {"key": "{}"}
@@ -94,7 +94,7 @@ _LISTS: Final = {
     "txn": ("then", BATCH_OPS_MAX),
     "group": ("do", GROUP_OPS_MAX),
 }
-"""The field with the operations of each, and their maximum."""
+"""For each kind of request, the field that lists its operations, and their maximum number."""
 
 
 def _store(send: Send, value: str, count: int, **options: Any) -> int:

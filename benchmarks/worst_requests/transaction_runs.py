@@ -28,7 +28,7 @@ HEADER: Final = (
 
 
 class Measurement(NamedTuple):
-    """The cells of a row below :data:`HEADER`, and any errors and elections, which are failures."""
+    """A table row with the columns of :data:`HEADER`. Any error or election counts as a failure."""
 
     cells: list[str]
     errors: list[str]

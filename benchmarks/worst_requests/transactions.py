@@ -14,7 +14,7 @@ from raftcache.limits import TRANSACTION_KEYS_MAX
 
 CHANNEL: Final = "news"
 JOBS: Final = 20_000
-"""Up to this many changed keys, other clients may wait for only a short time."""
+"""A transaction that changes up to this many keys must delay other clients only briefly."""
 
 _VALUE: Final = bytes(1_024)
 _LOOP: Final = "for n = 1, ARGV[1] do redis.call({}) end"

@@ -53,7 +53,7 @@ class AsyncClient(AsyncClientBase[V]):
     is cancelled, its write may still take effect.
 
     A client belongs to the event loop of its first call, which also runs the listeners. When that
-    loop is closed, the client continues in the next one, with the same session and its locks. A
+    loop is closed, the client continues in the next loop, with the same session and its locks. A
     client that was closed opens again in ``async with``.
     """
 

@@ -98,9 +98,10 @@ class _Iteration(Generic[Items, StrItems, Keys, StrKeys]):
     ) -> Any:
         """Yield the keys with ``prefix`` and their values, sorted by key, from one snapshot.
 
-        That raises :class:`Compacted` if others write more than the history holds meanwhile. With
-        ``snapshot=False`` each page shows the present instead, so the iteration always finishes.
-        A key that exists all the time is then yielded once; others are yielded at most once.
+        That raises :class:`Compacted` if concurrent writes exceed what the history holds. With
+        ``snapshot=False`` each page shows the present instead, so the iteration always finishes. A
+        key that exists all the time is then yielded once, and any other key is yielded at most
+        once.
 
         With ``reverse``, the last key comes first. With ``as_str``, keys are str instead of bytes.
         An item can be unpacked: ``for key, value in cache.items()``.
@@ -272,7 +273,8 @@ class WriteCommands(Generic[V]):
         """Delete a range of keys and return their number.
 
         The range is all keys with ``prefix``, or all keys from ``start`` (inclusive) to ``end``
-        (exclusive). That includes the keys of locks and work queues; :meth:`clear` keeps those.
+        (exclusive). That includes the keys of locks and work queues; :meth:`clear` keeps these
+        keys.
 
         Raises:
             TooLarge: The range has more than 10,000 keys. No key was deleted.
@@ -326,7 +328,8 @@ class WriteCommands(Generic[V]):
         """Write bytes or text at the end of a key's value; return its new length in bytes.
 
         A missing key counts as empty, and an existing one keeps its TTL. The codec is not applied.
-        With ``offset``, the bytes replace those from there on; a gap is filled with zero bytes.
+        With ``offset``, the value is overwritten from that position on. A gap is filled with zero
+        bytes.
 
         Raises:
             TooLarge: The value would exceed the cluster's ``limits.value``.
@@ -371,7 +374,7 @@ class WriteCommands(Generic[V]):
         """Send up to 1,000 operations in one request; return their outcomes in the same order.
 
         The operations are independent. If one fails, its outcome is the error object (it is not
-        raised), and the others still run. The request must be smaller than the cluster's
+        raised), and the other operations still run. The request must be smaller than the cluster's
         ``limits.request`` (4 MiB by default). A :meth:`pipeline` has no such limit.
         """
         return self._run(comparisons.batch(self._requests, operations), timeout)
@@ -617,8 +620,8 @@ class Commands(
     def clear(self, *, timeout: Seconds | None = None) -> int:
         """Delete all keys of this namespace, or of the cluster, and return their number.
 
-        Bound and pinned keys stay, so locks and work queues are not affected. The others vanish at
-        one revision.
+        Bound and pinned keys stay, so locks and work queues are not affected. All other keys are
+        deleted at one revision.
 
         Raises:
             DefiniteError: No key was deleted.

@@ -41,8 +41,8 @@ def local_endpoints(folder: str | Path | None = None) -> tuple[str, ...]:
     """Return the client endpoints of the local cluster.
 
     If ``folder`` is None and the environment variable RAFTCACHE_ENDPOINTS is set, they are taken
-    from it; ``bin/cluster run`` sets it for its command. Otherwise they are those of the nearest
-    cluster, searched from ``folder`` (by default the working directory) upward.
+    from it; ``bin/cluster run`` sets it for its command. Otherwise they are the endpoints of the
+    nearest cluster, searched from ``folder`` (by default the working directory) upward.
 
     Raises:
         NoLocalCluster: No cluster was found, or it is not running.

@@ -33,7 +33,10 @@ def commands_for(source: Any, key: bytes) -> Iterator[tuple[Any, ...]]:
 
 
 def fill(system: str, number: int, source_url: str, urls: Iterable[str]) -> None:
-    """Replace the keys of the source and of the other databases by that many waiting jobs."""
+    """Replace the contents of each database with ``number`` waiting jobs.
+
+    The jobs are sent to ``source_url``, and copied from there to each of ``urls``.
+    """
     with redis.Redis.from_url(source_url, protocol=2) as source:
         source.flushdb()
     with job_system(system) as jobs:

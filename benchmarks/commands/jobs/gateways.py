@@ -43,7 +43,7 @@ def jobs_per_second(system: str, urls: Sequence[str], timed: int) -> float:
 
 
 def print_row(system: str, rounds: Sequence[Sequence[float]], ratio: float) -> None:
-    """Print the medians of the two rates that each round has, and their ratio."""
+    """Print a table row with the median of each of the two measured rates, and their ratio."""
     first, second = map(median, zip(*rounds, strict=True))
     print(f"| {system} | {first:,.0f} | {second:,.0f} | {ratio:.2f} |", flush=True)
 

@@ -63,7 +63,7 @@ HEADER: Final = """\
 def measure(
     load: Load, clusters: Sequence[JobGateway], peer: Redis, rounds: int
 ) -> dict[System, list[Turn]]:
-    """Return the turns of each server."""
+    """Let the workers of each server run in turn, and return each server's measurements."""
     os.environ.update(CONCURRENCY=str(load.concurrency), JOB_IDS=load.job_ids)
     backlog = backlog_for(load.timed, rounds)
     fill(load.system, backlog, url_of(peer), map(url_of, clusters))

@@ -25,7 +25,7 @@ class JobGateway(Gateway):
 
 
 class Turn(NamedTuple):
-    """The rate of jobs in one turn, and the cost of a job for the server."""
+    """The result of one timed run of a server's workers: jobs per second, and the cost per job."""
 
     per_second: float
     log_entries: float
@@ -84,7 +84,7 @@ class Workers:
         )
 
     def _refill(self, total: int) -> None:
-        """Send jobs until the queue has received this many since the beginning."""
+        """Send jobs until the queue has received ``total`` jobs, including the initial backlog."""
         if (missing := total - self._backlog - len(self._jobs.sent)) > 0:
             send_jobs(self._jobs, url_of(self.server), missing)
 

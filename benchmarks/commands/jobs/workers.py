@@ -29,7 +29,7 @@ def send_jobs(jobs: JobSystem, url: str, number: int) -> None:
 
 
 def reach(jobs: JobSystem, count: Callable[[], int], wanted: int) -> tuple[int, float]:
-    """Wait until a count is reached; return the count and the time."""
+    """Wait until ``count()`` reaches ``wanted``. Return the count and the monotonic time."""
     deadline = time.monotonic() + WAIT_SECONDS_MAX
     while (found := count()) < wanted:
         if jobs.exited() or time.monotonic() > deadline:

@@ -24,7 +24,7 @@ CALLERS: Final = 50
 SMALL: Final = 100
 PART: Final = 10_000
 MEMBER: Final = "item__rand_int__"
-"""redis-benchmark puts twelve digits into it, which makes 16 bytes."""
+"""A member of 16 bytes, after redis-benchmark has replaced the placeholder with twelve digits."""
 LOADS: Final = {
     "SET": ("SET", f"SET {MEMBER} {MEMBER}"),
     "HSET": ("SET", f"HSET hash:{{size}} {MEMBER} {MEMBER}"),

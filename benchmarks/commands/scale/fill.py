@@ -99,7 +99,7 @@ def fill_by_batches(endpoints: Sequence[str], portions: Iterator[list[str]]) -> 
 
 
 def fill_by_calls(endpoints: Sequence[str], portions: Iterator[list[str]]) -> float:
-    """Write them with single calls of many tasks; return how long the slowest took."""
+    """Write keys with single calls from many tasks; return how long the slowest call took."""
     slowest = 0.0
 
     async def write(client: AsyncClient) -> None:
@@ -119,7 +119,7 @@ def fill_by_calls(endpoints: Sequence[str], portions: Iterator[list[str]]) -> fl
 
 
 def measure(cluster: Cluster, given: argparse.Namespace, single: Connection) -> None:
-    """Fill it step by step, with a line for each."""
+    """Fill a cluster in steps, and print a line for each step."""
     endpoints = cluster.client_endpoints
     count = given.keys
     fill = fill_by_batches if given.client == "batch" else fill_by_calls

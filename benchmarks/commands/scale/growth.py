@@ -60,7 +60,7 @@ class Site(Nodes):
         return b"grow:%012d" % (number * STRIDE % self.keys)
 
     def measure(self, seconds: float) -> Speed:
-        """Measure sets of keys from the whole keyspace at the leader."""
+        """Measure ``set`` requests at the leader, with keys from the whole keyspace."""
         self.refresh()
         head = b"\x84" + _encode("op") + _encode("set") + ID
         value = _encode("value") + _encode(VALUE)
@@ -120,7 +120,7 @@ def repeated(step: Callable[[], None]) -> Iterator[None]:
 def compare(
     title: str, small: Callable[[], Speed], large: Callable[[], Speed], rounds: int
 ) -> None:
-    """Measure both in turn, and print the ratios."""
+    """Measure two cases in alternating rounds, and print the ratios."""
     pairs = [(small(), large()) for _ in range(rounds)]
     speed, cpu, p99 = (
         median(getattr(after, field) / getattr(before, field) for before, after in pairs)
@@ -165,7 +165,7 @@ def compare_nodes(given: argparse.Namespace) -> None:
 
 
 def compare_idle(given: argparse.Namespace) -> None:
-    """Compare no idle clients with many, which come and go in turn."""
+    """Compare a cluster without idle clients and with many idle clients, in alternating rounds."""
     with site(clients=given.idle) as cluster:
 
         def crowded() -> Speed:

@@ -22,7 +22,7 @@ WAIT_SECONDS_MAX: Final = 300.0
 
 
 class Nodes:
-    """The leader, the term and the processes of a cluster, once it meets a condition."""
+    """The leader, the term and the process IDs of a running cluster."""
 
     def __init__(self, cluster: Cluster, condition: Literal["leader", "ready"]) -> None:
         self.cluster = cluster
@@ -30,7 +30,11 @@ class Nodes:
         self.refresh()
 
     def refresh(self) -> None:
-        """Wait for the condition, and find the present leader, term and processes."""
+        """Update the leader, the term and the process IDs.
+
+        This first waits until the cluster has a leader or is ready, depending on the ``condition``
+        that was passed to the constructor.
+        """
         view = self.cluster.wait(self._condition, seconds=WAIT_SECONDS_MAX)
         self.leader = view.node(str(view.leader))
         self.term = view.term
@@ -46,7 +50,7 @@ class Nodes:
 
 
 def batches(start: int, end: int, count: int, *, scatter: bool = False) -> Iterator[list[str]]:
-    """Yield the keys with the numbers from ``start`` to ``end``, of ``count`` in all."""
+    """Yield batches of the keys numbered ``start`` to ``end - 1``, out of ``count`` keys."""
     step = STRIDE if scatter else 1
     for first in range(start, end, BATCH):
         numbers = range(first, min(first + BATCH, end))

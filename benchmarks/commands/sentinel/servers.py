@@ -26,7 +26,8 @@ class Servers(NamedTuple):
     cut: Fault
     broker_url: str
     bypass_ports: tuple[int, ...] = ()
-    """The ports with which a Celery process still reaches the primary during a cut."""
+    """The ports with which a Celery process still reaches the primary during a network
+    partition."""
 
 
 Start: TypeAlias = Callable[[], AbstractContextManager[Servers]]
@@ -56,7 +57,10 @@ def raft_cache() -> Iterator[Servers]:
 
 @contextmanager
 def redis_with_sentinel(down_after: float, replicas: int = 0) -> Iterator[Servers]:
-    """Run three servers and three Sentinels; the primary needs ``replicas`` to accept writes."""
+    """Run three Redis servers and three Sentinels.
+
+    The primary accepts writes only while at least ``replicas`` replicas are up to date.
+    """
     with RedisWithSentinel(down_after, replicas) as system:
         urls = [f"sentinel://{HOST}:{port}/{JOB_DATABASE}" for port in system.sentinel_ports]
         yield Servers(

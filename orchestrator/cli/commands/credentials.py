@@ -50,8 +50,8 @@ def run_credentials_create(call: CommandCall) -> None:
 def run_credentials_add(call: CommandCall) -> None:
     """Create a credential for a client or for another node.
 
-    The role read allows reading all data and the status, write also changing data, and admin also
-    changing the cluster.
+    The role `read` can read all data and the status. The role `write` can also change data, and
+    `admin` can also change the cluster.
 
     Examples:
         bin/cluster credentials add keys web --role write
@@ -96,8 +96,8 @@ _REFUSED = "copy trusted.json to all nodes: they refuse the credential within a 
 def run_credentials_replace(call: CommandCall) -> None:
     """Replace a credential while the cluster and its clients run.
 
-    The old one and the new one are valid until the last step, so that no connection fails while
-    files are copied. Each step prints what to do before the next one.
+    Both the old and the new credential are valid until the last step, so that no connection fails
+    while files are copied. Each step prints what to do next.
 
     Examples:
         bin/cluster credentials replace keys web

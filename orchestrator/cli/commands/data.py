@@ -436,7 +436,7 @@ def run_watch(call: CommandCall) -> None:
     """Print every change of a key, of all keys with a prefix, or of all keys.
 
     A line has the revision, what happened (set, delete, expire or evict), the key and the value. If
-    its node fails, the watch continues at another one, and no change is missed or repeated. If no
+    its node fails, the watch continues at another node, and no change is missed or repeated. If no
     node answers, it says why on standard error, and continues as soon as one does. If the wanted
     changes are no longer kept, it ends with exit code 1.
 

@@ -23,8 +23,9 @@ def run_gateway(call: CommandCall) -> int:
     """Run a gateway for HTTP and Redis' protocol in the foreground, for nodes on other hosts.
 
     It serves data and the live page, and can transfer the leadership and add and remove nodes. The
-    nodes at --endpoints tell it about all others. Each option is also an environment variable, such
-    as `RAFTCACHE_GATEWAY_LISTEN` for `--listen`. For a cluster of this host, `up` starts a gateway.
+    nodes at --endpoints tell it about all other nodes. Each option is also an environment variable,
+    such as `RAFTCACHE_GATEWAY_LISTEN` for `--listen`. For a cluster of this host, `up` starts a
+    gateway.
 
     Examples:
         bin/cluster gateway --endpoints n1.example,n2.example --key client-web.json

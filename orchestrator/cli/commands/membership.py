@@ -142,7 +142,7 @@ def run_replace(call: CommandCall) -> None:
 def run_scale(call: CommandCall) -> None:
     """Add or remove nodes until there are N, in one change of the membership.
 
-    Nodes that are down are removed first, then those with the highest numbers. The size is
+    Nodes that are down are removed first, then the nodes with the highest numbers. The size is
     remembered over `down` and `up`, whatever cluster.yaml says.
 
     Examples:

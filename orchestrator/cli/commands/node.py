@@ -25,8 +25,8 @@ _BARE: dict[str, dict[str, Any]] = {"keep-ttl": {"nargs": "?", "const": "true"}}
 def run_node(call: CommandCall) -> int:
     """Run one node in the foreground, on this or any other host.
 
-    Start the same command on every host. The first nodes create a cluster, and others join it. Each
-    setting can also be in the `--config` file or in an environment variable, such as
+    Start the same command on every host. The first nodes create a cluster, and later nodes join it.
+    Each setting can also be in the `--config` file or in an environment variable, such as
     `RAFTCACHE_NODE_DATA` for `--data`.
 
     Examples:

@@ -39,8 +39,8 @@ def run_kill(call: CommandCall) -> None:
     """Kill nodes or the gateway with SIGKILL.
 
     They stay down until `start`. If the leader is among them, wait up to 2 s (longer after
-    `up --slow`) for the next one, and print who leads, in which term, by whose votes, and after how
-    many milliseconds.
+    `up --slow`) for the next leader, and print who leads, in which term, by whose votes, and after
+    how many milliseconds.
 
     Examples:
         bin/cluster kill leader
@@ -69,9 +69,9 @@ def run_stop(call: CommandCall) -> None:
 def run_pause(call: CommandCall) -> None:
     """Suspend nodes or the gateway with SIGSTOP.
 
-    They keep their connections but do not answer, as on a host that swaps. The others notice it
-    only by the election timeout, so a new leader takes longer than after `kill`. `resume` continues
-    them.
+    They keep their connections but do not answer, as on a host that swaps. The other nodes notice
+    it only by the election timeout, so a new leader takes longer than after `kill`. `resume`
+    continues them.
 
     Examples:
         bin/cluster pause leader

@@ -63,7 +63,7 @@ _NO_EXCEPTION = "none: its workers have ended, or have released it"
     switch("--yes", help="discard, clear: do not ask"),
 )
 def run_queue(call: CommandCall) -> int:
-    """List the work queues or the failed jobs of one, retry or discard those, or delete all jobs.
+    """List work queues or a queue's failed jobs, retry or discard failed jobs, or delete all jobs.
 
     `error` is the last exception. `clear` also deletes jobs that wait or are claimed. On a
     terminal, it asks first, as does `discard` without IDs. Exit code 1 if there is no such queue,

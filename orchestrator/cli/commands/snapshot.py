@@ -54,8 +54,8 @@ def run_snapshot(call: CommandCall) -> None:
 
     A saved file has every write that was acknowledged before the command. `restore` makes a new
     cluster, with any number of nodes; all sessions have ended in it, and its revisions continue far
-    above those of the old one. The whole file is checked before anything is created or deleted.
-    `inspect` does the same check, needs no cluster, and ends with exit code 1 if it fails.
+    above the old cluster's revisions. The whole file is checked before anything is created or
+    deleted. `inspect` does the same check, needs no cluster, and ends with exit code 1 if it fails.
 
     Examples:
         bin/cluster snapshot save monday.snapshot

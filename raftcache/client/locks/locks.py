@@ -342,12 +342,12 @@ class Lock(LockBase[BlockingClientBase[Any]], _LeaseHolder):
     ``on_risk``. The client calls ``on_risk(held)`` in a separate thread when only a third of the
     lease is left, and again when the lock is lost.
 
-    If a holder did not release the lock, the next one waits ``delay`` more seconds before it
+    If a holder did not release the lock, the next holder waits ``delay`` more seconds before it
     starts.
 
     With a ``timeout``, a block whose lock is not free within this many seconds raises ``Timeout``,
     and :meth:`acquire` returns None. :meth:`contenders` shows the ``identifier`` of the holder and
-    of those who wait: by default their host and process.
+    of each waiter: by default their host and process.
     """
 
 

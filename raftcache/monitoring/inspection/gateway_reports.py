@@ -54,7 +54,7 @@ def _latest_reports(replies: Iterable[Reply]) -> Iterator[tuple[GatewayReport, i
 
 
 def _is_plausible(report: GatewayReport) -> bool:
-    """Return whether a terminal can show the texts and the times of a report."""
+    """Return whether a report's texts are printable and its times are in a valid range."""
     texts = [counts.command for counts in report.commands]
     for slow in report.slow:
         texts += [slow.op, slow.client or "", slow.node, slow.within or "", slow.result]

@@ -19,7 +19,8 @@ from .message_batches import publish_in_batches, publish_message
 
 HISTORY_CHANGES_MAX: Final = 10_000
 HISTORY_BYTES_MAX: Final = 8 * 1024 * 1024
-"""A commit with more changes, or with more bytes of strings and messages, is a bulk commit."""
+"""A commit is a bulk commit if it has more than ``HISTORY_CHANGES_MAX`` changes, or more than
+this many bytes of strings and messages."""
 
 
 def publish(keyspace: Keyspace, transaction: OpenTransaction) -> None:

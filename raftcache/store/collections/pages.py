@@ -60,7 +60,7 @@ def page_from(data: bytes, width: Width) -> Page:
     """Return the page with this data.
 
     Raises:
-        ValueError: It is not the data of a page.
+        ValueError: ``data`` is not a valid page.
     """
     try:
         items = items_of(data)

@@ -59,7 +59,7 @@ class Collection(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def size(self) -> int:
-        """The memory, in bytes."""
+        """The memory usage of the collection, in bytes."""
         return len(self)
 
     @property

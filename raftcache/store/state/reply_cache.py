@@ -1,4 +1,4 @@
-"""A session and its reply cache.
+"""A session and its reply cache. ``sessions`` and ``result_limits`` limit the size of the cache.
 
 The replies to a batch with consecutive sequence numbers are cached as one range, which saves memory
 and time. The whole range is dropped when its last reply is acknowledged.
@@ -45,7 +45,7 @@ class CachedReply(msgspec.Struct, frozen=True, gc=False):
     reply: bytes
     """The encoded result, or empty if it was too large to cache."""
     share: int
-    """What this adds to the table's digest."""
+    """The contribution of this reply to the digest of the session table."""
     element_bytes: int
     """The reply's size if it contains the result of an operation on a collection, otherwise 0."""
 
@@ -59,7 +59,7 @@ class CachedReplyRange(msgspec.Struct, frozen=True, gc=False):
     reply: bytes
     """The encoded list of their results."""
     share: int
-    """What this adds to the table's digest."""
+    """The contribution of this range to the digest of the session table."""
     element_bytes: int
     """As in :class:`CachedReply`."""
 

@@ -19,7 +19,7 @@ from raftcache.store.collections.streams import unpack_id
 
 ELEMENTS_MAX: Final = 500
 BYTES_MAX: Final = 128 * 1024
-"""A part with more elements or bytes is split, unless it has only one element."""
+"""A part above ``ELEMENTS_MAX`` or ``BYTES_MAX`` is split, unless it has only one element."""
 
 
 class Part(msgspec.Struct, frozen=True):
@@ -39,12 +39,12 @@ class Part(msgspec.Struct, frozen=True):
 
     @property
     def end(self) -> int:
-        """The position after its last element."""
+        """The position in the collection after the last element of this part."""
         return self.offset + len(self.members)
 
     @property
     def strings(self) -> list[bytes]:
-        """Its members and values, without scores."""
+        """The members and values of this part, without scores."""
         return self.members if self.type == "zset" else [*self.members, *self.values]
 
     @property
@@ -71,7 +71,7 @@ class Part(msgspec.Struct, frozen=True):
         yield self.cut(start, len(self.members))
 
     def cut(self, start: int, stop: int) -> "Part":
-        """Return some of its elements."""
+        """Return a new part with this part's elements ``start`` to ``stop - 1``."""
         elements = self.members[start:stop], self.values[start:stop]
         return Part(self.type, self.length, self.offset + start, *elements, self.last_id)
 

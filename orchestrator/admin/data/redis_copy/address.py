@@ -1,4 +1,4 @@
-"""Parses the URL of a Redis server.
+"""Parses the URL of a Redis server, including its credentials and TLS options.
 
 Error messages never quote the URL, because it may contain a password.
 """

@@ -11,7 +11,7 @@ class Problem(NamedTuple):
     code: str
     message: str
     names_all: bool = True
-    """Whether all its subjects are printed, instead of some examples."""
+    """Whether the report lists everything that has this problem, instead of some examples."""
 
 
 class Subject(NamedTuple):

@@ -15,7 +15,7 @@ class Chunk(NamedTuple):
 
     rows: list[Row]
     read_at: float
-    """The monotonic time from which their times to live count."""
+    """The monotonic time of the read. The TTLs of the rows are relative to this time."""
 
     def current_rows(self) -> list[Row]:
         """Return the rows with the times to live that remain now."""

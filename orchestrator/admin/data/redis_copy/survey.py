@@ -22,7 +22,7 @@ _HEADROOM: Final = 2
 _VALUES_IN_REQUEST: Final = 3
 """The ratio of ``limits.request`` to ``limits.value``, as in the shipped cluster.yaml."""
 _REQUEST_EXTRA_BYTES: Final = 256
-"""What a request needs besides its value."""
+"""The size of a request without its value."""
 
 
 class Survey:

@@ -60,7 +60,7 @@ class Transfer:
         self._latest_deadline = self._last_chunk_at + TTL_MS_MAX / 1_000
 
     def copy(self, reader: Reader, writer: Writer, total: int, verb: str = "copied") -> None:
-        """Copy all keys. ``total`` and ``verb`` are for the progress."""
+        """Copy all keys. ``total`` and ``verb`` appear in the progress messages."""
         fingerprinter = Fingerprinter()
         for source, destination in self.routes.items():
             is_shared = [*self.routes.values()].count(destination) > 1

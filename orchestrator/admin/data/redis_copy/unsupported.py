@@ -91,7 +91,7 @@ class UnsupportedData:
         self._findings.add(CONSUMER_GROUP, self._database, name, detail)
 
     def on_hidden_stream(self, name: bytes, *, is_empty: bool) -> None:
-        """Record that only the entries of a stream are known."""
+        """Record that Redis refuses ``XINFO``, so only the entries of a stream can be read."""
         self._findings.could_not_check(
             "the consumer groups and last IDs of streams, because Redis refuses XINFO"
         )

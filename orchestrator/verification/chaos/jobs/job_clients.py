@@ -77,7 +77,7 @@ class JobClient:
         self._chance = chance
         self.stop = Event()
         self.has_filled = Event()
-        """Set when the cache has refused one of its elements."""
+        """Set when the cache has refused a push of this client."""
         self.last_message = ""
 
     def repeat(self, step: Callable[["JobClient"], None]) -> None:

@@ -34,7 +34,7 @@ class _Draft:
         self.last_id = None if before is None else before.last_id
         self.existed = before is not None
         self.is_written = False
-        """Whether it counts as changed even if the elements are the same."""
+        """Whether the collection counts as changed even if its elements are the same."""
 
     def sort(self) -> None:
         if self.type == "zset":

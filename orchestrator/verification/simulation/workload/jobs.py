@@ -24,7 +24,7 @@ class JobRequests:
     def __init__(self, random: Random) -> None:
         self._random = random
         self._claims: list[Fields] = []
-        """The replies to the claims that it has not tried to end."""
+        """The replies to the claims that this client has not yet tried to end."""
 
     def draw(self, value: str) -> Request:
         """Return a request that adds a job with this value, claims a job, or ends a claim."""

@@ -42,15 +42,16 @@ class Waiter:
     arrival: float = field(default_factory=time.monotonic)
     changed: asyncio.Event = field(default_factory=asyncio.Event)
     was_examined: bool = False
-    """Whether its keys were read since it has arrived."""
+    """Whether the gateway has read the command's keys since the command arrived."""
     is_blocked: bool = False
     """Whether all its keys were found empty. Until then, it tries the keys in argument order."""
     turn: bytes | None = None
-    """The key from which it may pop. Before it was examined, its pop tries all keys."""
+    """The key from which the command may pop now. Until ``was_examined``, its pop tries all
+    keys."""
 
     @property
     def is_popping(self) -> bool:
-        """Whether it has begun its turn, and was never blocked."""
+        """Whether the command has started to pop, and was never blocked."""
         return self.turn is not None and not (self.is_blocked or self.changed.is_set())
 
 

@@ -53,13 +53,16 @@ async def read_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
 
 
 class SplitReads:
-    """Collects the commands of a transaction, and then reads at most ``bytes_max`` of values."""
+    """Executes a read-only transaction key by key, because it is too large to be atomic.
+
+    :meth:`add` collects the commands, and :meth:`run` reads at most ``bytes_max`` of values.
+    """
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self._plans: list[Plan] = []
         self._keys: dict[bytes, dict[str | bytes, Fields]] = {}
-        """The distinct reads of each key. Their results replace them."""
+        """The distinct reads of each key. Each read is later replaced by its result."""
 
     async def add(self, plan: Plan) -> bool:
         """Add the next command; return False if it must not be chunked."""

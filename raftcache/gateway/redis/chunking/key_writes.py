@@ -87,7 +87,10 @@ async def _write_in_chunks(
 
 
 class SplitTransaction:
-    """Collects the commands of a transaction, and then runs them."""
+    """Executes a transaction of writes key by key, because it can't be executed atomically.
+
+    :meth:`add` collects the commands, and :meth:`run` executes them.
+    """
 
     def __init__(self) -> None:
         self._keys: dict[bytes, list[Fields]] = {}

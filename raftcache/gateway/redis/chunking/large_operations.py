@@ -209,4 +209,4 @@ _DIVIDERS: Final[dict[object, Any]] = {
     **dict.fromkeys((Pop, PopRandom), _pop),
     **dict.fromkeys((Push, Put, PutScores, Remove), _write_elements),
 }
-"""By the type of the action, or by the name of the operation."""
+"""The functions that split an operation, keyed by action type or operation name."""

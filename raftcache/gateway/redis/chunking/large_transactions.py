@@ -130,7 +130,7 @@ class LargeTransaction:
         self._writes = writes
         self._fields: Fields = {"transaction": secrets.randbelow(SESSION_NUMBER_MAX)}
         self._count_max = BATCH_OPS_MAX
-        """How many operations the next chunk offers. The store may execute fewer."""
+        """The maximum number of operations in the next chunk. The store may execute fewer."""
         self._reply_bytes = self._reply_memory = 0
 
     async def run(self, body: Callable[["LargeTransaction"], Awaitable[_T]]) -> _T:

@@ -26,16 +26,18 @@ from .deadline import Deadline
 from .quorum import Quorum
 
 BYTES_MAX: Final = 256 * 1024
-"""With that many bytes, nothing more is merged into a request."""
+"""Once a request reaches this size, no further operations are merged into it."""
 READS_IN_FLIGHT: Final = 4
 ENOUGH_OPERATIONS: Final = 400
 """A batch of this size is sent immediately, so the nodes work while more commands are parsed."""
 BUSY_CONNECTIONS: Final = 3
 BATCHING_DELAY_SECONDS: Final = 0.002
-"""While this many connections are busy, a request waits this long at most for further commands."""
+"""The longest wait for further commands, while at least ``BUSY_CONNECTIONS`` connections are
+busy."""
 LEFT_MS: Final = 500
-"""Operations that have waited this long are not sent if their callers have left. A client may also
-close its side right after sending, and still read the replies."""
+"""An operation that was queued for this long is dropped if its client has disconnected. It is
+not dropped sooner, because a client may half-close right after sending and still read the
+replies."""
 
 _OPERATIONS: Final = attrgetter("operations")
 _IS_DEFERRED: Final = attrgetter("is_deferred")
@@ -75,7 +77,7 @@ class Entry(msgspec.Struct, gc=False):
 
 
 class Sender(Protocol):
-    """What a queue needs of the backend."""
+    """The interface of the backend that a command queue uses."""
 
     seconds: float
     quorum: Quorum

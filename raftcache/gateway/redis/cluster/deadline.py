@@ -10,7 +10,8 @@ from time import monotonic
 from typing import Final, TypeAlias
 
 EXTENSIONS_MAX: Final = 2
-"""How often a command that waits through outages gets more time although there is a quorum."""
+"""How many times a command that waits through outages may extend its deadline while the cluster
+has a quorum."""
 
 
 class Caller:
@@ -19,15 +20,16 @@ class Caller:
     def __init__(self) -> None:
         self.departure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.has_given_up = False
-        """Whether it no longer waits for replies. It may then write on another connection."""
+        """Whether the client has stopped waiting for replies. It may then write on another
+        connection."""
         self.is_worker = False
-        """Whether it has ever taken a job, or waited for a job (``job_writes``)."""
+        """Whether the client has ever taken a job, or waited for a job (``job_writes``)."""
         self.has_due_job = False
-        """Whether its next push may be a job that its script took from a sorted set."""
+        """Whether the client's next push may be a job that its script took from a sorted set."""
         self.memory_retries = 0
-        """How often its present write was refused and has waited for memory (``job_writes``)."""
+        """How many times the current write was refused and waited for memory (``job_writes``)."""
         self.lacks_memory = False
-        """Whether its next retry waits for memory, and not for a quorum."""
+        """Whether the client's next retry waits for memory, and not for a quorum."""
 
     def leave(self, *, awaits_replies: bool = False) -> None:
         """Record that the client has stopped sending, or that the gateway is shutting down."""

@@ -89,7 +89,7 @@ class Nodes:
         """Send a request in the gateway's name, to the leader if it is known; return the reply.
 
         Raises:
-            RequestError: It has failed.
+            RequestError: The request has failed.
         """
         fields = {**fields, "gateway": self.gateway_id}
         if wait_ms is None:

@@ -9,8 +9,8 @@ from ....errors import Compacted, RequestError
 from .backend import Backend
 
 POLL_TIMEOUT_MS: Final = 1_000
-"""How long a long poll waits for changes. A watch takes about as long to leave a node that
-hangs or is cut off."""
+"""How long a long poll waits for changes. If a node hangs or is partitioned, a watch takes about
+this long to switch to another node."""
 RETRY_SECONDS: Final = 0.05
 
 

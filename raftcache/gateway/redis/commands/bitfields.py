@@ -30,7 +30,7 @@ class _Access:
 
     @property
     def span(self) -> slice:
-        """The bytes that have its bits."""
+        """The range of bytes that contains the integer."""
         return slice(self.offset // 8, (self.offset + self.width + 7) // 8)
 
     def apply(self, value: bytearray) -> int | None:

@@ -23,27 +23,29 @@ class Execution(enum.Enum):
     """How a command is executed outside transactions and scripts."""
 
     SHARED_REQUEST = enum.auto()
-    """Its plan is small, and shares a request with other commands."""
+    """The command's plan is small, and shares a request with other commands."""
     ALL_KEYS_WRITE = enum.auto()
-    """It writes all of its keys or none, so it is never chunked by key."""
+    """The command writes all of its keys or none, so it is never chunked by key."""
     KEY_WRITE = enum.auto()
     KEY_READ = enum.auto()
     VALUE_READ = enum.auto()
-    """It has an independent operation for each key, and is chunked by key if necessary."""
+    """``KEY_WRITE``, ``KEY_READ`` and ``VALUE_READ``: the command has an independent operation
+    for each key, and is chunked by key if necessary."""
     ELEMENT_WRITE = enum.auto()
     ELEMENT_READ = enum.auto()
-    """It works on a collection, and is atomic with any number of elements."""
+    """``ELEMENT_WRITE`` and ``ELEMENT_READ``: the command works on a collection, and is atomic
+    with any number of elements."""
     KEY_LISTING = enum.auto()
     KEY_SCAN = enum.auto()
     ELEMENT_SCAN = enum.auto()
     FLUSH = enum.auto()
     SCRIPT = enum.auto()
-    """It runs in a Lua process: a script, or a command with ``compute``."""
+    """The command runs in a Lua process, because it is a script or has ``compute``."""
     SCRIPT_CACHE = enum.auto()
     SESSION = enum.auto()
-    """It changes the database or the transaction of its connection."""
+    """The command changes the database or the transaction of its connection."""
     SERVER = enum.auto()
-    """It reads or changes other state of its connection, or the state of the gateway."""
+    """The command reads or changes other state of its connection, or the state of the gateway."""
 
     __hash__ = object.__hash__  # Enum's hash is too slow for a lookup in each command.
 
@@ -93,15 +95,15 @@ class Command(msgspec.Struct, frozen=True):
     find_keys: Callable[[Arguments], Arguments] | None = None
     """Returns the names of the keys, if their positions depend on options."""
     is_queued: bool = True
-    """Whether it waits for ``EXEC`` in a transaction."""
+    """Whether the command is queued until ``EXEC`` in a transaction."""
     uses_data: bool = True
     """False for the commands with which clients check a server or set up a connection."""
     replies_to_scripts: bool = False
-    """Whether scripts can call it although it has no ``plan``. It must change nothing."""
+    """Whether scripts can call the command although it has no ``plan``. It must change nothing."""
 
     @property
     def writes(self) -> bool:
-        """Whether it needs the role write."""
+        """Whether the command needs the role ``write``."""
         return "write" in self.flags
 
     @property

@@ -30,7 +30,7 @@ SMALL_OPERATIONS: Final = 100
 """A plan with more operations gets requests of its own."""
 
 _WRITING: Final = WRITE_OPS | {"batch", "txn"}
-"""The gateway describes a batch or a txn only for a chunked flush."""
+"""The operations that write. The gateway uses ``batch`` and ``txn`` only for a chunked flush."""
 _DATABASES: Final = {prefix: number for number, prefix in enumerate(REDIS_PREFIXES)}
 _IS_OK: Final = itemgetter("ok")
 
@@ -100,7 +100,7 @@ def databases_named(names: Iterable[bytes]) -> set[int]:
 
 
 def stored_keys(operations: list[Fields]) -> list[bytes]:
-    """Return keys that operations write whatever their values are."""
+    """Return the keys that operations write regardless of the keys' current values."""
     return [
         operation["key"]
         for operation in operations

@@ -12,7 +12,7 @@ NOT_IN_SCRIPTS: Final = "ERR This Redis command is not allowed from script"
 
 
 def command_in_script(arguments: Arguments, *, may_write: bool, is_read_only: bool) -> Command:
-    """Return the row of a command that a script calls.
+    """Look up a command that a script calls in the command table.
 
     Raises:
         ReplyError: The command is refused, in the words that Redis has for scripts.

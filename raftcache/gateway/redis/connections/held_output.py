@@ -1,4 +1,4 @@
-"""Holds the confirmation of a subscription, and all later output, until all gateways count it.
+"""Delays a subscription's confirmation, and all later output, until all gateways know of it.
 
 The connection goes on executing commands meanwhile. Celery subscribes once for each task on one
 connection, and would miss results if each subscription waited for the one before it.
@@ -10,11 +10,14 @@ from collections.abc import Callable
 from typing import Final
 
 HELD_BYTES_MAX: Final = 256 * 1024
-"""More output is written at once, so that the limits for unread replies apply to it."""
+"""Above this size, the held output is written at once, so the limits for unread replies apply."""
 
 
 class HeldOutput:
-    """The held output of a connection. Each of its ``parts`` waits for a future."""
+    """Output that a connection delays until all gateways know of its changed subscriptions.
+
+    Each item of ``parts`` pairs a future with the bytes to write when that future is done.
+    """
 
     def __init__(self, write: Callable[[bytes], None]) -> None:
         self.parts: deque[tuple[asyncio.Future[None], bytearray]] = deque()

@@ -58,13 +58,13 @@ class Owner(Protocol):
     """The connection of a pipeline."""
 
     def reply(self, replies: list[Reply]) -> None:
-        """Take the next replies."""
+        """Pass the next replies to the connection."""
 
     def advance(self) -> None:
         """Execute further commands, because the pipeline no longer waits."""
 
     def reply_last(self, reply: Reply) -> None:
-        """Take the reply of the last command in the pipeline, and continue with new input."""
+        """Pass the reply of the pipeline's last command to the connection, which resumes input."""
 
     def abort_transaction(self) -> None:
         """Abort the open transaction, if any."""

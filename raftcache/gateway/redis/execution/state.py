@@ -80,7 +80,7 @@ class ClientState:
     link: Link
     subscriber: Subscriber
     deadline: Deadline
-    """The deadline of the command that runs. The pipeline sets it when its turn comes."""
+    """The deadline of the running command. The pipeline sets it when the command starts."""
     protocol: int = 2
     token: bytes = b""
     role: Role = Role.NONE

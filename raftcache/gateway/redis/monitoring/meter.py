@@ -1,7 +1,8 @@
 """Measures the commands of one connection.
 
-A command lasts from its turn until its reply. The commands that share a request, and the commands
-of a transaction, each count with an equal share of that time.
+A command is timed from the start of its execution until its reply, without the wait for earlier
+commands of the connection. The commands that share a request, and the commands of a transaction,
+each count with an equal share of that time.
 """
 
 from collections import deque

@@ -29,7 +29,7 @@ class SlowEntry(NamedTuple):
 
     id: int
     ended_at: float
-    """In Unix time."""
+    """The Unix time at which the command ended."""
     seconds: float
     name: str
     arguments: Arguments
@@ -49,7 +49,7 @@ class SlowLog:
 
     def __init__(self) -> None:
         self.version = 0
-        """Rises with each change."""
+        """A counter that increases with each change of the slow log."""
         self._by_kind: defaultdict[tuple[str, int], deque[SlowEntry]] = defaultdict(deque)
         self._count = 0
         self.threshold = SLOW_SECONDS

@@ -62,7 +62,7 @@ class SubscriberCounts:
         return [name for name, matches in self._matchers.items() if matches(channel)]
 
     def add(self, topic: Topic, change: int) -> None:
-        """Change the sum of a topic."""
+        """Add ``change`` to the number of subscribers of a channel or a pattern."""
         name, is_pattern = topic
         sums = self.by_pattern if is_pattern else self.by_channel
         if is_pattern and name not in sums:

@@ -27,7 +27,7 @@ WAIT_SHARE: Final = 0.25
 WAIT_SECONDS_MAX: Final = 5.0
 """The longest wait for a silent gateway. It is also limited to ``WAIT_SHARE`` of the timeout."""
 _TOPIC_BYTES: Final = 12
-"""What a topic adds to an update besides its name."""
+"""The overhead of a channel or pattern in an update, in addition to its name."""
 
 _decode: Final = msgspec.msgpack.Decoder(Update).decode
 
@@ -46,7 +46,7 @@ class SubscriberExchange:
         self._sends_all = False
         self._has_work = asyncio.Event()
         self._shared: asyncio.Future[None] | None = None
-        """Is done when the other gateways have the unsent topics."""
+        """A future that completes when the other gateways have received the unsent counts."""
         self._sequence = 0
         self._epoch = ""
         self._fetched = 0

@@ -20,7 +20,11 @@ SLOWDOWN: Final = 3
 
 
 class WriteBarrier:
-    """One write barrier. ``number`` is set from the leader's grant until the barrier ends."""
+    """A write barrier that the gateway requests from the leader.
+
+    ``number`` identifies the barrier. It is None until the leader grants the barrier, and again
+    after the barrier has ended.
+    """
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend

@@ -22,7 +22,7 @@ _RUN_LAUNCHER: Final = "import json, sys; exec(json.loads(sys.stdin.buffer.readl
 _INHERITED_PREFIXES: Final = ("PYTHON", "LD_", "LANG", "LC_", "MALLOC_")
 """The variables that configure Python and the C library. Other variables may contain secrets."""
 _SHARED_MEMORY: Final = "/dev/shm"  # noqa: S108 - the file has no name
-"""It is writable even in a container whose root file system is read-only."""
+"""A folder that is writable even in a container whose root file system is read-only."""
 
 
 def command_line(shared_descriptor: int) -> list[str]:

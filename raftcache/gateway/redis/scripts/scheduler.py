@@ -92,7 +92,7 @@ class Scheduler:
         self._predictor = Predictor()
 
     async def run(self, transaction: Transaction) -> None:
-        """Wait until a transaction has an outcome or a detour."""
+        """Wait until a transaction has an outcome, is escalated, or is blocked by other writes."""
         transaction.start_timer()
         self._waiting.append(transaction)
         if self._batching_delay.awaited:

@@ -62,13 +62,14 @@ class Transaction:
     conditions: list[Fields] = field(default_factory=list)
     pipelined: "list[Transaction]" = field(default_factory=list)
     expires_at: float = math.inf
-    """When it times out. A pipelined command's timeout starts once it is first in line."""
+    """When the transaction times out. A pipelined command's timeout starts once it is first in
+    line."""
     timer: asyncio.TimerHandle | None = None
     outcome: asyncio.Future[ScriptOutcome] = field(default_factory=asyncio.Future)
     detour: Escalated | Blocked | None = None
-    """Why it has left the scheduler without an effect. Its ``outcome`` then means nothing."""
+    """Why the transaction left the scheduler without an effect. If set, ignore ``outcome``."""
     refusal: RequestError | None = None
-    """The error with which the cluster has refused a large transaction for it."""
+    """The error with which the cluster has refused to run this as a large transaction."""
     has_waited: bool = False
     conflicts: int = 0
     has_begun: bool = False
@@ -90,7 +91,7 @@ class Transaction:
         )
 
     def leave_scheduler(self, detour: Escalated | Blocked) -> None:
-        """End its optimistic attempts, unless it has an outcome already."""
+        """End the transaction's optimistic attempts, unless it already has an outcome."""
         if not self.outcome.done():
             self.detour = detour
             self.outcome.set_result(None)

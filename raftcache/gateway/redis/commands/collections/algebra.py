@@ -162,7 +162,7 @@ def _joined(chunks: Iterator[Scored]) -> Scored:
 
 
 def _within_limit(members: list[bytes]) -> Iterator[list[bytes]]:
-    """Yield as many members at a time as one action can name."""
+    """Split members into chunks that are small enough for one action."""
     for start in range(0, len(members), ELEMENTS_MAX):
         yield members[start : start + ELEMENTS_MAX]
 

@@ -20,7 +20,8 @@ from .plans import error_if_found, members, reading
 
 WHOLE_MAX: Final = 128
 WHOLE_ITEM_BYTES: Final = 64
-"""As in Redis, a collection is returned at once if its elements are this few and this short."""
+"""As in Redis, a scan returns a whole collection in one reply if it has at most ``WHOLE_MAX``
+elements, and no item is longer than ``WHOLE_ITEM_BYTES``."""
 WHOLE_BYTES: Final = 32 * 1024
 """An upper bound for the memory of a collection within these two limits."""
 
@@ -81,7 +82,7 @@ def _elements(results: Results) -> list[tuple[bytes, ...]]:
 
 
 def scan_row(name: str, kind: CollectionType) -> Command:
-    """Return the row of the command that scans a type."""
+    """Return the entry of the command table for ``HSCAN``, ``SSCAN`` or ``ZSCAN``."""
     return Command(
         name,
         -3,

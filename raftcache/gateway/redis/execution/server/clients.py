@@ -52,7 +52,7 @@ def auth(client: ClientState, arguments: Arguments) -> Reply:
 
 
 def _authenticate(client: ClientState, user: bytes, token: bytes) -> None:
-    """Use a token, whatever the name of the user."""
+    """Authenticate a client by its token. A gateway with tokens ignores the user name."""
     role_of = client.gateway.role_of
     if user != b"default" if role_of is None else role_of(token) is Role.NONE:
         raise ReplyError(_NOT_ACCEPTED)

@@ -38,7 +38,7 @@ REPLIES: Final[Mapping[str, Callable[[ClientState, Arguments], Reply]]] = {
     "unsubscribe": partial(subscriptions.unsubscribe, is_pattern=False),
     "wait": health.wait,
 }
-"""For the commands with ``Execution.SERVER``, by name."""
+"""The handlers of the commands with ``Execution.SERVER``, keyed by command name."""
 
 
 def _needs_cursor(position: int, client: ClientState, arguments: Arguments) -> Wait:

@@ -15,7 +15,8 @@ Position: TypeAlias = tuple[int, int]
 
 _ARGUMENTS_MAX: Final = 16
 _ARGUMENT_BYTES_MAX: Final = 1_024
-"""Later and longer arguments are not searched."""
+"""Only the first ``_ARGUMENTS_MAX`` arguments are searched, and longer arguments than this are
+skipped."""
 _SHORT_ARRAYS: Final = range(0x90, 0xA0)
 _STRING_HEADER_BYTES: Final = dict.fromkeys(range(0xA0, 0xC0), 1) | {0xD9: 2}
 """These two constants are looked up by the first byte of a MessagePack value."""

@@ -25,7 +25,7 @@ from ..messages import SMALL_CALLS, Mode
 SMALL_KEYS: Final = 1_000
 SMALL_ROUND_TRIPS: Final = 64
 SMALL_BYTES: Final = 4 * MIB
-"""The data of an optimistic run, besides one value of the maximum size."""
+"""The most data that an optimistic run may use, in addition to one value of the maximum size."""
 SMALL_CPU_SECONDS: Final = 0.25
 KEY_OVERHEAD_BYTES: Final = 256
 """The overhead per key in the scratch copy, even for a key that does not exist."""
@@ -140,7 +140,7 @@ class Budget:
             raise FullError(f"it writes more than {TRANSACTION_BYTES_MAX >> 20} MiB")
 
     def require_lock(self) -> None:
-        """Announce a write that one request can't commit."""
+        """Record a write that one request can't commit. Without a database lock, escalate."""
         self.has_written = True
         if not self.has_lock:
             raise EscalationError

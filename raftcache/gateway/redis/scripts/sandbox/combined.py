@@ -44,7 +44,7 @@ class _Series:
         """The total number of elements. It stays 0 until a second write is added."""
 
     def extend(self, write: Fields) -> bool:
-        """Add the next write to the key, unless it needs an operation of its own."""
+        """Add a write to this series. Return False if the write needs an operation of its own."""
         first = self.writes[0]
         if not _are_alike(first, write):
             return False

@@ -15,7 +15,7 @@ from ..messages import FETCH_KEYS, Script, Task
 from .arguments import Position, strings_by_position
 
 READS_MAX: Final = 32
-"""Only the first reads of a call have templates. ``read_ahead`` serves longer scripts."""
+"""How many reads of a script call get templates. ``read_ahead`` predicts the later reads."""
 _NAME_BYTES_MAX: Final = 512
 _TEMPLATES_MAX: Final = 96
 """The maximum number of templates that are kept per call."""

@@ -69,7 +69,8 @@ class PartialCopies:
         self._filled_bytes = 0
         self._on_filled = on_filled
         self._originals: dict[bytes, _Original] = {}
-        """By the key in the copy, which differs after ``RENAME`` and ``COPY``."""
+        """The original collections, by their keys in the scratch copy. These keys differ from
+        the keys in the cluster after ``RENAME`` and ``COPY``."""
 
     def handlers(self) -> Mapping[type, Handler]:
         """Return the handlers that replace the store's handlers."""

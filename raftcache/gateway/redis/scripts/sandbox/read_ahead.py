@@ -34,7 +34,7 @@ _BOUNDARIES_MAX: Final = 40
 
 
 class Blocks:
-    """Distinct names in the order in which they were added."""
+    """Distinct names in insertion order, which are divided into blocks for prefetching."""
 
     def __init__(self) -> None:
         self._names: list[bytes] = []
@@ -88,7 +88,11 @@ class KeyPatterns:
         return [before + other + after for other in ids]
 
     def _find_id(self, key: bytes) -> tuple[int, int] | None:
-        """Return the start and end of the longest known ID in the name of a key."""
+        """Return the start and end of the longest ID in a key's name, or None if it has no ID.
+
+        An ID is an element that the script has read from a collection. For example, after the
+        script has popped ``42``, this finds ``42`` in ``job:42:logs``.
+        """
         name_start = len(end_of(key))
         matches = islice(_WORD_BOUNDARY.finditer(key, name_start), _BOUNDARIES_MAX)
         spans = combinations([name_start, *(match.start() for match in matches)], 2)

@@ -66,7 +66,7 @@ _HANDLERS: Final[dict[type, Handler]] = {
     RejectedOperation: lambda _context, refused: Failure(refused.error, refused.message),
 }
 _ON_DEADLINES: Final = frozenset({"stat", "set_deadline", "copy", "group"})
-"""The operations that may look at a deadline."""
+"""The operations that may read a key's expiry time."""
 _SETTING_DEADLINES: Final = frozenset({"set", "set_deadline", "copy"})
 _PLAIN_READS: Final = frozenset({"get", "collection_read"})
 _UNKNOWN_TTL_MS: Final = 2**50
@@ -100,7 +100,7 @@ class Scratch:
         self._absent: set[bytes] = set()
         """The keys that must still be absent from the cluster at the commit."""
         self._unchecked_deadlines: dict[bytes, int] = {}
-        """The deadlines in the copy that were fetched, and that nothing has looked at."""
+        """The expiry times that were fetched into the copy, but that no operation has read."""
         self._copy = StagedChanges(_NO_KEYS)
         self._partial = PartialCopies(read, self._measure, run.value_bytes // 2, self.templates)
         handlers = _HANDLERS | dict(self._partial.handlers())
@@ -111,7 +111,8 @@ class Scratch:
         """Execute the operations of a plan, and return their results.
 
         Raises:
-            EscalationError: The transaction needs another mode, or another database.
+            EscalationError: The run must restart as a large transaction, or with more locks
+                or databases.
             FullError: The copy or the writes have become too large.
             LimitError: An operation has exceeded a limit.
         """
@@ -275,7 +276,7 @@ class Scratch:
         self._measure(key)
 
     def _check_deadlines(self, operations: list[Fields]) -> None:
-        """Prepare the deadlines that operations will look at."""
+        """Load the expiry times that operations will read, and add their commit conditions."""
         for operation in operations:
             name = operation["op"]
             if name not in _ON_DEADLINES:

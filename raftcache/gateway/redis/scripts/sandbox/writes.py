@@ -12,7 +12,7 @@ FINAL_VALUE_BYTES: Final = 256
 """The maximum length of a final value that is sent instead of the writes that produced it."""
 
 _SHORT_LIST: Final = 256
-"""Searching this many elements again costs a node little."""
+"""A list of up to this many elements is cheap for a node to search again."""
 _DECIDED: Final = ("only", "prev")
 """Fields that the commit omits, because a time comparison could give a different result by then."""
 _OF_VALUES: Final = frozenset({"set", "incr", "incr_float", "append"})
