@@ -25,9 +25,10 @@ from tests.support.waiting import wait_until
 def block_the_queue(cluster, name):
     """Delay enough requests that further commands with this name queue up in the gateway."""
     cluster.delay(mentions("blocker"))
-    for _ in range(READS_IN_FLIGHT if name == "GET" else 1):
-        send(cluster.connect(), f"{name} blocker")
-        cluster.settle()
+    for database in range(READS_IN_FLIGHT if name == "GET" else 1):
+        send(cluster.connect(database), f"{name} blocker")
+        key = f"redis/{database}/blocker"
+        wait_until(lambda key=key: key in repr(cluster.node.lost), "the blocker is in flight")
 
 
 def send_together(cluster, name):

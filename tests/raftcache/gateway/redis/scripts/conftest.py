@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.gateway.redis.scripts import group_runs
+from raftcache.gateway.redis.scripts import group_runs, scheduler
 from raftcache.gateway.redis.scripts.prediction import Predictor
 from tests.support.redis_cluster import Cluster
 
@@ -27,6 +27,7 @@ def cluster(lua_cluster, monkeypatch):
     The tests share the cluster because a Lua process is slow to start.
     """
     monkeypatch.setattr(group_runs, "GROUP_SECONDS", 1_000)
+    monkeypatch.setattr(scheduler, "BARRIER_RUN_SECONDS", 1_000)
     lua_cluster.wire.ask(*script())
     lua_cluster.forget_requests()
     yield lua_cluster
