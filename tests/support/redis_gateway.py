@@ -91,8 +91,9 @@ class RedisGateway(Running):
     """A gateway for both protocols in a thread of its own, in front of these endpoints."""
 
     def __init__(self, endpoints: Sequence[str], **settings: Any) -> None:
-        defaults = {"value_bytes": 1024 * 1024, "timeout_ms": 60_000}
-        super().__init__(endpoints, redis=Address("127.0.0.1", 0), **defaults | settings)
+        address = Address("127.0.0.1", 0)
+        defaults = {"redis": address, "value_bytes": 1024 * 1024, "timeout_ms": 60_000}
+        super().__init__(endpoints, **defaults | settings)
         self.endpoints = [*endpoints]
 
     @property

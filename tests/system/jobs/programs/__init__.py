@@ -17,4 +17,6 @@ They record their work in files in the current folder, so the records do not dep
 - ``accepted``: the name of each job that was sent successfully.
 - ``refused``: the name of each job that was refused for lack of memory.
 - ``ran``: the names of the job and of the worker, for each run.
+
+In Python, a job does not end while the file ``paused`` exists.
 """

@@ -25,6 +25,8 @@ def record_run(name: str, _padding: str = "") -> str:
         raise RuntimeError("the first attempt fails")
     append("ran", f"{name} {os.environ['WORKER']}")
     time.sleep(float(os.environ.get("JOB_SECONDS", "0")))
+    while Path("paused").exists():
+        time.sleep(0.01)
     return name
 
 

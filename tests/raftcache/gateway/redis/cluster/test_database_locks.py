@@ -7,6 +7,7 @@ import pytest
 
 from raftcache.gateway.redis.blocking import waiters
 from raftcache.gateway.redis.cluster import backend, database_locks
+from raftcache.limits import TRANSACTION_MS_MAX
 from raftcache.operations import HELD_PREFIX
 from raftcache.store.apply import transaction_commit
 from tests.support.redis_cluster import JOBS, OK, Cluster, has_reply, mentions, read, run, send
@@ -107,19 +108,54 @@ def test_requeue_waits_for_the_lock_and_acknowledgements_do_not(cluster):
     wait_until(lambda: cluster.names == ["q"])
 
 
-def test_writer_of_a_cache_database_waits_beyond_its_deadline(cluster):
-    lock(cluster)
-    send(cluster.wire, "SET k v")
-    for _ in range(8):
+def advance_while_locked(cluster, seconds):
+    step_seconds = 10
+    for _ in range(seconds // step_seconds):
         await_refusal(cluster)
-        cluster.advance(10)
+        cluster.advance(step_seconds)
         cluster.node.requests.clear()
         await_refusal(cluster)
         cluster.node.requests.clear()
 
+
+def test_writer_of_a_cache_database_waits_beyond_its_deadline(cluster):
+    lock(cluster)
+    send(cluster.wire, "SET k v")
+    advance_while_locked(cluster, 80)
+
     assert not has_reply(cluster.wire)
     unlock(cluster)
     assert cluster.wire.read() == OK
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("text", "reply", "length"),
+    [
+        ("RPUSH q a", b":3\r\n", 3),
+        ("MULTI; RPUSH q a; EXEC", b"*1\r\n:3\r\n", 3),
+        ("BLPOP q 1", popped(b"q"), 1),
+        ("BLMOVE q r LEFT LEFT 1", b"$1\r\na\r\n", 1),
+        pytest.param(
+            """EVAL "return redis.call('rpush', 'q', 'a')" 1 q""",
+            b":3\r\n",
+            3,
+            marks=pytest.mark.processes,
+        ),
+    ],
+    ids=["push", "transaction", "pop", "move", "script"],
+)
+def test_job_command_outlasts_the_longest_lock_and_is_applied_once(cluster, text, reply, length):
+    wire = cluster.connect(JOBS)
+    run(wire, "RPUSH q a a")
+    lock(cluster, JOBS)
+    count = send(wire, text)
+    advance_while_locked(cluster, TRANSACTION_MS_MAX // 1_000)
+
+    unlock(cluster)
+
+    assert read(wire, count)[-1] == reply
+    assert wire.ask("LLEN", "q") == b":%d\r\n" % length
 
 
 @pytest.mark.parametrize(("gap_seconds", "pauses"), [(0, 3), (2, 0)])
