@@ -59,8 +59,12 @@ def send_a_job(jobs, url):
     wait_until(jobs.accepted, "the job is accepted")
 
 
-@pytest.mark.parametrize("system", SYSTEMS)
+@pytest.mark.parametrize("system", [name for name in SYSTEMS if name != "celery"])
 def test_an_idle_worker_reconnects_to_a_restarted_gateway(cluster, address, url, jobs):
+    """Celery's recovery depends on which of its connections fails first, so it is left out.
+
+    ``test_outages`` checks that a Celery worker reconnects.
+    """
     jobs.start(WORKERS[0], url)
     await_idle_worker(jobs, cluster.gateway)
 
