@@ -144,7 +144,6 @@ class Soak:
         producer, consumer = (gateways.connect(name, JOB_DATABASE) for name in GATEWAYS)
         self._backlog = Backlog(producer, consumer, findings)
         self._workers: list[Worker] = [
-            self._backlog,
             *self._writers,
             *self._collectors,
             *self._jobs.pushers,
@@ -162,7 +161,8 @@ class Soak:
         """Run to the end, or to the first violation."""
         try:
             with self._measured():
-                with _running(self._jobs.poppers):
+                with _running([self._backlog, *self._jobs.poppers]):
+                    self._await_more(REFUSALS, 0)
                     self._apply_load()
                     self._await_deliveries()
                 self._read_back()
@@ -171,7 +171,7 @@ class Soak:
         except (OrchestratorError, RequestError, subprocess.TimeoutExpired) as error:
             self.findings.violation(f"{type(error).__name__}: {error}")
         finally:
-            for worker in (*self._workers, *self._jobs.poppers):
+            for worker in (*self._workers, self._backlog, *self._jobs.poppers):
                 worker.close()
             for failure in self._gateways.stop():
                 self.findings.violation(failure)
@@ -209,7 +209,6 @@ class Soak:
     def _apply_load(self) -> None:
         with _running(self._workers):
             self._await("the cache is full", lambda: self._node_count("evictions") > 0)
-            self._await_more(REFUSALS, 0)
             self._inject_faults()
             self._await("a key expires", lambda: self._node_count("expiries") > 0)
 
