@@ -83,7 +83,7 @@ def slow_write(limit_ms: int) -> str:
 
 
 def snapshot_lost(index: int) -> str:
-    """Return the alarm for a node that lacks the state before the beginning of its log."""
+    """Return the alarm for a node whose log begins at ``index``, without a snapshot up to there."""
     return _alarm(
         Alarm.SNAPSHOT_LOST,
         f"no sound snapshot reaches entry {index}, where the log begins; "

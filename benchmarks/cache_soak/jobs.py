@@ -35,7 +35,10 @@ LEAVING_SHARE = 0.2
 
 
 class Pusher(RedisWorker):
-    """Adds elements of all sizes to the lists and the sorted set, unless too many wait there."""
+    """Adds elements of random sizes to the lists and the sorted set.
+
+    It skips a key that already has ``backlog`` elements.
+    """
 
     def __init__(
         self, connection: RedisConnection, findings: Findings, history: JobHistory, backlog: int

@@ -34,7 +34,11 @@ def run_task(task_id: str) -> None:
 
 
 def bypass_relay(relay_port: int, primary_port: int) -> None:
-    """Let this process connect to the primary when the Sentinels name its relay."""
+    """Make this process connect directly to the Redis primary.
+
+    The Sentinels announce the port of a relay, a TCP proxy with which the benchmark cuts off the
+    primary. This process uses ``primary_port`` instead, so it still reaches the primary.
+    """
     sentinel: Any = Sentinel
     discover = sentinel.discover_master
 

@@ -33,7 +33,10 @@ class Transaction(NamedTuple):
 
 
 def large_transactions(share: float) -> dict[str, Transaction]:
-    """Return the cases by their titles, with this share of the sizes that the titles name."""
+    """Return the transactions to measure, by title.
+
+    ``share`` scales their sizes. With 0.1, "MULTI: 20,000 keys" writes 2,000 keys.
+    """
     jobs, keys = int(JOBS * share), int(TRANSACTION_KEYS_MAX * share)
     commands = int(TRANSACTION_COMMANDS_MAX * share)
     values = int(TRANSACTION_BYTES_MAX * share) // len(_VALUE)

@@ -100,7 +100,11 @@ def marker_of(name: bytes) -> bytes | None:
 
 
 def queue_of_waiter(name: bytes, key_type: str) -> tuple[bytes, str]:
-    """Return the name and the type of the main queue of a worker that waits on this key."""
+    """Return the name and type of the job queue that a worker serves by blocking on this key.
+
+    For example, a BullMQ worker blocks on the sorted set ``bull:mail:marker``, but its jobs are in
+    the list ``bull:mail:wait``. Celery's priority lists count as their main queue.
+    """
     if key_type == "zset" and name.endswith(b":marker"):
         return name.removesuffix(b":marker") + b":wait", "list"
     return name.partition(_CELERY_PRIORITY)[0], key_type

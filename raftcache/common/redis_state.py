@@ -122,7 +122,11 @@ class ScriptTable:
         self._evaluated.clear()
 
     def advance(self, generation: int) -> bool:
-        """If ``generation`` is newer, adopt it and drop all scripts. Return whether it was."""
+        """Apply a ``SCRIPT FLUSH``, and return whether it was new to this table.
+
+        Each flush raises the generation number. If ``generation`` is higher than the table's
+        number, the table adopts it and drops all scripts.
+        """
         if is_later := generation > self.generation:
             self.generation = generation
             self.clear()

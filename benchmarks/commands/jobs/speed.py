@@ -94,7 +94,11 @@ def print_rows(name: str, results: dict[System, list[Turn]], ours: System) -> No
 
 
 def wake_up_ms(url: str) -> tuple[float, float]:
-    """Return the median time from an acknowledged push to a waiting pop's reply, and of a SET."""
+    """Measure how quickly a push wakes a blocked ``BRPOP``.
+
+    Return two medians: the time from the reply of ``LPUSH`` to the reply of ``BRPOP``, and, for
+    comparison, the latency of a ``SET``.
+    """
     delays, sets = [], []
     with (
         redis.Redis.from_url(url, protocol=2, socket_timeout=None) as client,

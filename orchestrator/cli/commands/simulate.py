@@ -80,18 +80,20 @@ ENOUGH_SEEDS = 500
 def run_simulate(call: CommandCall) -> int:
     """Run whole clusters in virtual time.
 
-    This is the shipped node code over simulated disks, networks and clocks. Each seed determines a
-    configuration and its faults. Checked are the invariants of Raft at every step, that
-    acknowledged writes are on disk, that a healed majority makes progress, that all nodes reach the
-    same state, and that the history is linearizable. A seed that fails is reduced to fewer faults,
-    and printed with the command that repeats it. Profiles: swarm (any faults), frequent_faults,
-    snapshots (fewer faults, many snapshots), sessions, watch (with such clients), small_limits,
-    full_cache, reconfiguration (membership and leadership changes), points (only crashes at chosen
-    steps); process, link, leader, disk, directory, member, operator (one group of faults each);
-    read_lease (elections during read leases); overload (too many clients); bounded (heavy writes, a
-    finite disk); edits (appends, copies, groups and marks); jobs (a work queue); collections (with
-    tiny pages); scripts (held writes and flushes); transactions (large transactions); no_faults.
-    Exit codes: 0 all guarantees held; 1 one was violated; 64 usage; 130 interrupted.
+    The real node code runs on simulated disks, networks and clocks. Each seed determines a
+    configuration and its faults. The simulator checks Raft's invariants at every step. It also
+    checks that acknowledged writes are on disk, that a majority makes progress once its faults end,
+    that all nodes reach the same state, and that the history is linearizable. A seed that fails is
+    reduced to fewer faults, and printed with the command that repeats it. Profiles: swarm (any
+    faults), frequent_faults, no_faults, snapshots (fewer faults, many snapshots), reconfiguration
+    (membership and leadership changes), points (only crashes at chosen steps), and read_lease
+    (elections during read leases). These profiles inject one group of faults each: process, link,
+    leader, disk, directory, member and operator. These profiles test limits: small_limits,
+    full_cache, overload (too many clients), and bounded (heavy writes, a finite disk). These
+    profiles choose what clients use: sessions, watch, edits (appends, copies, groups and WATCH
+    tokens), jobs (a work queue), collections (with tiny pages), scripts (write barriers and
+    flushes), and transactions (large transactions). Exit codes: 0 all guarantees held; 1 a
+    guarantee was violated; 64 usage; 130 interrupted.
 
     Examples:
         bin/cluster simulate                     # one minute on all cores

@@ -1,4 +1,4 @@
-"""Performs the steps of the command ``inspect`` for the routes of the gateway."""
+"""Runs the queries of the ``inspect`` command on behalf of the gateway's HTTP routes."""
 
 import asyncio
 from typing import Any, TypeVar

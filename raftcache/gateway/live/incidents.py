@@ -144,9 +144,10 @@ class Incidents:
 
 
 def _in_words(incidents: Iterable[Incident]) -> Iterator[tuple[str, Incident]]:
-    """Yield each incident with its code, and describe the alarms about memory without the code.
+    """Yield (alarm code, incident), with the code removed from the text of memory alarms.
 
-    The end of an alarm is logged only with the code, so its words come from the alarm's start.
+    The log line for the end of an alarm has only the code. The end of a memory alarm therefore gets
+    its description from the alarm's start.
     """
     problems: dict[tuple[str, str], str] = {}
     for incident in incidents:

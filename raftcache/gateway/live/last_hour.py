@@ -45,7 +45,7 @@ _log = logging.getLogger("raftcache.gateway")
 
 
 class LastHour:
-    """The events ``health`` and ``load`` of the last hour, every few seconds."""
+    """Records a ``health`` and a ``load`` event every few seconds, and keeps them for an hour."""
 
     def __init__(self, context: Context, incidents: Incidents) -> None:
         self._incidents = incidents

@@ -74,7 +74,10 @@ class BacklogReport:
         return None if is_polled else count
 
     def _unserved_since(self, key: bytes, record: Record) -> int:
-        """Return the time since which a key is known to have had elements, but no removals."""
+        """Return the cluster time since which a queue has been waiting for a worker.
+
+        Since that time, the key is known to have had elements, and no element was removed.
+        """
         times = self._keyspace.times
         served_ms = self._served.time_of(key)
         if served_ms is None:

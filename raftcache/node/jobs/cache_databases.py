@@ -78,7 +78,10 @@ class _DatabaseSearch:
                 yield from islice(keyspace.keys_in(span, reverse=True), _PROBED_KEYS)
 
     def _scan(self, keyspace: Keyspace, count: int) -> list[bytes]:
-        """Scan up to ``count`` keys from the cursor, and return the keys that contain a marker."""
+        """Scan the next ``count`` keys, and return the keys that may belong to a job system.
+
+        The name of such a key contains one of the substrings in ``MARKERS``.
+        """
         keys = [*islice(keyspace.keys_in(Span(self._cursor, self.span.end)), count)]
         all_keys = b"".join(keys)
         markers = [marker for marker in MARKERS if marker in all_keys]

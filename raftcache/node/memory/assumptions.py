@@ -15,7 +15,7 @@ from ...store.model.records import Record
 
 
 class Assumptions:
-    """The view of the store from which the growth of one entry is estimated.
+    """Reads the store for the memory estimate of one log entry, and records the sizes it reads.
 
     ``chosen`` maps each key with a pending eviction to its size.
     """
@@ -70,7 +70,10 @@ class Assumptions:
         return self._store.unreserved_bytes(number) + evicted
 
     def sizes_to_check(self, evicted: Iterable[bytes]) -> Iterator[tuple[bytes, int]]:
-        """Yield the assumed size of each replaced or evicted key, if the store has changed."""
+        """Yield (key, assumed size) for the keys that the entry overwrites or evicts.
+
+        Yield nothing if no entry was applied since the estimate, because the sizes still hold.
+        """
         if self._store.last_applied == self._last_applied:
             return
         yield from self._replaced.items()

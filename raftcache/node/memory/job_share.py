@@ -33,7 +33,7 @@ class JobShare:
 
     @property
     def free_bytes(self) -> int:
-        """What is left of the share; negative while the reserve is in use."""
+        """The bytes left below the job databases' limit; negative while workers use the reserve."""
         return self._node.limits.job_bytes_max - self._used_bytes
 
     @property
@@ -45,7 +45,7 @@ class JobShare:
 
     @property
     def why_full(self) -> str:
-        """The error message for writes that are refused because the share is full."""
+        """The error message for writes that are refused because the job databases are full."""
         limits = self._node.limits
         return (
             f"the job databases may use only {format_size(limits.job_bytes_max)} "
@@ -62,7 +62,10 @@ class JobShare:
         return []
 
     def room(self, kind: JobWrite | None) -> int:
-        """Return how many bytes a write of this kind may add to the applied state."""
+        """Return how many bytes a write of this kind may add to the job databases.
+
+        Log entries that are not applied yet are not taken into account.
+        """
         limits = self._node.limits
         table = self._node.store.keyspace.table
         # Until all keys are counted, the usage is too low to fix the start of the reserve.

@@ -30,7 +30,10 @@ _COPY: Final = Failure(
 
 
 class SlowReads:
-    """Executes the reads of one node. Only groups are large enough to need the limits."""
+    """Executes the reads of one node, with a time limit and protection against queued retries.
+
+    Both apply only to a ``group``, because no other read is large enough to need them.
+    """
 
     def __init__(self, node: NodeContext, now_us: Callable[[], int]) -> None:
         self._node = node

@@ -100,7 +100,10 @@ class WriteBarriers:
         return writes_to(self._node.store.keyspace, pending.request.command, barrier.prefixes)
 
     def confirm(self, *, is_all_proposed: bool) -> None:
-        """Reply to the owner as soon as its reads will see all writes that were not delayed."""
+        """Grant the active barrier to its gateway once all earlier writes are committed.
+
+        The script's reads then see every write that the barrier has not delayed.
+        """
         node, barrier = self._node, self.current
         if barrier is None or barrier.request is None:
             return
@@ -153,7 +156,10 @@ class WriteBarriers:
 
 
 def as_received(pending: Pending) -> Pending:
-    """Return a write with its original conditions, because other writes may overtake it."""
+    """Undo :func:`_allowing_fewer_keys` for a write that has to be routed again.
+
+    Other writes may now overtake this write, so it needs its original conditions.
+    """
     received: Pending = pending.request.arguments.get("received", pending)
     return received
 

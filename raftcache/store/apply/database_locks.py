@@ -1,4 +1,4 @@
-"""Refuses the writes to databases that a large transaction has locked; part of version 8.
+"""Refuses writes to databases that a large transaction has locked; part of command version 8.
 
 A gateway merges the commands of many connections into one group or batch with one sequence number.
 The refusal of such a request is stored in the reply cache, so a delayed duplicate can't be applied

@@ -1,4 +1,4 @@
-"""Decides whether an operation of a nested group has exceeded a limit; part of version 8.
+"""Detects an operation of a nested group that exceeds a limit; part of command version 8.
 
 As in a Redis transaction, a failed operation normally does not stop a group. But Redis clients do
 not expect failures from our limits. If a transaction reads a list and then deletes it, and only the
@@ -36,12 +36,20 @@ _TO_INSPECT: Final = _UNSTAGED | {Group, CollectionPop}
 
 
 def is_all_or_nothing(keyspace: Keyspace, group: Group) -> bool:
-    """Return whether a nested group of a write fails as a whole if it exceeds a limit."""
+    """Return whether a nested group must be rolled back if an operation exceeds a limit.
+
+    This concerns a group inside a request that writes, such as one client's ``MULTI`` inside a
+    gateway's request. A rollback requires command version 8, and operations that can be staged.
+    """
     return keyspace.command_version >= ALL_OR_NOTHING_VERSION and can_all_be_staged(group.ops)
 
 
 def can_all_be_staged(ops: Sequence[Any]) -> bool:
-    """Return whether operations change only records: no WATCH tokens, flushes or sessions."""
+    """Return whether the changes of these operations can be buffered, and discarded if needed.
+
+    That is possible if they change only the records of keys, and involve no WATCH tokens, flushes
+    or sessions.
+    """
     return _TO_INSPECT.isdisjoint(map(type, ops)) or all(map(_can_be_staged, ops))
 
 

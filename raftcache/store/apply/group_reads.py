@@ -1,4 +1,4 @@
-"""Refuses a group that writes if its reads exceed the result's size limit; part of version 7.
+"""Refuses a group that writes if its reads return too many bytes; part of command version 7.
 
 A failed operation does not stop a group. Without this check, a group that reads a list and then
 deletes it would lose the elements if the read were too large. The check runs the reads in advance,
@@ -26,7 +26,11 @@ READS_TOO_LARGE: Final = Failure(
 
 
 def read_too_much(context: ExecutionContext, ops: Sequence[Any]) -> bool:
-    """Return whether the reads of elements among these operations exceed the limit."""
+    """Return whether the collection reads in ``ops`` would return too many bytes.
+
+    A request that writes may return ``RESULT_BYTES_MAX`` bytes of elements. For a request that only
+    reads, the result is False.
+    """
     if context.is_query or CollectionRead not in map(type, ops):
         return False
     reads = []

@@ -101,7 +101,10 @@ def _read(context: ExecutionContext, query: TransactionRead) -> SingleResult:
 
 
 def _execute_chunk(context: ExecutionContext, command: TransactionChunk) -> SingleResult:
-    """Stage operations. If the transaction is aborted, the only result says why."""
+    """Execute a chunk's operations, whose changes stay private until the commit.
+
+    If the chunk aborts the transaction, its results consist of a single failure with the reason.
+    """
     keyspace = context.keyspace
     if (transaction := keyspace.transactions.get(command.number)) is None:
         return _NOT_OPEN

@@ -1,4 +1,4 @@
-"""Limits the time for which one group or transaction searches lists; part of version 7.
+"""Limits how long one group or transaction searches lists; part of command version 7.
 
 A group can't be stopped halfway, so the limit is checked in advance. Each search is charged the
 full size that its list has before the group starts.

@@ -147,7 +147,11 @@ def get_reverse_range(context: ExecutionContext, query: ReverseRange) -> SingleR
 
 
 def _is_unchanged_before_history(context: ExecutionContext, span: Span, at_rev: int) -> bool:
-    """Return whether a range was the same at ``at_rev`` as at the start of the history."""
+    """Return whether a key range can still be read at the compacted revision ``at_rev``.
+
+    A read-only request can do so if the range is known to be unchanged between ``at_rev`` and the
+    oldest revision of the history.
+    """
     keyspace = context.keyspace
     return (
         context.is_query and keyspace.changed_keys.find(span, at_rev + 1, keyspace.oldest_rev) == []

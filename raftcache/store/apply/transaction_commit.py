@@ -1,4 +1,4 @@
-"""Publishes the staged records of a large transaction at one revision, and then its messages.
+"""Commits a large transaction: stores its changes at one revision, then publishes its messages.
 
 A *bulk commit* has so many changes that they would displace the whole history, and would not fit in
 a watch reply. Like the deletions of a large flush, these changes are not recorded in the history.

@@ -110,7 +110,10 @@ def _execute_staged(context: ExecutionContext, ops: Sequence[Any]) -> list[Singl
 
 
 def _refusal_of_group(context: ExecutionContext, group: Group) -> SingleResult | None:
-    """Return a group's result if a condition fails or it searches too much; otherwise None."""
+    """Return the result of a group that must not run, or None if the group may run.
+
+    A group does not run if a condition is false, or if its list searches exceed their limit.
+    """
     report_progress()  # Each nested group may be short, but there can be many.
     if not all(_is_met(context.view, compare) for compare in with_progress(group.compares)):
         return TxnResult(False, [])

@@ -135,9 +135,10 @@ def _matches(
 def _pages_containing(
     root: Node, element: bytes, examined_max: int = maxsize, *, reverse: bool
 ) -> Iterator[tuple[int, list[bytes]]]:
-    """Yield the number of elements before each page with a match, and its items, in search order.
+    """Yield (elements skipped so far, items of the page) for each page that contains ``element``.
 
-    The searched range doubles at each gap, so a partial copy fetches little more than it needs.
+    With ``reverse``, pages and items come last to first. The searched range doubles at each gap, so
+    a partial copy fetches little more than it needs.
     """
     examined = 0
     for leaf in leaves_of(root, reverse=reverse):

@@ -41,7 +41,11 @@ class Page(msgspec.Struct, frozen=True, gc=False):
 
 
 class Gap(msgspec.Struct, frozen=True, gc=False):
-    """Pages that a partial copy lacks. In the original ``tree``, they begin at rank ``start``."""
+    """A placeholder for consecutive pages that a partial copy has not fetched.
+
+    It stands for ``count`` elements, from rank ``start`` on, in tree number ``tree`` of the
+    original collection.
+    """
 
     count: int
     first: bytes

@@ -13,7 +13,11 @@ from .values import Collection
 def with_scores_changed(
     collection: Collection, members: Sequence[bytes], decide: Decide
 ) -> Collection:
-    """Update the packed scores of ``members``, which must be sorted, by calling ``decide``."""
+    """Return a sorted set with new scores for ``members``, which must be in bytewise order.
+
+    ``decide(member, old)`` returns the new score. Scores are packed as bytes, and None means that
+    the member is absent.
+    """
     by_score: dict[bytes, bytes | None] = {}
 
     def decide_in_both(member: bytes, old: bytes | None) -> bytes | None:

@@ -138,7 +138,11 @@ def with_pages_replaced(root: Node, changes: dict[int, list[Page]]) -> Node | No
 
 
 def _rebuilt(node: Node, start: int, pending: list[tuple[int, list[Page]]]) -> Sequence[Node]:
-    """Apply the changes within a node, and remove them from the end of ``pending``."""
+    """Return the nodes that replace a subtree after some of its pages are replaced.
+
+    ``start`` is the subtree's first rank. ``pending`` has pairs of (rank, new pages) with the
+    lowest rank last. Each pair is popped when it is applied.
+    """
     if not isinstance(node, Branch):
         return pending.pop()[1]
     children: list[Node] = []

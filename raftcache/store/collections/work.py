@@ -34,7 +34,10 @@ def elements_per_chunk(kind: CollectionType) -> int:
 
 
 def action_work(kind: CollectionType | None, action: Any, found: Collection | None = None) -> int:
-    """Estimate an action's work. Without the collection ``found``, use only the action's fields."""
+    """Estimate the work of an action on the collection ``found``, in writes of short strings.
+
+    If ``found`` is None, the estimate uses only the action's fields.
+    """
     if type(action) in SEARCHES and found is not None:
         return ACTION_WORK + found.size // SEARCHED_BYTES_PER_WORK
     count = _element_count(action, found)

@@ -20,7 +20,7 @@ class DiscardedTrees:
         self.nodes: list[Node] = []
 
     def add(self, value: object) -> None:
-        """Take over the trees of a value, if it is a collection."""
+        """Keep a removed collection's trees, to free them later. Other values are ignored."""
         if isinstance(value, Collection):
             self.nodes += value.trees
 

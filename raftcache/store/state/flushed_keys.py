@@ -46,12 +46,12 @@ class LargeFlush:
     committed_bytes: int = 0
 
     def spares(self, span: Span) -> bool:
-        """Return whether this server knows that no key in ``span`` has changed."""
+        """Return whether this is a bulk commit that is known to have changed no key in ``span``."""
         position = bisect_left(self.committed, span.start)
         return position < len(self.committed) and self.committed[position] not in span
 
     def covers(self, key: bytes, mod_rev: int, session: int) -> bool:
-        """Return whether this flush has removed a key that is in the table."""
+        """Return whether this flush has deleted a key whose record is not freed yet."""
         return (
             mod_rev < self.rev
             and key in self.span
@@ -100,7 +100,7 @@ class FlushedKeys:
         return rev
 
     def flush_of(self, key: bytes, mod_rev: int, session: int) -> LargeFlush | None:
-        """Return the flush that removed a key in the table, or None if the key is live."""
+        """Return the flush that deleted a key that is not freed yet, or None for a live key."""
         for flush in self.unfinished:
             if flush.covers(key, mod_rev, session):
                 return flush

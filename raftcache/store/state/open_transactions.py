@@ -71,7 +71,10 @@ class OpenTransaction:
         return min(self.renewed_ms + TRANSACTION_IDLE_MS, self.time_ms + TRANSACTION_MS_MAX)
 
     def grow(self, key: bytes, size: int) -> bool:
-        """Add to the growth of a key's database. Return False if it is not in ``databases``."""
+        """Record that the commit will add ``size`` bytes to the database of ``key``.
+
+        Return False if the key is outside the transaction's databases.
+        """
         prefix = key[: key.find(b"/", len(b"redis/")) + 1]
         if prefix not in self.growth:
             return False

@@ -60,7 +60,10 @@ class ProtectedKeys:
                 self.backlog.count(key, value, 1)
 
     def advance(self, keys: Sequence[bytes], *, is_last: bool) -> None:
-        """Advance the scan past ``keys``, the first keys of the first uncounted range."""
+        """Record that the background scan has counted ``keys``, and continues after them.
+
+        They are the next keys of the range ``uncounted[0]``. With ``is_last``, that range is done.
+        """
         if is_last:
             del self.uncounted[0]
         else:

@@ -140,7 +140,7 @@ def reply_to(recorded: CachedReply, seq: int, digest: int) -> Result:
 
 
 class RunReader:
-    """Reads single replies of a range.
+    """Looks up single replies in a ``CachedReplyRange``, the cached replies of one batch.
 
     A retried batch reads all replies of a range, one by one. So the last range stays decoded:
     decoding it for each reply would take quadratic time.
@@ -152,7 +152,10 @@ class RunReader:
         self._results: list[SingleResult] = []
 
     def reply_to(self, run: CachedReplyRange, seq: int, digest: int) -> Result:
-        """Return the cached reply to a retried mutation of the range ``run``."""
+        """Return the cached reply to the retried write ``seq``, which is in the range ``run``.
+
+        Return a failure if ``digest`` shows that a different write used this sequence number.
+        """
         if run is not self._run:
             self._digests = unpack_digests(run.digests)
             self._results = decode_run(run.reply)

@@ -40,9 +40,12 @@ class ServedTimes:
             _, self._forgotten_ms[database] = times.popitem(last=False)
 
     def time_of(self, key: bytes) -> int | None:
-        """Return when a key was last served, or None if not since :meth:`known_since`."""
+        """Return when elements were last removed from a key.
+
+        Return None if no element was removed since the time that :meth:`known_since` returns.
+        """
         return self._times[key[_DATABASE]].get(crc32(key))
 
     def known_since(self, key: bytes) -> int:
-        """Return the time after which all served keys of this key's database are remembered."""
+        """Return the time since which the record of removals is complete for a key's database."""
         return self._forgotten_ms.get(key[_DATABASE], self._start_ms)

@@ -52,7 +52,8 @@ class ClusterWriter:
     def accepts(self, size: int) -> bool:
         """Return whether the cluster accepts a value of this size.
 
-        The known bounds are cached, so few calls need a request.
+        The largest accepted size and the smallest refused size are cached, so few calls need a
+        request.
         """
         while self._accepted_bytes < size < self._refused_bytes:
             tried = min(2 * size, (self._accepted_bytes + self._refused_bytes) // 2)

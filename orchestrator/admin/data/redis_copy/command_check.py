@@ -68,7 +68,10 @@ def check_commands(server: RedisServer, calls: dict[str, int], findings: Finding
 
 
 def _may_be_from_import(name: str, calls: dict[str, int], probes: set[str]) -> bool:
-    """Return whether earlier imports or dry runs can explain all calls of a command."""
+    """Return whether an earlier import or dry run may have sent all calls of a command.
+
+    Redis' statistics also count the commands that the import itself sends, such as ``XINFO``.
+    """
     if "SCAN" not in calls:
         return False
     if name in probes:

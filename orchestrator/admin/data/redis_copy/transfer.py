@@ -154,9 +154,10 @@ class Transfer:
             self._report(f"compared {compared:,} keys in database {database} of the {side}", chunk)
 
     def _chunks(self, reader: Reader, database: int) -> Iterator[Chunk]:
-        """Yield chunks, and add each stall to the tolerance for expiry times.
+        """Yield the chunks of a database, and measure the stalls between them.
 
-        A stall or a failover delays writes and stops the cluster's clock.
+        A stall or a failover delays writes and stops the cluster's clock. The comparison of expiry
+        times therefore tolerates a difference that grows by the duration of each stall.
         """
         for chunk in reader.chunks(database):
             now = time.monotonic()

@@ -57,7 +57,10 @@ class Panel(msgspec.Struct, frozen=True):
 
 
 def collect(prober: Prober, answering: Callable[[], Sequence[str]]) -> Usage:
-    """Ask the nodes that answer now. This takes at least the time of a sample of hot keys."""
+    """Fetch the queues, clients and hot keys from the nodes that ``answering`` returns.
+
+    Hot keys are found by sampling, so the call takes at least ``_SAMPLE_SECONDS``.
+    """
 
     def perform(step: Ask | Pause) -> object:
         if isinstance(step, Pause):

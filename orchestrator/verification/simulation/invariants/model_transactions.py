@@ -133,7 +133,10 @@ class ModelWithTransactions(ModelStore):
         return tuple(prefix for transaction in self.open.values() for prefix in transaction.locked)
 
     def _apply_command(self, command: Any) -> None:
-        """Refuse a write to a locked database. A group or batch still uses up its ``seq``."""
+        """Apply a command, unless it writes to a locked database.
+
+        A group or batch that is refused for this reason still uses up its sequence number.
+        """
         if not self.open or not self._writes_to(command, self._locked):
             super()._apply_command(command)
         elif isinstance(command, c.IdempotentCommand):
@@ -203,7 +206,11 @@ class ModelWithTransactions(ModelStore):
                 self._remove(key)
 
     def _publish(self, key: bytes, record: ModelValue | None, begin_rev: int) -> None:
-        """Replace the record of a key with the record of a transaction."""
+        """Commit one key of a large transaction, by storing the ``record`` from its private copy.
+
+        The key is removed if ``record`` is None or has expired. ``begin_rev`` is the revision at
+        which the transaction began.
+        """
         exists = key in self.keys
         if record is None or 0 < record.deadline_ms <= self.time_ms:
             if exists:

@@ -35,7 +35,7 @@ class Attempt(msgspec.Struct):
 
 
 def check_transactions_end(cluster: SimulatedCluster) -> None:
-    """Check that abandoned transactions end, although nobody writes.
+    """Check that an abandoned transaction times out even in a cluster without writes.
 
     The test transaction begins after all sessions have ended, because the end of a session would
     also write a log entry.

@@ -112,7 +112,10 @@ class UnacknowledgedPops:
             self._resolving = None
 
     def _is_ready(self, number: int) -> bool:
-        """Return False for a requeue into a locked database. It must not delay the other pops."""
+        """Return whether a pop can be acknowledged or requeued now.
+
+        A requeue into a locked database is left for later, so that it does not delay other pops.
+        """
         return self._due[number] or not self._backend.locks.has_key(self._open[number])
 
     async def _send(self, numbers: list[int], *, may_wait: bool) -> bool:
@@ -136,7 +139,11 @@ class UnacknowledgedPops:
         return all(result["ok"] for result in results)
 
     async def _execute(self, operations: list[Fields], *, may_wait: bool) -> list[Fields]:
-        """Execute operations. A lock may refuse a requeue, so requeues get their own request."""
+        """Send acknowledgements and requeues to the cluster, and return their results.
+
+        A database lock may refuse a requeue, so requeues never share a request with the commands of
+        clients. With ``may_wait``, acknowledgements wait briefly to share a commit.
+        """
         deadline = self._backend.new_deadline()
         if not any("give_back" in operation for operation in operations):
             if may_wait:

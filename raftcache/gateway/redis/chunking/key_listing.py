@@ -40,10 +40,12 @@ async def _all_keys(
     *,
     at_one_revision: bool,
 ) -> Reply:
-    """List all pages at the revision of the first page, until that revision is compacted.
+    """Return the names that match ``pattern``, reading all pages at the first page's revision.
+
+    If that revision is compacted meanwhile, the listing continues at the current revision.
 
     Raises:
-        Compacted: The revision was compacted, and ``at_one_revision`` is set.
+        Compacted: The revision was compacted, and ``at_one_revision`` forbids continuing.
     """
     operation = dict(first)
     found: list[bytes] = []

@@ -427,9 +427,10 @@ class Backend:
         )
 
     def note_job_reserve(self, error: RequestError) -> bool:
-        """Return whether a refused write of a job database may try to use the reserve.
+        """Return whether an error says that memory is full, but that workers have a reserve.
 
-        If so, writes to job databases carry the field ``job_write`` from now on.
+        If so, writes to job databases carry the field ``job_write`` for the next ``FULL_SECONDS``.
+        The field tells the nodes whether a write may use the reserve.
         """
         # Compatibility with 0.3.0: its nodes have no reserve, and refuse `job_write`.
         if not (isinstance(error, OverQuota) and error.extra.get("has_job_reserve")):

@@ -91,7 +91,7 @@ class Sender(Protocol):
         """Send a request, and return its reply."""
 
     def note_job_reserve(self, error: RequestError) -> bool:
-        """Return whether a refused write of a job database may try to use the reserve."""
+        """Return whether an error says that memory is full, but that workers have a reserve."""
 
     async def retry_when_unlocked(self, batch: list[Entry]) -> None:
         """Requeue the commands that a database lock has rejected."""

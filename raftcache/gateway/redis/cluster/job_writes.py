@@ -126,7 +126,11 @@ class JobWrites:
     def on_refused(
         self, callers: Callers, operations: list[Fields], error: OverQuota
     ) -> RequestError:
-        """Return the outcome of a write that lacks memory. ``Overloaded`` causes a retry."""
+        """Return the error for a write that the nodes have refused because memory is full.
+
+        If a worker could lose a job that it has taken, the result is ``Overloaded``, which causes a
+        retry. Otherwise the result is ``error`` itself.
+        """
         caller, writes = callers[0], [*_collection_writes(operations)]
         kind = self.kind_of(callers, operations)
         may_wait = kind == "worker" or (kind != "merged" and _may_move_job(caller, writes))

@@ -11,9 +11,10 @@ from .quorum import FRESH_SECONDS, RETRY_SECONDS
 
 
 class SentinelMonitor:
-    """Calls ``on_failure`` after each failed probe, from the first call of :meth:`watch` on.
+    """Probes the quorum regularly, and calls ``on_failure`` after each failed probe.
 
-    ``cluster`` is the name of the cluster. If it is empty, a node is asked for it.
+    Probing starts with the first call of :meth:`watch`. ``cluster`` is the name of the cluster. If
+    the name is empty, it is fetched from a node.
     """
 
     def __init__(self, backend: Backend, cluster: str, on_failure: Callable[[], None]) -> None:

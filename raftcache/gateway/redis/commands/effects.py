@@ -115,7 +115,10 @@ def _always_stores(action: object) -> bool:
 
 
 def created_keys(operations: list[Fields]) -> list[bytes]:
-    """Return the keys to which operations add members. If such a key is missing, it is created."""
+    """Return the keys of the hashes, sets and sorted sets that operations create if missing.
+
+    For example, the key of ``HSET`` is included, but not the key of ``ZADD XX`` or ``LPUSH``.
+    """
     return [part["key"] for part in operations if _adds_members(part.get("action"))]
 
 
@@ -191,7 +194,10 @@ def needs_large_transaction(operations: list[Fields], results: list[Fields]) -> 
 
 
 def carried_bytes(arguments: Iterable[bytes]) -> int:
-    """Return the bytes that count towards a transaction's size limit, without short arguments."""
+    """Return how many bytes of these arguments count towards a transaction's size limit.
+
+    Arguments of up to ``SHORT_ARGUMENT_BYTES`` do not count.
+    """
     return sum([size for size in map(len, arguments) if size > SHORT_ARGUMENT_BYTES])
 
 

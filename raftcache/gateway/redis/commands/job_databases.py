@@ -10,9 +10,10 @@ from ....operations import REDIS_PREFIXES
 
 
 class JobDatabases:
-    """The databases that at least one node has last reported as job databases.
+    """Tracks which databases are job databases, from the latest report of each node.
 
-    ``never_evict`` applies until the first answer, for a gateway that starts during an outage.
+    A database counts if at least one node lists it. ``never_evict`` applies until the first report,
+    for a gateway that starts during an outage.
     """
 
     def __init__(self, never_evict: Iterable[str] = ()) -> None:

@@ -21,7 +21,10 @@ def mentions_credential(argument: bytes) -> bool:
 
 
 def first_word(name: bytes) -> bytes:
-    """Return the name of a command without the arguments that a client has wrongly joined to it."""
+    """Return a command name up to its first white space.
+
+    A client may wrongly send ``AUTH secret`` as a single argument, and only ``AUTH`` may be shown.
+    """
     word: bytes = _FIRST_WORD.findall(name, 0, SHOWN_BYTES)[0]
     return word
 

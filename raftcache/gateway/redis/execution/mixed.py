@@ -53,11 +53,11 @@ def candidates(steps: Iterable[object]) -> list[Plan]:
 async def execute(
     backend: Backend, plans: list[Plan], least: int, deadline: Deadline
 ) -> tuple[int, Outcome]:
-    """Execute the first plans in one commit; return their number and their outcome.
+    """Execute the leading plans of a pipeline in one commit. Return their number and outcome.
 
     If no more than ``least`` plans can share the commit, nothing is executed and the number is 0.
-    If a plan exceeds a limit, the nodes refuse all plans, so that plan can still run as a large
-    transaction.
+    The same happens if a plan exceeds a limit: the nodes refuse the whole request, so the oversized
+    plan can still run later as a large transaction.
     """
     keys = _read_keys(plans)
     reads = [{"op": "stat", "key": key} for key in keys]

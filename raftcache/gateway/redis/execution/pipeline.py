@@ -336,7 +336,11 @@ def _can_join(operations: list[Fields], lane: Lane) -> bool:
 
 
 def _may_fall_back(plans: list[Plan]) -> bool:
-    """Return whether the first plan can run again: no later write has shared its request."""
+    """Return whether the first plan of a request can be retried without reordering commands.
+
+    That requires that no later plan of the request writes. In ``LRANGE a 0 -1``, ``DEL a``, a
+    retried ``LRANGE`` would see the deletion.
+    """
     return not any(plan.writes for plan in plans[1:])
 
 

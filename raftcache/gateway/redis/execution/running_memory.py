@@ -8,7 +8,11 @@ from ..resp.replies import ReplyError
 
 
 def command_bytes(arguments: Sequence[bytes], keys: int) -> int:
-    """Estimate the memory of a command. ``keys`` of its arguments each become an operation."""
+    """Estimate the memory that a command needs at the gateway.
+
+    ``keys`` is the number of arguments that need extra memory for an operation of their own, such
+    as the keys of ``MGET``.
+    """
     return sum(map(len, arguments)) + ARGUMENT_OVERHEAD_BYTES * (1 + len(arguments) + 2 * keys)
 
 

@@ -55,7 +55,7 @@ class Meter:
         return counted_name(self.begun[0]) if self.begun else self._last_name
 
     def begin_exec(self, queued: list[str]) -> None:
-        """Count these commands with the reply of the ``EXEC`` that is beginning."""
+        """Attach the names of the queued commands to ``EXEC``, to count them when it replies."""
         arguments = self.begun[-1] = _Exec(self.begun[-1])
         arguments.queued = queued
 
@@ -122,7 +122,10 @@ class Meter:
             self._log_slow(executed, seconds)
 
     def _count_error(self, name: str, arguments: Arguments, error: ReplyError) -> str | None:
-        """Return the code of the error; None if the call was rejected."""
+        """Count an error reply, and return its code, such as ``WRONGTYPE``.
+
+        Return None if the command was rejected before its execution.
+        """
         code = self._stats.count_error(error)
         # Unauthenticated clients must not use up the limited number of names.
         if code == "NOAUTH" and name not in KNOWN_NAMES:

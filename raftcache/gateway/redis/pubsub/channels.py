@@ -112,7 +112,10 @@ class Channels:
         self._listeners.discard(subscriber)
 
     async def _catch_up_all(self) -> None:
-        """Serve the waiting commands. A cluster failure also fails the newly arrived commands."""
+        """Deliver the messages published so far, and wake the callers of :meth:`catch_up`.
+
+        If the cluster does not answer in time, the callers that arrived meanwhile fail as well.
+        """
         while (attempt := self._take_next_attempt()) is not None:
             deadline = time.monotonic() + self._backend.seconds
             while not (is_done := await self._try_to_catch_up()) and time.monotonic() < deadline:

@@ -31,9 +31,11 @@ class WriteBarrier:
         self.number: int | None = None
 
     async def acquire(self, keys: Collection[bytes], seconds: float) -> None:
-        """Wait for a barrier on the databases of ``keys``, for a run that last took ``seconds``.
+        """Request a write barrier on the databases of ``keys``, and wait for the leader's reply.
 
-        If the barrier is refused, as with the role read, the run may conflict again.
+        ``seconds`` is the duration of the previous run, which determines how long the barrier may
+        last. If the barrier is refused, for example because the gateway has only the role ``read``,
+        the next run may conflict again.
         """
         databases = sorted(databases_named(keys))
         hold_ms = min(HOLD_MS_MAX, round(1_000 * (MARGIN_SECONDS + SLOWDOWN * seconds)))

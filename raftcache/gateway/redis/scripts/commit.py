@@ -23,7 +23,10 @@ async def commit_group(
     read_count: int,
     barrier: WriteBarrier,
 ) -> Reply:
-    """Send the writes. Return OK, ``CONFLICT``, an error, or None if a watch has failed.
+    """Commit the writes of a group of scripts.
+
+    Return OK, an error reply, ``CONFLICT`` if a key that the scripts read has changed, or None if a
+    key under the client's ``WATCH`` has changed.
 
     Raises:
         MustWaitError: A lock or a reservation delays the writes. Nothing was changed.

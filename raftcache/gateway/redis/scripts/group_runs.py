@@ -133,9 +133,10 @@ class GroupRun:
         )
 
     def _end_period(self, progress: memoryview, periods_left: int, earlier_count: int) -> None:
-        """Shorten a slow group, by removing the transactions behind the running transaction.
+        """Handle the timer of a slow run: remove the transactions that have not started yet.
 
-        A group that is still fetching keys gets up to ``periods_left`` more periods first.
+        If the group has made requests since the timer began, it is still fetching keys. The timer
+        then restarts instead, up to ``periods_left`` times.
         """
         if periods_left and self._request_count > earlier_count:
             self._start_period(progress, periods_left - 1)

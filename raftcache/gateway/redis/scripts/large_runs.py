@@ -58,7 +58,7 @@ class LargeRun:
         self._replies: list[Reply] = []
 
     async def run(self, needs: Escalated) -> list[Reply] | None:
-        """Return the replies, or None if a watch has failed.
+        """Return the replies, or None if a key under the client's ``WATCH`` has changed.
 
         Raises:
             RequestError: The transaction has failed.

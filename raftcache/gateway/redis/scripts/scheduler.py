@@ -296,7 +296,10 @@ class Scheduler:
 
 
 def _drop_abandoned(group: list[Transaction]) -> bool:
-    """Fail the transactions whose clients left during a lock; return whether there were any."""
+    """Fail the transactions whose clients disconnected while waiting for a database lock.
+
+    Return whether any transaction of the group now has an outcome.
+    """
     for transaction in group:
         try:
             if transaction.has_waited:
@@ -307,9 +310,10 @@ def _drop_abandoned(group: list[Transaction]) -> bool:
 
 
 def _remove_blocked(group: list[Transaction], writes: list[Fields]) -> None:
-    """Take the transactions that have written out of the scheduler, to wait for a lock.
+    """Handle a commit that must wait for a database lock, so that other scripts can continue.
 
-    The other scripts can then continue.
+    The transactions that wrote leave the scheduler, and wait outside it. If several transactions
+    share a commit that writes to several databases, the group is halved instead.
     """
     for transaction in group:
         transaction.is_committing = False

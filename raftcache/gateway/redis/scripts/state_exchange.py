@@ -53,7 +53,7 @@ class StateExchange:
                 await asyncio.wait(self._start(), timeout=FINISH_SECONDS / 2)
 
     def _start(self) -> list[asyncio.Task[None]]:
-        """Return an exchange for each endpoint, and start it unless it is running."""
+        """Start an exchange with each node unless it is already running, and return all tasks."""
         known = self._progress
         self._progress = {name: known.get(name, _Progress()) for name in self._nodes.endpoints}
         tasks = []

@@ -1,4 +1,8 @@
-"""A transaction that runs in a Lua process, with its timer and outcome, and a batch of them."""
+"""The units of work of the script scheduler.
+
+A :class:`Transaction` runs in a Lua process, and has a timer and an outcome. A :class:`Batch`
+contains the transactions that are scheduled together.
+"""
 
 import asyncio
 import math
@@ -79,7 +83,10 @@ class Transaction:
 
     @property
     def size(self) -> int:
-        """How many slots of a batch the transaction takes. With conditions, it takes all slots."""
+        """How much the transaction and its pipelined commands count towards a batch's limit.
+
+        A transaction with ``WATCH`` conditions fills a whole batch.
+        """
         return SCRIPTS_PER_COMMIT_MAX if self.conditions else 1 + len(self.pipelined)
 
     def is_like(self, other: "Transaction") -> bool:

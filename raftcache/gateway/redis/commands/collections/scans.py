@@ -1,6 +1,7 @@
-"""``HSCAN``, ``SSCAN`` and ``ZSCAN``. A cursor stands for the bytes at which the next page begins.
+"""``HSCAN``, ``SSCAN`` and ``ZSCAN``, which return members in bytewise order.
 
-A member that exists throughout a scan is returned exactly once, despite concurrent writes.
+A cursor is a number that refers to the position in that order where the next page begins. A member
+that exists throughout a scan is returned exactly once, despite concurrent writes.
 """
 
 from functools import partial

@@ -134,7 +134,7 @@ class Budget:
             raise FullError(f"its writes need more than {QUEUED_BYTES_MAX >> 20} MiB of memory")
 
     def count_arguments(self, arguments: list[bytes]) -> None:
-        """Count the arguments of a command that has written, as ``MULTI`` does."""
+        """Count a write's arguments towards the size limit that scripts share with ``MULTI``."""
         self._carried_bytes += carried_bytes(arguments)
         if self._carried_bytes > TRANSACTION_BYTES_MAX:
             raise FullError(f"it writes more than {TRANSACTION_BYTES_MAX >> 20} MiB")

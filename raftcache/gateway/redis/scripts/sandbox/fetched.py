@@ -133,7 +133,11 @@ class Fetched:
         return self._pages[key]
 
     def expect_collections(self, key: bytes) -> None:
-        """Fetch the pages of this key, and from now on the pages of each key that is read."""
+        """Start prefetching collection pages, because a script uses ``key`` as a collection.
+
+        The first call fetches the first and last pages of ``key``. From then on, every key is
+        fetched together with its first and last pages.
+        """
         self.used.pages = True
         if not self._details.pages:
             self._details.pages = True

@@ -153,7 +153,7 @@ def members_at_end(collection: Collection, count: int, *, last: bool) -> list[by
 
 
 def _first_gaps(collection: Collection, count: int) -> Iterator[Wanted]:
-    """Yield the pages with the first ``count`` missing elements of each tree."""
+    """Yield requests for the first ``count`` unfetched elements in each tree of a collection."""
     for root in collection.trees:
         remaining = count
         for leaf in leaves_of(root):

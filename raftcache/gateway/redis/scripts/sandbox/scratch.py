@@ -301,7 +301,7 @@ class Scratch:
             self._copy.touch(key, record, deadline_ms, UNIX_TIME + stat["unix_ms"])
 
     def _reset_limits(self) -> None:
-        """Reset the store's request limits, so that only the scratch copy's size limits reads."""
+        """Reset the store's per-request limits, so that reads may be as large as a scratch copy."""
         context = self._context
         context.reply_budget = SCRIPT_DATA_BYTES_MAX
         context.element_bytes = RESULT_BYTES_MAX - SCRIPT_DATA_BYTES_MAX

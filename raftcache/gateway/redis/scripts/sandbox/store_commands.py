@@ -49,7 +49,9 @@ class StoreCommands:
         self._check_length = Database(0, DatabaseContext(value_bytes)).checked
 
     def build(self, operation: Fields) -> Any:
-        """Return the command or query of an operation.
+        """Convert an operation, which is a dict, to the object that the store executes.
+
+        For example, a ``collection_read`` operation becomes a :class:`CollectionRead`.
 
         Raises:
             LimitError: An element is too long.

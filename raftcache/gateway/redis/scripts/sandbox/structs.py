@@ -1,7 +1,8 @@
-"""The library ``struct``. Each function returns the list of its results.
+"""Implements Redis' Lua library ``struct``, which packs and unpacks binary data.
 
-An argument arrives as a table with its ``text`` and the digits of its ``number``, as far as Lua can
-convert it to these. The sizes are those of a little-endian machine of 64 bits.
+Each function returns the list of its results. Each argument arrives as a table with two fields:
+``text`` is the argument as a string, and ``number`` has its digits as a number. A field is missing
+if Lua can't make that conversion. Type sizes are as on a 64-bit little-endian machine.
 """
 
 import math
@@ -125,7 +126,7 @@ def _unpack(layout: Any, packed: Any, start: Any = None, *_: Any) -> list[Any]:
 
 
 def _take_size(values: list[Any]) -> int:
-    """Remove the last value, which is the size of the string of ``c0``."""
+    """Pop the last unpacked value, which the format ``c0`` uses as the length of its string."""
     try:
         return int(float(values.pop()))
     except (IndexError, ValueError):

@@ -75,7 +75,7 @@ def merged(
 
 
 def _final_writes(key: bytes, value: bytes, writes: list[Fields], *, is_new: bool) -> list[Fields]:
-    """Return the operations that give a key its last value and its last deadline."""
+    """Replace the writes to a string with operations that set its final value and expiry time."""
     lifetime: Fields = {} if is_new else {"keep_ttl": True}
     deadline = None
     has_new_value = False
