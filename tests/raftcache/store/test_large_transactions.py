@@ -5,6 +5,7 @@ import pytest
 from raftcache.limits import TRANSACTION_IDLE_MS, TRANSACTION_MS_MAX
 from raftcache.store.apply import transaction_view
 from raftcache.store.collections.actions import Ranks, RemoveRange
+from raftcache.store.collections.values import pages_of
 from raftcache.store.collections.work import CHUNK_WORK
 from raftcache.store.model.commands import EvictByPolicy
 from raftcache.store.state import open_transactions
@@ -260,3 +261,33 @@ def test_snapshot_between_any_two_entries_continues_the_transaction(store, posit
 
     assert [take_step(copy) for take_step in STEPS[position:]] == results
     assert_same(store.machine, copy.machine)
+
+
+@pytest.mark.parametrize("slice_bytes", [4_096, 2**21], ids=["page slices", "inline pages"])
+@pytest.mark.parametrize("is_list", [True, False], ids=["list", "sorted set"])
+def test_a_snapshot_stores_the_shared_pages_of_a_collection_once(store, is_list, slice_bytes):
+    def add(number):
+        member = b"%0500d" % number
+        return push(B, member) if is_list else add_scores(B, {member: number})
+
+    for number in range(600):
+        store(add(number))
+    alone = sum(map(len, slices_of(store.machine, slice_bytes)))
+    begin(store, 2, read_only=True)
+    store(add(600))
+    begin(store)
+    execute(store, add(601))
+
+    slices = slices_of(store.machine, slice_bytes)
+    loaded = restored(slices)
+
+    assert sum(map(len, slices)) < 1.2 * alone
+    for keyspace in (store.machine.keyspace, loaded.keyspace):
+        transactions = keyspace.transactions
+        records = [transactions[2].pre_images[B], keyspace.table.get(B), transactions[1].staged[B]]
+        assert [record.value.trees[0].count for record in records] == [600, 601, 602]
+        assert len({id([*pages_of(record.value)[0]][1]) for record in records}) == 1
+    step(store, "commit")
+    original, store.machine = store.machine, loaded
+    step(store, "commit")
+    assert loaded.keyspace.digest() == original.keyspace.digest()
