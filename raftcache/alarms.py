@@ -87,7 +87,7 @@ def snapshot_lost(index: int) -> str:
     return _alarm(
         Alarm.SNAPSHOT_LOST,
         f"no sound snapshot reaches entry {index}, where the log begins; "
-        "votes and stores, and waits for the leader's",
+        "the node still votes and stores entries, and waits for the leader's snapshot",
     )
 
 
