@@ -10,11 +10,12 @@ is stored as a reference, so that a large backlog is neither written nor loaded 
 """
 
 from collections.abc import Iterator
-from itertools import chain
+from itertools import chain, islice
 from typing import Final
 
 import msgspec
 
+from ...common.progress import ITEMS_PER_REPORT, report_progress, with_progress
 from ..collections.actions import CollectionType
 from ..collections.pages import Page, page_from
 from ..collections.values import Collection, from_pages, pages_of, width_of
@@ -59,7 +60,7 @@ def page_data(collection: Collection, base: Value | None) -> Iterator[tuple[int,
 
 def _encoded_trees(collection: Collection, base: Value | None) -> list[Iterator[bytes]]:
     shared = _base_pages(base, collection.type)
-    positions = {page.digest: position for position, page in enumerate(shared)}
+    positions = {page.digest: position for position, page in enumerate(with_progress(shared))}
 
     def encode(page: Page) -> bytes:
         position = positions.get(page.digest)
@@ -72,9 +73,13 @@ def _encoded_trees(collection: Collection, base: Value | None) -> list[Iterator[
 
 def _base_pages(base: Value | None, collection_type: CollectionType) -> list[Page]:
     """Return the pages that references can name. A base of another type has no such pages."""
+    pages: list[Page] = []
     if isinstance(base, Collection) and base.type == collection_type:
-        return [*chain.from_iterable(pages_of(base))]
-    return []
+        remaining = chain.from_iterable(pages_of(base))
+        while part := [*islice(remaining, ITEMS_PER_REPORT)]:
+            pages += part
+            report_progress()
+    return pages
 
 
 class CollectionLoader:
@@ -110,7 +115,7 @@ class CollectionLoader:
         shared = _base_pages(base, stored.type)
         try:
             trees = [
-                [shared[page] if isinstance(page, int) else page for page in tree]
+                [shared[page] if isinstance(page, int) else page for page in with_progress(tree)]
                 for tree in self._trees
             ]
         except IndexError:
