@@ -43,9 +43,9 @@ def read_options(given: Mapping[str, Any], own: Mapping[str, Parse]) -> dict[str
 
     ``own`` has the parsers for the options that are specific to this backend.
 
-    Settings are often left over from another backend. An invalid value is therefore an error only
-    under the exact option name, such as ``timeout``. Under another spelling, such as ``TIMEOUT``,
-    it causes a warning. If both spellings are given, the exact name wins.
+    An invalid value is an error if the option has its exact name, such as ``timeout``. An option
+    with another spelling, such as ``TIMEOUT``, may be left over from another backend, so an invalid
+    value only causes a warning. If both spellings are given, the exact name wins.
 
     Raises:
         ValueError: A value is not valid.

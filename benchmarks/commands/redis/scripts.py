@@ -96,7 +96,10 @@ def send(gateway: Gateway, load: Load, count: int) -> tuple[float, float]:
 def measure(
     now: Gateway, before: Gateway, seconds: float, rounds: int
 ) -> dict[tuple[Gateway, Load], list[float]]:
-    """Return the result of each round, by the version and the load."""
+    """Run each load on both gateways, and return the requests per second of each round.
+
+    For the script ``MANY_CALLS``, the result is the processor time per call in microseconds.
+    """
     runs = []
     for load in LOADS:
         runs += [(now, load), (before, load)]

@@ -32,7 +32,10 @@ class Caller:
         """Whether the client's next retry waits for memory, and not for a quorum."""
 
     def leave(self, *, awaits_replies: bool = False) -> None:
-        """Record that the client has stopped sending, or that the gateway is shutting down."""
+        """Record that the client has stopped sending, or that the gateway is shutting down.
+
+        ``awaits_replies`` means that the client has closed only its sending side, and still reads.
+        """
         self.has_given_up = self.has_given_up or not awaits_replies
         if not self.departure.done():
             self.departure.set_result(None)
