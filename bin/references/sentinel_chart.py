@@ -55,8 +55,8 @@ def label(left: int, row: int, text: str, *, is_bold: bool = False) -> str:
     return f'<text{weight} x="{left}" y="{top(row) + 16}">{text}</text>'
 
 
-def bars(left: int, title: str, values: list[float], unit: str) -> list[str]:
-    """Return the shapes of one measure. All its bars begin at zero."""
+def bars(left: int, title: str, values: list[float], unit: str, zero: str) -> list[str]:
+    """Return the shapes of one measure. ``zero`` is the label of a value that is 0."""
     shapes = [f'<text class="bold" x="{left}" y="28">{title}</text>']
     for row, value in enumerate(values):
         width = round(BAR_WIDTH_MAX * value / max(values))
@@ -64,7 +64,7 @@ def bars(left: int, title: str, values: list[float], unit: str) -> list[str]:
         color = "ours" if is_ours else "other"
         shapes += [
             f'<rect class="{color}" x="{left}" y="{top(row)}" width="{width}" height="22"/>',
-            label(left + width + 6, row, f"{value:.1f} {unit}" if value else "0", is_bold=is_ours),
+            label(left + width + 6, row, f"{value:.1f} {unit}" if value else zero, is_bold=is_ours),
         ]
     return shapes
 
@@ -75,8 +75,8 @@ def draw() -> str:
     shapes = [
         *(label(12, number * len(SYSTEMS), fault) for number, fault in enumerate(FAULTS)),
         *(label(230, row, system) for row, system in enumerate(SYSTEMS * len(FAULTS))),
-        *bars(330, "Accepted Celery tasks lost", [*lost], "%"),
-        *bars(570, "Longest pause of the worker", [*pauses], "s"),
+        *bars(330, "Accepted Celery tasks lost", [*lost], "%", "0"),
+        *bars(570, "Longest pause of the worker", [*pauses], "s", "under 0.1 s"),
         *(label(576, row, "the worker exited") for row, count in enumerate(exits) if count),
     ]
     return FRAME.format(shapes="\n".join(shapes))
