@@ -83,7 +83,9 @@ class ProcessChange(NamedTuple):
         other nodes missed it: when a leader ends, the next one is elected within milliseconds.
         """
         recent = [event for event in events if self.after_ms < time_of(event) < self.noticed_ms]
-        own = [time_of(event) for event in recent if event.get("node") == self.node]
+        # A log line is no sign of life: supervisord logs the end of a process after that end.
+        published = [event for event in recent if event.get("kind") != "log"]
+        own = [time_of(event) for event in published if event.get("node") == self.node]
         if self.process.state == "running":
             return min([*own, self.noticed_ms])
         last_ms = max(own, default=self.after_ms)

@@ -86,6 +86,8 @@ def test_a_process_that_ends_while_the_gateway_is_stalled_is_not_taken_for_a_new
         ("ended", [event("leader_lost", 130, "n2"), event("leader_gone", 140, "n3")], 130),
         ("stopped", [event("leader_lost", 130, "n2"), event("leader_gone", 140, "n3")], 140),
         ("paused", [event("leader_lost", 130, "n2"), event("commit", 150)], 200),
+        ("ended", [event("leader_gone", 130, "n2"), event("log", 131)], 130),
+        ("running", [event("log", 110), event("ready", 150)], 150),
     ],
 )
 def test_the_time_of_a_change_comes_from_the_events_between_two_looks(state, seen, at_ms):
