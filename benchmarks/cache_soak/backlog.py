@@ -16,6 +16,15 @@ JOB_BYTES = 10_000
 BATCH_JOBS = 50
 FULL_SECONDS = 0.5
 """How long the database stays full before the oldest jobs are removed."""
+REMOVE_OLDEST = """
+if redis.call('LINDEX', KEYS[1], 0) == ARGV[1] then
+    redis.call('LTRIM', KEYS[1], ARGV[2], -1)
+end
+"""
+"""Unlike a pop, this script can't take other jobs if it is applied late.
+
+A ``MULTI`` with one ``LREM`` per job would lock the database for one log entry per job.
+"""
 
 
 class ExpectedBacklog:
@@ -84,7 +93,7 @@ class Backlog(RedisWorker):
         jobs = self.connection.send(("LRANGE", KEY, 0, BATCH_JOBS - 1))
         numbers = [int(job.rstrip()) for job in jobs]
         self.report(self._expected.take(numbers))
-        # Unlike a pop, a removal by value can't take other jobs if it is applied late.
-        self.connection.send(("MULTI",), *(("LREM", KEY, 1, job) for job in jobs), ("EXEC",))
+        if jobs:
+            self.connection.send(("EVAL", REMOVE_OLDEST, 1, KEY, jobs[0], len(jobs)))
         self._expected.uncertain.difference_update(numbers)
         return bool(jobs)

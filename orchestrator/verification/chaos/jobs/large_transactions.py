@@ -30,11 +30,15 @@ class LargeTransactions:
         self._numbers = itertools.count(1)
 
     def observe_and_write(self, connection: RedisConnection, stop: Event) -> None:
-        """Read for a while, also during the transactions of other clients, and then write."""
-        write_at = time.monotonic() + WRITE_PAUSE_S
-        while time.monotonic() < write_at and not stop.wait(READ_PAUSE_S):
-            self.observe(connection)
+        """Read for a while, and then run one transaction."""
+        self.observe_for(WRITE_PAUSE_S, connection, stop)
         self.write(connection)
+
+    def observe_for(self, seconds: float, connection: RedisConnection, stop: Event) -> None:
+        """Read repeatedly, also during the transactions of other clients."""
+        end = time.monotonic() + seconds
+        while time.monotonic() < end and not stop.wait(READ_PAUSE_S):
+            self.observe(connection)
 
     def write(self, connection: RedisConnection) -> None:
         """Run one transaction."""
