@@ -4,7 +4,7 @@
   ``job_systems``, ``key_files``, ``lock_keys``, ``redis_databases``, ``redis_state`` and
   ``stream_entries``.
 - Formatting for messages: ``names`` and ``sizes``.
-- Addresses and socket options: ``address_family``, ``lost_hosts`` and ``monitors``.
+- Addresses and socket options: ``address_family``, ``tcp_keepalive`` and ``monitors``.
 - Versions: ``build`` and ``upgrades``.
 - Process utilities: ``environment``, ``log_tail``, ``logs``, ``malloc``, ``parent_watch``,
   ``program`` and ``progress``.

@@ -15,7 +15,7 @@ import zmq
 
 from raftcache.client.connections.shared.connector import Connector
 from raftcache.common.key_files import ClientKeys, encrypt
-from raftcache.common.lost_hosts import limit_silence
+from raftcache.common.tcp_keepalive import limit_silence
 from raftcache.protocol.fault_rules import PROBE
 
 Reply = dict[str, Any]

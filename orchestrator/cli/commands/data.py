@@ -99,8 +99,8 @@ def _non_empty(key: str) -> bytes:
 def run_get(call: CommandCall) -> int:
     """Print the value of a key and a newline.
 
-    If there is no such key, print nothing and end with exit code 1. The read is linearizable: it
-    sees every write that was acknowledged before.
+    If there is no such key, print nothing and end with exit code 1. Without `--local`, the read is
+    linearizable: it sees every write that was acknowledged before it began.
 
     Examples:
         bin/cluster get greeting

@@ -156,9 +156,10 @@ class WriteBarriers:
 
 
 def as_received(pending: Pending) -> Pending:
-    """Undo :func:`_allowing_fewer_keys` for a write that has to be routed again.
+    """Return a write with the conditions that its client sent, so that it can be routed again.
 
-    Other writes may now overtake this write, so it needs its original conditions.
+    Under a barrier, a commit's key counts may have been relaxed from "equal to" to "at most". That
+    is unsafe once other writes can overtake the commit.
     """
     received: Pending = pending.request.arguments.get("received", pending)
     return received

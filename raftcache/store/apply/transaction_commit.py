@@ -76,7 +76,7 @@ def _publish_in_bulk(
 def _publish_slice(
     keyspace: Keyspace, keys: list[bytes], staged: dict[bytes, Record | None], rev: int
 ) -> list[bytes]:
-    """Like :func:`_publish_record`, for many sorted keys. Return the keys changed at ``rev``."""
+    """Move the staged records of sorted keys to the keyspace. Return keys changed at ``rev``."""
     existing = {*filter(keyspace.has, keys)}
     stored: dict[bytes, Record] = {}
     changed, touched = [], []

@@ -6,12 +6,14 @@ GATEWAY_TRANSACTION_BUGS = (
     bug(
         "forgets a failed WATCH at the next WATCH",
         "EXEC runs only if all its keys were watched",
-        in_gateway("execution.session_commands:_watch", "had_failed", "False"),
+        in_gateway("execution.transaction_commands:_watch", "had_failed", "False"),
     ),
     bug(
         "forgets a change when its key is watched again",
         "EXEC fails after any change since the first WATCH",
-        in_gateway("execution.session_commands:_watch", "key not in session.watch_tokens", "True"),
+        in_gateway(
+            "execution.transaction_commands:_watch", "key not in session.watch_tokens", "True"
+        ),
     ),
     bug(
         "runs the rest of a transaction after a refused command",

@@ -4,13 +4,13 @@ import os
 import sys
 
 from orchestrator.cli import main
-from raftcache.common import lost_hosts
+from raftcache.common import tcp_keepalive
 from raftcache.standalone.main import main as run_node
 
 SECONDS = 5
 
 if __name__ == "__main__":
-    lost_hosts.SILENCE_SECONDS = SECONDS
+    tcp_keepalive.SILENCE_SECONDS = SECONDS
     # A new program would have the usual limit.
     os.execve = lambda _program, arguments, _environment: os._exit(run_node(arguments[-1:]))
     sys.exit(main())

@@ -12,7 +12,7 @@ import zmq
 from orchestrator.admin.observe.probe import Prober
 from raftcache.client import RequestError
 from raftcache.client.connections.shared.event_subscription import EventSubscription
-from raftcache.common import lost_hosts
+from raftcache.common import tcp_keepalive
 from raftcache.common.key_files import read_client_keys
 from raftcache.gateway import app
 from raftcache.gateway.http.listener import listen
@@ -51,7 +51,7 @@ def table_of(host=None):
 
 
 def test_idle_and_full_connections_to_a_lost_host_end_on_both_sides(network, monkeypatch):
-    monkeypatch.setattr(lost_hosts, "SILENCE_SECONDS", short_silence.SECONDS)
+    monkeypatch.setattr(tcp_keepalive, "SILENCE_SECONDS", short_silence.SECONDS)
     for host in network.hosts[:3]:
         host.start(module=short_silence.__name__)
     leader = network.leader()
@@ -88,7 +88,7 @@ def test_idle_and_full_connections_to_a_lost_host_end_on_both_sides(network, mon
 
 
 def test_connections_with_a_full_window_end_when_their_host_is_lost(network, tmp_path, monkeypatch):
-    monkeypatch.setattr(lost_hosts, "SILENCE_SECONDS", 1)
+    monkeypatch.setattr(tcp_keepalive, "SILENCE_SECONDS", 1)
     monkeypatch.setattr(app, "listen", lambda _, port: listen("0.0.0.0", port))  # noqa: S104
     host, large = network.hosts[0], bytes(500_000)
     monkeypatch.delenv("RAFTCACHE_KEY")

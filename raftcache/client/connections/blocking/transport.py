@@ -139,7 +139,7 @@ class BlockingTransport:
         return None
 
     def _resume(self, call: routing.RoutedCall, first: FirstRequest) -> Fields | None:
-        """Process the first request like one of :meth:`_ask`."""
+        """Handle a request that is already sent. Return the reply if it completes the call."""
         connection = first.connection
         assert connection is not None, "it was sent"
         step = call.send_to(connection.endpoint, first.sent_ms)

@@ -18,8 +18,8 @@ from typing import Any, Final
 import zmq
 from zmq.backend import zmq_poll
 
-from ....common.lost_hosts import limit_silence
 from ....common.monitors import open_monitor
+from ....common.tcp_keepalive import limit_silence
 from ...client_key import KEY_VARIABLE, ClientKey
 from ...forks import generation
 from ...requests.clock import now_ms

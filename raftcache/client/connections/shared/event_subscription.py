@@ -8,8 +8,8 @@ import msgspec
 import zmq
 
 from ....common.key_files import ClientKeys, encrypt, read_client_keys
-from ....common.lost_hosts import limit_silence
 from ....common.monitors import open_monitor
+from ....common.tcp_keepalive import limit_silence
 from ....errors import KeyFileError
 from ...forks import RenewedAfterFork
 from ...requests.clock import now_s

@@ -1,4 +1,4 @@
-"""``BITFIELD`` and ``BITFIELD_RO``: integers of any width at any bit of a string."""
+"""``BITFIELD`` and ``BITFIELD_RO``: integers of up to 64 bits at a bit offset in a string."""
 
 import re
 from dataclasses import dataclass

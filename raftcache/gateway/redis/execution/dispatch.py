@@ -13,8 +13,8 @@ from ..scripts.commands import ScriptCommand
 from . import executor
 from .server import subscriptions
 from .server.handlers import prerequisite_of, script_command, server_plan
-from .session_commands import change_session
 from .state import ClientState, Waiting
+from .transaction_commands import change_session
 
 Work: TypeAlias = Plan | ScriptCommand | Waiting
 

@@ -7,7 +7,7 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
-from raftcache.common import lost_hosts
+from raftcache.common import tcp_keepalive
 from raftcache.gateway.redis.connections import connection
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.certificates import make_certificate, trusting
@@ -22,7 +22,7 @@ JOB_REPLY = b"$%d\r\n%b\r\n" % (len(JOB), JOB)
 @pytest.fixture(params=["plain", "TLS"])
 def impatient(request, endpoints, wire, tmp_path, monkeypatch):
     """Return a gateway whose time limits are all short."""
-    monkeypatch.setattr(lost_hosts, "SILENCE_SECONDS", 1)
+    monkeypatch.setattr(tcp_keepalive, "SILENCE_SECONDS", 1)
     monkeypatch.setattr(connection, "LINGER_SECONDS", 0)
     monkeypatch.setattr(asyncio.constants, "SSL_SHUTDOWN_TIMEOUT", 0.1)
     write_tokens(tmp_path, TOKENS)
