@@ -11,6 +11,8 @@ The programs read these environment variables:
 - ``DELAY`` (optional): the number of seconds until a job is due.
 - ``FAILS_ONCE`` (optional): each job's first attempt fails in Celery, Dramatiq and Sidekiq.
 - ``KEY_PREFIX`` (optional): the key prefix for Celery and BullMQ.
+- ``FAST_RECOVERY`` (optional): Dramatiq and BullMQ check for abandoned jobs much more often.
+- ``PAUSABLE`` (optional): jobs of BullMQ and Sidekiq also obey the file ``paused`` (see below).
 
 They record their work in files in the current folder, so the records do not depend on the server:
 

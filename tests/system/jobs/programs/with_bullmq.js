@@ -13,10 +13,12 @@ function work() {
   const recordRun = async (job) => {
     fs.appendFileSync("ran", `${job.name} ${process.env.WORKER}\n`);
     if (process.env.JOB_SECONDS) await setTimeout(process.env.JOB_SECONDS * 1000);
+    while (process.env.PAUSABLE && fs.existsSync("paused")) await setTimeout(10);
   };
   const lockDuration = process.env.TIMEOUT * 1000;
   const concurrency = Number(process.env.CONCURRENCY ?? 1);
   const options = { connection, prefix, lockDuration, concurrency };
+  if (process.env.FAST_RECOVERY) options.stalledInterval = 100;
   new Worker("jobs", recordRun, options).on("error", console.error);
 }
 

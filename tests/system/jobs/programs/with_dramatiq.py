@@ -1,11 +1,14 @@
+import os
 import threading
 
 import dramatiq
-from dramatiq.brokers.redis import RedisBroker
+from dramatiq.brokers.redis import MAINTENANCE_SCALE, RedisBroker
 
 from .common import DELAY, TIMEOUT, URL, main, record_run
 
 broker = RedisBroker(url=f"{URL}?socket_timeout={TIMEOUT}", heartbeat_timeout=TIMEOUT * 1000)
+if "FAST_RECOVERY" in os.environ:
+    broker.maintenance_chance = MAINTENANCE_SCALE
 dramatiq.set_broker(broker)
 
 

@@ -4,6 +4,7 @@ require "sidekiq"
 settings = {url: ENV["REDIS_URL"], network_timeout: Integer(ENV["TIMEOUT"])}
 Sidekiq.configure_server { |config| config.redis = settings }
 Sidekiq.configure_client { |config| config.redis = settings }
+$stdout.sync = true if ENV["PAUSABLE"] # The log shows when a paused job has ended.
 padding = "x" * ENV["JOB_BYTES"].to_i
 delay = ENV["DELAY"].to_i
 
@@ -17,6 +18,7 @@ class RecordRun
     end
     File.write("ran", "#{name} #{ENV["WORKER"]}\n", mode: "a")
     sleep ENV["JOB_SECONDS"].to_f
+    sleep 0.01 while ENV["PAUSABLE"] && File.exist?("paused")
   end
 end
 
