@@ -34,7 +34,7 @@ class Caller:
     def leave(self, *, awaits_replies: bool = False) -> None:
         """Record that the client has stopped sending, or that the gateway is shutting down.
 
-        ``awaits_replies`` means that the client has closed only its sending side, and still reads.
+        ``awaits_replies`` means that the client still reads, so its delayed writes may be applied.
         """
         self.has_given_up = self.has_given_up or not awaits_replies
         if not self.departure.done():

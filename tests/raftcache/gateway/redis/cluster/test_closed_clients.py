@@ -1,4 +1,4 @@
-"""What happens to a delayed write when its client closes or half-closes the connection."""
+"""What happens to a delayed write when its client closes the connection, or the gateway stops."""
 
 import math
 import socket
@@ -25,23 +25,33 @@ LARGE_REMOVALS = [
 ]
 
 
-def close_sending_side(cluster, wire):
+def connection_of(cluster, wire):
     connections = cluster.gateway._gateway._redis._connections
     address = wire.socket.getsockname()
     [own] = [each for each in [*connections] if each.client.address == address]
+    return own
+
+
+def close_sending_side(cluster, wire):
+    own = connection_of(cluster, wire)
     wire.socket.shutdown(socket.SHUT_WR)
     wait_until(lambda: own.is_ending)
     cluster.settle()
 
 
-def reply_after_lock(cluster, database, text):
-    """Return the last reply to a client that half-closes while it waits for a database lock."""
+def begin_stop(cluster):
+    cluster.gateway.begin_stop()
+    assert cluster.wire.is_closed()
+
+
+def reply_after_lock(cluster, database, text, meanwhile=close_sending_side):
+    """Call ``meanwhile`` while the commands wait for a database lock, and return the last reply."""
     wire = cluster.connect(database)
     run(wire, "ZADD z 1 a")
     cluster.store.ask("redis_transaction", step="begin", transaction=1, databases=[database])
     count = send(wire, text)
     cluster.await_answered(lambda request: request.get("step") == "locks")
-    close_sending_side(cluster, wire)
+    meanwhile(cluster, wire)
     cluster.store.ask("redis_transaction", step="abort", transaction=1)
     return read(wire, count)[-1]
 
@@ -94,3 +104,29 @@ def test_transaction_reserves_other_databases_before_it_is_planned(cluster, monk
     run(cluster.wire, "MULTI; " + "SET k v; " * 101 + f"{text}; EXEC")
 
     assert is_reserved == [True]
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+@pytest.mark.parametrize("text", REMOVALS + LARGE_REMOVALS, ids=lambda text: text[:16])
+def test_a_stopping_gateway_serves_a_client_that_still_waits(cluster, monkeypatch, database, text):
+    def stop_and_wait(cluster, _wire):
+        begin_stop(cluster)
+        cluster.advance(10)
+
+    # The wait for the lock exceeds this limit, but a delay on a busy host does not.
+    monkeypatch.setattr(command_queue, "LEFT_MS", 9_000)
+
+    assert not reply_after_lock(cluster, database, text, stop_and_wait).startswith(b"-")
+    assert cluster.names == []
+
+
+@pytest.mark.parametrize("text", REMOVALS + LARGE_REMOVALS, ids=lambda text: text[:16])
+def test_a_stopping_gateway_drops_the_write_of_a_client_that_gives_up(cluster, text):
+    def stop_and_give_up(cluster, wire):
+        begin_stop(cluster)
+        caller = connection_of(cluster, wire).caller
+        wire.socket.shutdown(socket.SHUT_WR)
+        wait_until(lambda: caller.has_given_up, "the gateway notices the disconnect")
+
+    assert reply_after_lock(cluster, 0, text, stop_and_give_up).startswith(b"-UNAVAILABLE")
+    assert cluster.names == ["z"]
