@@ -5,6 +5,7 @@ import socket
 
 import pytest
 
+from raftcache.gateway.redis import server
 from raftcache.gateway.redis.cluster import backend, command_queue
 from raftcache.gateway.redis.connections import connection
 from raftcache.gateway.redis.execution import multi_exec
@@ -115,6 +116,7 @@ def test_a_stopping_gateway_serves_a_client_that_still_waits(cluster, monkeypatc
 
     # The wait for the lock exceeds this limit, but a delay on a busy host does not.
     monkeypatch.setattr(command_queue, "LEFT_MS", 9_000)
+    monkeypatch.setattr(server, "STOP_GRACE_SECONDS", math.inf)
 
     assert not reply_after_lock(cluster, database, text, stop_and_wait).startswith(b"-")
     assert cluster.names == []
@@ -129,4 +131,14 @@ def test_a_stopping_gateway_drops_the_write_of_a_client_that_gives_up(cluster, t
         wait_until(lambda: caller.has_given_up, "the gateway notices the disconnect")
 
     assert reply_after_lock(cluster, 0, text, stop_and_give_up).startswith(b"-UNAVAILABLE")
+    assert cluster.names == ["z"]
+
+
+@pytest.mark.parametrize("text", REMOVALS + LARGE_REMOVALS, ids=lambda text: text[:16])
+def test_a_stopping_gateway_refuses_delayed_writes_after_its_grace_period(cluster, text):
+    def stop_and_wait(cluster, _wire):
+        begin_stop(cluster)
+        cluster.advance(server.STOP_GRACE_SECONDS)
+
+    assert reply_after_lock(cluster, JOBS, text, stop_and_wait).startswith(b"-UNAVAILABLE")
     assert cluster.names == ["z"]
