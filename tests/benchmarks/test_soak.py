@@ -32,7 +32,10 @@ def soak(folder, *arguments, before=""):
 
 @pytest.mark.processes
 def test_a_full_cache_under_faults_stays_within_its_bounds_and_loses_nothing(tmp_path):
-    done, result = soak(tmp_path, "--minutes", "0.1")
+    # Each fault lasts until a large transaction commits, so long pauses would prolong this run.
+    short = "from benchmarks.cache_soak import transactions\ntransactions.PAUSE_SECONDS_MAX = 1.5"
+
+    done, result = soak(tmp_path, "--minutes", "0.1", before=short)
 
     assert (done.returncode, result["violations"]) == (0, []), done.stderr
     assert {(fault["kind"], fault["role"]) for fault in result["faults"]} == {
