@@ -247,6 +247,26 @@ def test_session_survives_while_the_log_has_no_room_for_its_renewal() -> None:
     assert cluster.ask(leader, "session_keepalive", session=session)["ok"]
 
 
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_sessions_are_opened_and_renewed_ahead_of_writes_that_wait_for_room(nodes) -> None:
+    """Writes still commit slowly, so the clock of the cluster runs, and sessions can expire."""
+    writer, cluster, leader, _ = started(msgspec.structs.replace(SMALL, nodes=nodes))
+    writer.write(20)
+    session = cluster.ask(leader, "session_open", ttl_ms=1_000)["session"]
+    backlog = [
+        cluster.request(leader, "set", key=b"%d" % (number % KEYS), value=VALUE, timeout_ms=60_000)
+        for number in range(800)
+    ]
+
+    for _ in range(5):
+        cluster.run_ms(300)
+        assert cluster.ask(leader, "session_keepalive", session=session, timeout_ms=60_000)["ok"]
+
+    assert cluster.ask(leader, "session_open", ttl_ms=1_000)["ok"]
+    assert {call.outcome for call in backlog if call.done} == {"ok"}
+    assert not all(call.done for call in backlog)
+
+
 def test_completed_download_does_not_hold_up_writes_that_need_its_space() -> None:
     profile = msgspec.structs.replace(ALONE, snapshots_kept=1, cache_bytes=184 * KIB)
     writer, cluster, leader, _ = started(profile)
