@@ -99,6 +99,17 @@ def test_a_delivered_element_does_not_return_when_the_gateway_stops(cluster):
     assert cluster.names == []
 
 
+def test_the_gateway_logs_a_lost_session_but_not_the_session_that_it_closes(cluster, caplog):
+    cluster.store.expire(*cluster.store.sessions)
+
+    cluster.wire.ask("SET", "a", 1)
+    wait_until(lambda: "has lost its session" in caplog.text)
+    assert cluster.wire.ask("INCR", "b") == b":1\r\n"
+    cluster.gateway.stop()
+
+    assert caplog.text.count("has lost its session") == 1
+
+
 def test_elements_return_in_their_order_although_the_first_requeue_fails(cluster):
     cluster.wire.ask("RPUSH", "a", 1, 2, 3)
     cluster.refuse(is_requeue, "no_space")
