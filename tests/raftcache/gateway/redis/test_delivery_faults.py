@@ -110,6 +110,19 @@ def test_the_gateway_logs_a_lost_session_but_not_the_session_that_it_closes(clus
     assert caplog.text.count("has lost its session") == 1
 
 
+def test_the_gateway_warns_if_it_stops_before_it_can_acknowledge_a_pop(cluster, caplog):
+    def is_acknowledgement(request):
+        return any(operation["op"] == "delete" for operation in operations_in(request))
+
+    cluster.refuse(is_acknowledgement, "no_space")
+    assert run(cluster.wire, "RPUSH a 1; BLPOP a 0")[1] == command("a", 1)
+    cluster.gateway._gateway._redis._state.backend.seconds = 0.05
+
+    cluster.gateway.stop()
+
+    assert "stops with unacknowledged pops" in caplog.text
+
+
 def test_elements_return_in_their_order_although_the_first_requeue_fails(cluster):
     cluster.wire.ask("RPUSH", "a", 1, 2, 3)
     cluster.refuse(is_requeue, "no_space")
