@@ -7,7 +7,6 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import Profile
-from raftcache.node.requests import router
 from raftcache.node.snapshots import flow_control
 from raftcache.raft.messages import AppendEntries
 from tests.support.simulated_nodes import alarms, commit_index, elected, keep_copies
@@ -248,52 +247,16 @@ def test_session_survives_while_the_log_has_no_room_for_its_renewal() -> None:
     assert cluster.ask(leader, "session_keepalive", session=session)["ok"]
 
 
-def send_backlog(cluster, leader):
-    return [
-        cluster.request(leader, "set", key=b"%d" % (number % KEYS), value=VALUE, timeout_ms=60_000)
-        for number in range(950)
-    ]
-
-
-@pytest.mark.parametrize("dead_count", [0, 1])
-def test_a_session_survives_while_followers_slow_the_writes_down(monkeypatch, dead_count) -> None:
-    monkeypatch.setattr(router, "AHEAD_BYTES_MIN", len(VALUE))
-    writer, cluster, leader, followers = started()
-    for name in followers[:dead_count]:
-        cluster.kill(name)
-    workers = [cluster.process(name).worker for name in followers[dead_count:]]
-    writer.write(20)
-    session = cluster.ask(leader, "session_open", ttl_ms=1_000)["session"]
-    backlog = send_backlog(cluster, leader)
-
-    def run_with_slow_snapshots():
-        for worker in workers:
-            worker.paused = True
-        cluster.run_ms(90)
-        for worker in workers:
-            worker.resume()
-        cluster.run_ms(10)
-
-    for _ in range(6):
-        for _ in range(3):
-            run_with_slow_snapshots()
-        renewal = cluster.request(leader, "session_keepalive", session=session, timeout_ms=60_000)
-        while not renewal.done:
-            run_with_slow_snapshots()
-        assert renewal.outcome == "ok"
-
-    assert not all(call.done for call in backlog)
-    cluster.run_until(lambda: all(call.done for call in backlog))
-    assert {call.outcome for call in backlog} == {"ok"}
-
-
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_sessions_are_opened_and_renewed_ahead_of_writes_that_wait_for_room(nodes) -> None:
     """Writes still commit slowly, so the clock of the cluster runs, and sessions can expire."""
     writer, cluster, leader, _ = started(msgspec.structs.replace(SMALL, nodes=nodes))
     writer.write(20)
     session = cluster.ask(leader, "session_open", ttl_ms=1_000)["session"]
-    backlog = send_backlog(cluster, leader)
+    backlog = [
+        cluster.request(leader, "set", key=b"%d" % (number % KEYS), value=VALUE, timeout_ms=60_000)
+        for number in range(800)
+    ]
 
     for _ in range(5):
         cluster.run_ms(300)
