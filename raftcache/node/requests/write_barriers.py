@@ -44,7 +44,7 @@ class _Barrier:
     request: Pending | None
     """The request for the barrier, or None after the reply was sent."""
     last_index: Index | None = None
-    """The log index that covers all earlier writes, or None until they are all proposed."""
+    """The log index that covers the earlier writes to the databases, once they are proposed."""
 
 
 class WriteBarriers:
@@ -99,15 +99,19 @@ class WriteBarriers:
             return False
         return writes_to(self._node.store.keyspace, pending.request.command, barrier.prefixes)
 
-    def confirm(self, *, is_all_proposed: bool) -> None:
-        """Grant the active barrier to its gateway once all earlier writes are committed.
+    def confirm(self, unproposed: list[Pending]) -> None:
+        """Grant the active barrier once all earlier writes to its databases are committed.
 
-        The script's reads then see every write that the barrier has not delayed.
+        The script's reads then see every write that the barrier has not delayed. ``unproposed``
+        lists the accepted writes that still wait for memory or for room in the log.
         """
         node, barrier = self._node, self.current
         if barrier is None or barrier.request is None:
             return
-        if barrier.last_index is None and is_all_proposed:
+        if barrier.last_index is None and not any(
+            writes_to(node.store.keyspace, pending.request.command, barrier.prefixes)
+            for pending in unproposed
+        ):
             barrier.last_index = node.raft.state.log.last_index
         if barrier.last_index is not None and node.raft.state.commit_index >= barrier.last_index:
             barrier.end_ms = min(

@@ -117,6 +117,16 @@ class ProposedTable:
                 new.append(pending)
         return new, again
 
+    def join_waiting(self, requests: list[Pending], term: Term) -> list[Pending]:
+        """Like :meth:`join`, but return all remaining requests in their original order."""
+        if not self._by_key:
+            return requests
+        new, again = self.join(requests, term)
+        if not again:
+            return new
+        remaining = {*map(id, new), *map(id, again)}
+        return [pending for pending in requests if id(pending) in remaining]
+
     def add(self, index: Index, group: ProposedGroup) -> None:
         """Record that ``group`` waits for the entry at ``index``."""
         for position, pending in enumerate(group.slots):

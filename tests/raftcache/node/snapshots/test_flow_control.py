@@ -7,6 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import Profile
+from raftcache.node.requests import router
 from raftcache.node.snapshots import flow_control
 from raftcache.raft.messages import AppendEntries
 from tests.support.simulated_nodes import alarms, commit_index, elected, keep_copies
@@ -247,16 +248,52 @@ def test_session_survives_while_the_log_has_no_room_for_its_renewal() -> None:
     assert cluster.ask(leader, "session_keepalive", session=session)["ok"]
 
 
+def send_backlog(cluster, leader):
+    return [
+        cluster.request(leader, "set", key=b"%d" % (number % KEYS), value=VALUE, timeout_ms=60_000)
+        for number in range(950)
+    ]
+
+
+@pytest.mark.parametrize("dead_count", [0, 1])
+def test_a_session_survives_while_followers_slow_the_writes_down(monkeypatch, dead_count) -> None:
+    monkeypatch.setattr(router, "AHEAD_BYTES_MIN", len(VALUE))
+    writer, cluster, leader, followers = started()
+    for name in followers[:dead_count]:
+        cluster.kill(name)
+    workers = [cluster.process(name).worker for name in followers[dead_count:]]
+    writer.write(20)
+    session = cluster.ask(leader, "session_open", ttl_ms=1_000)["session"]
+    backlog = send_backlog(cluster, leader)
+
+    def run_with_slow_snapshots():
+        for worker in workers:
+            worker.paused = True
+        cluster.run_ms(90)
+        for worker in workers:
+            worker.resume()
+        cluster.run_ms(10)
+
+    for _ in range(6):
+        for _ in range(3):
+            run_with_slow_snapshots()
+        renewal = cluster.request(leader, "session_keepalive", session=session, timeout_ms=60_000)
+        while not renewal.done:
+            run_with_slow_snapshots()
+        assert renewal.outcome == "ok"
+
+    assert not all(call.done for call in backlog)
+    cluster.run_until(lambda: all(call.done for call in backlog))
+    assert {call.outcome for call in backlog} == {"ok"}
+
+
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_sessions_are_opened_and_renewed_ahead_of_writes_that_wait_for_room(nodes) -> None:
     """Writes still commit slowly, so the clock of the cluster runs, and sessions can expire."""
     writer, cluster, leader, _ = started(msgspec.structs.replace(SMALL, nodes=nodes))
     writer.write(20)
     session = cluster.ask(leader, "session_open", ttl_ms=1_000)["session"]
-    backlog = [
-        cluster.request(leader, "set", key=b"%d" % (number % KEYS), value=VALUE, timeout_ms=60_000)
-        for number in range(800)
-    ]
+    backlog = send_backlog(cluster, leader)
 
     for _ in range(5):
         cluster.run_ms(300)
@@ -291,3 +328,79 @@ def test_leader_without_room_for_a_snapshot_transfers_to_a_node_that_has_some() 
     cluster.run_until(lambda: cluster.leader() == spacious)
 
     assert writer.write(1) == {"ok"}
+
+
+@pytest.mark.parametrize("delay_ms", [0, 20])
+def test_retransmissions_that_wait_for_room_stay_out_of_the_log(monkeypatch, delay_ms) -> None:
+    monkeypatch.setattr(router, "AHEAD_BYTES_MIN", len(VALUE))
+    writer, cluster, leader, followers = started()
+    session = cluster.ask(leader, "session_open", ttl_ms=60_000)["session"]
+    workers = [cluster.process(name).worker for name in followers]
+    for worker in workers:
+        worker.paused = True
+    while writer.write(1, timeout_ms=200) == {"ok"}:
+        pass
+    monkeypatch.setattr(router, "quorum_room_bytes", lambda _: 0)
+    log = cluster.process(leader).server.raft.state.log
+    last_index = log.last_index
+
+    calls = []
+    for _ in range(4):
+        fields = {"session": session, "seq": 1, "timeout_ms": 60_000}
+        calls.append(cluster.request(leader, "set", key=b"0", value=VALUE, **fields))
+        cluster.run_ms(delay_ms)
+    for worker in workers:
+        worker.resume()
+    cluster.run_until(lambda: all(call.done for call in calls))
+
+    assert {call.outcome for call in calls} == {"ok"}
+    assert log.last_index == last_index + 1
+
+
+def test_a_write_barrier_waits_only_for_the_backlog_of_its_database() -> None:
+    writer, cluster, leader, _ = started(ALONE)
+    writer.write(20)
+    requests = cluster.process(leader).server.router
+    earlier = [cluster.request(leader, "set", key=b"redis/0/a", value=VALUE) for _ in range(60)]
+    cluster.run_ms(5)
+    unrelated = send_backlog(cluster, leader)
+    barrier = cluster.request(leader, "redis_hold", hold=1, hold_ms=100, databases=[0])
+    cluster.run_until(lambda: requests.barriers.current is not None)
+    assert requests.barriers.delays(requests.proposals[0])
+
+    cluster.run_until(lambda: barrier.done)
+
+    assert barrier.outcome == "ok"
+    assert not any(map(requests.barriers.delays, requests.proposals))
+    assert not all(call.done for call in unrelated)
+    cluster.run_until(lambda: all(call.done for call in earlier))
+    assert {call.outcome for call in earlier} == {"ok"}
+
+
+@pytest.mark.parametrize("dies_early", [True, False])
+def test_a_session_survives_while_one_follower_is_down_and_the_other_has_no_room(dies_early):
+    """The last room that the dead follower has reported must not keep the clock running."""
+    sizes = {"snapshot_log_bytes": 512 * KIB, "pace_bytes": 128 * KIB, "slice_bytes": 32 * KIB}
+    writer, cluster, leader, (dead, slow) = started(msgspec.structs.replace(SMALL, **sizes))
+    if dies_early:
+        cluster.kill(dead)
+    cluster.process(slow).worker.paused = True
+    progress = cluster.process(leader).server.raft.state.progress
+    session = cluster.ask(leader, "session_open", ttl_ms=3_000)["session"]
+    while all(follower.room_bytes > 0 for follower in progress.values()):
+        cluster.ask(leader, "session_keepalive", session=session, timeout_ms=200)
+        writer.write(1, timeout_ms=200)
+    cluster.run_ms(50)
+    if not dies_early:
+        cluster.kill(dead)
+    for _ in range(2 * router.AHEAD_BYTES_MIN // len(VALUE)):
+        cluster.request(leader, "set", key=b"0", value=VALUE, timeout_ms=60_000)
+    cluster.run_ms(500)
+
+    renewal = cluster.request(leader, "session_keepalive", session=session, timeout_ms=60_000)
+    cluster.run_ms(5_000)
+    assert not renewal.done
+    cluster.process(slow).worker.resume()
+    cluster.run_until(lambda: renewal.done)
+
+    assert renewal.outcome == "ok"
