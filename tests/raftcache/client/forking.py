@@ -4,6 +4,7 @@ import ctypes
 import os
 import select
 import signal
+import sysconfig
 import threading
 import time
 import traceback
@@ -16,6 +17,7 @@ def fork_in_c() -> int:
     Nothing repairs the interpreter's own lock in the child, so the child hangs if another thread
     was waiting for it. Then this forks again.
     """
+    assert not sysconfig.get_config_var("Py_GIL_DISABLED"), "this Python needs its fork handlers"
     fork = ctypes.PyDLL(None).fork
     for _ in range(20):
         time.sleep(0.005)
@@ -44,6 +46,8 @@ def in_child(fork, work):
     """Run a function in a forked process, and assert that it succeeds without a warning."""
     child = fork()
     if child == 0:
+        # The inherited handler of pytest-timeout could not end a child that hangs in C code.
+        signal.signal(signal.SIGALRM, signal.SIG_DFL)
         signal.alarm(60)
         try:
             with warnings.catch_warnings():

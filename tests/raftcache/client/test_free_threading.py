@@ -41,19 +41,16 @@ sys.exit(code)
 
 
 @pytest.mark.processes
-@pytest.mark.timeout(400)
-def test_the_client_works_without_the_gil(tmp_path):
-    files = [f"tests/raftcache/client/{name}" for name in FILES]
-    options = ["-q", "-x", "-p", "no:cacheprovider", f"--basetemp={tmp_path}", "--timeout=90"]
+@pytest.mark.parametrize("file", FILES)
+def test_the_client_works_without_the_gil(tmp_path, file):
+    options = ["-v", "-x", "-p", "no:cacheprovider", f"--basetemp={tmp_path}", "--timeout=90"]
     options += ["-m", "not processes", "-k", SELECTION]
 
     # -E ignores PYTHON_GIL=0, which would hide a module that needs the GIL.
     done = subprocess.run(
-        [free_threaded_python(), "-E", "-c", PROGRAM, *options, *files],
+        [free_threaded_python(), "-E", "-c", PROGRAM, *options, f"tests/raftcache/client/{file}"],
         cwd=ROOT,
-        capture_output=True,
-        text=True,
         check=False,
     )
 
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.returncode == 0

@@ -237,7 +237,7 @@ def test_threads_never_read_an_older_state_than_before(client, writer):
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
-@pytest.mark.parametrize("fork", [os.fork, fork_in_c], ids=["python", "c"])
+@pytest.mark.parametrize("fork", [os.fork, fork_in_c])
 @BLOCKING
 def test_child_process_has_entries_and_a_watch_of_its_own(fork, client, writer, monkeypatch):
     writer.set("p/a", "1")
