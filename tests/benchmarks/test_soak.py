@@ -25,19 +25,20 @@ def soak(folder, *arguments, before=""):
     """Run the benchmark, after the statements ``before``; return its process and its result."""
     program = f"{before}\nimport runpy; runpy.run_module('benchmarks', run_name='__main__')"
     command = [sys.executable, "-P", "-c", program, "soak", *SMALL, "--out", folder, *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (folder / "soak.json").exists(), done.stderr
+    # pytest captures the progress on stderr, and so can show it after a timeout.
+    done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
     return done, msgspec.json.decode((folder / "soak.json").read_bytes())
 
 
 @pytest.mark.processes
+@pytest.mark.timeout(400)  # Beside other tests, it takes several times as long as alone.
 def test_a_full_cache_under_faults_stays_within_its_bounds_and_loses_nothing(tmp_path):
     # Each fault lasts until a large transaction commits, so long pauses would prolong this run.
     short = "from benchmarks.cache_soak import transactions\ntransactions.PAUSE_SECONDS_MAX = 1.5"
 
     done, result = soak(tmp_path, "--minutes", "0.1", before=short)
 
-    assert (done.returncode, result["violations"]) == (0, []), done.stderr
+    assert (done.returncode, result["violations"]) == (0, [])
     assert {(fault["kind"], fault["role"]) for fault in result["faults"]} == {
         (kind, role) for kind in ("killed", "paused") for role in ("leader", "follower")
     }
