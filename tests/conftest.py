@@ -3,20 +3,17 @@
 import gc
 import os
 import signal
-from contextlib import ExitStack
-from unittest.mock import patch
 
 import pytest
 from hypothesis import HealthCheck, settings
 
-from orchestrator.hosting.lifecycle import new_cluster
-from orchestrator.hosting.processes.ports import reserve_ports
 from tests.support.effort import TRIES_NEW_EXAMPLES, scaled
 
 pytest_plugins = [
     "tests.support.durations",
     "tests.support.hangs",
     "tests.support.isolation",
+    "tests.support.ports",
     "tests.support.selection",
     "tests.support.shuffle",
     "tests.support.skips",
@@ -49,23 +46,6 @@ os.environ.pop("RAFTCACHE_ENDPOINTS", None)
 # Importing readline exports a width, to which commands would wrap their output.
 os.environ.pop("COLUMNS", None)
 os.unsetenv("COLUMNS")
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_protocol():
-    """Keep the ports of clusters that a test creates reserved until it has ended.
-
-    Otherwise a test in another process could take them between `down` and `up`.
-    """
-
-    def reserve(*arguments, **named):
-        reservation = reserve_ports(*arguments, **named)
-        if reservation is not None:
-            kept.enter_context(reservation._socket.dup())
-        return reservation
-
-    with ExitStack() as kept, patch.object(new_cluster, "reserve_ports", reserve):
-        return (yield)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,4 +1,4 @@
-"""The rules of a test run: selection, order, skips, hangs, and failed installations."""
+"""The rules of a test run: selection, order, skips, hangs, ports, and failed installations."""
 
 import os
 import re
@@ -56,6 +56,29 @@ class TestAll:
     @pytest.mark.processes
     @pytest.mark.feature
     def test_feature(self, case): pass
+"""
+
+SHARED_PORTS = """
+import pytest
+from orchestrator.hosting.lifecycle import new_cluster
+from orchestrator.hosting.processes.ports import is_free
+
+HOST = "127.0.0.99"  # Other tests reserve no ports at this address.
+bases = []
+
+@pytest.fixture(scope="class")
+def shared():
+    reservation = new_cluster.reserve_ports(HOST, [1], start=0)
+    reservation.close()
+    bases.append(reservation.base)
+
+@pytest.mark.parametrize("case", range(2))
+class TestShared:
+    def test_reserved(self, shared, case):
+        assert not is_free(HOST, bases[0])
+
+def test_released():
+    assert is_free(HOST, bases[0])
 """
 
 
@@ -128,6 +151,12 @@ def test_a_test_fails_if_it_hangs_and_then_its_teardown(tmp_path, blocked, exit_
 
     assert done.returncode == 1
     assert message in done.stdout + done.stderr
+
+
+def test_a_shared_fixture_keeps_its_ports_until_its_last_test_has_ended(tmp_path):
+    done = run_suite(tmp_path, {"test_a.py": SHARED_PORTS}, "-p", "tests.support.ports")
+
+    assert "3 passed" in done.stdout
 
 
 def test_ci_fails_before_the_tests_if_an_installation_fails_three_times(tmp_path):

@@ -85,8 +85,8 @@ class Shell:
         """Reserve a range of ports for as long as this object exists; return its first.
 
         A command in another process would release the range that it chose when it ends, or even
-        before its nodes listen, and another test could take it. ``tests/conftest.py`` prevents
-        that only for clusters that are created in this process.
+        before its nodes listen, and another test could take it. ``tests/support/ports.py``
+        prevents that only for clusters that are created in this process.
         """
         offsets = [*port_offsets(5), GATEWAY_OFFSET, REDIS_OFFSET]
         ports = reserve_ports("127.0.0.1", offsets, start=zlib.crc32(bytes(self.folder)))
