@@ -1,6 +1,5 @@
 """The rules of a test run: selection, order, skips, hangs, ports, and failed installations."""
 
-import os
 import re
 import shutil
 import subprocess
@@ -59,7 +58,7 @@ class TestAll:
 """
 
 SHARED_PORTS = """
-import pytest
+import os, pytest
 from orchestrator.hosting.lifecycle import new_cluster
 from orchestrator.hosting.processes.ports import is_free
 
@@ -68,7 +67,7 @@ bases = []
 
 @pytest.fixture(scope="class")
 def shared():
-    reservation = new_cluster.reserve_ports(HOST, [1], start=0)
+    reservation = new_cluster.reserve_ports(HOST, [1], start=os.getpid())
     reservation.close()
     bases.append(reservation.base)
 
@@ -80,6 +79,12 @@ class TestShared:
 def test_released():
     assert is_free(HOST, bases[0])
 """
+
+PASSING_STEPS = {
+    "tests/install.sh": "",
+    "fakes/python3": "",
+    "bin/test": 'echo "$RAFTCACHE_PYTHON"',
+}
 
 
 def run_suite(folder, files, *options):
@@ -156,30 +161,63 @@ def test_a_test_fails_if_it_hangs_and_then_its_teardown(tmp_path, blocked, exit_
 def test_a_shared_fixture_keeps_its_ports_until_its_last_test_has_ended(tmp_path):
     done = run_suite(tmp_path, {"test_a.py": SHARED_PORTS}, "-p", "tests.support.ports")
 
+    assert done.returncode == 0, done.stdout
     assert "3 passed" in done.stdout
 
 
-def test_ci_fails_before_the_tests_if_an_installation_fails_three_times(tmp_path):
+def run_ci(folder, fakes):
+    """Run .ci/run with fake programs, given as shell code; return its result and their calls."""
     for name in (".ci/run", "tests/install.sh", "bin/constraints.txt"):
-        (tmp_path / name).parent.mkdir()
-        shutil.copy(ROOT / name, tmp_path / name)
-    (tmp_path / "fakes").mkdir()
-    for name, code in {"bin/test": 0, "fakes/sudo": 1, "fakes/apt-get": 1}.items():
-        (tmp_path / name).write_text(f'#!/bin/sh\necho "$*" >>calls\nexit {code}\n')
-        (tmp_path / name).chmod(0o755)
-    for name in ("cat", "dirname", "id", "mkdir", "rm", "sleep"):
-        (tmp_path / "fakes" / name).symlink_to(shutil.which(name))
-    environment = {"PATH": str(tmp_path / "fakes"), "RAFTCACHE_TEST_RETRY_SECONDS": "0"}
-
+        (folder / name).parent.mkdir(parents=True)
+        shutil.copy(ROOT / name, folder / name)
+    (folder / "fakes").mkdir()
+    for name, code in fakes.items():
+        (folder / name).write_text(f'#!/bin/sh\necho "$*" >>calls\n{code}\n')
+        (folder / name).chmod(0o755)
+    for name in ("cat", "dirname", "flock", "id", "mkdir", "rm", "sleep", "touch"):
+        (folder / "fakes" / name).symlink_to(shutil.which(name))
+    environment = {
+        "PATH": str(folder / "fakes"),
+        "XDG_CACHE_HOME": str(folder.parent / "cache"),
+        "RAFTCACHE_TEST_RETRY_SECONDS": "0",
+    }
     done = subprocess.run(
-        ["/bin/sh", tmp_path / ".ci/run"],
-        env=os.environ | environment,
+        [shutil.which("bash"), folder / ".ci/run"],
+        env=environment,
         capture_output=True,
         text=True,
         check=False,
     )
+    return done, (folder / "calls").read_text().splitlines()
+
+
+def test_ci_fails_before_the_tests_if_an_installation_fails_three_times(tmp_path):
+    fakes = {"bin/test": "", "fakes/sudo": "exit 1", "fakes/apt-get": "exit 1"}
+
+    done, calls = run_ci(tmp_path / "clone", fakes)
 
     assert done.returncode == 1
     assert "'system' could not be installed" in done.stderr
-    calls = (tmp_path / "calls").read_text().splitlines()
     assert [call.removeprefix("apt-get ") for call in calls] == ["--help", *["update -qq"] * 3]
+
+
+@pytest.mark.parametrize("step", ["tests/install.sh", "fakes/python3"])
+def test_ci_fails_before_the_tests_if_a_concurrent_step_fails(tmp_path, step):
+    done, calls = run_ci(tmp_path / "clone", PASSING_STEPS | {step: '[ "$1" = system ] || exit 7'})
+
+    assert done.returncode == 7
+    assert "--no-skips" not in calls
+
+
+def test_ci_installs_its_python_once_and_also_runs_without_that_python(tmp_path):
+    installers = ('mkdir "$5"; exit 1', 'mkdir "$5"', "exit 1")
+
+    failed, installed, reused = (
+        run_ci(tmp_path / str(number), PASSING_STEPS | {"fakes/micromamba": installer})[0]
+        for number, installer in enumerate(installers)
+    )
+
+    assert (failed.returncode, failed.stdout.split()) == (0, [])
+    assert "using the host's Python" in failed.stderr
+    python = str(tmp_path / "cache/raftcache-ci-python/bin/python")
+    assert installed.stdout.splitlines() == reused.stdout.splitlines() == [python] * 2

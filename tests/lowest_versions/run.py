@@ -16,6 +16,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 TESTS = [
     "tests/raftcache/gateway/http",
+    "tests/raftcache/gateway/redis/scripts/test_workers.py",
     "tests/raftcache/gateway/test_released.py",
     "tests/orchestrator/admin/redis_copy/test_dry_run.py",
     "tests/orchestrator/hosting/test_cluster_file.py",

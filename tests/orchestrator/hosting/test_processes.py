@@ -247,7 +247,7 @@ def test_up_keeps_its_ports_until_nodes_listen_there(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, exists: bool
 ) -> None:
     """Otherwise two clusters with `base_port: auto` could choose the same ports."""
-    monkeypatch.setattr(new_cluster, "reserve_ports", reserve_ports)  # not that of conftest.py
+    monkeypatch.setattr(new_cluster, "reserve_ports", reserve_ports)  # not that of support/ports.py
     (tmp_path / "cluster.yaml").write_text("cluster: demo\nbase_port: auto\n")
     paths = Paths(tmp_path / ".cluster", tmp_path / "cluster.yaml")
     if exists:

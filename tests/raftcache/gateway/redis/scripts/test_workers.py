@@ -125,7 +125,9 @@ def test_a_process_gets_neither_the_secrets_nor_the_sockets_of_the_gateway(monke
         async with started() as (_, worker):
             process = psutil.Process(worker.process.pid)
             assert "DATABASE_PASSWORD" not in process.environ()
-            assert process.net_connections("tcp") == []
+            # psutil 6 renamed this method.
+            connections = getattr(process, "net_connections", None) or process.connections
+            assert connections("tcp") == []
 
     monkeypatch.setenv("DATABASE_PASSWORD", "secret")
     with socket.create_server(("127.0.0.1", 0)) as listener:
