@@ -87,7 +87,8 @@ def keys_after(tmp_path):
         path.write_text(START + program)
         command = [sys.executable, path, node.endpoint, *arguments]
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=BOUND_S)
-        assert "raftcache" not in done.stderr.replace(str(path), "")
+        errors = done.stderr.replace(str(path), "").replace(sys.base_prefix, "")
+        assert "raftcache" not in errors
         return {*client.keys(as_str=True)}
 
     with MemoryNode() as node, Client(node.endpoint, timeout=BOUND_S) as client:
