@@ -11,8 +11,10 @@ import pytest
 
 from orchestrator.admin.data import collection_reader
 from orchestrator.admin.data.client import OneShotClient
+from orchestrator.hosting.config.spec import PORT_BAND
 from orchestrator.hosting.folder.offline_export import data_in_memory, open_snapshot
 from orchestrator.hosting.folder.state import ClusterState
+from orchestrator.hosting.processes.ports import reserve_ports
 from orchestrator.progress import ProgressNotes
 from raftcache.client import Client
 from raftcache.client.requests.routing import Kind
@@ -35,8 +37,11 @@ LONG = [b"%0200d" % number for number in range(1_200)]
 
 @pytest.fixture(scope="module")
 def shell(tmp_path_factory):
-    with cluster_in(tmp_path_factory.mktemp("collections"), YAML) as shell:
-        yield shell
+    # Clients must keep their address, but with `auto`, `restore --wipe` would choose new ports.
+    with closing(reserve_ports("127.0.0.1", range(1, PORT_BAND), start=0)) as ports:
+        yaml = YAML.replace("base_port: auto", f"base_port: {ports.base}")
+        with cluster_in(tmp_path_factory.mktemp("collections"), yaml) as shell:
+            yield shell
 
 
 @pytest.fixture
