@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 HERE = Path(__file__).parent
-RELEASES = ["f8340bf", "855975b", "e65ea89", "bffc3938", "a5b116db"]
+RELEASES = ["f8340bf", "855975b", "e65ea89", "bffc3938", "a5b116db", "4d0cbda4"]
 """Oldest first."""
-VERSIONS = {"e65ea89": "0.1.0", "bffc3938": "0.2.0", "a5b116db": "0.3.0"}
+VERSIONS = {"e65ea89": "0.1.0", "bffc3938": "0.2.0", "a5b116db": "0.3.0", "4d0cbda4": "0.4.0"}
 """The numbers of the releases that have one."""
 SUPPORTED_RELEASES = RELEASES[RELEASES.index("a5b116db") :]
 """The releases whose running nodes work with the current code."""

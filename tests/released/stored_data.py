@@ -5,6 +5,8 @@
 - ``young``: a cluster that was stopped after its first writes, with its whole log
 - ``export.jsonl`` and ``export.csv``: what `export` wrote for ``young``
 - ``standalone``: the data folder of a node that was killed, its keys, and the tokens of a gateway
+
+The first three have a large transaction that is still open.
 """
 
 import contextlib
@@ -13,11 +15,16 @@ import json
 import lzma
 import tarfile
 import tempfile
+import threading
+from collections.abc import Iterator
 from pathlib import Path
+
+import zmq
 
 from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache.client import Client, Set
 from raftcache.gateway.access.token_file import create_tokens
+from tests.support.nodes import exchange
 from tests.support.redis_gateway import RedisGateway
 from tests.support.standalone_nodes import Hosts
 
@@ -33,6 +40,9 @@ JOBS = [b"failed", b"claimed", b"released", b"", b"\x00\xff"]
 IN_3021_MS = 33_177_117_420_123
 OFFSETS = [80, *(band * 100 + k for band in range(3) for k in range(1, 5))]
 """The ports of the clusters, from their base port."""
+OPEN_TRANSACTION = 8
+"""The number of the large transaction that is left open. It has staged ``STAGED``."""
+STAGED = {b"redis/9/first": b"1", b"redis/9/second": b"2"}
 _YEAR_S = 365 * 86_400
 _YAML = {
     "state": """\
@@ -63,6 +73,8 @@ _COLLECTION_READS = [
     "ZRANGE {tag}-zset 0 -1 WITHSCORES",
     "XRANGE {tag}-stream - +",
     "EVAL return(redis.call('ttl',KEYS[1])>0) 1 {tag}-hash",
+    "LRANGE {tag}-backlog 0 -1",
+    "MGET {tag}-0 {tag}-1 {tag}-10000 {tag}-refused",
 ]
 _NOT_STORED = {"logs", "run"}
 
@@ -140,6 +152,56 @@ def _write_version_7(tag: str) -> None:
     _send_to_gateway(_COLLECTIONS.format(tag=tag, numbers=numbers).replace("\n", ";").split(";"))
 
 
+def _write_version_8(tag: str) -> None:
+    """Commit large transactions in database 7, one of them in bulk, and exceed a group's limit."""
+    _send_to_gateway(
+        [
+            "SELECT 7",
+            f"RPUSH {tag}-pushed {' '.join(map(str, range(12_000)))}",
+            *("MULTI", *(f"SET {tag}-{number} {number}" for number in range(10_001))),
+            *(f"RENAME {tag}-pushed {tag}-backlog", f"LPOP {tag}-backlog 5", "EXEC"),
+            f"DEL {' '.join(f'{tag}-{number}' for number in range(1, 10_000))}",
+        ]
+    )
+    with RedisGateway(endpoints_here()) as gateway, gateway.wire() as wire:
+        too_long = ["APPEND", f"{tag}-0", "x" * 2**20]
+        commands = [["SELECT", 7], ["MULTI"], ["SET", f"{tag}-refused", 1], too_long, ["EXEC"]]
+        assert wire.ask_all(commands)[-1].startswith(b"-")
+
+
+@contextlib.contextmanager
+def _open_transaction() -> Iterator[None]:
+    """Abort a large transaction, and keep another transaction open until the block ends."""
+    with zmq.Context() as context, context.socket(zmq.DEALER) as dealer:
+        dealer.setsockopt(zmq.LINGER, 0)
+        dealer.connect(endpoints_here()[0])
+
+        def step(name: str, number: int, **fields: object) -> None:
+            reply = exchange(
+                dealer, op="redis_transaction", step=name, transaction=number, **fields
+            )
+            assert reply["succeeded"], reply
+
+        def renew() -> None:
+            while not ended.wait(0.5):
+                step("renew", OPEN_TRANSACTION)
+
+        writes = [{"op": "set", "key": key, "value": value} for key, value in STAGED.items()]
+        step("begin", 1, databases=[9])
+        step("execute", 1, do=writes)
+        step("abort", 1)
+        step("begin", OPEN_TRANSACTION, databases=[9])
+        step("execute", OPEN_TRANSACTION, do=writes)
+        ended = threading.Event()
+        renewals = threading.Thread(target=renew)
+        renewals.start()
+        try:
+            yield
+        finally:
+            ended.set()
+            renewals.join()
+
+
 def describe_collections(endpoints: list[str]) -> dict[str, str]:
     """Return a digest of the elements of each collection in database 7, and of its deadline."""
     with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
@@ -178,8 +240,12 @@ def record_data(target: Path) -> None:
                     succeed("up")
                     cache = clients.enter_context(Client.local(folder, session_ttl=3600))
                     fill(cache, target)
-                    collections = describe_collections(endpoints_here())
-                    _write_items(cache, target / ITEMS[name], collections=collections)
+                    with _open_transaction():
+                        if name == "state":
+                            cache.incr("counter")  # so that no earlier snapshot is saved
+                            _keep_output("snapshot save", "kept.snapshot", target)
+                        collections = describe_collections(endpoints_here())
+                        _write_items(cache, target / ITEMS[name], collections=collections)
                 finally:
                     succeed("down")  # before the client ends its session
             _pack(Path(".cluster"), name, target)
@@ -197,6 +263,7 @@ def _fill_young(cache: Client, target: Path) -> None:
     _write_first(cache)
     _keep_output("export", "export.csv", target)  # CSV can't hold collections.
     _write_version_7("a")
+    _write_version_8("a")
     _keep_output("export", "export.jsonl", target)
 
 
@@ -208,9 +275,10 @@ def _write_first(cache: Client) -> None:
     cache.set("bound", "1", bind=True)
 
 
-def _fill_state(cache: Client, target: Path) -> None:
+def _fill_state(cache: Client, _target: Path) -> None:
     _write_first(cache)
     _write_version_7("a")
+    _write_version_8("a")
     _write_snapshots(cache)
     succeed("kill leader", "start", "add", "remove n1", "wait")
     _write_snapshots(cache)
@@ -218,7 +286,7 @@ def _fill_state(cache: Client, target: Path) -> None:
     _write_version_5(cache, "b")
     _write_version_6(cache, "b")
     _write_version_7("b")
-    _keep_output("snapshot save", "kept.snapshot", target)
+    _write_version_8("b")
 
 
 def _keep_output(command: str, name: str, target: Path) -> None:

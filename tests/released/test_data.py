@@ -12,6 +12,7 @@ from raftcache.storage.files import OS_FILES
 from raftcache.storage.restore import load_keyspace
 from raftcache.storage.snapshot_file import SnapshotReader
 from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import TransactionCommit, encode_commands
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import Store
 from tests.support.paths import MACHINE_TRACES
@@ -28,7 +29,9 @@ from .stored_data import (
     ITEMS,
     JOBS,
     OFFSETS,
+    OPEN_TRANSACTION,
     SETTINGS,
+    STAGED,
     describe_collections,
     describe_items,
 )
@@ -89,7 +92,7 @@ def check_queue(cache, *, is_claimed, claim_counts=True):
 
 def check_collections(release, name, endpoints):
     if expected := recorded(release, ITEMS[name]).get("collections"):
-        assert describe_collections(endpoints) == expected
+        assert describe_collections(endpoints).items() >= expected.items()
 
 
 def check_delayed_job(cache):
@@ -146,6 +149,19 @@ def test_a_saved_snapshot_can_be_read(release, tmp_path):
     snapshot = decompress(release, "kept.snapshot", tmp_path)
 
     assert items_in(snapshot) == expected_items(release, "state")
+
+
+def test_a_transaction_that_is_open_in_a_snapshot_can_be_committed(tmp_path):
+    snapshot = decompress("4d0cbda4", "kept.snapshot", tmp_path)
+    with closing(SnapshotReader(OS_FILES, str(snapshot), None)) as reader:
+        keyspace = load_keyspace(reader, lambda *_: None)
+    commit = encode_commands([TransactionCommit(OPEN_TRANSACTION)], keyspace.time_ms)
+    machine = StateMachine(keyspace=keyspace)
+
+    [result] = machine.apply(machine.last_applied + 1, commit)
+
+    assert result.succeeded
+    assert {key: keyspace.get(key).value for key in STAGED} == STAGED
 
 
 @pytest.mark.processes
