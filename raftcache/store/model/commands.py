@@ -52,7 +52,7 @@ from ..collections.work import CHUNK_WORK
 from ..long_double import sum_bytes_max
 from .records import EPHEMERAL_INDEX_BYTES, EPHEMERAL_KEY_BYTES, Record, unpack_digests
 
-COMMAND_VERSION: Final = 8
+COMMAND_VERSION: Final = 9
 """The newest version that this program reads and writes. It also reads all older ones.
 
 1. The first version.
@@ -65,8 +65,9 @@ COMMAND_VERSION: Final = 8
 6. Claims of jobs, the removal of a job's error and claim with its data, keys of more than 1,024
    bytes, the names of clients, and the times of revisions.
 7. Flushes, conditions on ranges, and collections.
-8. (Not released yet.) Evictions that check the policy when they are applied, nested groups that
-   change nothing if they exceed a limit, and transactions that span several entries.
+8. Evictions that check the policy when they are applied, nested groups that change nothing if they
+   exceed a limit, and transactions that span several entries.
+9. (Not released yet.)
 """
 
 LONG_KEYS_VERSION: Final = 6
