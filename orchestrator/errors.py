@@ -1,5 +1,8 @@
 """Exceptions of the orchestrator, each with the exit code of the command line."""
 
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import ClassVar
 
 EXIT_OK = 0
@@ -14,6 +17,9 @@ EXIT_CONFIGURATION = 78
 EXIT_INTERRUPTED = 130
 EXIT_BROKEN_PIPE = 141
 
+_NO_EFFECT = r"nothing (?:was (?:done|changed|written)|has changed)"
+_NO_EFFECT_CLAIM = re.compile(rf"^{_NO_EFFECT}: |[;:,] (?:and |so )?{_NO_EFFECT}")
+
 
 class OrchestratorError(Exception):
     """Base of all errors: the message says what failed and where, ``hint`` what to do next."""
@@ -25,6 +31,10 @@ class OrchestratorError(Exception):
         super().__init__(message)
         self.message = message
         self.hint = hint
+
+    def __str__(self) -> str:
+        """Return the message, which callers may have extended."""
+        return self.message
 
 
 class CheckFailed(OrchestratorError):  # noqa: N818 - named for the fact
@@ -68,10 +78,14 @@ class NoQuorum(OrchestratorError):  # noqa: N818 - named for the fact
 
 
 class TryAgain(OrchestratorError):  # noqa: N818 - named for the fact
-    """The operation failed for now, and was not applied."""
+    """The operation failed for now, and it is safe to repeat it."""
 
     code = "try_again"
     exit_code = EXIT_TRY_AGAIN
+
+
+class Unfinished(TryAgain):
+    """Processes or members were changed, or may have been, but the operation is not complete."""
 
 
 class BadConfiguration(OrchestratorError):  # noqa: N818 - named for the fact
@@ -87,3 +101,22 @@ class PortInUse(BadConfiguration):
 
 class RefusedToStart(BadConfiguration):
     """A node or the gateway ended at its start, for example because its port was just taken."""
+
+
+def without_no_effect_claim(message: str) -> str:
+    """Return the message of a failed step, for an operation whose earlier steps had an effect.
+
+    A step, or the node that refuses it, says "nothing was changed" about that step alone.
+    """
+    return _NO_EFFECT_CLAIM.sub("", message)
+
+
+@contextmanager
+def reporting_changes(describe: Callable[[], str]) -> Iterator[None]:
+    """Begin the message of an error with what ``describe`` says was changed, if anything was."""
+    try:
+        yield
+    except OrchestratorError as error:
+        if changes := describe():
+            error.message = f"{changes}, but then: {without_no_effect_claim(error.message)}"
+        raise

@@ -113,10 +113,12 @@ class Console:
         """Print one of many results as a line of JSON, at once."""
         print(json.dumps({"schema": SCHEMA, **fields}, default=str), flush=True)
 
-    def error(self, code: str, message: str, hint: str, exit_code: int) -> None:
-        """Print an error and what helps."""
+    def error(self, code: str, message: str, hint: str, exit_code: int, **more: Any) -> None:
+        """Print an error and what helps. ``more`` has further fields for JSON."""
         if self.as_json:
-            self.document(ok=False, error=code, message=message, hint=hint, exit_code=exit_code)
+            self.document(
+                ok=False, error=code, message=message, hint=hint, exit_code=exit_code, **more
+            )
             return
         lines = [f"{PROGRAM}: {message}", *(f"  {line}" for line in hint.splitlines())]
         try:

@@ -42,8 +42,8 @@ NODES is a name (n1), several (n1,n3), or: leader, old-leader, followers,
 one-follower, one, random(2), minority, majority, all, down, paused.
 
 exit codes: 0 success; 1 degraded, not found, or a check failed; 2 unknown
-whether a write happened; 64 usage; 69 no cluster or no quorum; 75 try again,
-nothing was done; 78 invalid configuration.
+whether a write happened; 64 usage; 69 no cluster or no quorum; 75 not finished,
+and safe to repeat; 78 invalid configuration.
 
 {PROGRAM} COMMAND --help prints all options of a command, with examples.
 documentation: {find_page("README.md")}

@@ -6,6 +6,7 @@ a second to start.
 
 import os
 import time
+import warnings
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -17,7 +18,9 @@ from raftcache.client import Client, RequestError
 from raftcache.client.client_base import BytesOptions, CodecOptions
 
 from ..admin.observe.failover import Failover
+from ..admin.observe.majority import Obstacle, find_obstacle, missing_majority
 from ..admin.observe.view import ClusterView
+from ..admin.selectors import split_selectors
 from ..errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain
 from ..hosting.folder.logs import last_lines
 from ..hosting.lifecycle.link_control import LinkChange
@@ -32,8 +35,8 @@ READY_SECONDS_MAX = 60.0
 """The limit for a busy host. It usually takes much less than a second."""
 _RESET_CALL_SECONDS = 30.0
 _LOG_LINES = 8
-_LEADERSHIP = ("leader", "followers", "one-follower")
-"""Selectors that need a leader."""
+_LEADERSHIP = {"leader", "followers", "one-follower"}
+"""Selectors whose meaning depends on the leader."""
 
 
 class RaftCluster:
@@ -97,8 +100,8 @@ class RaftCluster:
 
     @property
     def leader(self) -> str:
-        """The leader. Waits until there is one."""
-        leader = self.cluster.wait("leader", seconds=READY_SECONDS_MAX).leader
+        """The leader. Waits until there is one, or raises TryAgain at once if there can be none."""
+        leader = self._wait("leader").leader
         assert leader is not None, "a wait for a leader ends with one"
         return leader
 
@@ -113,8 +116,12 @@ class RaftCluster:
         return self.cluster.status()
 
     def wait_ready(self) -> None:
-        """Wait until there is a leader and all nodes have caught up."""
-        self.cluster.wait("ready", seconds=READY_SECONDS_MAX)
+        """Wait until there is a leader and all nodes have caught up.
+
+        Raises:
+            TryAgain: they did not in time; at once if there can be no leader.
+        """
+        self._wait("ready")
 
     # Clients and the check of their history
 
@@ -149,14 +156,19 @@ class RaftCluster:
                 twice; or nothing was recorded, or the check could not be completed.
         """
         self._recording.history()  # report mistakes in the arguments first
+        advice = (
+            "a majority of the nodes must be up and connected for the verdict; heal(), resume() or "
+            "start() first"
+        )
+        if missing := missing_majority(self.status()):
+            raise AssertionError(f"the keys can't be read back ({missing.reason}): {advice}")
         final = RecordingClient("final", self.client(timeout=READY_SECONDS_MAX), self._recording)
         for key in self._recording.keys:
             try:
                 final.get(key)
             except RequestError as error:
                 raise AssertionError(
-                    f"{key!r} could not be read back ({error}): a majority of the nodes must be "
-                    "up and connected for the verdict; heal(), resume() or start() first"
+                    f"{key!r} could not be read back ({error}): {advice}"
                 ) from error
         place = self._evidence / f"history-{time.monotonic_ns()}.jsonl"
         assert_linearizable(self._recording.history(), place)
@@ -184,14 +196,16 @@ class RaftCluster:
         return self._do("resume", nodes, self.cluster.resume)
 
     def start(self, *nodes: str) -> list[str]:
-        """Start nodes (default: all that are down); return them when they have caught up."""
-        return self._do("start", nodes, partial(self.cluster.start, seconds=READY_SECONDS_MAX))[0]
+        """Start nodes (default: all that are down); return them when they have caught up.
+
+        If they can't reach a leader, this returns with a warning as soon as they answer.
+        """
+        return self._start("start", nodes, self.cluster.start)
 
     def restart(self, *nodes: str, rolling: bool = False) -> list[str]:
-        """Stop and start nodes (default: all); ``rolling``: one by one."""
+        """Stop and start nodes (default: all); ``rolling``: one by one. See :meth:`start`."""
         self._await_leader(nodes)
-        restart = partial(self.cluster.restart, rolling=rolling, seconds=READY_SECONDS_MAX)
-        return self._do("restart", nodes, restart)[0]
+        return self._start("restart", nodes, partial(self.cluster.restart, rolling=rolling))
 
     # Links
 
@@ -220,8 +234,9 @@ class RaftCluster:
         self._recorders = 0
         view = self.cluster.status()
         if self._suspect or not view.ready or view.faults:
-            self.cluster.heal()
-            self.cluster.resume()
+            self.cluster.resume()  # first, because a paused node keeps the faults of its links
+            with suppress(TryAgain):  # no node runs
+                self.cluster.heal()
             self.cluster.start(seconds=READY_SECONDS_MAX)
             self.wait_ready()
             self._suspect = False
@@ -281,7 +296,7 @@ class RaftCluster:
         failover = result.failover if isinstance(result, LinkChange) else result
         if failover.leader is None and failover.has_quorum:
             with suppress(TryAgain):  # perhaps no majority is connected, as intended
-                self.cluster.wait("leader")
+                self._wait("leader")
         if failover.changed and failover.after_ms is not None:
             self._actions.append(
                 f"  {failover.leader} leads in term {failover.term} "
@@ -301,8 +316,31 @@ class RaftCluster:
                     raise
 
     def _await_leader(self, selectors: Sequence[str]) -> None:
-        if any(word in selector for selector in selectors for word in _LEADERSHIP):
-            self.cluster.wait("leader", seconds=READY_SECONDS_MAX)
+        """Wait for a leader if the selectors depend on it, and there can be one."""
+        groups = [group for selector in selectors for group in selector.split("|")]
+        words = {word for group in groups for word in split_selectors(group)} & _LEADERSHIP
+        if not words:
+            return
+        view = self.status()
+        is_needed = "leader" in words or not missing_majority(view)
+        if view.leader is None and is_needed:
+            self._wait("leader")
+
+    def _wait(self, condition: str) -> ClusterView:
+        """Wait for a condition that needs a leader, unless there can be none."""
+        if missing := missing_majority(self.status()):
+            raise TryAgain(f"there can be no leader: {missing.reason}; {_as_methods(missing)}")
+        return self.cluster.wait(condition, seconds=READY_SECONDS_MAX)
+
+    def _start(
+        self, verb: str, nodes: Sequence[str], start: Callable[..., tuple[list[str], ClusterView]]
+    ) -> list[str]:
+        """Start nodes, and warn if they can't catch up with a leader."""
+        names, view = self._do(verb, nodes, partial(start, seconds=READY_SECONDS_MAX))
+        if obstacle := find_obstacle(view, names):
+            self._actions.append(f"  {obstacle.reason}")
+            warnings.warn(f"{obstacle.reason}; {_as_methods(obstacle)}", stacklevel=3)
+        return names
 
     def _do(self, verb: str, nodes: Sequence[str], action: Callable[..., T]) -> T:
         self._suspect = True
@@ -313,3 +351,11 @@ class RaftCluster:
             # Include the hint: a failed test shows only the message.
             hint = f": {error.hint}" if error.hint else ""
             raise type(error)(f"{error.message}{hint}") from None
+
+
+def _as_methods(obstacle: Obstacle) -> str:
+    """Return the remedy for an obstacle as calls of the fixture."""
+    calls = [
+        f"{verb}({repr(','.join(names)) if names else ''})" for verb, names in obstacle.commands
+    ]
+    return f"{' and '.join(calls)} {obstacle.effect}"

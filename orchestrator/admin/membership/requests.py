@@ -15,7 +15,7 @@ from raftcache.client.requests.specs import RequestSpec, ask
 from raftcache.common.program import PROGRAM
 from raftcache.errors import RequestError
 
-from ...errors import NoQuorum, TryAgain, UsageError
+from ...errors import NoQuorum, Unfinished, UsageError
 from ..access import ClusterAccess
 from ..cluster import ClusterInfo, Members
 from ..sender import INVALID_REQUEST, RETRY_SECONDS, leader_name, reason_of
@@ -58,7 +58,7 @@ class MembershipRequests:
 
         Raises:
             UsageError: the cluster refused it; nothing was changed.
-            TryAgain: it was not committed in time, but may be later. Repeating it is safe.
+            Unfinished: it was not committed in time, but may be later. Repeating it is safe.
         """
         deadline = time.monotonic() + ASK_SECONDS
         spec = RequestSpec(fields["op"], fields, Kind.MUTATION, dict)
@@ -76,7 +76,7 @@ class MembershipRequests:
                 else:
                     self._state.saw_leader(leader_name(reply), reply["term"])
                     return msgspec.convert(reply, Members)
-        raise TryAgain(f"not committed after {ASK_SECONDS:g} s: {why}")
+        raise Unfinished(f"not committed after {ASK_SECONDS:g} s, but it may be later: {why}")
 
     def transfer_leadership_from(self, leaving: list[str]) -> None:
         """Try to transfer the leadership to a node that stays."""

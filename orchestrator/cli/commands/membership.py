@@ -15,7 +15,7 @@ from ...admin.membership.change import Outcome
 from ...admin.membership.operation import NewNode, Operation
 from ...admin.selectors import HELP
 from ...display import from_here
-from ...errors import UsageError
+from ...errors import UsageError, reporting_changes
 from ...hosting.config.spec import NODES_MAX
 from ...hosting.membership.commands import begin
 from ..command import CommandCall, argument, command, number, switch, to_seconds
@@ -184,7 +184,7 @@ def _reported(
 ) -> Iterator[_Operation]:
     """Report what an operation has changed."""
     began = time.monotonic()
-    with beginning as operation:
+    with beginning as operation, reporting_changes(lambda: _summary(operation.outcomes)):
         yield operation
     _report(call.console, operation, time.monotonic() - began)
 

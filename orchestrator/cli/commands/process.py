@@ -10,9 +10,12 @@ import msgspec
 
 from raftcache.common.program import PROGRAM
 
+from ...admin.access import current_view
 from ...admin.observe.failover import Failover
+from ...admin.observe.majority import Obstacle, find_obstacle
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import HELP
+from ...errors import reporting_changes
 from ...hosting.config.spec import GATEWAY
 from ...hosting.folder.state import load_existing
 from ...hosting.lifecycle import process_control
@@ -119,9 +122,11 @@ def undone_after(seconds: float | None, undo: Callable[[], object]) -> Iterator[
     if seconds is None:
         yield
         return
-    with CleanupStack() as stack:
+    changes = ""
+    with reporting_changes(lambda: changes), CleanupStack() as stack:
         stack.callback(undo)
         yield
+        changes = "the fault was injected"
         sys.stdout.flush()
         time.sleep(seconds)
 
@@ -197,6 +202,8 @@ def _resume(call: CommandCall, nodes: list[str]) -> list[str]:
     call.console.say(
         f"resumed {list_processes(resumed)}" if resumed else "none of these was paused"
     )
+    if without_gateway(resumed):
+        _warn(call.console, find_obstacle(current_view(call.cluster, call.cluster.load())))
     return resumed
 
 
@@ -205,7 +212,9 @@ def run_start(call: CommandCall) -> None:
     """Start nodes, and wait until they have caught up; without NODES, all that are down.
 
     A start with much data takes a while, and reports its progress every 2 s. Without NODES, the
-    gateway is started too if it is down.
+    gateway is started too if it is down. If too few nodes run for a majority, or cut links keep a
+    node from the leader, the command succeeds once the node answers, and a warning names the
+    command that helps.
 
     Examples:
         bin/cluster start
@@ -233,7 +242,8 @@ def run_restart(call: CommandCall) -> None:
 
     With --rolling, nothing is stopped if cluster.yaml is invalid or has a setting that can't
     change. The gateway is restarted only if it is named, or for a new build, a new
-    `gateway.redis`, or to turn TLS on or off.
+    `gateway.redis`, or to turn TLS on or off. It waits and warns like `start`. A rolling restart
+    ends with exit code 75 after a node that is cut off, because the majority may need the others.
 
     Examples:
         bin/cluster restart n2
@@ -259,7 +269,12 @@ def _report_started(
 ) -> dict[str, Any]:
     """Print which nodes were started; return the fields that the documents have in common."""
     seconds = time.monotonic() - began
-    if nodes := without_gateway(names):
+    nodes = without_gateway(names)
+    obstacle = find_obstacle(view, nodes)
+    if nodes and obstacle:
+        answer = "it answers" if len(nodes) == 1 else "they answer"
+        console.say(f"{done} {', '.join(nodes)}: {answer}  ({seconds:.1f} s)")
+    elif nodes:
         caught = "has" if len(nodes) == 1 else "have"
         console.say(
             f"{done} {', '.join(nodes)}: {caught} caught up with {view.leader}, which leads term "
@@ -269,4 +284,15 @@ def _report_started(
         console.say(f"{done} the gateway: it accepts connections  ({seconds:.1f} s)")
     if not names:
         console.say("nothing to do: none of these is down")
-    return {"seconds": round(seconds, 3), "view": view_as_json(view)}
+    warnings = _warn(console, obstacle)
+    return {"seconds": round(seconds, 3), "view": view_as_json(view), "warnings": warnings}
+
+
+def _warn(console: Console, obstacle: Obstacle | None) -> list[str]:
+    """Warn if nodes can't catch up with a leader; return the warnings for the document."""
+    if obstacle is None:
+        return []
+    warning = f"{obstacle.reason};\n  {obstacle.remedy}"
+    sys.stdout.flush()  # The warning follows the result.
+    console.note(f"warning: {warning}")
+    return [warning]

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from ...admin.cluster import PLANNED, MembershipChange, NodeRecord
 from ...admin.membership.operation import NewNode, Notify, Operation, names_in
 from ...admin.membership.transfer import Transfer
+from ...admin.observe.majority import missing_majority
 from ...admin.observe.view import ClusterView
 from ...errors import NoQuorum, OrchestratorError, TryAgain
 from ..access import LocalAccess, observe_once, require_running
@@ -42,7 +43,12 @@ class LocalOperation(Operation):
         while True:
             view = observe_once(self.paths, self.state)
             works = view.leader is not None and view.answering >= view.quorum
-            if works or len(view.running) < view.quorum or time.monotonic() > deadline:
+            if (
+                works
+                or len(view.running) < view.quorum
+                or missing_majority(view)
+                or time.monotonic() > deadline
+            ):
                 break
         self.state.saw_leader(view.leader, view.term)
         return view
@@ -176,7 +182,7 @@ def try_resolve_interrupted(
             view = observe_once(paths, state)
             if state.change is None or not view.supervisor_running:
                 return
-            if state.change.step != PLANNED and view.leader is None:
+            if state.change.step != PLANNED and (view.leader is None or missing_majority(view)):
                 raise NoQuorum("there is no leader")
             work = LocalExecutor(state, MembershipEffects(paths, state), notify=notify)
             resolve_interrupted(state, work, notify, seconds=seconds)

@@ -9,7 +9,7 @@ from raftcache.status import Status
 from ...admin.cluster import UP
 from ...admin.membership.requests import MembershipRequests
 from ...admin.observe.view import ClusterView
-from ...errors import TryAgain
+from ...errors import Unfinished
 from ...progress import polling
 from ..access import LocalAccess, observe_once
 from ..folder.node_settings import extend_settings
@@ -119,14 +119,14 @@ def await_quiet(paths: Paths, state: ClusterState, seconds: float) -> None:
     other node may stop.
 
     Raises:
-        TryAgain: a change was still under way after ``seconds``.
+        Unfinished: a change was still under way after ``seconds``.
     """
     effects = MembershipEffects(paths, state)
     for _ in polling(seconds, QUIET_POLL_SECONDS):
         if (members := effects.members()).quiet:
             return
     joining = ", ".join(member.id for member in members.members if member.joins)
-    raise TryAgain(
+    raise Unfinished(
         f"{joining or 'the restarted node'} has not become a voter within {seconds:g} s",
         hint=f"{PROGRAM} status   shows the state of all nodes",
     )

@@ -17,7 +17,7 @@ from raftcache.common.program import PROGRAM
 from ...admin.cluster import PLANNED, Members, MembershipChange, NodeRecord
 from ...admin.membership.change import ChangeExecutor, Outcome
 from ...admin.observe.start_progress import StartProgress
-from ...errors import CheckFailed, TryAgain, UsageError
+from ...errors import CheckFailed, Unfinished, UsageError
 from ...progress import Deadline
 from ..folder.state import ClusterState
 from .effects import MembershipEffects
@@ -54,7 +54,7 @@ class LocalExecutor(ChangeExecutor):
         """Continue the stored change; ``seconds`` None: for as long as new nodes make progress.
 
         Raises:
-            TryAgain: it was not finished in time. It stays stored, and can be continued.
+            Unfinished: it was not finished in time. It stays stored, and can be continued.
             CheckFailed: a node can't start. Added nodes were removed again.
         """
         change = self._change()
@@ -167,7 +167,7 @@ class LocalExecutor(ChangeExecutor):
 
     def _timed_out(
         self, change: MembershipChange, names: list[str], deadline: Deadline
-    ) -> TryAgain:
+    ) -> Unfinished:
         late = f"{join_names(names)} did not catch up within {deadline}; `{change.words}` continues"
         said = [f"\n  | {line}" for name in names for line in self._effects.last_log_lines(name)]
         undo = (
@@ -175,7 +175,7 @@ class LocalExecutor(ChangeExecutor):
             if change.added
             else f"{PROGRAM} logs {','.join(names)}   shows more"
         )
-        return TryAgain(late + "".join(said), hint=f"{PROGRAM} up   waits for it again\n{undo}")
+        return Unfinished(late + "".join(said), hint=f"{PROGRAM} up   waits for it again\n{undo}")
 
     def _start_failed(self, change: MembershipChange, failed: dict[str, str]) -> CheckFailed:
         why = "\n".join(f"{name} does not start: {words}" for name, words in failed.items())

@@ -96,7 +96,15 @@ async def _change(context: Context, query: ChangeQuery, change: Callable[..., An
     ids = await _next_ids(context, store, query.after, CHANGED_AT_ONCE)
     if not ids:
         return JobsChanged(0, None)
-    count = await count_changed(*ids) or sum([await count_changed(job_id) for job_id in ids])
+    count = await count_changed(*ids)
+    for job_id in () if count else ids:
+        try:
+            count += await count_changed(job_id)
+        except HttpError as error:
+            if not count or error.status is HTTPStatus.GATEWAY_TIMEOUT:
+                raise
+            # The error would deny the earlier changes. The page asks for the other jobs next.
+            return JobsChanged(count, job_id - 1)
     return JobsChanged(count, ids[-1] if len(ids) == CHANGED_AT_ONCE else None)
 
 

@@ -46,6 +46,17 @@ def asked(nodes: Sequence[FakeNode]) -> list[int]:
     return [sum(request["op"] != "status" for request in node.requests) for node in nodes]
 
 
+def test_an_error_does_not_deny_an_earlier_write(stack):
+    def writes_once(node, request):
+        return writes(node, request) if request["key"] == b"new" else refusal("conflict")
+
+    client = client_of(stack, nodes_of(stack, writes_once))
+    client.set(b"new", b"v")
+
+    with pytest.raises(CheckFailed, match=r"^there is no such key$"):
+        client.set(b"old", b"v", if_mod_rev=3)
+
+
 @pytest.mark.parametrize(
     "write", [methodcaller("set", b"k", b"v"), methodcaller("batch", [Set(b"k", b"v")])]
 )

@@ -11,6 +11,7 @@ from orchestrator.errors import TryAgain
 from orchestrator.hosting.lifecycle import process_control
 from orchestrator.hosting.membership import effects
 from tests.support.shell import cluster_in
+from tests.support.views import node, view_of
 
 
 class SlowlyJoining:
@@ -20,7 +21,8 @@ class SlowlyJoining:
         self.names = [f"n{number}" for number in range(1, size + 1)]
         self.stopped = []
         self.state = SimpleNamespace(durability="memory")
-        self.view = SimpleNamespace(statuses=self.names, reported={}, leader="n1")
+        self.view = view_of(*[node(name, status={}) for name in self.names])
+        self.paths = None
         self._polls = polls
         self.learners = Counter()
         """For each learner, the number of ``members`` calls until it becomes a voter."""

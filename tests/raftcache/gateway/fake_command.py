@@ -18,13 +18,15 @@ refusals = {{
     "n1": ("usage", 64), "n9": ("no_such_node", 64), "n69": ("no_quorum", 69),
     "n75": ("try_again", 75), "n78": ("bad_configuration", 78), "n70": ("defect", 70),
     "nonsense": ("", 3), "dup": ("check_failed", 1), "maybe": ("unknown", 2),
+    "late": ("try_again", 75),
 }}
 places = {{"n1": "tcp://127.0.0.1:7401", "n2": "tcp://127.0.0.1:7402"}}
 if name in refusals:
     error, code = refusals[name]
     words = "no node is called n9" if name == "n9" else f"refused: {{name}}"
     if error:
-        print(json.dumps({{"ok": False, "error": error, "message": words}}))
+        more = {{"unfinished": True}} if name == "late" else {{}}
+        print(json.dumps({{"ok": False, "error": error, "message": words, **more}}))
     sys.exit(code)
 names = ["n1", *([name] if "add" in arguments else [])]
 nodes = [{{"name": one, "client": places.get(one, "tcp://127.0.0.1:1"), "pid": 1}} for one in names]

@@ -10,7 +10,14 @@ from raftcache.errors import OverQuota
 from raftcache.settings import LimitSettings
 
 from ....display import counted
-from ....errors import NoCluster, NoQuorum, OrchestratorError, OutcomeUnknown, TryAgain
+from ....errors import (
+    NoCluster,
+    NoQuorum,
+    OrchestratorError,
+    OutcomeUnknown,
+    TryAgain,
+    without_no_effect_claim,
+)
 from ....progress import ProgressNotes
 from ..client import OneShotClient
 from .cluster_side import VALUE_BYTES_MAX, ClusterReader, ClusterWriter
@@ -161,7 +168,7 @@ def _explained_stop(verb: str, transfer: Transfer) -> Iterator[None]:
     try:
         yield
     except OrchestratorError as error:
-        reason = error.message.removesuffix("; nothing was done")
+        reason = without_no_effect_claim(error.message)
         error.message = f"the {verb} has stopped after {counted(transfer.written, 'key')}: {reason}"
         if isinstance(getattr(error.__cause__, "__cause__", None), OverQuota):
             error.hint = "--dry-run   prints the settings that the data needs"

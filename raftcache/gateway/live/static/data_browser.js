@@ -167,7 +167,7 @@ export class DataBrowser {
       say(`Deleted ${counted(deleted, "key")} of ${escaped(prefix)}${more ? ", but other clients have written more" : ""}.`, "good");
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
-      say(`Stopped after ${error.isUnknown ? "at least " : ""}${counted(deleted, "key")}: ${error.message}.`, "bad");
+      say(`Stopped after ${error.isUnknown ? "at least " : ""}${counted(deleted, "key")}: ${error.messageAfter(deleted)}.`, "bad");
     }
     this.isDeleting = false;
     this.poll.now();

@@ -122,7 +122,7 @@ export class FailedJobs {
       else say(`${summary()}.`, "good");
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
-      say(`${summary()}, and then: ${error.message}.${error.isUnknown || !id ? " Other jobs may have been changed too." : ""}`, "bad");
+      say(`${summary()}, and then: ${error.messageAfter(done)}.${error.isUnknown || !id ? " Other jobs may have been changed too." : ""}`, "bad");
     } finally {
       this.isBusy = false;
       this.drawButtons();

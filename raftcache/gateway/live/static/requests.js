@@ -13,6 +13,11 @@ export class Failure extends Error {
     this.status = status;
     this.isUnknown = [0, 500, 502, 504].includes(status);
   }
+
+  /* The message for the last of several requests. "Nothing was changed" holds only for that request. */
+  messageAfter(changes) {
+    return changes ? this.message.replace(/[;:] nothing was changed/g, "") : this.message;
+  }
 }
 
 /* Returns the document of a response, or throws a Failure. `query` has bytes, numbers or booleans. */
