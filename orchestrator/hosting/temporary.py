@@ -13,6 +13,7 @@ import sys
 import tempfile
 import time
 import zlib
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Self
 
@@ -20,15 +21,22 @@ from raftcache.client.client_key import KEY_VARIABLE
 from raftcache.client.discovery import ENDPOINTS_VARIABLE
 
 from ..admin.cluster import NodeRecord
-from ..errors import BadConfiguration, CheckFailed, NoCluster, OrchestratorError
+from ..errors import (
+    BadConfiguration,
+    CheckFailed,
+    NoCluster,
+    OrchestratorError,
+    PortInUse,
+    RefusedToStart,
+)
 from .cluster import Cluster
 from .config import FILE_NAME
 from .config.cluster_file import parse_spec, read_spec
-from .config.spec import REDIS_OFFSET
+from .config.spec import PORT_BAND, REDIS_OFFSET
 from .folder.paths import FILE_VARIABLE
 from .folder.state import first_nodes, locked, port_offsets, save
 from .lifecycle.cleanup import CleanupStack
-from .processes.ports import PortReservation, reserve_ports
+from .processes.ports import PortReservation, is_free, reserve_ports
 from .processes.watchdog import Watchdog
 from .supervision import gateway
 
@@ -37,6 +45,8 @@ UP_SECONDS_MAX = 60.0
 """Enough for a busy host; usually it takes one second."""
 CLIENTS = 500
 """Maximum client connections per node: few, so that any limit of file descriptors suffices."""
+ATTEMPTS = 3
+"""How many ranges of ports a start tries, if other programs take ports meanwhile."""
 _CHAOS = "chaos: {enabled: true}\n"
 _REMOVE_ATTEMPTS = 5
 
@@ -68,15 +78,22 @@ class TemporaryCluster(CleanupStack):
         """Set this to keep the folder with logs and data."""
         self.folder = Path(tempfile.mkdtemp(prefix=prefix))
         """The folder with cluster.yaml, logs and data."""
+        self._size = nodes
+        self._settings = _settings(nodes, clients, shape)
+        self._may_move = True
+        """Whether :meth:`up` may choose other ports."""
         try:
-            self._claim = _write_file(self.folder, nodes, clients, shape)
+            self._claim = _write_file(self.folder, nodes, self._settings)
             """Reserves the ports until the end, because all nodes may be down for a while."""
         except BaseException:
             shutil.rmtree(self.folder, ignore_errors=True)
             raise
         self.cluster = Cluster.at(self.folder / FILE_NAME)
-        self.endpoints = {node.name: node.client for node in self._first_nodes(nodes)}
-        """Client endpoints by node, available before the cluster is up."""
+
+    @property
+    def endpoints(self) -> dict[str, str]:
+        """Client endpoints by node. The first :meth:`up` may change them."""
+        return {node.name: node.client for node in self._first_nodes(self._size)}
 
     @property
     def environment(self) -> dict[str, str]:
@@ -90,17 +107,36 @@ class TemporaryCluster(CleanupStack):
     def events_up_to(self, last_node: int) -> list[str]:
         """Return the event endpoints of all nodes, and of those that may be added up to a number.
 
-        They are available before the cluster is up.
+        They are available before the cluster is up, which then keeps these ports.
         """
+        self._may_move = False
         return [node.events for node in self._first_nodes(max(last_node, len(self.endpoints)))]
 
     def up(self) -> None:
         """Start all nodes and wait until they are ready.
 
+        If another program takes a port during the first start, it begins again on other ports.
+
         Raises:
             TryAgain: they were not ready in time.
         """
+        retries = (
+            ATTEMPTS - 1 if self._may_move and not self.cluster.paths.cluster_json.exists() else 0
+        )
+        for _ in range(retries):
+            try:
+                self.cluster.up(seconds=UP_SECONDS_MAX)
+            except (PortInUse, RefusedToStart):
+                self._move()
+            else:
+                return
         self.cluster.up(seconds=UP_SECONDS_MAX)
+
+    def _move(self) -> None:
+        """Delete what a failed start has left, and choose other ports."""
+        self._stop(wipe=True)
+        with closing(self._claim):  # It is held until then, so that it is not chosen again.
+            self._claim = _write_file(self.folder, self._size, self._settings)
 
     def serve_redis(self) -> str:
         """Return the URL of the Redis gateway. Start one if ``shape`` has no section `gateway`.
@@ -108,13 +144,31 @@ class TemporaryCluster(CleanupStack):
         Raises:
             OrchestratorError: it could not be started.
         """
-        paths = self.cluster.paths
+        if self.cluster.state.redis:
+            return self._start_gateway()
         file = self.folder / FILE_NAME
+        text = file.read_text()
+
+        def start() -> str:
+            file.write_text(f"{text}gateway: {{redis: '{self._free_redis_address()}'}}\n")
+            return self._start_gateway()
+
+        for _ in range(ATTEMPTS - 1):
+            with suppress(RefusedToStart):  # Its port was taken just now.
+                return start()
+        return start()
+
+    def _free_redis_address(self) -> str:
+        """Return the usual address, or a later one if another program has taken its port."""
+        host, base = self._claim.host, self._claim.base
+        ports = range(base + REDIS_OFFSET, base + PORT_BAND)
+        return f"{host}:{next((port for port in ports if is_free(host, port)), ports[0])}"
+
+    def _start_gateway(self) -> str:
+        paths = self.cluster.paths
         with locked(paths, "up"):
             state = self.cluster.state
-            if not state.redis:
-                file.write_text(f"{file.read_text()}gateway: {{redis: auto}}\n")
-            spec = read_spec(file).spec
+            spec = read_spec(self.folder / FILE_NAME).spec
             gateway.set_addresses(state, spec)
             save(paths, state)
             gateway.apply_settings(paths, state, spec)
@@ -127,16 +181,15 @@ class TemporaryCluster(CleanupStack):
         Raises:
             CheckFailed: processes, ports or sockets are left, so nothing was deleted.
         """
-        try:
-            ended = self.cluster.down(wipe=not self.keep)
-        except NoCluster:
-            ended = None  # it was never started
-        finally:
-            self._claim.close()
-        if ended is not None and ended.leftovers.found:
-            raise CheckFailed("still there: " + "; ".join(ended.leftovers.found))
+        with closing(self._claim):
+            self._stop(wipe=not self.keep)
         if not self.keep:
             shutil.rmtree(self.folder, ignore_errors=True)
+
+    def _stop(self, *, wipe: bool) -> None:
+        with suppress(NoCluster):  # it was never started
+            if leftovers := self.cluster.down(wipe=wipe).leftovers.found:
+                raise CheckFailed("still there: " + "; ".join(leftovers))
 
     def __enter__(self) -> Self:
         """Install the signal handlers, and start the second process."""
@@ -158,11 +211,15 @@ class TemporaryCluster(CleanupStack):
         return first_nodes(self._claim.host, self._claim.base, count)
 
 
-def _write_file(folder: Path, nodes: int, clients: int, shape: str) -> PortReservation:
-    """Write cluster.yaml with free ports; return their reservation."""
+def _settings(nodes: int, clients: int, shape: str) -> str:
+    """Return the text of cluster.yaml, without the ports."""
     has_limits = any(line.startswith("limits:") for line in shape.splitlines())
     limits = "" if has_limits else f"limits: {{clients: {clients}}}\n"
-    text = f"cluster: throwaway\nnodes: {nodes}\n{limits}{_CHAOS}{shape}"
+    return f"cluster: throwaway\nnodes: {nodes}\n{limits}{_CHAOS}{shape}"
+
+
+def _write_file(folder: Path, nodes: int, text: str) -> PortReservation:
+    """Write cluster.yaml with these settings and free ports; return their reservation."""
     host = parse_spec(text.encode()).spec.host
     start = zlib.crc32(bytes(folder))
     claim = reserve_ports(host, [*port_offsets(nodes), REDIS_OFFSET], start=start)

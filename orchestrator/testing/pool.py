@@ -6,7 +6,6 @@ At most ``IDLE_MAX`` clusters are kept while no test uses them: the most recentl
 import difflib
 import json
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -14,14 +13,12 @@ import msgspec
 
 from raftcache.client import RequestError
 
-from ..errors import OrchestratorError, PortInUse, RefusedToStart, UsageError
+from ..errors import OrchestratorError, UsageError
 from ..hosting.temporary import CLIENTS, TemporaryCluster
 from .cluster import RaftCluster
 from .current import Current
 
 IDLE_MAX = 2
-ATTEMPTS = 3
-"""How often to retry a start if another program has taken a port."""
 DURABILITIES = ("os", "memory", "fsync")
 _OPTIONS = ("nodes", "durability", "fresh", "settings")
 _OURS = ("cluster", "nodes", "base_port", "chaos", "gateway")
@@ -143,12 +140,6 @@ class Pool:
         Raises:
             OrchestratorError: it could not be started. Nothing is left of it.
         """
-        for _ in range(ATTEMPTS - 1):
-            with suppress(PortInUse, RefusedToStart):
-                return self._make(shape)
-        return self._make(shape)
-
-    def _make(self, shape: Shape) -> RaftCluster:
         site = TemporaryCluster(
             shape.nodes, prefix="raftcache-test-", shape=shape.settings, signals=False
         )

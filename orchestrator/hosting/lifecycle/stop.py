@@ -13,7 +13,7 @@ from raftcache.common.program import PROGRAM
 from ...errors import NoCluster
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, load_existing, locked, save_if_possible
-from ..processes.ports import is_free, other_cluster_at, owner_of
+from ..processes.ports import is_free, is_used_by_others, owner_of
 from ..processes.process import (
     Process,
     arguments_of,
@@ -199,7 +199,7 @@ def _find_leftovers(paths: Paths, state: ClusterState) -> Leftovers:
         ports=[
             f"port {port} ({node}, {what}): {owner_of(port)}"
             for node, what, port in state.ports()
-            if not is_free(state.host, port) and not other_cluster_at(port, paths.run)
+            if not is_free(state.host, port) and not is_used_by_others(port, paths.run)
         ],
         sockets=[f"socket {path}" for path in paths.socket_files()],
     )
