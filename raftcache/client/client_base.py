@@ -12,6 +12,7 @@ from .connections.shared.session_manager import NO_CHANGE, Cleanup, SessionManag
 from .forks import RenewedAfterFork, process_lock
 from .requests import specs
 from .requests.clock import left, now_ms
+from .requests.durations import parse_client_timeout, parse_timeout, session_ttl_ms_of
 from .requests.routing import Routing
 from .requests.sessions import Listener, Session, State
 from .requests.steps import Await, Changed, NeedSession, Pause, Step, Steps, Within
@@ -82,10 +83,10 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         super().__init__()
         self._routing = Routing(specs.parse_endpoints(endpoints), key=find_key(key))
         self._requests = specs.RequestBuilder(codec_of(codec))
-        self._timeout = specs.parse_timeout(timeout)
+        self._timeout = parse_client_timeout(timeout)
         self._routing.nodes.watch_outage.timeout_ms = self._timeout * 1_000
         self._exactly_once = exactly_once
-        self._ttl_ms = specs.parse_session_ttl(session_ttl)
+        self._ttl_ms = session_ttl_ms_of(session_ttl)
         self._is_closing = False
         self._write_queue: WriteQueue | None = None
         self._listeners: list[Listener] = []
@@ -184,8 +185,9 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
 
     def _flush(self, timeout: Seconds | None) -> Steps[None]:
         self._notice_fork()
+        deadline_ms = self._deadline_ms(timeout)
         if self._write_queue is not None:
-            yield from self._write_queue.flush(self._deadline_ms(timeout))
+            yield from self._write_queue.flush(deadline_ms)
 
     def _finish_writes(self, *, in_outage: bool) -> Steps[None]:
         """Wait for the queued writes without a deadline, and if so, also ``in_outage``."""
@@ -211,10 +213,10 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         raise NotImplementedError
 
     def _seconds(self, timeout: Seconds | None) -> float:
-        return self._timeout if timeout is None else specs.parse_timeout(timeout)
+        return self._timeout if timeout is None else parse_timeout(timeout)
 
     def _deadline_ms(self, timeout: Seconds | None) -> float:
-        seconds = self._timeout if timeout is None else specs.parse_timeout(timeout)
+        seconds = self._timeout if timeout is None else parse_timeout(timeout)
         return now_ms() + seconds * 1_000
 
     def _perform_step(self: Any, step: Step, deadline: float) -> Any:

@@ -540,7 +540,8 @@ class Commands(
 
         ``timeout`` applies to each batch that the pipeline sends: up to 1,000 commands or 1 MiB.
         """
-        return Pipeline(self._requests.codec, partial(self.batch, timeout=timeout))
+        seconds = self._seconds(timeout)
+        return Pipeline(self._requests.codec, partial(self.batch, timeout=seconds))
 
     def range(  # noqa: PLR0913 - a range has as many fields on the wire
         self,
@@ -753,6 +754,7 @@ class AsyncCommands(
     """The commands of :class:`Commands` as coroutines."""
 
     _requests: RequestBuilder[V]
+    _seconds: Callable[..., float]
 
     # A decorator would lose the overloads of `get`. The others accept coroutine functions, or have
     # a type variable of their own.
@@ -812,7 +814,8 @@ class AsyncCommands(
 
         ``timeout`` applies to each batch that the pipeline sends: up to 1,000 commands or 1 MiB.
         """
-        return AsyncPipeline(self._requests.codec, partial(self.batch, timeout=timeout))
+        seconds = self._seconds(timeout)
+        return AsyncPipeline(self._requests.codec, partial(self.batch, timeout=seconds))
 
     async def _walk(
         self,

@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Any, Final, Protocol
 
 from ..client import Client, Compare, Conflict, Incr
-from ..client.requests.records import TTL_S_MAX
+from ..client.requests.durations import TTL_S_MAX
 from ..errors import OutOfRange, WrongType
 from ..limits import SHORT_KEY_BYTES_MAX
 from . import bulk

@@ -5,6 +5,7 @@ from difflib import get_close_matches
 from functools import cache
 from typing import Any, Final, TypeAlias
 
+from ..client.requests.durations import parse_positive
 from .connection import log
 
 Parse: TypeAlias = Callable[[Any], Any]
@@ -19,9 +20,10 @@ class _InvalidError(ValueError):
 
 
 def _seconds(value: Any) -> float:
-    if not isinstance(value, int | float) or not value > 0:
-        raise _InvalidError("give seconds, more than 0")
-    return value
+    try:
+        return parse_positive(value, "timeout")
+    except (TypeError, ValueError):
+        raise _InvalidError("give seconds, more than 0") from None
 
 
 def _flag(value: Any) -> bool:

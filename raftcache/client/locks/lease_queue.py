@@ -23,11 +23,12 @@ import msgspec
 
 from ...errors import Fenced, RaftCacheError, RequestError
 from ..requests.clock import left, now_ms, now_s
+from ..requests.durations import parse_delay
 from ..requests.records import Delete, Fence, Item, LockFence, Set
 from ..requests.sessions import BoundKey, Listener, Session, State
 from ..requests.specs import RequestSpec, Results, count
 from ..requests.steps import REQUESTS, Changed, NeedSession, Pause, Steps, Within, first_change
-from ..requests.value_codecs import Seconds, Text, as_bytes, seconds_of
+from ..requests.value_codecs import Seconds, Text, as_bytes
 from ..requests.wire_format import mod_rev_of, record_of
 from ..resources import NotCopyable
 
@@ -227,16 +228,13 @@ class Queue:
             raise ValueError("the name is empty: it must have at least one character")
         if not isinstance(places, int | float) or places < 1:
             raise ValueError(f"the number of places is {places!r}: it must be at least 1")
-        delay = seconds_of(delay)
-        if not 0 <= delay < math.inf:
-            raise ValueError(f"delay is {delay!r}: it is a number of seconds, 0 or more")
         self.name = name
         self.prefix = namespace + f"{kind}/{_folder(name)}/".encode()
         self._mark = namespace + f"{kind}-held/{name}".encode()
         self.places = places
         self._label = None if label is None else as_bytes(label)
         """What other clients see of this one. None: its host and process."""
-        self._delay = delay
+        self._delay = parse_delay(delay)
 
     def enter(self, begun: list[Held], limits: Limits) -> Steps[Held | None]:
         """Wait for a place and return it, or None after the timeout.

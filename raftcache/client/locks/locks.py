@@ -6,6 +6,7 @@ Threads or tasks can share one lock object. Each of them releases the place that
 # ruff: noqa: ASYNC109 - the nodes get the timeout, too
 # ruff: noqa: SLF001 - recipes are a part of the client
 
+import math
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -16,10 +17,10 @@ from typing import Any, Generic, TypeAlias, TypeVar
 from ...errors import RequestError, Timeout
 from ..block_end import Block, after_aexit, at_end, entered, noticed_end
 from ..client_base import AsyncClientBase, BlockingClientBase, ClientBase, check_client
+from ..requests.durations import parse_lock_timeout, parse_wait
 from ..requests.sessions import SessionListener, State
-from ..requests.specs import parse_timeout
 from ..requests.steps import Steps
-from ..requests.value_codecs import Seconds, Text, seconds_of
+from ..requests.value_codecs import Seconds, Text
 from ..resources import NotCopyable
 from .lease_queue import LAST_REPLY_S, Contenders, Held, Limits, Queue
 
@@ -40,7 +41,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         check_client(client, name, other, is_async=is_async)
         self._client: C = client._root  # the queue has whole keys
         self._queue = queue = queue_in(namespace=client._prefix)
-        self._timeout = None if timeout is None else parse_timeout(timeout)
+        self._timeout = parse_lock_timeout(timeout)
         self._on_risk = on_risk
         self._entered: list[Held] = client._entered.setdefault(queue.prefix, [])
         """The places of open ``with`` blocks, in order, for this client and name."""
@@ -59,10 +60,10 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         self, begun: list[Held], timeout: Seconds | None, owner: object
     ) -> Steps[Held | None]:
         """Wait for a place; leave the queue after the timeout. ``begun`` as in :class:`Queue`."""
-        timeout = self._timeout if timeout is None else seconds_of(timeout)
-        if timeout is None:
+        seconds = self._timeout if timeout is None else parse_wait(timeout)
+        if seconds == math.inf:
             self._check_not_held(owner)
-        limits = Limits(timeout, self._client._timeout)
+        limits = Limits(seconds, self._client._timeout)
         held = yield from self._queue.enter(begun, limits)
         if held is not None:
             held.owner = owner
@@ -253,7 +254,9 @@ class _LeaseHolder(LeaseHolderBase[BlockingClientBase[Any]]):
     def acquire(self, timeout: Seconds | None = None) -> Held | None:
         """Wait for a place and return it, or None after ``timeout`` seconds.
 
-        The default is the timeout of this object, and without one it waits forever.
+        The default is the timeout of this object, and without one it waits forever. As for
+        ``threading.Lock``, True and -1 wait forever, and False tries once. 0 and any other negative
+        number also try once.
 
         Raises:
             Unsupported: The client has no session.
@@ -343,7 +346,7 @@ class Lock(LockBase[BlockingClientBase[Any]], _LeaseHolder):
     lease is left, and again when the lock is lost.
 
     If a holder did not release the lock, the next holder waits ``delay`` more seconds before it
-    starts.
+    starts, even beyond its ``timeout``.
 
     With a ``timeout``, a block whose lock is not free within this many seconds raises ``Timeout``,
     and :meth:`acquire` returns None. :meth:`contenders` shows the ``identifier`` of the holder and
@@ -386,7 +389,9 @@ class _AsyncLeaseHolder(LeaseHolderBase[AsyncClientBase[Any]]):
     async def acquire(self, timeout: Seconds | None = None) -> Held | None:
         """Wait for a place and return it, or None after ``timeout`` seconds.
 
-        The default is the timeout of this object, and without one it waits forever.
+        The default is the timeout of this object, and without one it waits forever. As for
+        ``threading.Lock``, True and -1 wait forever, and False tries once. 0 and any other negative
+        number also try once.
 
         Raises:
             Unsupported: The client has no session.

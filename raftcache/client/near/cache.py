@@ -15,8 +15,9 @@ from ..blocking_client import Client
 from ..client_base import ClientBase, check_client
 from ..commands import AsyncWriteCommands, WriteCommands
 from ..forks import RenewedAfterFork, process_lock
+from ..requests.durations import parse_positive
 from ..requests.steps import Steps
-from ..requests.value_codecs import BYTES, Codec, Seconds, Text, V, as_bytes, seconds_of
+from ..requests.value_codecs import BYTES, Codec, Seconds, Text, V, as_bytes
 from ..requests.wire_format import Fields, decoded, value_of
 from ..resources import Closeable
 from . import reads
@@ -49,7 +50,7 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[C, V]):
         is_async = hasattr(self, "__aenter__")
         other = "NearCache" if is_async else "AsyncNearCache"
         check_client(client, type(self).__name__, other, is_async=is_async)
-        max_age = seconds_of(max_age)
+        max_age = parse_positive(max_age, "max_age")
         _check_limits(max_age, max_entries=max_entries, max_bytes=max_bytes)
         super().__init__()
         self.client = client
@@ -170,11 +171,9 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[C, V]):
                 memory.drop(key)
 
 
-def _check_limits(max_age: Seconds, **sizes: int) -> None:
-    if not isinstance(max_age, int | float):
-        raise TypeError(f"max_age is {max_age!r}: it must be a number of seconds")
-    if not 0 < max_age < math.inf:
-        raise ValueError(f"max_age is {max_age}: it must be more than 0 seconds, and finite")
+def _check_limits(max_age: float, **sizes: int) -> None:
+    if max_age == math.inf:
+        raise ValueError("max_age is inf: it must be finite")
     for name, size in sizes.items():
         if not isinstance(size, int):
             raise TypeError(f"{name} is {size!r}: it must be an integer")

@@ -5,16 +5,13 @@ codec decodes to; the default is bytes.
 """
 
 from collections.abc import Iterator
-from datetime import timedelta
-from typing import Any, ClassVar, Final, Generic, Literal, TypeAlias
+from typing import Any, ClassVar, Generic, Literal, TypeAlias
 
 import msgspec
 
 from ...errors import RequestError
-from ...limits import TTL_MS_MAX
+from .durations import ttl_ms_of
 from .value_codecs import Codec, Seconds, Text, V, as_bytes, encoded, require_int
-
-TTL_S_MAX: Final = TTL_MS_MAX // 1_000
 
 
 class Record(msgspec.Struct, Generic[V], frozen=True):
@@ -185,7 +182,7 @@ class Set(msgspec.Struct, frozen=True):
         key = as_bytes(self.key)
         fields: dict[str, Any] = {"op": self.op, "key": key, "value": encoded(codec, self.value)}
         if self.ttl is not None:
-            fields["ttl_ms"] = milliseconds(self.ttl)
+            fields["ttl_ms"] = ttl_ms_of(self.ttl)
         if self.sliding:
             fields["sliding"] = True
         if self.bind:
@@ -225,7 +222,7 @@ class Incr(msgspec.Struct, frozen=True):
         """Return the fields of the request."""
         fields = {"op": self.op, "key": as_bytes(self.key), "by": require_int("by", self.by)}
         if self.ttl is not None:
-            fields["ttl_ms"] = milliseconds(self.ttl)
+            fields["ttl_ms"] = ttl_ms_of(self.ttl)
         return with_fence(fields, self.fence)
 
 
@@ -240,7 +237,7 @@ class Expire(msgspec.Struct, frozen=True):
     def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
         """Return the fields of the request."""
         key = as_bytes(self.key)
-        ttl_ms = None if self.ttl is None else milliseconds(self.ttl)
+        ttl_ms = None if self.ttl is None else ttl_ms_of(self.ttl)
         return with_fence({"op": self.op, "key": key, "ttl_ms": ttl_ms}, self.fence)
 
 
@@ -327,20 +324,6 @@ class TxnResult(msgspec.Struct, frozen=True):
 
     succeeded: bool
     results: tuple[Record[Any] | int | float | bool | None, ...]
-
-
-def milliseconds(seconds: Seconds) -> int:
-    """Convert a TTL to milliseconds."""
-    if isinstance(seconds, timedelta):
-        seconds = seconds.total_seconds()
-    elif not isinstance(seconds, int | float):
-        raise TypeError(f"ttl is {seconds!r}: it must be a number of seconds or a timedelta")
-    if not seconds <= TTL_S_MAX:  # also true for NaN
-        raise ValueError(f"ttl is {seconds} s: it must be at most {TTL_S_MAX:,} (100 years)")
-    found = round(seconds * 1_000)
-    if found < 1:
-        raise ValueError(f"ttl is {seconds} s: it must be at least a millisecond")
-    return found
 
 
 def with_fence(fields: dict[str, Any], fence: Fence | None) -> dict[str, Any]:

@@ -3,7 +3,6 @@
 Both clients use this module and differ only in how they send the requests.
 """
 
-import math
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
@@ -13,13 +12,13 @@ from typing import Any, Final, Generic, TypeAlias, TypeVar, get_args
 import msgspec
 
 from ...errors import TooLarge
-from ...limits import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT, SESSION_TTL_MS_MAX
+from ...limits import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT
 from ...operations import WRITE_OPS
 from . import wire_format as wire
 from .records import Compare, Fence, Operation, Outcome, Page, TxnResult, with_fence
 from .routing import ErrorReply, Kind, OkReply
 from .routing import Outcome as Settled
-from .value_codecs import Codec, Seconds, Text, V, as_bytes, seconds_of
+from .value_codecs import Codec, Text, V, as_bytes
 from .wire_format import Fields
 
 T = TypeVar("T")
@@ -28,8 +27,6 @@ Results: TypeAlias = list[Outcome]
 
 PAGE_LIMIT: Final = RANGE_LIMIT_DEFAULT
 OPERATIONS_MAX: Final = BATCH_OPS_MAX
-TIMEOUT_S_MAX: Final = 2_000_000.0
-"""The longest timeout, about three weeks. Its milliseconds fit in a 32-bit integer."""
 _TCP_ENDPOINT: Final = re.compile(r"tcp://[^\s:/]+:(\d{1,5})|tcp://\[[^\s/]+\]:(\d{1,5})")
 CLIENT_PORT_ADVICE: Final = (
     "use the client endpoint of a node, such as tcp://127.0.0.1:7401; `status` of the command line"
@@ -286,42 +283,6 @@ def _parse_endpoint(text: str) -> str:
             " tcp://127.0.0.1:7401"
         )
     return endpoint
-
-
-def parse_timeout(timeout: Seconds) -> float:
-    """Return a timeout limited to the range from 0 to the maximum.
-
-    Raises:
-        ValueError: It is NaN.
-        TypeError: It is not a number.
-    """
-    timeout = seconds_of(timeout)
-    if not isinstance(timeout, int | float):
-        raise TypeError(
-            f"timeout is {timeout!r}: it must be a number of seconds (math.inf: no limit)"
-        )
-    if math.isnan(timeout):
-        raise ValueError("timeout is NaN: it must be a number of seconds")
-    return min(max(timeout, 0.0), TIMEOUT_S_MAX)
-
-
-def parse_session_ttl(seconds: Seconds) -> int:
-    """Convert the TTL of a session to milliseconds.
-
-    Raises:
-        ValueError: It is not in the range that clusters accept.
-    """
-    seconds = seconds_of(seconds)
-    if (
-        not isinstance(seconds, int | float)
-        or not math.isfinite(seconds)
-        or not 1 <= round(seconds * 1_000) <= SESSION_TTL_MS_MAX
-    ):
-        raise ValueError(
-            f"session_ttl is {seconds!r}: it must be a number of seconds from 0.001 to"
-            f" {SESSION_TTL_MS_MAX // 1_000} (a day)"
-        )
-    return round(seconds * 1_000)
 
 
 def _range_fields(prefix: Text | None, start: Text | None, end: Text | None) -> Fields:

@@ -4,8 +4,10 @@ Keys are always bytes. Methods also accept a str as a key and encode it as UTF-8
 """
 
 import json
+import math
 from collections.abc import Callable
 from datetime import timedelta
+from numbers import Real
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeAlias
 
 import msgspec
@@ -63,9 +65,26 @@ def as_bytes(text: Text | bytearray | memoryview) -> bytes:
     )
 
 
-def seconds_of(duration: Seconds) -> float:
-    """Return a duration as a number of seconds."""
-    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+def seconds_of(duration: Seconds, name: str = "timeout") -> float:
+    """Return a duration as a number of seconds. :mod:`.durations` checks its range.
+
+    Raises:
+        TypeError: It is neither a number nor a ``timedelta``. A bool does not count as a number.
+        ValueError: It is NaN.
+    """
+    if type(duration) is not float and type(duration) is not int:
+        if isinstance(duration, timedelta):
+            return duration.total_seconds()
+        if type(duration) is bool or not issubclass(type(duration), Real):
+            raise TypeError(
+                f"{name} is {duration!r}: it must be a number of seconds or a timedelta"
+            )
+    try:
+        if math.isnan(duration):
+            raise ValueError(f"{name} is nan s: it must be a number of seconds")
+    except OverflowError:  # an integer that is too large for a float
+        return math.inf if duration > 0 else -math.inf
+    return float(duration)
 
 
 def encoded(codec: Codec[Any], value: object) -> bytes:

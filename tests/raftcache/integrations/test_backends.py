@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftcache.client import Client, OverQuota, TooLarge
-from raftcache.client.requests.records import TTL_S_MAX
+from raftcache.client.requests.durations import TTL_S_MAX
 from raftcache.integrations.objects import ObjectCache, seconds_of
 
 pytest_plugins = ["orchestrator.testing"]
