@@ -43,6 +43,12 @@ class CheckFailed(OrchestratorError):  # noqa: N818 - named for the fact
     code = "check_failed"
 
 
+class LockLost(CheckFailed):
+    """A write was refused, because the lock of its fence is no longer held."""
+
+    code = "fenced"
+
+
 class OutcomeUnknown(OrchestratorError):  # noqa: N818 - named for the fact
     """A write was sent, but it is unknown whether it was applied."""
 

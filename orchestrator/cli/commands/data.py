@@ -22,6 +22,7 @@ from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
 from ...units import parse_duration_ms
 from ..command import CommandCall, argument, command, exclusive, switch, to_seconds
 from ..console import Console, as_json_value, closed_streams, one_line, printable
+from ..fence import FENCE, open_client
 
 STDIN_BYTES_MAX = 256 * 1024 * 1024
 _VALUE_CHARACTERS = 200
@@ -69,7 +70,7 @@ _TIMEOUT = argument(
 
 
 def _client(call: CommandCall) -> "closing[OneShotClient]":
-    return closing(call.cluster.client(call.options.timeout))
+    return open_client(call, call.options.timeout)
 
 
 def _ttl_seconds(call: CommandCall) -> float | None:
@@ -149,19 +150,21 @@ def run_get(call: CommandCall) -> int:
         ),
         switch("--keep-ttl", help="keep the time to live that the key has"),
     ),
+    FENCE,
     _TIMEOUT,
 )
 def run_set(call: CommandCall) -> None:
     """Write a key.
 
-    Exit code 0: the write is committed. 1: the condition does not hold. 2: no answer came, so the
-    write may or may not have happened; it is not retried.
+    Exit code 0: the write is committed. 1: the condition or the fence does not hold. 2: no answer
+    came, so the write may or may not have happened; it is not retried.
 
     Examples:
         bin/cluster set greeting hello
         bin/cluster set picture - < picture.png
         bin/cluster set token abc --ttl 30s    # expires after 30 s
         bin/cluster set lock mine --if-absent  # only if the key does not exist
+        bin/cluster lock nightly -- bin/cluster set report done --fence
         bin/cluster set -- -key -value         # words that begin with a dash
     """
     options = call.options
@@ -193,6 +196,7 @@ def _stdin() -> bytes:
     argument("key", metavar="KEY", nargs="?"),
     argument("--prefix", metavar="P", help="delete all keys with this prefix"),
     _IF_REV,
+    FENCE,
     _TIMEOUT,
 )
 def run_delete(call: CommandCall) -> int:
@@ -261,6 +265,7 @@ def run_ttl(call: CommandCall) -> int:
 @command(
     _KEY,
     argument("ttl", type=_ttl_or_never, metavar="30s", help="from now on; never: it stays"),
+    FENCE,
     _TIMEOUT,
 )
 def run_expire(call: CommandCall) -> int:
@@ -294,6 +299,7 @@ def run_expire(call: CommandCall) -> int:
         help="amount to add (default: 1)",
     ),
     argument("--ttl", type=_ttl_ms, metavar="30s", help="time to live, if this creates the key"),
+    FENCE,
     _TIMEOUT,
 )
 def run_incr(call: CommandCall) -> None:
@@ -313,7 +319,7 @@ def run_incr(call: CommandCall) -> None:
     call.console.document(value=reply["value"], mod_rev=reply["mod_rev"])
 
 
-@command(_KEY, _VALUE, _TIMEOUT)
+@command(_KEY, _VALUE, FENCE, _TIMEOUT)
 def run_append(call: CommandCall) -> None:
     """Write bytes at the end of a value, and print its new length.
 
@@ -335,6 +341,7 @@ def run_append(call: CommandCall) -> None:
     argument("target", metavar="TARGET"),
     switch("--move", help="delete KEY in the same step"),
     switch("--if-absent", help="only if TARGET does not exist"),
+    FENCE,
     _TIMEOUT,
 )
 def run_copy(call: CommandCall) -> int:

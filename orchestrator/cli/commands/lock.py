@@ -76,12 +76,12 @@ def run_lock(call: CommandCall) -> int:
 
     One process holds the lock at a time. Other processes wait in the order of their requests. The
     exit code is that of the command. RAFTCACHE_FENCE_KEY and RAFTCACHE_FENCE_CREATE_REV tell the
-    command the fence of its lock: a write with this fence is refused once another process holds the
-    lock. If the cluster does not answer for two thirds of --ttl, a warning is printed. If the lock
-    is lost, or a signal ends `lock`, the command and all processes that it has started get SIGTERM,
-    and SIGKILL if they still run 10 s later (5 s after a loss); only then is the lock released.
-    Ctrl-C is left to the command. Processes that a command leaves running when it ends by itself
-    continue without the lock.
+    command the fence of its lock: a write with this fence, such as `set --fence`, is refused once
+    the lock is released or lost. If the cluster does not answer for two thirds of --ttl, a warning
+    is printed. If the lock is lost, or a signal ends `lock`, the command and all processes that it
+    has started get SIGTERM, and SIGKILL if they still run 10 s later (5 s after a loss); only then
+    is the lock released. Ctrl-C is left to the command. Processes that a command leaves running
+    when it ends by itself continue without the lock.
 
     Examples:
         bin/cluster lock nightly -- ./backup.sh

@@ -24,6 +24,7 @@ from ...errors import EXIT_CHECK_FAILED, EXIT_OK, CheckFailed, OrchestratorError
 from ...progress import ProgressNotes
 from ..command import CommandCall, argument, command, number, switch
 from ..console import Console, columns, has_width, one_line
+from ..fence import FENCE, open_client
 from ..target import hint_for
 from .inspect import collect, show
 from .inspect.tables import is_called, print_backlog, queue_command
@@ -61,6 +62,7 @@ _NO_EXCEPTION = "none: its workers have ended, or have released it"
         help=f"the most failed jobs to list (default: {_ROWS}; with --json, all)",
     ),
     switch("--yes", help="discard, clear: do not ask"),
+    FENCE,
 )
 def run_queue(call: CommandCall) -> int:
     """List work queues or a queue's failed jobs, retry or discard failed jobs, or delete all jobs.
@@ -91,7 +93,7 @@ def run_queue(call: CommandCall) -> int:
         prefix = Queue("queue", options.name, namespace=namespace).prefix
     except ValueError as error:
         raise UsageError(f"this is not the name of a queue: {error}") from error
-    with closing(call.cluster.client(TIMEOUT_SECONDS)) as client:
+    with open_client(call, TIMEOUT_SECONDS) as client:
         if client.count(prefix):
             admin = QueueAdmin(client, prefix)
             return _change(call, admin) if options.action else _list_failed(call, admin)

@@ -23,6 +23,7 @@ from ...progress import ProgressNotes
 from ...units import format_size
 from ..command import CommandCall
 from ..console import Console, as_json_value, one_line
+from ..fence import open_client
 
 _EXAMPLES = 10
 _JSON_SUBJECTS_MAX = 10_000
@@ -34,7 +35,7 @@ def import_from_redis(call: CommandCall) -> int:
     began = time.monotonic()
     with (
         _connected(call, is_import=True) as copy,
-        closing(call.cluster.client(call.options.timeout)) as client,
+        open_client(call, call.options.timeout) as client,
     ):
         first_leader, before = leader_evictions(call.cluster)
         transfer = copy.import_keys(client)

@@ -1,19 +1,21 @@
 """Lists keys, and changes many keys in one request."""
 
+from collections.abc import Sequence
 from http import HTTPStatus
 from typing import Annotated, Final
 
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
-from ...client import Item
+from ...client import Fence, Fenced, Item, Operation, Outcome, RequestError
 from ...limits import INT64_MAX
 from ...settings import DEFAULTS
 from ..http.call import RouteCall
 from ..http.json_text import Text, text_of
-from ..http.responses import HttpError, result_of
+from ..http.responses import HttpError, error_of, result_of
 from ..http.urls import checked_prefix, seconds_of
 from .context import Context
+from .fences import FenceQuery
 from .key_routes import TTL, key_of
 from .operations import (
     AnyComparison,
@@ -82,7 +84,7 @@ class KeyPage(msgspec.Struct, frozen=True):
     """The revision of this state. A watch continues from the one after it."""
 
 
-class IncrQuery(msgspec.Struct, frozen=True):
+class IncrQuery(FenceQuery, frozen=True):
     """The query of an addition."""
 
     by: Annotated[Number, Meta(description="What to add; it may be negative.")] = 1
@@ -150,7 +152,7 @@ async def incr(context: Context, call: RouteCall) -> Sum:
     """Add to the integer in a key."""
     query: IncrQuery = call.query
     ttl = None if query.ttl is None else seconds_of(query.ttl)
-    value = await result_of(context.client.incr(key_of(call), query.by, ttl=ttl))
+    value = await result_of(context.client.incr(key_of(call), query.by, ttl=ttl, fence=query.fence))
     return Sum(value)
 
 
@@ -159,9 +161,10 @@ async def batch(context: Context, call: RouteCall) -> BatchResults:
     example = '{"ops": [{"op": "set", "key": "a", "value": "1"}]}'
     ops = (await call.document(Batch, _body_bytes_max(context), example)).ops
     outcomes = await result_of(
-        context.client.batch([operation.for_client() for operation in ops]),
+        context.client.batch([_fenced(operation, call.query.fence) for operation in ops]),
         is_read=not any(operation.row.writes for operation in ops),
     )
+    _require_fence_held(ops, outcomes)
     return BatchResults(results_of(ops, outcomes))
 
 
@@ -174,11 +177,29 @@ async def txn(context: Context, call: RouteCall) -> TransactionResults:
             [comparison_for_client(comparison) for comparison in txn.compare],
             [operation.for_client() for operation in txn.then],
             [operation.for_client() for operation in txn.or_else],
+            fence=call.query.fence,
         )
     )
     executed = txn.then if result.succeeded else txn.or_else
     results = results_of(executed, result.results)
     return TransactionResults(result.succeeded, results)
+
+
+def _fenced(operation: AnyOperation, fence: Fence | None) -> Operation:
+    plain = operation.for_client()
+    return msgspec.structs.replace(plain, fence=fence) if fence and operation.row.writes else plain
+
+
+def _require_fence_held(ops: Sequence[AnyOperation], outcomes: Sequence[Outcome]) -> None:
+    """Fail the whole batch if its fence has refused its writes.
+
+    A batch is one log entry. So the fence holds for all writes or for none, unless one of them
+    deletes the key of the fence.
+    """
+    writes = [outcome for op, outcome in zip(ops, outcomes, strict=True) if op.row.writes]
+    refusal = next((outcome for outcome in writes if isinstance(outcome, Fenced)), None)
+    if refusal is not None and all(isinstance(outcome, RequestError) for outcome in writes):
+        raise error_of(refusal, is_read=False)
 
 
 def _item(item: Item[bytes], *, with_value: bool) -> KeyItem:

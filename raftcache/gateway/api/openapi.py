@@ -13,6 +13,7 @@ from ...limits import KEY_BYTES_MAX
 from ..access.roles import Role
 from ..http.call import RouteCall
 from ..http.responses import ErrorDocument, words_of
+from .fences import FenceQuery
 from .routes import JSON, Content, Route
 
 Json = dict[str, Any]
@@ -82,7 +83,7 @@ ERRORS: Final[Mapping[HTTPStatus, tuple[str, str]]] = {
     S.GONE: ("The state at this revision is no longer kept.", "revision 5 is no longer kept"),
     S.LENGTH_REQUIRED: ("The request has no body.", "the request has no body"),
     S.PRECONDITION_FAILED: (
-        "A condition does not hold. Nothing was changed.",
+        "A condition does not hold, or the lock of the fence is lost. Nothing was changed.",
         'the condition does not hold: the key is at "6" now',
     ),
     S.REQUEST_ENTITY_TOO_LARGE: ("The body or value is too long.", "the body is too long"),
@@ -227,7 +228,7 @@ def _errors_of(route: Route) -> set[HTTPStatus]:
         found |= _OF_WRITES
     if route.role is Role.ADMIN:
         found |= {S.UNAUTHORIZED, S.CONFLICT}
-    if "If-Match" in route.headers:
+    if "If-Match" in route.headers or (route.query and issubclass(route.query, FenceQuery)):
         found.add(S.PRECONDITION_FAILED)
     if "{" in route.path:
         found.add(S.NOT_FOUND)

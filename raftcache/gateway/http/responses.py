@@ -18,6 +18,7 @@ T = TypeVar("T")
 RETRY_AFTER_SECONDS = 1
 WRONG_VERSION = "a request line must end with HTTP/1.1"
 UNKNOWN_TRANSFER_CODING = "the only transfer coding here is chunked"
+_UNCHANGED = "nothing was changed"
 _COMMON = {"Server": "raftcache", "X-Content-Type-Options": "nosniff"}
 _FRESH = {"Cache-Control": "no-store"}
 
@@ -30,6 +31,7 @@ _STATUS = {
     "out_of_range": HTTPStatus.CONFLICT,
     "compacted": HTTPStatus.GONE,
     "conflict": HTTPStatus.PRECONDITION_FAILED,
+    "fenced": HTTPStatus.PRECONDITION_FAILED,
     "internal": HTTPStatus.INTERNAL_SERVER_ERROR,
     # Temporary:
     "no_leader": HTTPStatus.SERVICE_UNAVAILABLE,
@@ -84,7 +86,8 @@ def error_of(error: RequestError, *, is_read: bool) -> HttpError:
         cause = error.message.partition(";")[0]  # What follows is advice for users of the library.
         advice = "the write may have taken effect: read the key before you write again"
         return HttpError(HTTPStatus.GATEWAY_TIMEOUT, f"{cause}; {advice}")
-    message = error.message if is_read else f"{error.message}; nothing was changed"
+    is_complete = is_read or error.message.endswith(_UNCHANGED)
+    message = error.message if is_complete else f"{error.message}; {_UNCHANGED}"
     if type(error) is DefiniteError:  # a code that this version does not know
         return HttpError(HTTPStatus.BAD_GATEWAY, message)
     return HttpError(_STATUS.get(error.code, HTTPStatus.BAD_GATEWAY), message)

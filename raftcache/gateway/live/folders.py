@@ -5,7 +5,7 @@ ranges, because a ``get`` would extend a sliding key and count as a use for evic
 """
 
 from itertools import groupby
-from typing import Annotated, Final
+from typing import Annotated, Final, TypeAlias
 
 import msgspec
 from msgspec import Meta
@@ -14,6 +14,7 @@ from ...client import Item, Page, raw
 from ...common.inspect_replies import folder_of
 from ...limits import KEY_BYTES_MAX
 from ..api.context import Context
+from ..api.fences import FenceQuery
 from ..http.call import RouteCall
 from ..http.json_text import Text, text_of
 from ..http.responses import result_of
@@ -28,11 +29,19 @@ PAGES: Final = 10
 VALUE_BYTES: Final = 2 * 1024 * 1024
 """After this many bytes of values, a request reads no more of them."""
 
+_Prefix: TypeAlias = Annotated[bytes, Meta(description="The start of all its keys.")]
+
 
 class FolderQuery(msgspec.Struct, frozen=True):
     """A folder."""
 
-    prefix: Annotated[bytes, Meta(description="The start of all its keys.")] = b""
+    prefix: _Prefix = b""
+
+
+class DeleteQuery(FenceQuery, frozen=True):
+    """A folder to delete."""
+
+    prefix: _Prefix = b""
 
 
 class PartQuery(FolderQuery, frozen=True):
@@ -131,9 +140,9 @@ async def delete(context: Context, call: RouteCall) -> FolderDeleted:
     client = context.client
     page = await read_page(context, prefix, b"", PAGE_KEYS + 1)
     if page.more:
-        deletion = client.delete_range(start=prefix, end=page.items[-1].key)
+        deletion = client.delete_range(start=prefix, end=page.items[-1].key, fence=call.query.fence)
     else:
-        deletion = client.delete_range(prefix)
+        deletion = client.delete_range(prefix, fence=call.query.fence)
     return FolderDeleted(await result_of(deletion), page.more)
 
 

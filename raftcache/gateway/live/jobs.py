@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, TypeAlias
 
 import msgspec
 from msgspec import Meta
@@ -11,6 +11,7 @@ from ...client import raw
 from ...client.raw import JobStore
 from ...common.inspect_replies import queue_name
 from ..api.context import Context
+from ..api.fences import FenceQuery
 from ..http.call import RouteCall
 from ..http.responses import HttpError, result_of
 from ..http.urls import checked_prefix
@@ -21,17 +22,22 @@ ROWS: Final = 20
 CHANGED_AT_ONCE: Final = 100
 _ID_MAX: Final = 2**53
 
+_Prefix: TypeAlias = Annotated[bytes, Meta(description="The prefix of the queue.")]
+_After: TypeAlias = Annotated[int, Meta(ge=0, le=_ID_MAX, description="Begin after this ID.")]
+
 
 class JobsQuery(msgspec.Struct, frozen=True):
     """The next failed jobs of a queue."""
 
-    prefix: Annotated[bytes, Meta(description="The prefix of the queue.")] = b""
-    after: Annotated[int, Meta(ge=0, le=_ID_MAX, description="Begin after this ID.")] = 0
+    prefix: _Prefix = b""
+    after: _After = 0
 
 
-class ChangeQuery(JobsQuery, frozen=True):
+class ChangeQuery(FenceQuery, frozen=True):
     """The next failed jobs of a queue, or one of them."""
 
+    prefix: _Prefix = b""
+    after: _After = 0
     id: Annotated[int, Meta(ge=0, le=_ID_MAX, description="Only this job; 0: the next ones.")] = 0
 
 
@@ -87,8 +93,12 @@ async def _change(context: Context, query: ChangeQuery, change: Callable[..., An
     """Change the jobs atomically, or one by one if any job is no longer in the failed state."""
     store = _store_of(query)
 
+    async def perform(spec: Any) -> object:
+        fields = query.fenced(spec.fields)
+        return spec.read(await raw.request(context.client, spec.op, fields, spec.kind, None))
+
     async def count_changed(*ids: int) -> int:
-        is_done = await result_of(raw.perform_steps(context.client, change(store, *ids)))
+        is_done = await result_of(raw.await_steps(change(store, *ids), perform))
         return len(ids) if is_done else 0
 
     if query.id:
@@ -117,7 +127,7 @@ def _seconds(context: Context) -> float:
     return context.settings.timeout_ms / 1_000
 
 
-def _store_of(query: JobsQuery) -> JobStore:
+def _store_of(query: JobsQuery | ChangeQuery) -> JobStore:
     if queue_name(checked_prefix(query.prefix)) is None:
         message = "`prefix` must be that of a work queue, such as queue/mail/"
         raise HttpError(HTTPStatus.BAD_REQUEST, message)

@@ -7,6 +7,7 @@ from typing import Final
 from ...common.program import PROGRAM
 from ...monitoring.inspection import topics
 from ..access.roles import Role
+from ..api.fences import FenceQuery
 from ..api.routes import EVENTS, OK, Content, Route
 from . import cache, commands, events_route, folders, jobs, locks, page, proof, recordings
 from .elements import Elements, ElementsQuery, elements
@@ -26,7 +27,7 @@ _TOPICS: Final = (
 )
 _DATA_BROWSER: Final = (
     ("GET", "folder", folders.entries, "list a folder", ListQuery, FolderList),
-    ("DELETE", "folder", folders.delete, "delete its keys", FolderQuery, FolderDeleted),
+    ("DELETE", "folder", folders.delete, "delete its keys", folders.DeleteQuery, FolderDeleted),
     ("GET", "folder-size", folders.size, "measure a folder", PartQuery, FolderSize),
     ("GET", "key-size", folders.key_size, "measure a key", FolderQuery, folders.KeySize),
     ("GET", "elements", elements, "list the elements of a collection", ElementsQuery, Elements),
@@ -168,6 +169,7 @@ LIVE_ROUTES: Final = (
             handler,
             f"Test writes of the live page: {summary}",
             role=Role.WRITE,
+            query=FenceQuery if handler is proof.write else None,
             body=body,
             responses={OK: Content("The result.", type=result)},
         )

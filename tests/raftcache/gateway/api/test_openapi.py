@@ -5,6 +5,7 @@ import re
 import socket
 import subprocess
 from pathlib import Path
+from urllib.request import urlopen
 
 import msgspec
 import pytest
@@ -71,6 +72,19 @@ def address():
         yield f"http://{address}"
 
 
+def without_fences(address):
+    """Return the description without the parameters of fences.
+
+    OpenAPI can't say that one of them needs the other, and a random fence refuses every write.
+    """
+    with urlopen(f"{address}/openapi.json") as response:  # noqa: S310 - our own gateway
+        document = json.load(response)
+    for methods in document["paths"].values():
+        for about in methods.values():
+            about["parameters"] = [one for one in about["parameters"] if "fence" not in one["name"]]
+    return document
+
+
 @pytest.mark.processes
 @pytest.mark.parametrize(
     ("phases", "examples", "left_out"),
@@ -81,6 +95,8 @@ def address():
     ids=["requests", "sequences"],
 )
 def test_schemathesis_finds_no_failures(phases, examples, left_out, address, tmp_path):
+    described = tmp_path / "openapi.json"
+    described.write_text(json.dumps(without_fences(address)))
     run = subprocess.run(
         [
             *(
@@ -88,7 +104,7 @@ def test_schemathesis_finds_no_failures(phases, examples, left_out, address, tmp
                 "--config-file",
                 Path(__file__).with_name("schemathesis.toml"),
             ),
-            *("run", f"{address}/openapi.json", "--exclude-path-regex", left_out),
+            *("run", described, "--url", address, "--exclude-path-regex", left_out),
             *("--checks", "all", "--seed", "1", "--max-examples", str(examples), "--no-color"),
             *("--phases", phases),
             *("--generation-database", "none", "--continue-on-failure"),

@@ -1,0 +1,48 @@
+"""The fence that `lock` hands to its command, and the option with which writes use it."""
+
+import os
+import re
+from contextlib import closing
+
+from raftcache.client import Fence
+from raftcache.common.program import PROGRAM
+from raftcache.limits import INT64_MAX, KEY_BYTES_MAX
+
+from ..admin.data.client import OneShotClient
+from ..errors import UsageError
+from .command import CommandCall, switch
+
+FENCE = switch(
+    "--fence",
+    help="inside `lock`: write only while the lock is held; otherwise exit code 1",
+)
+
+
+def open_client(call: CommandCall, seconds: float) -> "closing[OneShotClient]":
+    """Return a client for the cluster of a command. With ``--fence``, all its writes are fenced.
+
+    Raises:
+        UsageError: the environment has no fence.
+    """
+    fence = _read_fence() if getattr(call.options, "fence", False) else None
+    client = call.cluster.client(seconds)
+    client.fence = fence
+    return closing(client)
+
+
+def _read_fence() -> Fence:
+    from .commands.run import FENCE_CREATE_REV, FENCE_KEY
+
+    key, revision = (os.environ.get(name, "") for name in (FENCE_KEY, FENCE_CREATE_REV))
+    if not 1 <= len(os.fsencode(key)) <= KEY_BYTES_MAX:
+        raise _no_fence(f"a key in {FENCE_KEY}")
+    if not re.fullmatch(r"[0-9]{1,19}", revision) or not 1 <= int(revision) <= INT64_MAX:
+        raise _no_fence(f"a revision in {FENCE_CREATE_REV}")
+    return Fence(os.fsencode(key), int(revision))
+
+
+def _no_fence(wanted: str) -> UsageError:
+    return UsageError(
+        f"--fence needs {wanted}; nothing was written",
+        hint=f"{PROGRAM} lock NAME -- CMD   sets it for CMD",
+    )
