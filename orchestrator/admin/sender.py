@@ -26,10 +26,10 @@ INVALID_REQUEST = (BadRequest, Unsupported, TooLarge, Forbidden)
 RETRY_SECONDS = 0.05
 
 _READ_MS = 1_000
-"""The timeout of a read at one node. A command ends too soon to learn the response times."""
-_OPTIONS = RoutingLimits(
-    connect_ms=400, silence_ms=_READ_MS, silence_ms_min=_READ_MS, silence_ms_max=_READ_MS
-)
+"""How long a node may take for a read before another node is asked, too."""
+_READ_MS_MAX = 8_000
+"""The same after the nodes were found to be slow."""
+_CONNECT_MS = 400
 _REPLY_MS = 250
 """How long the reply may take that a node sends at the timeout of a request."""
 
@@ -40,7 +40,8 @@ OnFailure = Callable[[RequestError | None], None]
 class Sender:
     """Sends requests until :meth:`close`, first to ``leader``, then in the order of the names.
 
-    With ``cluster_id``, a node gets requests only after it has reported this id.
+    With ``cluster_id``, a node gets requests only after it has reported this id. For
+    ``link_seconds``, see :class:`Prober`.
     """
 
     def __init__(
@@ -49,11 +50,16 @@ class Sender:
         leader: LastLeader | None,
         key: ClientKey | None = None,
         cluster_id: str | None = None,
+        link_seconds: float = 0,
     ) -> None:
+        self.link_seconds = link_seconds
         self.node = ""
         """The node that has last replied to a request, or failed to."""
+        self._delay_ms = 0.0
+        """How much later than expected the last reply came. A long poll allows for that, because
+        routing does not learn from long polls, and would take a slow node for a failed one."""
         self._endpoints: Mapping[str, str] = {}
-        self._routing = Routing([*endpoints.values()], _OPTIONS, key=key)
+        self._routing = Routing([*endpoints.values()], _limits(link_seconds * 1_000), key=key)
         self._routing.leader = None if leader is None else endpoints.get(leader.node)
         self._transport = BlockingTransport(self._routing, lambda: True)
         self.set_nodes(endpoints, cluster_id)
@@ -82,12 +88,13 @@ class Sender:
         Raises:
             RequestError: it failed. The attribute ``node`` is None if no node has said why.
         """
+        wait_ms = spec.fields.get("wait_ms", 0)
         call = _RestrictedCall(
             self._routing,
             spec.kind,
             now_ms() + seconds * 1_000,
             any_node=spec.op == "watch",
-            hold_ms=spec.fields.get("wait_ms", 0),
+            hold_ms=wait_ms and wait_ms + self._delay_ms,
             on_failure=on_failure,
         )
         try:
@@ -99,8 +106,20 @@ class Sender:
         finally:
             names = {endpoint: name for name, endpoint in self._endpoints.items()}
             self.node = names.get(call.endpoint, call.endpoint)
+        if call.taken_ms > wait_ms:
+            self._delay_ms = min(call.taken_ms - wait_ms, _READ_MS_MAX)
         self._routing.leader = self._endpoints.get(leader_name(reply) or "")
         return reply
+
+
+def _limits(link_ms: float) -> RoutingLimits:
+    """Return when a request moves on to another node. Only its deadline makes it fail."""
+    return RoutingLimits(
+        connect_ms=_CONNECT_MS + link_ms,
+        silence_ms=_READ_MS + link_ms,
+        silence_ms_min=_READ_MS + link_ms,
+        silence_ms_max=_READ_MS_MAX + link_ms,
+    )
 
 
 @dataclass
@@ -113,6 +132,8 @@ class _RestrictedCall(RoutedCall):
     on_failure: OnFailure = lambda _: None
     endpoint: str = ""
     """The endpoint of the last outcome."""
+    taken_ms: float = 0
+    """How long that outcome took."""
     refusal: RequestError | None = None
     """The last error that a node has replied with."""
 
@@ -132,6 +153,7 @@ class _RestrictedCall(RoutedCall):
 
     def settle(self, now_ms: float, outcome: Outcome, endpoint: str) -> bool:
         self.endpoint = endpoint
+        self.taken_ms = now_ms - self._sent_ms.get(endpoint, now_ms)
         if super().settle(now_ms, outcome, endpoint):
             return True
         error = outcome.error if isinstance(outcome, ErrorReply) else None

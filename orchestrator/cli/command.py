@@ -123,3 +123,15 @@ def number(low: int, high: int) -> Callable[[str], int]:
 def to_seconds(text: str) -> float:
     """Parse a duration such as ``1.5s``."""
     return parse_duration_ms(text) / 1000
+
+
+def request_timeout(default: float | None = None) -> Argument:
+    """Declare ``--timeout`` for the requests of a command; without a default, they have theirs."""
+    shown = "a few seconds" if default is None else f"{default:g}s"
+    return argument(
+        "--timeout",
+        type=to_seconds,
+        default=default,
+        metavar=f"{default or 30:g}s",
+        help=f"deadline of each request (default: {shown})",
+    )

@@ -41,12 +41,13 @@ def find_remote(options: argparse.Namespace, console: Console) -> "RemoteAccess 
     from ..admin.remote.access import RemoteAccess
 
     key = options.key_file or read_variable(KEY_VARIABLE)
+    timeout = getattr(options, "timeout", None) or 0
     if options.endpoints is not None:
-        return RemoteAccess(options.endpoints, FLAG, key)
+        return RemoteAccess(options.endpoints, FLAG, key, timeout)
     try:
         paths = locate(options.file, options.state)
     except NoClusterFile:
-        return RemoteAccess(_from_variable(named), ENDPOINTS_VARIABLE, key)
+        return RemoteAccess(_from_variable(named), ENDPOINTS_VARIABLE, key, timeout)
     _warn_of_others(paths, named, console)
     return None
 

@@ -109,7 +109,9 @@ class WatchStream:
         self.client.set_state(self.load())
         self._require_same_cluster(self.client.cluster_id)
         if self._report_silence_at is None:
-            self._report_silence_at = time.monotonic() + TIMEOUT_SECONDS
+            self._report_silence_at = (
+                time.monotonic() + TIMEOUT_SECONDS + self.client.sender.link_seconds
+            )
         elif time.monotonic() > self._report_silence_at:
             self.note(f"{self.explain()}\nthe watch continues as soon as a node answers")
             self._report_silence_at = math.inf

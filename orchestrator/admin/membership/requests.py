@@ -27,9 +27,11 @@ ASK_SECONDS = 10.0
 class MembershipRequests:
     """The requests of a membership change. All are idempotent."""
 
-    def __init__(self, cluster: ClusterAccess, state: ClusterInfo) -> None:
+    def __init__(self, cluster: ClusterAccess, state: ClusterInfo, seconds: float = 0) -> None:
         self._cluster = cluster
         self._state = state
+        self.seconds = max(ASK_SECONDS, seconds)
+        """The time limit of each request, without the time that a slow link needs."""
 
     def members(self) -> Members:
         """Return the members from the leader.
@@ -37,8 +39,8 @@ class MembershipRequests:
         Raises:
             NoQuorum: there is no leader.
         """
-        deadline = time.monotonic() + ASK_SECONDS
         with closing(self._cluster.admin_sender(self._state)) as sender:
+            deadline = time.monotonic() + self.seconds + sender.link_seconds
             while (left := deadline - time.monotonic()) > 0:
                 with suppress(RequestError):
                     reply = sender.send(ask("members"), left)
@@ -60,10 +62,10 @@ class MembershipRequests:
             UsageError: the cluster refused it; nothing was changed.
             Unfinished: it was not committed in time, but may be later. Repeating it is safe.
         """
-        deadline = time.monotonic() + ASK_SECONDS
         spec = RequestSpec(fields["op"], fields, Kind.MUTATION, dict)
         why = "no node took the request"
         with closing(self._cluster.admin_sender(self._state)) as sender:
+            deadline = time.monotonic() + self.seconds + sender.link_seconds
             while (left := deadline - time.monotonic()) > 0:
                 try:
                     reply = sender.send(spec, left)
@@ -76,7 +78,7 @@ class MembershipRequests:
                 else:
                     self._state.saw_leader(leader_name(reply), reply["term"])
                     return msgspec.convert(reply, Members)
-        raise Unfinished(f"not committed after {ASK_SECONDS:g} s, but it may be later: {why}")
+        raise Unfinished(f"not committed after {self.seconds:g} s, but it may be later: {why}")
 
     def transfer_leadership_from(self, leaving: list[str]) -> None:
         """Try to transfer the leadership to a node that stays."""

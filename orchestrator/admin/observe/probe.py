@@ -15,13 +15,15 @@ import zmq
 
 from raftcache.client.connections.shared.connector import Connector
 from raftcache.common.key_files import ClientKeys, encrypt
-from raftcache.common.tcp_keepalive import limit_silence
+from raftcache.common.tcp_keepalive import SILENCE_SECONDS, limit_silence
 from raftcache.protocol.fault_rules import PROBE
 
 Reply = dict[str, Any]
 
-_CONNECT_MS = 2_000
+_CONNECT_SECONDS = 2.0
 """After this time a new attempt to connect begins. TCP would wait ever longer between its own."""
+_POLL_MS_MAX = 60_000
+"""A poll can't take every timeout that a user may give."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder().decode
@@ -32,9 +34,22 @@ class Prober:
 
     With ``keys``, the connections are encrypted. While the key of a cluster is replaced there are
     two, and each node accepts one of them. So there is a socket for each until one has connected.
+
+    ``link_seconds`` is the time that a slow link may need to connect and to carry a request and its
+    reply. It is added to every time limit. ``timeout`` is the longest wait that the caller plans.
     """
 
-    def __init__(self, endpoints: Mapping[str, str], keys: ClientKeys | None = None) -> None:
+    def __init__(
+        self,
+        endpoints: Mapping[str, str],
+        keys: ClientKeys | None = None,
+        *,
+        link_seconds: float = 0,
+        timeout: float = 0,
+    ) -> None:
+        # The handshake of TCP is one of at least three round trips before the first reply.
+        self._connect_seconds = min(max(_CONNECT_SECONDS, timeout / 3), SILENCE_SECONDS)
+        self._link_seconds = link_seconds
         self._endpoints = endpoints
         self._keys = keys
         self._context = zmq.Context()
@@ -69,7 +84,7 @@ class Prober:
         by_socket = {made: name for name in replies for made in self._sockets_of(name)}
         for made in by_socket:
             poller.register(made, zmq.POLLOUT | zmq.POLLIN)
-        deadline = time.monotonic() + seconds
+        deadline = time.monotonic() + seconds + self._link_seconds
         while None in replies.values():
             left_ms = int((deadline - time.monotonic()) * 1000)
             if left_ms <= 0:
@@ -77,7 +92,7 @@ class Prober:
             pauses = [
                 int(connector.advance() or left_ms) for connector in self._connectors.values()
             ]
-            for ready_socket, events in poller.poll(min(left_ms, *pauses)):
+            for ready_socket, events in poller.poll(min(left_ms, _POLL_MS_MAX, *pauses)):
                 name = by_socket[ready_socket]
                 if ready_socket.closed:
                     continue
@@ -121,7 +136,7 @@ class Prober:
     def _connect(self, endpoint: str, server_key: str) -> "zmq.Socket[bytes]":
         made = self._context.socket(zmq.DEALER)
         made.setsockopt(zmq.IMMEDIATE, 1)
-        made.setsockopt(zmq.CONNECT_TIMEOUT, _CONNECT_MS)
+        made.setsockopt(zmq.CONNECT_TIMEOUT, int(1_000 * self._connect_seconds))
         limit_silence(made)
         made.setsockopt(zmq.LINGER, 0)
         made.setsockopt(zmq.RECONNECT_IVL, 10)
@@ -140,13 +155,13 @@ class Prober:
 
 
 def is_listening(endpoint: str) -> bool:
-    """Return whether a process accepts connections at an endpoint."""
+    """Return whether a process accepts connections at an endpoint, or may: it is slow."""
     host, _, port = endpoint.removeprefix("tcp://").rpartition(":")
     try:
         with socket.create_connection((host.strip("[]"), int(port)), timeout=0.2):
             return True
-    except OSError:
-        return False
+    except OSError as error:
+        return isinstance(error, TimeoutError)
 
 
 def _send(to: "zmq.Socket[bytes]", body: bytes) -> bool:

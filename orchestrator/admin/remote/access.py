@@ -16,7 +16,7 @@ from ..addresses import shown
 from ..cluster import ClusterInfo, endpoints
 from ..data.client import OneShotClient
 from ..observe.events import listen_in_order
-from ..observe.probe import Prober
+from ..observe.probe import Prober, is_listening
 from ..observe.view import (
     ANSWER_SECONDS,
     ASK_SECONDS,
@@ -36,6 +36,8 @@ class RemoteAccess:
         seeds: the endpoints of one or several nodes.
         source: where the user has named them, for messages.
         key: the credential of this client; empty if the cluster requires none.
+        timeout: how long the user lets a node take to answer; 0: as long as usual. The first
+            answers show how slow the link is, which extends all later time limits.
 
     Raises:
         BadConfiguration: the credential can't be used.
@@ -43,14 +45,18 @@ class RemoteAccess:
 
     is_remote = True
 
-    def __init__(self, seeds: Sequence[str], source: str, key: str = "") -> None:
+    def __init__(
+        self, seeds: Sequence[str], source: str, key: str = "", timeout: float = 0
+    ) -> None:
         self.seeds = seeds
         self.source = source
         try:
             self.key = ClientKey(key) if key else None
         except KeyFileError as error:
             raise BadConfiguration(str(error)) from error
+        self.timeout = timeout
         self._found: Found | None = None
+        self._link_seconds = 0.0
 
     def load(self) -> ClusterInfo:
         """Ask the nodes for the members; if none answers, return the last known ones.
@@ -65,8 +71,9 @@ class RemoteAccess:
         known = [] if self._found is None else [node.client for node in self._found.state.nodes]
         places = list(dict.fromkeys([*self.seeds, *known]))
         with closing(self._prober({place: place for place in places})) as prober:
-            found = discover(places, prober)
+            found = discover(places, prober, self.timeout if self._found is None else 0)
         if found is not None:
+            self._link_seconds = found.link_seconds
             self._found = found
         if self._found is None:
             raise unreachable(self.seeds, self.source, self.key)
@@ -86,6 +93,8 @@ class RemoteAccess:
             return
         with closing(self.prober(state)) as prober:
             view = self.observe(state, prober, ANSWER_SECONDS)
+            if self.timeout > ANSWER_SECONDS and _needs_slow_nodes(view):
+                view = self.observe(state, prober, self.timeout)
         state.saw_leader(view.leader, view.term)  # The nodes that were named may be cut off.
         if view.leader is None and view.answering < view.quorum:
             raise NoQuorum(
@@ -105,7 +114,7 @@ class RemoteAccess:
 
     def admin_sender(self, state: ClusterInfo) -> Sender:
         """Return a sender for the same sockets."""
-        return Sender(endpoints(state), state.leader, self.key)
+        return Sender(endpoints(state), state.leader, self.key, link_seconds=self._link_seconds)
 
     def observe(
         self, state: ClusterInfo, prober: Prober, seconds: float = ASK_SECONDS
@@ -136,6 +145,7 @@ class RemoteAccess:
             key=self.key,
             load=self.load,
             require_quorum=self.require_quorum,
+            link_seconds=self._link_seconds,
         )
 
     def explain_silence(self) -> str:
@@ -172,4 +182,13 @@ class RemoteAccess:
         return f"nodes answer, but can't be reached at their ports for events: {ports}"
 
     def _prober(self, places: Mapping[str, str]) -> Prober:
-        return Prober(places, None if self.key is None else self.key.read())
+        keys = None if self.key is None else self.key.read()
+        return Prober(places, keys, link_seconds=self._link_seconds, timeout=self.timeout)
+
+
+def _needs_slow_nodes(view: ClusterView) -> bool:
+    """Return whether a quorum is missing, but silent nodes may still complete it."""
+    if view.leader is not None or view.answering >= view.quorum:
+        return False
+    silent = [node.client for node in view.nodes if node.voter and node.state == UNREACHABLE]
+    return view.answering + sum(map(is_listening, silent)) >= view.quorum

@@ -1,6 +1,7 @@
 """Finds all nodes of a cluster from the endpoints of some of them."""
 
 import socket
+import time
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -19,12 +20,14 @@ from raftcache.status import Status, statuses_of
 from ...errors import NoCluster, UsageError
 from ..addresses import parse_address, shown
 from ..cluster import ClusterInfo, Members, NodeRecord
-from ..observe.probe import Prober, Reply
+from ..observe.probe import Prober, Reply, is_listening
 from ..observe.view import ANSWER_SECONDS
 
 OTHERS_SECONDS = 0.1
 """How long to wait for other replies afterwards."""
 _CONNECT_SECONDS = 1.0
+_ROUND_TRIPS = 6
+"""One more than the first reply over an encrypted connection takes."""
 
 
 class Found(NamedTuple):
@@ -33,22 +36,28 @@ class Found(NamedTuple):
     state: ClusterInfo
     members: Members
     """The newest configuration that a node knows; empty if no node has joined yet."""
+    link_seconds: float
+    """The time that the link may need to connect, and to carry a request and its reply."""
 
 
-def discover(endpoints: Sequence[str], prober: Prober) -> Found | None:
+def discover(endpoints: Sequence[str], prober: Prober, seconds: float = 0) -> Found | None:
     """Ask the nodes at these endpoints for all members; return None if none of them answers.
 
     The result has the endpoints through which nodes have answered, because an advertised address
-    may not be reachable from here.
+    may not be reachable from here. The nodes get at least ``seconds`` to answer.
 
     Raises:
         UsageError: the nodes belong to different clusters.
     """
-    statuses = statuses_of(prober.query(endpoints, "status", ANSWER_SECONDS, OTHERS_SECONDS))
+    began = time.monotonic()
+    statuses = _first_statuses(endpoints, prober, seconds)
     if not statuses:
         return None
+    answered = time.monotonic()
     _require_one_cluster(statuses)
-    members = prober.query(statuses, "members", ANSWER_SECONDS, OTHERS_SECONDS)
+    members = prober.query(statuses, "members", max(ANSWER_SECONDS, seconds), OTHERS_SECONDS)
+    # Either measurement may be too long, because a node was starting or did not answer.
+    link_seconds = min(2 * (answered - began), _ROUND_TRIPS * (time.monotonic() - answered))
     newest: Reply = max(
         members.values(),
         key=lambda reply: int(reply["configuration_index"]),
@@ -65,7 +74,23 @@ def discover(endpoints: Sequence[str], prober: Prober) -> Found | None:
     for status in (*statuses.values(), *statuses_of(members).values()):
         if status.leader is not None:
             state.saw_leader(status.leader.id, status.term or 0)
-    return Found(state, msgspec.convert(newest, Members))
+    return Found(state, msgspec.convert(newest, Members), link_seconds)
+
+
+def _first_statuses(endpoints: Sequence[str], prober: Prober, seconds: float) -> dict[str, Status]:
+    """Return the statuses of the nodes that answer first.
+
+    The wait is longer than usual only if some host does not refuse the connection.
+    """
+    deadline = time.monotonic() + seconds
+    request = {"op": "status", "id": 0}  # With one id, a late reply still counts.
+    replies = prober.ask(endpoints, request, ANSWER_SECONDS, others_seconds=OTHERS_SECONDS)
+    left = deadline - time.monotonic()
+    if not any(replies.values()) and left > 0 and any(map(is_listening, endpoints)):
+        replies = prober.ask(endpoints, request, left, others_seconds=OTHERS_SECONDS)
+    return statuses_of(
+        {place: reply for place, reply in replies.items() if reply and reply.get("ok")}
+    )
 
 
 def unreachable(endpoints: Iterable[str], source: str, key: ClientKey | None) -> NoCluster:

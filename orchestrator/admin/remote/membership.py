@@ -18,6 +18,7 @@ class RemoteOperation(Operation):
     """
 
     def __init__(self, cluster: RemoteAccess, notify: Notify) -> None:
+        self._timeout = cluster.timeout
         state = cluster.load()
         cluster.require_quorum(state)
         # Now all members are asked: an endpoint may be that of a node which was removed.
@@ -31,7 +32,8 @@ class RemoteOperation(Operation):
 
     def executor(self) -> ChangeExecutor:
         """Return an executor that controls no processes."""
-        return ChangeExecutor(self.state, MembershipRequests(self.cluster, self.state))
+        requests = MembershipRequests(self.cluster, self.state, self._timeout)
+        return ChangeExecutor(self.state, requests)
 
     def _address_conflict(self, node: NewNode) -> str:
         others = [

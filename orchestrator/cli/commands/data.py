@@ -16,11 +16,11 @@ from raftcache.common.program import PROGRAM
 from raftcache.limits import TTL_MS_MAX
 
 from ...admin.cluster import ClusterInfo
-from ...admin.data.client import TIMEOUT_SECONDS, OneShotClient
+from ...admin.data.client import LONG_TIMEOUT_SECONDS, TIMEOUT_SECONDS, OneShotClient
 from ...display import counted, describe_collection
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
 from ...units import parse_duration_ms
-from ..command import CommandCall, argument, command, exclusive, switch, to_seconds
+from ..command import CommandCall, argument, command, exclusive, request_timeout, switch
 from ..console import Console, as_json_value, closed_streams, one_line, printable
 from ..fence import FENCE, open_client
 
@@ -60,13 +60,7 @@ _IF_REV = argument(
     metavar="N",
     help="only if the key is at this revision; 0: only if it does not exist",
 )
-_TIMEOUT = argument(
-    "--timeout",
-    type=to_seconds,
-    default=TIMEOUT_SECONDS,
-    metavar="5s",
-    help="deadline of the request (default: 5s)",
-)
+_TIMEOUT = request_timeout(TIMEOUT_SECONDS)
 
 
 def _client(call: CommandCall) -> "closing[OneShotClient]":
@@ -438,6 +432,7 @@ def _for_json(item: dict[str, Any]) -> dict[str, Any]:
     ),
     switch("--prev", help="print the previous values, too"),
     argument("-n", "--count", type=_integer(1, "from 1"), metavar="N", help="end after N changes"),
+    request_timeout(LONG_TIMEOUT_SECONDS),
 )
 def run_watch(call: CommandCall) -> None:
     """Print every change of a key, of all keys with a prefix, or of all keys.
@@ -469,7 +464,7 @@ def run_watch(call: CommandCall) -> None:
     def load() -> ClusterInfo:
         return call.cluster.load_running()  # the folder may have been renamed
 
-    with closing(call.cluster.client(TIMEOUT_SECONDS)) as client:
+    with _client(call) as client:
         explain = call.cluster.explain_silence
         watching = WatchStream(client, load, cursor, note=console.note, explain=explain)
         began = watching.begin()

@@ -18,13 +18,14 @@ from raftcache.common.program import PROGRAM
 from raftcache.status import Status
 
 from ...admin.cluster import ClusterInfo
+from ...admin.data.client import TIMEOUT_SECONDS
 from ...errors import NoCluster, TryAgain, UsageError
 from ...hosting.folder.paths import FILE_VARIABLE
 from ...hosting.processes.job import EXIT_SIGNALLED
 from ...hosting.processes.job_cleanup import GRACE_SECONDS_WITHOUT_LOCK
 from ...hosting.processes.signals import ENDING
 from ...units import parse_duration_ms
-from ..command import CommandCall, argument, command, to_seconds
+from ..command import CommandCall, argument, command, request_timeout, to_seconds
 from ..console import Console
 from .run import ENDPOINTS, FENCE_CREATE_REV, FENCE_KEY, require_program, start_command
 
@@ -69,6 +70,7 @@ def _ttl_ms(text: str) -> int:
         help="wait this much longer if the previous holder did not release the lock; the same for "
         "all users of the name (default: 0s)",
     ),
+    request_timeout(TIMEOUT_SECONDS),
     argument("command", nargs="*", metavar="CMD", help="command and its arguments, after --"),
 )
 def run_lock(call: CommandCall) -> int:
@@ -99,7 +101,8 @@ def run_lock(call: CommandCall) -> int:
     state = call.cluster.load()
     endpoints = [node.client for node in state.nodes]
     key = _credential_path(call)
-    with Client(endpoints, session_ttl=options.ttl / 1_000, key=key) as client:
+    timeout = max(options.timeout, options.wait or 0)
+    with Client(endpoints, timeout=timeout, session_ttl=options.ttl / 1_000, key=key) as client:
         try:
             _check_cluster(client, state)
             lock = Lock(client, options.name, delay=options.delay)

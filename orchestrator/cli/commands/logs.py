@@ -17,7 +17,7 @@ from ...hosting.config.spec import GATEWAY
 from ...hosting.folder.logs import follow, last_lines_with_crashes
 from ...hosting.folder.paths import Paths
 from ...hosting.folder.state import ClusterState, load_existing
-from ..command import CommandCall, argument, command, number, switch, to_seconds
+from ..command import CommandCall, argument, command, number, request_timeout, switch, to_seconds
 from ..console import Console, printable
 
 _COLOURS = ("green", "yellow", "bold", "red", "dim")
@@ -112,6 +112,7 @@ _INDENT = " " * 14
         help="how long to listen (default: 2s)",
     ),
     switch("--all", help="print every event with its fields, commits too"),
+    request_timeout(),
 )
 def run_events(call: CommandCall) -> None:
     """Print what the nodes do as it happens: elections, votes and their reasons, and faults.
@@ -127,7 +128,11 @@ def run_events(call: CommandCall) -> None:
     cluster = call.cluster
     seconds = None if call.options.follow else call.options.duration
     state = cluster.load() if seconds is None else cluster.load_running()
-    if seconds is not None and not any(is_listening(node.client) for node in state.nodes):
+    if (
+        seconds is not None
+        and not cluster.is_remote
+        and not any(is_listening(node.client) for node in state.nodes)
+    ):
         raise NoCluster("no node is running", hint=f"{PROGRAM} up")
     call.console.note("listening" + ("; Ctrl-C ends" if seconds is None else f" for {seconds:g} s"))
     printer = _EventPrinter(call.console, [node.name for node in state.nodes], raw=call.options.all)

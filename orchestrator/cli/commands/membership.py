@@ -18,7 +18,7 @@ from ...display import from_here
 from ...errors import UsageError, reporting_changes
 from ...hosting.config.spec import NODES_MAX
 from ...hosting.membership.commands import begin
-from ..command import CommandCall, argument, command, number, switch, to_seconds
+from ..command import CommandCall, argument, command, number, request_timeout, switch, to_seconds
 from ..console import Console
 from ..status_table import view_as_json
 from .process import NODES
@@ -92,6 +92,7 @@ def run_add(call: CommandCall) -> None:
 @command(
     NODES,
     switch("--by-name", help="take NODES as names only (for scripts)"),
+    request_timeout(),
 )
 def run_remove(call: CommandCall) -> None:
     """Remove nodes permanently, in one change of the membership, and end their processes.
@@ -239,7 +240,8 @@ def _summary(outcomes: list[Outcome]) -> str:
 
 
 @command(
-    argument("nodes", nargs="*", metavar="NODES", help=f"the next leader is one of these: {HELP}")
+    argument("nodes", nargs="*", metavar="NODES", help=f"the next leader is one of these: {HELP}"),
+    request_timeout(),
 )
 def run_transfer(call: CommandCall) -> None:
     """Transfer the leadership to another node, by default to the one with the most complete log.

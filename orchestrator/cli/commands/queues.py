@@ -17,12 +17,12 @@ from raftcache.monitoring.inspection import topics
 from raftcache.monitoring.inspection.steps import Collection, as_json
 from raftcache.status import CollectionLength
 
-from ...admin.data.client import TIMEOUT_SECONDS
+from ...admin.data.client import LONG_TIMEOUT_SECONDS, OneShotClient
 from ...admin.data.queues import QueueAdmin
 from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, CheckFailed, OrchestratorError, UsageError
 from ...progress import ProgressNotes
-from ..command import CommandCall, argument, command, number, switch
+from ..command import CommandCall, argument, command, number, request_timeout, switch
 from ..console import Console, columns, has_width, one_line
 from ..fence import FENCE, open_client
 from ..target import hint_for
@@ -63,6 +63,7 @@ _NO_EXCEPTION = "none: its workers have ended, or have released it"
     ),
     switch("--yes", help="discard, clear: do not ask"),
     FENCE,
+    request_timeout(),
 )
 def run_queue(call: CommandCall) -> int:
     """List work queues or a queue's failed jobs, retry or discard failed jobs, or delete all jobs.
@@ -93,11 +94,15 @@ def run_queue(call: CommandCall) -> int:
         prefix = Queue("queue", options.name, namespace=namespace).prefix
     except ValueError as error:
         raise UsageError(f"this is not the name of a queue: {error}") from error
-    with open_client(call, TIMEOUT_SECONDS) as client:
+    with _client(call) as client:
         if client.count(prefix):
             admin = QueueAdmin(client, prefix)
             return _change(call, admin) if options.action else _list_failed(call, admin)
     return _show_listed(call)
+
+
+def _client(call: CommandCall) -> "closing[OneShotClient]":
+    return open_client(call, call.options.timeout or LONG_TIMEOUT_SECONDS)
 
 
 def _list_queues(call: CommandCall) -> int:
@@ -145,7 +150,7 @@ def _show_work_queue(call: CommandCall, queues: list[QueueInfo]) -> int:
         commands = [one_line(os.fsencode(queue_command(*name))) for name in names[:_ROWS]]
         raise CheckFailed("there is no such queue outside a namespace", hint="\n".join(commands))
     call.options.name, call.options.namespace = names[0]
-    with closing(call.cluster.client(TIMEOUT_SECONDS)) as client:
+    with _client(call) as client:
         return _list_failed(call, QueueAdmin(client, queues[0].prefix))
 
 

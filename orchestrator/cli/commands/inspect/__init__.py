@@ -21,7 +21,7 @@ from raftcache.monitoring.inspection.steps import (
 
 from ....errors import TryAgain, UsageError
 from ....progress import ProgressNotes
-from ...command import CommandCall, argument, command, number, to_seconds
+from ...command import CommandCall, argument, command, number, request_timeout, to_seconds
 from ...target import hint_for
 from . import tables
 
@@ -59,6 +59,7 @@ def _sample_seconds(text: str) -> float:
         metavar="N",
         help="the most prefixes, keys, slow requests or sessions to print (default: 20)",
     ),
+    request_timeout(),
 )
 def run_inspect(call: CommandCall) -> None:
     """Show what uses the memory, hot keys, slow requests, clients, queues or settings.
@@ -140,9 +141,10 @@ def _settings() -> Collection[dict[str, Any]]:
 def _performer(call: CommandCall, topic: str) -> Iterator[Callable[[Ask | Pause], object]]:
     """Return the function that performs a step. It asks only nodes that answer now."""
     cluster = call.cluster
+    seconds = call.options.timeout or ANSWER_SECONDS
     state = cluster.load_running()
     with closing(cluster.prober(state)) as prober:
-        view = cluster.observe(state, prober, ANSWER_SECONDS)
+        view = cluster.observe(state, prober, seconds)
 
         def perform(step: Ask | Pause) -> object:
             if isinstance(step, Pause):
@@ -152,6 +154,6 @@ def _performer(call: CommandCall, topic: str) -> Iterator[Callable[[Ask | Pause]
                 return None
             names = step.nodes or [node.name for node in view.nodes]
             answering = [name for name in names if view.node(name).status]
-            return dict.fromkeys(names) | prober.ask(answering, step.request, ANSWER_SECONDS)
+            return dict.fromkeys(names) | prober.ask(answering, step.request, seconds)
 
         yield perform

@@ -136,3 +136,8 @@ def test_without_a_quorum_nothing_is_sent(stack: ExitStack) -> None:
     client = RemoteAccess([node(stack, "n1", members, leader=None)], "").client(1.0)
     with closing(client), pytest.raises(NoQuorum, match="1 of 3 nodes answer, and 2 must agree"):
         client.get(b"k")
+
+
+def test_a_timeout_does_not_delay_the_error_if_connections_are_refused(short_timeouts):
+    with pytest.raises(NoCluster, match="Connection refused"):
+        RemoteAccess([GONE], "--endpoints", timeout=3_600).load()
