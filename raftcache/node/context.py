@@ -67,6 +67,10 @@ class BaseNode:
         self.now_ms = self.started_ms = now_ms
         self.scheduler.start(now_ms)
 
+    def publish(self, kind: str, **fields: Any) -> None:
+        """Publish and log an event of this node, which has no term yet."""
+        self.events.publish(kind, 0, **fields)
+
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class NodeContext(BaseNode):

@@ -125,7 +125,7 @@ class SettingsFile:
     """
 
     def __init__(self, path: str) -> None:
-        self._path = path
+        self.path = path
         self._due_ms = 0
         self._version: tuple[int, ...] = ()
 
@@ -135,11 +135,11 @@ class SettingsFile:
             return limits
         self._due_ms = now_ms + CHECK_MS
         try:
-            found = Path(self._path).stat()
+            found = Path(self.path).stat()
             version = (found.st_ino, found.st_ctime_ns, found.st_size)
             if version == self._version:
                 return limits
-            stored = read_settings(self._path)
+            stored = read_settings(self.path)
         except (OSError, SettingsError):  # It is read again at the next check.
             return limits
         self._version = version

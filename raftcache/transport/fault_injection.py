@@ -62,6 +62,8 @@ class LinkFaults:
         self.active = False
         """Whether there is a rule or a delayed frame."""
         self.rules: tuple[FaultRule, ...] = ()
+        self.changed_ms = now_ms()
+        """Since when the rules are in force."""
         self.counts: Counter[str] = Counter()
         """The number of frames that were ``lost``, ``delayed``, ``doubled`` or ``reordered``."""
         self._random = random
@@ -81,6 +83,7 @@ class LinkFaults:
         rules any more, they are due at once.
         """
         self.rules = tuple(rules)
+        self.changed_ms = self._now_ms()
         grouped: dict[tuple[str, bool], list[FaultRule]] = {}
         for rule in self.rules:
             grouped.setdefault((rule.peer, rule.direction == "in"), []).append(rule)
