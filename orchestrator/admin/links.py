@@ -1,8 +1,8 @@
-"""Computes the injected faults of the links between nodes, and the rules for each node.
+"""The state of the links between nodes, the rules for each node, and their descriptions.
 
 A pair (sender, receiver) is one direction of a link. Both ends of a cut pair have a rule, so that
-it stays cut if one of them restarts, and no message passes while a partition changes. Other faults
-have a rule at the sender only, because they would happen twice otherwise.
+no message passes while a partition changes. Other faults have a rule at the sender only, because
+they would happen twice otherwise. Clients have no rules, so the receiver has those of requests.
 """
 
 import random
@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.common.names import in_order
+from raftcache.common.names import CLIENTS, in_order
 from raftcache.common.program import PROGRAM
 from raftcache.monitoring.health.links import Pair
 from raftcache.monitoring.health.links import describe_rule as describe_fields
@@ -24,8 +24,8 @@ from ..errors import UsageError
 from .selectors import Candidates, resolve, split_selectors
 
 
-class LinkFault(msgspec.Struct, frozen=True):
-    """A fault of a pair that is not cut."""
+class LinkRule(msgspec.Struct, frozen=True):
+    """What happens to the messages of a pair, other than a cut."""
 
     source: str
     rule: FaultRule
@@ -38,47 +38,20 @@ class LinkFault(msgspec.Struct, frozen=True):
 
 
 class LinkState(msgspec.Struct, frozen=True):
-    """All injected faults of the links of a cluster."""
+    """The effect of all injected faults on the links of a cluster."""
 
     cuts: frozenset[Pair] = frozenset()
-    faults: tuple[LinkFault, ...] = ()
+    faults: tuple[LinkRule, ...] = ()
 
     def __bool__(self) -> bool:
         """Return whether there are any faults."""
         return bool(self.cuts or self.faults)
 
-    def with_faults(self, added: Iterable[LinkFault]) -> "LinkState":
-        """Add faults; they replace others with the same pair and message types."""
-        new = list(added)
-        replaced = {(fault.pair, frozenset(fault.rule.types)) for fault in new}
-        kept = [
-            fault
-            for fault in self.faults
-            if (fault.pair, frozenset(fault.rule.types)) not in replaced
-        ]
-        return LinkState(self.cuts, (*kept, *new))
-
-    def among(self, names: Iterable[str]) -> "LinkState":
-        """Return the faults between the given nodes only; others have left the cluster."""
-        known = set(names)
-        return LinkState(
-            frozenset(pair for pair in self.cuts if known >= {*pair}),
-            tuple(fault for fault in self.faults if known >= {*fault.pair}),
-        )
-
-    def without(self, names: Iterable[str]) -> "LinkState":
-        """Return the faults without those of the given nodes' links."""
-        healed = set(names)
-        return LinkState(
-            frozenset(pair for pair in self.cuts if not healed & {*pair}),
-            tuple(fault for fault in self.faults if not healed & {*fault.pair}),
-        )
-
 
 def links_from_rules(rules: Mapping[str, Sequence[FaultRule]]) -> LinkState:
     """Return the faults that result from the rules of all nodes."""
     cuts: set[Pair] = set()
-    faults: list[LinkFault] = []
+    faults: list[LinkRule] = []
     for name in in_order(rules):
         for rule in rules[name]:
             outward = rule.direction == "out"
@@ -87,7 +60,7 @@ def links_from_rules(rules: Mapping[str, Sequence[FaultRule]]) -> LinkState:
                 cuts.add((source, target))
             else:
                 plain = msgspec.structs.replace(rule, peer=target, direction="out")
-                faults.append(LinkFault(source, plain))
+                faults.append(LinkRule(source, plain))
     return LinkState(frozenset(cuts), tuple(faults))
 
 
@@ -100,25 +73,19 @@ def parse_rules(fields: object) -> list[FaultRule]:
     return found
 
 
-def rules_for(links: LinkState, name: str, reached: Iterable[str]) -> list[FaultRule]:
-    """Return the rules for a node, cuts first, because the first matching rule applies.
-
-    ``reached`` are the nodes that can get rules. For a sender that can't, the receiver gets them.
-    """
-    reached_nodes = set(reached)
+def rules_for(links: LinkState, name: str) -> list[FaultRule]:
+    """Return the rules for a node, cuts first, because the first matching rule applies."""
     rules = []
     for source, target in sorted(links.cuts):
         if source == name:
             rules.append(FaultRule(peer=target, direction="out", drop=1.0))
         elif target == name:
             rules.append(FaultRule(peer=source, direction="in", drop=1.0))
-    by_types = sorted(links.faults, key=lambda fault: not fault.rule.types)
-    for fault in by_types:
-        source, target = fault.pair
-        if source == name:
+    for fault in sorted(links.faults, key=lambda fault: not fault.rule.types):
+        if fault.source == name:
             rules.append(fault.rule)
-        elif target == name and source not in reached_nodes:
-            rules.append(msgspec.structs.replace(fault.rule, peer=source, direction="in"))
+        elif fault.pair == (CLIENTS, name):
+            rules.append(msgspec.structs.replace(fault.rule, peer=CLIENTS, direction="in"))
     return rules
 
 

@@ -234,9 +234,8 @@ class RaftCluster:
         self._recorders = 0
         view = self.cluster.status()
         if self._suspect or not view.ready or view.faults:
-            self.cluster.resume()  # first, because a paused node keeps the faults of its links
-            with suppress(TryAgain):  # no node runs
-                self.cluster.heal()
+            self.cluster.heal()
+            self.cluster.resume()
             self.cluster.start(seconds=READY_SECONDS_MAX)
             self.wait_ready()
             self._suspect = False

@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 
+from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.lifecycle import process_control
 from orchestrator.hosting.processes.ports import PortReservation
 from orchestrator.hosting.processes.process import processes_of_run
@@ -103,6 +104,19 @@ def test_released_cluster_supports_node_and_membership_commands(shell):
 
     assert shell.status("ok")["leader"]
     assert shell("get", "greeting")[1] == "hello\n"
+
+
+@pytest.mark.parametrize("release", SUPPORTED_RELEASES[-1:])
+def test_released_nodes_get_the_rules_of_overlapping_faults(shell):
+    cluster = Cluster.at(shell.folder / "cluster.yaml")
+    succeed("link all all --delay 1ms")
+    lasting = cluster.status().faults
+
+    succeed("link n1 n2 --drop 1% --for 1ms", "isolate n3 --for 1ms", "wait")
+    assert cluster.status().faults == lasting != {}
+
+    succeed("pause n3", "heal", "resume", "wait")
+    assert cluster.status().faults == {}
 
 
 @pytest.mark.parametrize("release", ["a5b116db"])

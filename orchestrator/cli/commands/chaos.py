@@ -48,7 +48,8 @@ def run_chaos(call: CommandCall) -> int:
     may be lost, and all operations must be linearizable. The results are kept in runs/. However it
     ends, all faults are undone and the cluster is stopped. Exit codes: 0 no guarantee was violated;
     1 one was violated, the cluster did not recover, or an expectation of the scenario was missed;
-    2 undecided; 64 there is no such scenario; 78 the file has mistakes.
+    2 undecided, for example because no fault could be injected; 64 there is no such scenario;
+    78 the file has mistakes.
 
     Examples:
         bin/cluster chaos list
@@ -133,6 +134,7 @@ def _dry_run(call: CommandCall, scenario: Scenario, seed: int) -> int:
                 "for_s": None
                 if planned_step.step.for_ms is None
                 else planned_step.step.for_ms / 1_000,
+                "when": "ready" if planned_step.step.when_ready else None,
                 "line": planned_step.step.line,
             }
             for planned_step in planned

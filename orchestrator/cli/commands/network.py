@@ -7,6 +7,7 @@ from raftcache.common.program import PROGRAM
 from raftcache.monitoring.health.links import describe_cuts, describe_groups
 from raftcache.protocol.fault_rules import BANDWIDTH_MAX, DELAY_MS_MAX, FaultRule, kind_named
 
+from ...admin.faults import new_fault_id
 from ...admin.links import LinkState, as_json, describe_faults
 from ...admin.selectors import HELP
 from ...errors import UsageError
@@ -56,6 +57,7 @@ def run_partition(call: CommandCall) -> None:
     """Cut all links between groups of nodes; links that were cut before are restored.
 
     A node in no group keeps its links: with 'n1|n3', n2 reaches both. Prints who leads afterwards.
+    When the time of --for is over, the earlier cuts are in force again.
 
     Examples:
         bin/cluster partition 'leader|followers'
@@ -63,9 +65,9 @@ def run_partition(call: CommandCall) -> None:
         bin/cluster partition 'n1|n3'            # only n2 reaches both
         bin/cluster partition leader followers   # without quotes
     """
-    seen = control.read_links(call.paths, "partition")
-    change = control.plan_partition(seen.candidates, call.options.groups)
-    _inject(call, "partition", change)
+    seen = control.read_links(call.paths)
+    plan = control.plan_partition(seen.candidates, call.options.groups)
+    _inject(call, plan)
 
 
 @command(
@@ -80,7 +82,8 @@ def run_partition(call: CommandCall) -> None:
 def run_isolate(call: CommandCall) -> None:
     """Cut the links between each of these nodes and all others.
 
-    Their processes go on, and clients still reach them.
+    Their processes go on, and clients still reach them. They are also cut off from nodes that are
+    added later.
 
     Examples:
         bin/cluster isolate leader --for 3s
@@ -88,14 +91,14 @@ def run_isolate(call: CommandCall) -> None:
         bin/cluster isolate one-follower --out
     """
     options = call.options
-    seen = control.read_links(call.paths, "isolate")
-    change = control.plan_isolation(
+    seen = control.read_links(call.paths)
+    plan = control.plan_isolation(
         seen.candidates,
         options.nodes,
         inward=not options.only_out,
         outward=not options.only_in,
     )
-    _inject(call, "isolate", change)
+    _inject(call, plan)
 
 
 @command(
@@ -137,9 +140,11 @@ def run_link(call: CommandCall) -> None:
     """Lose, delay, duplicate, reorder or slow down the messages between nodes.
 
     This applies to both directions, unless --one-way is given. For the same link, a later command
-    replaces an earlier one. Without arguments, list all faults. KIND is a message type such as
-    AppendEntries or RequestVote; an unknown one is answered with a list of all. One end can be
-    `clients`: then requests and replies are lost, delayed or slowed down.
+    replaces an earlier one, with --for only for that time. With --type, other messages keep their
+    earlier fault, unless that was a cut. Without arguments, list all faults. KIND is a message type
+    such as AppendEntries or RequestVote; an unknown one is answered with a list of all. `all`
+    includes nodes that are added later. One end can be `clients`: then requests and replies are
+    lost, delayed or slowed down.
 
     Examples:
         bin/cluster link n1 n2 --drop 0.1
@@ -165,21 +170,22 @@ def run_link(call: CommandCall) -> None:
             "--bandwidth; `heal` removes it",
             hint=f"{PROGRAM} link {shlex.join(options.ends)} --drop 0.1",
         )
-    seen = control.read_links(call.paths, "link")
-    change = control.plan_link(seen.candidates, options.ends, rule, one_way=options.one_way)
-    _inject(call, "link", change)
+    seen = control.read_links(call.paths)
+    plan = control.plan_link(seen.candidates, options.ends, rule, one_way=options.one_way)
+    _inject(call, plan)
 
 
-def _inject(call: CommandCall, verb: str, change: LinkPlan) -> None:
+def _inject(call: CommandCall, plan: LinkPlan) -> None:
     """Inject a fault and report its effect; with ``--for``, remove it afterwards."""
     console = call.console
     duration = call.options.duration
+    fault_id = "" if duration is None else new_fault_id()
 
     def undo() -> None:
-        _report_healed(console, control.undo(call.paths, change, verb))
+        _report_healed(console, control.undo(call.paths, fault_id))
 
     with undone_after(duration, undo):
-        changed = control.apply_change(call.paths, change, verb, wait=not call.options.no_wait)
+        changed = control.inject(call.paths, plan, wait=not call.options.no_wait, fault_id=fault_id)
         _report(console, changed)
         if duration is None:
             console.say(f"  {PROGRAM} heal   removes all faults of links")
@@ -205,7 +211,7 @@ def _report(console: Console, changed: LinkChange) -> None:
     if led is not None and led in failover.nodes:
         console.say(f"  {led} led term {failover.old_term}")
     for name, state in changed.unreached.items():
-        console.say(f"  {name} is {state}: its links are cut at the other nodes only")
+        console.say(f"  {name} is {state}: it applies the fault as soon as it runs")
     if failover.has_quorum:
         for line in who_leads(console, failover, "heal"):
             console.say(f"  {line}")
@@ -247,7 +253,7 @@ def run_heal(call: CommandCall) -> None:
 
 
 def _report_healed(console: Console, healed: HealResult) -> None:
-    if not healed.removed:
+    if not healed.has_ended_faults:
         console.say("nothing to do: there is no such fault")
         return
     nodes = [node.name for node in healed.view.nodes]
@@ -257,9 +263,6 @@ def _report_healed(console: Console, healed: HealResult) -> None:
             console.say(f"  {line}")
     else:
         console.say("healed: no link has a fault")
-    for name, state in healed.unreached.items():
-        if state == "paused":
-            console.say(f"  {name} is paused and may hold faults still: resume it, and heal again")
     leader, term = healed.view.leader, healed.view.term
     if leader is None:
         console.say(f"  there is no leader yet:  {PROGRAM} wait --for leader")
@@ -279,13 +282,11 @@ def run_faults(call: CommandCall) -> None:
         bin/cluster faults
         bin/cluster faults --json
     """
-    seen = control.read_links(call.paths, "faults")
+    seen = control.read_links(call.paths)
     console = call.console
     lines = _in_force(seen.links, [node.name for node in seen.view.nodes])
     for line in lines or ["no link has a fault"]:
         console.say(line)
-    for name, state in seen.unreached.items():
-        console.say(f"  {name} is {state}, so its faults are unknown")
     if lines:
         told = ", ".join(f"{count:,} {what}" for what, count in seen.frames.items() if count)
         console.say(f"  messages affected since the nodes started: {told or 'none'}")

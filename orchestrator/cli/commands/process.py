@@ -11,6 +11,8 @@ import msgspec
 from raftcache.common.program import PROGRAM
 
 from ...admin.access import current_view
+from ...admin.cluster import PAUSED, UP
+from ...admin.faults import new_fault_id
 from ...admin.observe.failover import Failover
 from ...admin.observe.majority import Obstacle, find_obstacle
 from ...admin.observe.view import ClusterView
@@ -22,12 +24,14 @@ from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.lifecycle.differences import compare
 from ...hosting.lifecycle.process_control import without_gateway
+from ...hosting.lifecycle.process_faults import restore_processes
 from ...hosting.supervision.gateway import read_status
 from ..command import CommandCall, argument, command, switch, to_seconds
 from ..console import Console
 from ..differences import describe_comparison, list_processes
 from ..status_table import view_as_json
 
+_NONE_IS_DOWN = "nothing to do: none of these is down"
 _PROCESSES = f"{HELP}; or gateway"
 NODES = argument("nodes", nargs="+", metavar="NODES", help=HELP)
 PROCESSES = argument("nodes", nargs="+", metavar="NODES", help=_PROCESSES)
@@ -91,18 +95,14 @@ def _inject(call: CommandCall, fault: str, done: str, inject: Callable[..., Fail
     if options.duration is not None:
         # The nodes must be known before the fault, because a Ctrl-C may come at any time.
         nodes = process_control.choose(call.paths, nodes)
+    fault_id = "" if options.duration is None else new_fault_id()
     undone: dict[str, Any] = {}
 
     def undo() -> None:
-        undone["for_s"] = options.duration
-        if fault == "pause":
-            undone["resumed"] = without_gateway(_resume(call, nodes))
-        else:
-            started, fields = _start(call, nodes)
-            undone.update(fields, started=without_gateway(started))
+        undone.update(for_s=options.duration, **_undo(call, fault, nodes, fault_id))
 
     with undone_after(options.duration, undo):
-        failover = inject(call.paths, nodes, wait=not options.no_wait)
+        failover = inject(call.paths, nodes, wait=not options.no_wait, fault_id=fault_id)
         led = failover.old_leader
         term = f" (led term {failover.old_term})"
         names = [f"{name}{term}" if name == led else name for name in failover.nodes]
@@ -114,6 +114,29 @@ def _inject(call: CommandCall, fault: str, done: str, inject: Callable[..., Fail
         for line in who_leads(console, failover, back, fault):
             console.say(f"  {line}")
     document_failover(console, failover, **undone)
+
+
+def _undo(call: CommandCall, fault: str, nodes: list[str], fault_id: str) -> dict[str, Any]:
+    """End a fault, as far as other faults allow; return the fields for the document."""
+    console = call.console
+    began = time.monotonic()
+    restored = restore_processes(
+        call.paths, nodes, lambda faults: faults.without(fault_id), may_start=fault != "pause"
+    )
+    held = {name: state for name, state in restored.states.items() if state != UP}
+    for name, state in held.items():
+        stays = "paused" if state == PAUSED else "down"
+        console.say(f"{list_processes([name])} stays {stays}, because of another fault")
+    if fault == "pause":
+        if restored.resumed or not held:
+            _report_resumed(call, restored.resumed)
+        return {"resumed": without_gateway(restored.resumed)}
+    started = [name for name in restored.started if name not in held]
+    view = process_control.await_started(call.paths, started, notify=console.note)
+    if not started and not held:
+        console.say(_NONE_IS_DOWN)
+    fields = _report_started(console, "started", started, view, began)
+    return {**fields, "started": without_gateway(started)}
 
 
 @contextmanager
@@ -194,17 +217,17 @@ def run_resume(call: CommandCall) -> None:
         bin/cluster resume
         bin/cluster resume old-leader
     """
-    call.console.document(**_processes_as_json(_resume(call, _named_or(call, "paused"))))
+    resumed = process_control.resume(call.paths, _named_or(call, "paused"))
+    _report_resumed(call, resumed)
+    call.console.document(**_processes_as_json(resumed))
 
 
-def _resume(call: CommandCall, nodes: list[str]) -> list[str]:
-    resumed = process_control.resume(call.paths, nodes)
+def _report_resumed(call: CommandCall, resumed: list[str]) -> None:
     call.console.say(
         f"resumed {list_processes(resumed)}" if resumed else "none of these was paused"
     )
     if without_gateway(resumed):
         _warn(call.console, find_obstacle(current_view(call.cluster, call.cluster.load())))
-    return resumed
 
 
 @command(argument("nodes", nargs="*", metavar="NODES", help=_PROCESSES))
@@ -220,14 +243,13 @@ def run_start(call: CommandCall) -> None:
         bin/cluster start
         bin/cluster start n2
     """
-    started, fields = _start(call, _named_or(call, "down"))
-    call.console.document(**_processes_as_json(started), **fields)
-
-
-def _start(call: CommandCall, nodes: list[str]) -> tuple[list[str], dict[str, Any]]:
+    console = call.console
     began = time.monotonic()
-    started, view = process_control.start(call.paths, nodes, notify=call.console.note)
-    return started, _report_started(call.console, "started", started, view, began)
+    started, view = process_control.start(call.paths, _named_or(call, "down"), notify=console.note)
+    if not started:
+        console.say(_NONE_IS_DOWN)
+    fields = _report_started(console, "started", started, view, began)
+    console.document(**_processes_as_json(started), **fields)
 
 
 @command(
@@ -255,6 +277,8 @@ def run_restart(call: CommandCall) -> None:
     names, view = process_control.restart(
         call.paths, call.options.nodes, rolling=call.options.rolling, notify=console.note
     )
+    if not names:
+        console.say(_NONE_IS_DOWN)
     fields = _report_started(console, "restarted", names, view, began)
     state = load_existing(call.paths)
     for line in describe_comparison(
@@ -282,8 +306,6 @@ def _report_started(
         )
     if GATEWAY in names:
         console.say(f"{done} the gateway: it accepts connections  ({seconds:.1f} s)")
-    if not names:
-        console.say("nothing to do: none of these is down")
     warnings = _warn(console, obstacle)
     return {"seconds": round(seconds, 3), "view": view_as_json(view), "warnings": warnings}
 

@@ -15,7 +15,6 @@ from raftcache.common.program import PROGRAM
 
 from ...display import counted, from_here
 from ...errors import (
-    EXIT_CHECK_FAILED,
     EXIT_OK,
     BadConfiguration,
     NoCluster,
@@ -59,9 +58,10 @@ def run_run(call: CommandCall) -> int:
     The cluster uses free ports. RAFTCACHE_ENDPOINTS tells the command the endpoints, separated by
     commas; bin/cluster and Client.local() use this cluster there, too. The exit code is that of the
     command. With --chaos, the faults of a scenario are injected meanwhile, without its load, and a
-    page in `runs/` shows them with the elections and the command's output; a missed expectation of
-    the scenario turns exit code 0 into 1. Ctrl-C is left to the command. Any other signal that
-    would end `run` ends the command first, with all processes that it has started.
+    page in `runs/` shows them with the elections and the command's output. Exit code 0 then becomes
+    1 if an expectation of the scenario was missed, and 2 if none of its faults was injected. Ctrl-C
+    is left to the command. Any other signal that would end `run` ends the command first, with all
+    processes that it has started.
 
     Examples:
         bin/cluster run -- pytest tests/
@@ -96,12 +96,8 @@ def run_run(call: CommandCall) -> int:
         else:
             code, chaos = _perform_with_faults(call, command, environment, faults)
     console.note(f"it ended with {code}; the cluster is gone, nothing is left")
-    if (
-        code == EXIT_OK
-        and faults is not None
-        and not all(expectation.met for expectation in faults.expectations)
-    ):
-        code = EXIT_CHECK_FAILED
+    if faults is not None:
+        code = faults.exit_code(code)
     console.document(
         ok=code == EXIT_OK,
         command=command,
@@ -172,6 +168,7 @@ def _perform_with_faults(
     return code, {
         "report": _report(call, faults, command, code, output.text),
         "faults": faults.injected,
+        "coverage": msgspec.to_builtins(faults.coverage),
         "expectations": msgspec.to_builtins(faults.expectations),
     }
 
@@ -180,7 +177,7 @@ def _report(
     call: CommandCall, faults: "CommandFaults", command: list[str], code: int, output: str
 ) -> str | None:
     """Write the report of the faults; return its path. A full disk changes no exit code."""
-    from ...verification.chaos.reporting.results import runs_beside
+    from ...verification.chaos.reporting.results import COMMANDS_LOG, runs_beside
 
     try:
         path = faults.write_report(runs_beside(call.paths_if_any), command, code, output)
@@ -188,6 +185,8 @@ def _report(
         call.console.note(f"no report was written: {error}")
         return None
     call.console.note(f"report  {from_here(path)}")
+    if (path.parent / COMMANDS_LOG).exists():
+        call.console.note(f"output  {from_here(path.parent / COMMANDS_LOG)}")
     return str(path)
 
 

@@ -11,6 +11,7 @@ import secrets
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import msgspec
 
@@ -203,15 +204,19 @@ def save_if_possible(paths: Paths, state: ClusterState) -> None:
 
 
 @contextmanager
-def locked(paths: Paths, verb: str, *, seconds: float | None = None) -> Iterator[None]:
+def locked(
+    paths: Paths, verb: str, *, seconds: float | None = None, lock: Path | None = None
+) -> Iterator[None]:
     """Hold the lock of the cluster, so that only one command changes it at a time.
 
-    ``seconds`` limits the time to wait for the lock (default: 30).
+    ``seconds`` limits the time to wait for the lock (default: 30). ``lock`` is the file of another
+    lock, which protects only a part of the state folder.
 
     Raises:
         TryAgain: another command, which the message names, holds the lock.
     """
-    with paths.lock.open("a+b") as file:
+    lock = lock or paths.lock
+    with lock.open("a+b") as file:
         patience = LOCK_SECONDS_MAX if seconds is None else seconds
         deadline = time.monotonic() + patience
         while True:
@@ -226,7 +231,7 @@ def locked(paths: Paths, verb: str, *, seconds: float | None = None) -> Iterator
                 time.sleep(0.02)
             except OSError as error:
                 raise BadConfiguration(
-                    f"{paths.lock} can't be locked: {error.strerror}",
+                    f"{lock} can't be locked: {error.strerror}",
                     hint="name a folder on another file system with --state DIR",
                 ) from error
         with suppress(OSError):  # the disk is full; the text is only for messages

@@ -1,16 +1,15 @@
 """Injects faults into the links between nodes: partition, isolate, link, heal.
 
-The nodes apply the fault rules to their own messages, so this needs no root rights. A change is
-planned first, which resolves the selectors, and then applied: each node gets all its rules in one
-request. Both ends of a cut link drop its messages, so a node that can't be reached (dead or paused)
-is still cut off by its peers.
+The nodes apply the fault rules to their own messages, so this needs no root rights. A fault is
+planned first, which resolves the selectors, and then added to the list of faults. To end faults
+needs no lock of the cluster, so it also works while another command waits for the links.
 """
 
 import random
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Sequence
+from contextlib import closing
 
 import msgspec
 
@@ -19,52 +18,30 @@ from raftcache.monitoring.health.links import cuts_between, reachable_peers
 from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients
 
 from ...admin.cluster import endpoints
-from ...admin.links import (
-    LinkFault,
-    LinkState,
-    cuts_around,
-    links_from_rules,
-    parse_groups,
-    parse_rules,
-    rules_for,
-)
+from ...admin.faults import NEW_NODES, LinkFault
+from ...admin.links import LinkState, cuts_around, parse_groups
 from ...admin.observe.failover import WAIT_SECONDS, Failover, await_new_leader
-from ...admin.observe.probe import Prober, Reply
-from ...admin.observe.view import ASK_SECONDS, ClusterView
-from ...admin.selectors import Candidates, resolve
-from ...errors import BadConfiguration, CheckFailed, TryAgain, UsageError
+from ...admin.observe.probe import Prober
+from ...admin.observe.view import ClusterView
+from ...admin.selectors import Candidates, resolve, split_selectors
+from ...errors import TryAgain, UsageError
 from ...progress import polling
-from ..access import observe, require_running
+from ..access import observe, observe_once, require_running
 from ..folder.paths import Paths
-from ..folder.state import ClusterState, update_state
+from ..folder.state import load_existing, update_state
+from .link_rules import RuleChange, change_rules, read_rules
 
-REQUEST_SECONDS = 1.0
-"""Time for a node to confirm new rules."""
-_LOOK_SECONDS = 0.15
 _POLL_SECONDS = 0.01
 
 
-class LinkPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """A planned change to the links, with names instead of selectors."""
+class LinkPlan(msgspec.Struct, frozen=True):
+    """A planned fault of links, with names instead of selectors."""
 
-    cuts: frozenset[tuple[str, str]] = frozenset()
-    faults: tuple[LinkFault, ...] = ()
-    replaces_cuts: bool = False
-    """Whether earlier cuts end, as with a partition."""
+    fault: LinkFault
     groups: tuple[tuple[str, ...], ...] = ()
     """The groups of a partition."""
     isolated: tuple[str, ...] = ()
     """The isolated nodes."""
-
-    def applied(self, links: LinkState) -> LinkState:
-        """Return the links after the change."""
-        kept = frozenset() if self.replaces_cuts else links.cuts
-        return LinkState(kept | self.cuts, links.faults).with_faults(self.faults)
-
-    def undone(self, links: LinkState) -> LinkState:
-        """Return the links without the change; cuts that it has replaced don't come back."""
-        rest = tuple(fault for fault in links.faults if fault not in self.faults)
-        return LinkState(links.cuts - self.cuts, rest)
 
 
 class LinkChange(msgspec.Struct, frozen=True, kw_only=True):
@@ -78,107 +55,34 @@ class LinkChange(msgspec.Struct, frozen=True, kw_only=True):
     reachable: dict[str, list[str]]
     """For each running voter, the voters with which it can exchange messages, itself included."""
     unreached: dict[str, str]
-    """Nodes that did not get their rules, with their states."""
+    """Nodes that have not confirmed their rules, with their states."""
 
 
 class HealResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of `heal`."""
+    """The result of `heal`, or of the end of one fault."""
 
+    has_ended_faults: bool
+    """Whether there was a fault to end. Other faults may demand the same of the links."""
     removed: LinkState
-    """The faults that were removed."""
+    """The effects that have ended."""
     left: LinkState
-    """The faults that are left."""
+    """The effects of the faults that are left."""
     view: ClusterView
-    unreached: dict[str, str]
-    """Nodes that did not get their rules, with their states; paused nodes keep their old rules."""
     ready: bool
     """Whether all running nodes have caught up with the leader."""
     seconds: float
 
 
-class Network:
-    """The links of a cluster, and the fault rules of its nodes; these can be set under the lock."""
+class Network(msgspec.Struct, frozen=True, kw_only=True):
+    """The present state of a cluster and its links."""
 
-    def __init__(
-        self, view: ClusterView, state: ClusterState, prober: Prober, admin: Prober
-    ) -> None:
-        self.state = state
-        self.prober = prober
-        self.view = view
-        state.saw_leader(view.leader, view.term)
-        self.candidates = view.candidates(state)
-        self.nodes = [node.name for node in self.view.nodes]
-        self.alive = view.running
-        self._admin = admin
-        self.rules: dict[str, list[FaultRule]] = {}
-        self.frames: Counter[str] = Counter()
-        """Number of dropped, delayed, duplicated and reordered messages, summed over all nodes."""
-        # A silent node may only be busy. A starting one has no rules yet, so it isn't asked.
-        for name in [n.name for n in view.nodes if n.status is not None or n.state == "silent"]:
-            reply = self._request(name, {"op": "fault_list"})
-            if reply is not None:
-                self.rules[name] = parse_rules(reply.get("rules"))
-                self.frames.update(reply.get("frames", {}))
-
-    @property
-    def links(self) -> LinkState:
-        """The present faults of all links."""
-        return links_from_rules(self.rules).among([*self.nodes, CLIENTS])
-
-    @property
-    def unreached(self) -> dict[str, str]:
-        """The nodes that can't get rules, with their states."""
-        return {node.name: node.state for node in self.view.nodes if node.name not in self.rules}
-
-    def impose(self, links: LinkState) -> None:
-        """Send each reachable node its rules."""
-        reached = list(self.rules)
-        links = links.among([*self.nodes, CLIENTS])
-        for name in reached:
-            rules = rules_for(links, name, reached)
-            if rules == self.rules[name]:
-                continue
-            plain = [msgspec.to_builtins(rule) for rule in rules]
-            reply = self._request(name, {"op": "fault_set", "rules": plain})
-            if reply is None:
-                del self.rules[name]
-            else:
-                self.rules[name] = rules
-
-    def _request(self, name: str, fields: Reply) -> Reply | None:
-        reply = self._admin.ask([name], fields, REQUEST_SECONDS)[name]
-        if reply is not None and not reply.get("ok"):
-            message = str(reply.get("message", "no reason given"))
-            if reply.get("error") == "forbidden":
-                raise BadConfiguration(
-                    message,
-                    hint=f"write it into cluster.yaml, then:  {PROGRAM} down && {PROGRAM} up",
-                )
-            if fields["op"] == "fault_list":
-                return None  # it has not joined the cluster yet, and has no links
-            raise CheckFailed(f"{name} refuses: {message}")
-        return reply
-
-
-@contextmanager
-def _open_network(
-    paths: Paths, verb: str, *, seconds: float = ASK_SECONDS, needs_reply: bool = True
-) -> Iterator[Network]:
-    """Hold the lock, and read the rules of the nodes.
-
-    Raises:
-        BadConfiguration: cluster.yaml does not allow faults.
-        TryAgain: no node answers, although ``needs_reply`` is set.
-    """
-    with update_state(paths, verb) as state:
-        sockets = {name: paths.admin_endpoint(name) for name in endpoints(state)}
-        with closing(Prober(endpoints(state))) as prober, closing(Prober(sockets)) as admin:
-            view = observe(paths, state, prober, seconds)
-            require_running(paths, view)
-            network = Network(view, state, prober, admin)
-            if needs_reply and not network.rules:
-                raise TryAgain("no node answers; nothing was changed", hint=f"{PROGRAM} status")
-            yield network
+    view: ClusterView
+    candidates: Candidates
+    links: LinkState
+    frames: Counter[str]
+    """Number of dropped, delayed, duplicated and reordered messages, summed over all nodes."""
+    unreached: dict[str, str]
+    """Nodes that have not reported their rules, with their states."""
 
 
 def plan_partition(
@@ -193,7 +97,7 @@ def plan_partition(
     cuts = cuts_between(groups)
     if not cuts:
         raise UsageError("these groups have the same nodes, so no link would be cut")
-    return LinkPlan(cuts=cuts, replaces_cuts=True, groups=tuple(tuple(group) for group in groups))
+    return LinkPlan(LinkFault(action="partition", pairs=cuts), groups=tuple(map(tuple, groups)))
 
 
 def plan_isolation(
@@ -204,12 +108,12 @@ def plan_isolation(
     outward: bool = True,
     rng: random.Random | None = None,
 ) -> LinkPlan:
-    """Plan to cut all links of nodes, or only one direction of them."""
+    """Plan to cut all links of nodes, or only one direction of them; also those to new nodes."""
     names = _chosen(candidates, texts, rng)
-    cuts = cuts_around(names, candidates.names, inward=inward, outward=outward)
-    if not cuts:
+    if len(candidates.names) == 1:
         raise UsageError("a cluster of one node has no links")
-    return LinkPlan(cuts=cuts, isolated=tuple(names))
+    cuts = cuts_around(names, [*candidates.names, NEW_NODES], inward=inward, outward=outward)
+    return LinkPlan(LinkFault(action="isolate", pairs=cuts), isolated=tuple(names))
 
 
 def plan_link(
@@ -221,90 +125,99 @@ def plan_link(
     rng: random.Random | None = None,
 ) -> LinkPlan:
     """Plan to apply ``rule`` to the links between two sets of nodes, or nodes and `clients`."""
-    first, second = (
-        [CLIENTS]
-        if text == "clients" and text not in candidates.names
-        else _chosen(candidates, [text], rng)
-        for text in ends
-    )
+    first, second = (_end_of_link(candidates, text, rng) for text in ends)
     if CLIENTS in {*first, *second} and (complaint := wrong_for_clients(rule)):
         raise UsageError(complaint)
-    pairs = {(a, b) for a in first for b in second if a != b}
+    pairs = {(a, b) for a in first for b in second if a != b or a == NEW_NODES}
     if not one_way:
         pairs |= {(b, a) for a, b in pairs}
-    if not pairs:
+    effect = msgspec.structs.replace(rule, peer="", direction="out")
+    fault = LinkFault(action="link", pairs=frozenset(pairs), rule=effect)
+    if not fault.present_pairs:
         raise UsageError(
             "the two ends must be different nodes", hint=f"{PROGRAM} link n1 n2 --drop 0.1"
         )
-    if rule.is_cut:
-        return LinkPlan(cuts=frozenset(pairs))
-    faults = [
-        LinkFault(source, msgspec.structs.replace(rule, peer=target, direction="out"))
-        for source, target in sorted(pairs)
-    ]
-    return LinkPlan(faults=tuple(faults))
+    return LinkPlan(fault)
 
 
-def read_links(paths: Paths, verb: str) -> Network:
+def _end_of_link(candidates: Candidates, text: str, rng: random.Random | None) -> list[str]:
+    """Resolve one end of a link; `all` includes the nodes that are added later."""
+    if text == "clients" and text not in candidates.names:
+        return [CLIENTS]
+    names = _chosen(candidates, [text], rng)
+    return [*names, NEW_NODES] if "all" in split_selectors(text) else names
+
+
+def read_links(paths: Paths) -> Network:
     """Return the present state of the cluster and its links.
 
     Raises:
         BadConfiguration: cluster.yaml does not allow faults.
-        TryAgain: no node answers.
     """
-    with _open_network(paths, verb) as network:
-        return network
+    state = load_existing(paths)
+    view = observe_once(paths, state)
+    require_running(paths, view)
+    state.saw_leader(view.leader, view.term)
+    faults, replies = read_rules(paths)
+    frames: Counter[str] = Counter()
+    for reply in replies.values():
+        frames.update(reply.get("frames", {}))
+    return Network(
+        view=view,
+        candidates=view.candidates(state),
+        links=faults.link_state(),
+        frames=frames,
+        unreached={node.name: node.state for node in view.nodes if node.name not in replies},
+    )
 
 
-def apply_change(paths: Paths, change: LinkPlan, verb: str, *, wait: bool = True) -> LinkChange:
-    """Apply a change; with ``wait``, wait for a new leader as `kill` does.
+def inject(paths: Paths, plan: LinkPlan, *, wait: bool = True, fault_id: str = "") -> LinkChange:
+    """Inject a fault; with ``wait``, wait for a new leader as `kill` does.
+
+    With a ``fault_id``, :func:`undo` can end the fault.
 
     Raises:
         BadConfiguration: cluster.yaml does not allow faults.
         TryAgain: no node answers.
     """
-    with _open_network(paths, verb) as network:
-        links = change.applied(network.links)
-        began_ms = time.monotonic() * 1_000
-        network.impose(links)
+    fault = msgspec.structs.replace(plan.fault, id=fault_id)
+    with update_state(paths, fault.action) as state, closing(Prober(endpoints(state))) as prober:
+        network = read_links(paths)
         view = network.view
-        voters = [name for name in network.alive if view.node(name).voter]
-        talk = reachable_peers(links.cuts, voters)
-        able = [name for name in voters if len(talk[name]) >= view.quorum]
+        if len(network.unreached) == len(view.nodes):
+            raise TryAgain("no node answers; nothing was changed", hint=f"{PROGRAM} status")
+        state.saw_leader(view.leader, view.term)
+        change = change_rules(paths, lambda faults: faults.with_link_fault(fault))
+        links = change.after.link_state()
+        talk = reachable_peers(links.cuts, [name for name in view.running if view.node(name).voter])
+        nodes = network.candidates.names
         failover = await_new_leader(
-            network.state,
-            network.prober,
+            state,
+            prober,
             before=view,
-            lost=[name for name in network.nodes if name not in able],
-            began_ms=began_ms,
+            lost=[name for name in nodes if len(talk.get(name, ())) < view.quorum],
+            began_ms=min(change.confirmed_among(fault.nodes_with_rules), default=change.at_ms),
             wait=wait,
             links=links,
         )
-        network.state.saw_leader(failover.leader, failover.term)
-        return LinkChange(
-            failover=failover,
-            links=links,
-            nodes=network.nodes,
-            groups=change.groups,
-            reachable=talk,
-            unreached=network.unreached,
-        )
+        state.saw_leader(failover.leader, failover.term)
+    return LinkChange(
+        failover=failover,
+        links=links,
+        nodes=nodes,
+        groups=plan.groups,
+        reachable=talk,
+        unreached={
+            node.name: node.state for node in view.nodes if node.name not in change.confirmed_ms
+        },
+    )
 
 
-def set_links(paths: Paths, links: LinkState, verb: str) -> float:
-    """Replace the faults of all links; return when that began, on CLOCK_MONOTONIC.
-
-    If no node answers, this does nothing, because rules end with the processes.
-    """
-    with _open_network(paths, verb, seconds=_LOOK_SECONDS, needs_reply=False) as network:
-        began_ms = time.monotonic() * 1_000
-        network.impose(links)
-        return began_ms
-
-
-def undo(paths: Paths, change: LinkPlan, verb: str) -> HealResult:
-    """Undo a change; later changes stay."""
-    return _remove_faults(paths, verb, lambda network: change.undone(network.links), wait=True)
+def undo(paths: Paths, fault_id: str) -> HealResult:
+    """End one fault. The links are then as the other faults demand."""
+    began = time.monotonic()
+    change = change_rules(paths, lambda faults: faults.without(fault_id))
+    return _await_recovery(paths, change, began, wait=True)
 
 
 def heal(paths: Paths, texts: Sequence[str] = (), *, wait: bool = True) -> HealResult:
@@ -316,45 +229,41 @@ def heal(paths: Paths, texts: Sequence[str] = (), *, wait: bool = True) -> HealR
         UsageError: there are no such nodes.
         BadConfiguration: cluster.yaml does not allow faults, so there are none.
     """
-
-    def healed(network: Network) -> LinkState:
-        if not texts:
-            return LinkState()
-        return network.links.without(_chosen(network.candidates, texts, None))
-
-    return _remove_faults(paths, "heal", healed, wait=wait)
-
-
-def _remove_faults(
-    paths: Paths, verb: str, change: Callable[[Network], LinkState], *, wait: bool
-) -> HealResult:
     began = time.monotonic()
-    with _open_network(paths, verb) as network:
-        before = network.links
-        after = change(network)
-        view = network.view
-        network.impose(after)
-        if before and wait:  # until all have caught up, or that takes unusually long
-            for _ in polling(WAIT_SECONDS * network.state.slowness, _POLL_SECONDS):
-                view = observe(paths, network.state, network.prober, _LOOK_SECONDS)
-                if _have_caught_up(view, network.alive):
-                    break
+    names = _chosen(read_links(paths).candidates, texts or ["all"], None)
+    change = change_rules(paths, lambda faults: faults.healed(names))
+    return _await_recovery(paths, change, began, wait=wait)
+
+
+def _await_recovery(paths: Paths, change: RuleChange, began: float, *, wait: bool) -> HealResult:
+    """With ``wait``, wait until all nodes have caught up, unless that takes unusually long."""
+    state = load_existing(paths)
+    has_ended_faults = change.after != change.before
+    seconds = WAIT_SECONDS * state.slowness if wait and has_ended_faults else 0.0
+    with closing(Prober(endpoints(state))) as prober:
+        for _ in polling(seconds, _POLL_SECONDS):
+            view = observe(paths, state, prober)
+            require_running(paths, view)
+            if _have_caught_up(view):
+                break
+    before, after = change.before.link_state(), change.after.link_state()
     return HealResult(
+        has_ended_faults=has_ended_faults,
         removed=LinkState(
             before.cuts - after.cuts,
             tuple(fault for fault in before.faults if fault not in after.faults),
         ),
         left=after,
         view=view,
-        unreached=network.unreached,
-        ready=_have_caught_up(view, network.alive),
+        ready=_have_caught_up(view),
         seconds=time.monotonic() - began,
     )
 
 
-def _have_caught_up(view: ClusterView, names: list[str]) -> bool:
-    """Return whether these nodes have caught up with a leader."""
-    return view.leader is not None and all(view.node(name).state == "ready" for name in names)
+def _have_caught_up(view: ClusterView) -> bool:
+    """Return whether the running nodes have caught up with a leader."""
+    states = (view.node(name).state for name in view.running)
+    return view.leader is not None and all(state == "ready" for state in states)
 
 
 def _chosen(candidates: Candidates, texts: Sequence[str], rng: random.Random | None) -> list[str]:

@@ -12,6 +12,7 @@ from ...admin.observe.view import ClusterView
 from ...errors import Unfinished
 from ...progress import polling
 from ..access import LocalAccess, observe_once
+from ..folder.fault_file import end_process_faults, follow_members
 from ..folder.node_settings import extend_settings
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, save
@@ -34,8 +35,9 @@ class MembershipEffects(MembershipRequests):
         self._failed: dict[str, StartFailure] = {}
 
     def save(self) -> None:
-        """Save the state."""
+        """Save the state, and the fault rules for its nodes."""
         save(self._paths, self._state)
+        follow_members(self._paths)
 
     def start(self, names: list[str]) -> None:
         """Update the settings of all nodes, and start the given ones."""
@@ -50,6 +52,7 @@ class MembershipEffects(MembershipRequests):
 
     def stop(self, name: str) -> None:
         """Stop a node, which stays down."""
+        end_process_faults(self._paths, [name])
         if name in self._supervisor.children():
             self._supervisor.shut_down([name])
 

@@ -7,18 +7,22 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Self
 
+from ...display import counted
+from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.temporary import TemporaryCluster
 from ..report.report import Expectation, Run, write_report
-from .injection.faults import Fault, FaultInjector, drive
+from .injection.faults import FaultInjector
+from .injection.record import Fault
+from .injection.schedule import drive
 from .injection.step_commands import StepCommands
-from .reporting.analysis import compare, describe, describe_end, describe_expectation
+from .reporting.analysis import Coverage, compare, coverage_of, describe_expectation, quote_output
+from .reporting.descriptions import describe, describe_end, describe_wait
 from .reporting.event_log import EventLog
 from .reporting.html_report import REPORT, faults_of_report, skipped_steps
-from .reporting.results import make_folder
-from .scenario import REPAIRS, Scenario, plan, random_for_targets
-
-_NO_FAULTS = {*REPAIRS, "run"}
+from .reporting.outages import record_starts
+from .reporting.results import make_folder, write_commands_log
+from .scenario import ADMIN_ACTIONS, FAULTS, Scenario, plan, random_for_targets
 
 
 class CommandFaults:
@@ -39,6 +43,7 @@ class CommandFaults:
         self._began_ms = 0.0
         self._faults: list[Fault] = []
         self.expectations: list[Expectation] = []
+        self.coverage = Coverage()
 
     def __enter__(self) -> Self:
         """Begin to record events."""
@@ -52,7 +57,16 @@ class CommandFaults:
     @property
     def injected(self) -> int:
         """How many faults were injected."""
-        return sum(not fault.skipped and fault.action not in _NO_FAULTS for fault in self._faults)
+        executed = [fault for fault in self._faults if not fault.skipped]
+        return sum(fault.action in {*FAULTS, *ADMIN_ACTIONS} for fault in executed)
+
+    def exit_code(self, code: int) -> int:
+        """Return the exit code of the run, after :meth:`judge`. A failed command keeps its own."""
+        if code != EXIT_OK:
+            return code
+        if not all(expectation.met for expectation in self.expectations):
+            return EXIT_CHECK_FAILED
+        return EXIT_UNKNOWN if self.coverage.doubt else EXIT_OK
 
     def inject(self, goes_on: Callable[[], bool], is_cancelled: Callable[[], bool]) -> None:
         """Carry out the steps of the scenario while the command runs, and undo them."""
@@ -84,40 +98,37 @@ class CommandFaults:
         self._log.stop()
         limits = self._scenario.expect
         elections = sum(election.won_ms >= self._began_ms for election in self._log.elections)
-        self.expectations = [*compare(limits, elections=elections), *self._commands.expectations]
+        record_starts(self._faults, self._log.events, time.monotonic() * 1_000)
+        self.coverage = coverage_of(plan(self._scenario, self._seed), self._faults, "the command")
+        compared = compare(limits, elections=elections, skipped_steps=self.coverage.skipped)
+        self.expectations = [*compared, *self._commands.expectations]
         for expectation in self.expectations:
-            self._say(describe_expectation(expectation))
+            self._say("\n".join([describe_expectation(expectation), *quote_output(expectation)]))
         if limits.max_unavailable_ms is not None or limits.max_failed_requests is not None:
             self._say(
                 "warning: max_unavailable and max_failed_requests were not checked, because the "
                 "requests of the command are not recorded"
             )
-        if not self.injected:
-            self._say(f"warning: {self._without_faults()}")
+        self._say(self._verdict())
 
-    def _without_faults(self) -> str:
-        planned = plan(self._scenario, self._seed)
-        first = next(
-            (
-                planned_step
-                for planned_step in planned
-                if planned_step.step.action not in _NO_FAULTS
-            ),
-            None,
-        )
-        if first is None:
-            why = "the scenario has none"
-        elif any(fault.action not in _NO_FAULTS for fault in self._faults):
-            why = "all were skipped"
+    def _verdict(self) -> str:
+        """Say what the run has tested."""
+        if self.coverage.doubt:
+            tested = f"UNKNOWN: {self.coverage.doubt}."
+        elif self.injected:
+            verb = "was" if self.injected == 1 else "were"
+            tested = f"{counted(self.injected, 'fault')} {verb} injected."
         else:
-            what = "step" if first is planned[0] else "fault"
-            why = f"the command ended before the first {what}, at {first.at_ms / 1_000:g} s"
-        return f"no fault was injected: {why}"
+            tested = "The scenario has no faults."
+        return f"{tested} {self.coverage.sentence}".rstrip()
 
     def _tell_of_fault(self, fault: Fault) -> None:
-        now_s = time.monotonic() - self._began_ms / 1_000
-        words = describe(fault) if fault.undone_ms is None else describe_end(fault)
-        self._say(f"{now_s:7.2f} s  {words}")
+        if fault.undone_ms is not None:
+            at_ms, words = fault.undone_ms, describe_end(fault)
+        else:
+            waited = describe_wait(fault)
+            at_ms, words = fault.at_ms, describe(fault) + (f"; it {waited}" if waited else "")
+        self._say(f"{max(0.0, at_ms - self._began_ms) / 1_000:7.2f} s  {words}")
 
     def write_report(self, runs: Path, command: Sequence[str], code: int, output: str) -> Path:
         """Write the report into a new folder in ``runs``; return its path.
@@ -127,11 +138,10 @@ class CommandFaults:
             OSError: the report can't be written.
         """
         ended_ms = time.monotonic() * 1_000
-        warning = "" if self.injected else f", but {self._without_faults()}"
         run = Run(
             title=f"{self._scenario.name}, seed {self._seed}",
-            state="violated" if code else "ok" if self.injected else "unknown",
-            sentence=f"The command ended with exit code {code}{warning}.",
+            state="violated" if code else "unknown" if self.coverage.doubt else "ok",
+            sentence=f"The command ended with exit code {code}. {self._verdict()}",
             about=self._scenario.about,
             expectations=self.expectations,
             output=output + self._commands.output,
@@ -150,4 +160,5 @@ class CommandFaults:
         )
         path = make_folder(runs, self._scenario.name) / REPORT
         write_report(path, run)
+        write_commands_log(path.parent, self._commands.output)
         return path

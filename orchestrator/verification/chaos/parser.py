@@ -28,7 +28,6 @@ from ...hosting.config.validation import (
     configuration_error,
     integer,
     parse_file,
-    plain_name,
     quantity,
     read_file,
 )
@@ -58,6 +57,7 @@ EFFECTS = ("drop", "delay", "jitter", "duplicate", "reorder", "bandwidth")
 FIRINGS_MAX = 1_000
 """The limit for all steps together. More executions suggest a mistake in `every`."""
 STEPS_MAX = 100
+NAME_CHARACTERS_MAX = 80
 
 
 def read_scenario(path: Path, *, nodes: int | None = None) -> Scenario:
@@ -80,7 +80,7 @@ def parse_scenario(
     reading = _Reading(tree, nodes)
     if reading.problems:
         raise configuration_error(name, reading.problems)
-    fallback = re.sub(r"[^A-Za-z0-9_-]", "-", Path(name).stem)[:32].strip("-") or "scenario"
+    fallback = re.sub(r"[^\w-]", "-", Path(name).stem)[:32].strip("-") or "scenario"
     return reading.scenario(fallback)
 
 
@@ -372,6 +372,17 @@ def _sizes(value: Scalar) -> tuple[int, int]:
     return low, high
 
 
+def _name(value: Scalar) -> str:
+    text = " ".join(value.text.split())
+    if not 1 <= len(text) <= NAME_CHARACTERS_MAX or not text.isprintable():
+        raise ValueError(f"expected 1 to {NAME_CHARACTERS_MAX} printable characters")
+    return text
+
+
+def _when(value: Scalar) -> bool:
+    return bool(choice("ready")(value))
+
+
 def _about(value: Scalar) -> str:
     text = " ".join(value.text.split())
     if len(text) > 500:
@@ -441,7 +452,7 @@ _CLUSTER = {name: TREE[name] for name in ("nodes", "raft", "storage")}
 """What a scenario may set for its cluster."""
 
 _TOP: dict[str, Entry] = {
-    "name": (plain_name, ("name",)),
+    "name": (_name, ("name",)),
     "about": (_about, ("about",)),
     "seed": (integer(0, 2**32 - 1), ("seed",)),
     "duration": (quantity("1s", "1h"), ("duration_ms",)),
@@ -463,6 +474,7 @@ _TOP: dict[str, Entry] = {
         "max_unavailable": (quantity("1ms", "1h"), ("max_unavailable_ms",)),
         "max_elections": (integer(0, 1_000_000), ("max_elections",)),
         "max_failed_requests": (integer(0, 1_000_000), ("max_failed_requests",)),
+        "max_skipped_steps": (integer(0, 1_000_000), ("max_skipped_steps",)),
     },
 }
 
@@ -473,4 +485,5 @@ _STEP: dict[str, Entry] = {
     "repeat": (integer(1, FIRINGS_MAX), ("repeat",)),
     **{action: (_selector(action), (action,)) for action in ACTIONS},
     **_LINK_SETTINGS,
+    "when": (_when, ("when_ready",)),
 }

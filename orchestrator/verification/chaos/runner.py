@@ -20,7 +20,9 @@ from ...hosting.temporary import TemporaryCluster
 from ..checker.check import judge as verify
 from ..checker.history import Header, History, Operation
 from ..checker.linearizability import Budget
-from .injection.faults import Fault, FaultInjector, drive, whole_ms_now
+from .injection.faults import FaultInjector
+from .injection.record import Fault, whole_ms_now
+from .injection.schedule import drive
 from .injection.step_commands import StepCommands
 from .jobs.job_load import JobLoad, JobVerdict
 from .jobs.queue_load import QueueLoad, QueueVerdict
@@ -32,12 +34,12 @@ from .reporting.analysis import (
     compare,
     compare_states,
     count_failed,
-    find_windows,
+    coverage_of,
     judge,
-    longest_gap_ms,
 )
 from .reporting.event_log import EventLog
 from .reporting.html_report import write_chaos_report
+from .reporting.outages import find_windows, longest_gap_ms, record_starts
 from .reporting.printer import Printer
 from .reporting.results import Results
 from .scenario import Scenario, plan, random_for_targets
@@ -119,8 +121,7 @@ class _Run:
         files.write(results)
         output = self._commands.output
         write_chaos_report(results, self._log.events, self._blamed, self.scenario.about, output)
-        if output:
-            write_private(self.folder / files.LOGS / "commands.log", output.encode())
+        files.write_commands_log(self.folder, output)
         return results
 
     def _run_load(self, redis_jobs: JobLoad) -> Results:
@@ -218,7 +219,9 @@ class _Run:
         seconds = (ended_ms - began_ms) / 1_000
         elections = [election for election in log.elections if election.won_ms >= began_ms]
         gap_ms = longest_gap_ms(recorder.operations, began_ms, ended_ms)
-        compared = compare(self.scenario.expect, len(elections), gap_ms, failed)
+        record_starts(faults, log.events, ended_ms)
+        coverage = coverage_of(plan(self.scenario, self.seed), faults, "the run")
+        compared = compare(self.scenario.expect, len(elections), gap_ms, failed, coverage.skipped)
         return Results(
             name=self.scenario.name,
             seed=self.seed,
@@ -233,6 +236,7 @@ class _Run:
                 near=self._near,
                 jobs=self._jobs,
                 redis_jobs=self._redis_jobs,
+                coverage=coverage,
             ),
             contradictions=len(verified.violations),
             writes=verified.summary.writes,

@@ -21,6 +21,7 @@ LINK_FAULTS = ("partition", "isolate", "link")
 """Actions that cut or disturb the links between nodes."""
 REVERSIBLE_FAULTS = (*PROCESS_FAULTS, *LINK_FAULTS)
 """Faults that are undone after the time in ``for``, or at the end of the run."""
+FAULTS = (*REVERSIBLE_FAULTS, "restart")
 REPAIRS = {"start": "down", "resume": "paused", "heal": "all"}
 """Actions that end faults, each with its default selector."""
 ADMIN_ACTIONS = ("add", "remove", "transfer")
@@ -88,6 +89,8 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     """The time after which the fault is undone; None: at the end of the run."""
     repeat: int | None = None
     """The maximum number of executions; None: until the end."""
+    when_ready: bool = False
+    """Whether it is postponed until every node that should run has caught up."""
     direction: str = ""
     """The direction of an isolation: ``in`` or ``out``; empty: both."""
     rule: FaultRule | None = None
@@ -109,6 +112,7 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     max_unavailable_ms: int | None = None
     max_elections: int | None = None
     max_failed_requests: int | None = None
+    max_skipped_steps: int | None = None
 
 
 class Scenario(msgspec.Struct, frozen=True, kw_only=True):

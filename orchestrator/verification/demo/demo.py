@@ -11,7 +11,7 @@ from raftcache.monitoring.narration.elections import Election
 from raftcache.monitoring.narration.sentences import Line, Rules, narrate
 
 from ...errors import OrchestratorError, TryAgain
-from ..chaos.injection.faults import Fault, whole_ms_now
+from ..chaos.injection.record import Fault, whole_ms_now
 from ..chaos.load.recording import HistoryRecorder
 from ..chaos.reporting.html_report import REPORT
 from ..chaos.reporting.printer import Printer
@@ -27,7 +27,9 @@ SCENARIO = Scenario(
     ),
     duration_ms=6_000,
     load=Load(clients=4, rate=400.0, mix={"get": 1, "set": 3}, keys=100, timeout_ms=5_000),
-    steps=(Step(line=0, action="kill", selector="leader", at_ms=2_000, for_ms=2_500),),
+    steps=(
+        Step(line=0, action="kill", selector="leader", at_ms=2_000, for_ms=2_500, when_ready=True),
+    ),
 )
 
 
@@ -108,10 +110,11 @@ def run_demo(printer: DemoPrinter) -> Results:
     except BaseException:
         shutil.rmtree(folder, ignore_errors=True)
         raise
-    if results.exit_code == 0:
+    skipped = "" if results.judgement.violations else results.faults[0].skipped
+    if results.exit_code == 0 or skipped:
         _keep_only(folder, REPORT)
-        if results.faults[0].skipped:
-            raise TryAgain(f"no leader was killed: {results.faults[0].skipped}")
+    if skipped:
+        raise TryAgain(f"no leader was killed: {skipped}")
     return results
 
 

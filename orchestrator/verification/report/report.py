@@ -21,9 +21,9 @@ from ...files import write_private
 from ..checker.explain import show
 from ..checker.history import UNCHANGING, Operation, Text
 from .narration import describe_elections, elections_of, summarize
-from .run import Expectation, Fault, Run
+from .run import Expectation, Fault, Gap, Run
 
-__all__ = ["Expectation", "Fault", "Run", "write_report"]
+__all__ = ["Expectation", "Fault", "Gap", "Run", "without_terminal_codes", "write_report"]
 
 _OUTCOMES: Final = {"ok": 0, "failed": 1, "unknown": 2}
 _SCRIPTS: Final = ("common.js", "chart.js", "elections.js", "steps.js", "report.js")
@@ -72,7 +72,7 @@ def page_data(run: Run) -> dict[str, Any]:
         "about": run.about,
         "verdict": _verdict(run),
         "expectations": msgspec.to_builtins(run.expectations),
-        "output": _TERMINAL_CODES.sub("", run.output),
+        "output": without_terminal_codes(run.output),
         "facts": [[name, value] for name, value in run.facts],
         "end_ms": round(run.ended_ms - run.began_ms, 3),
         "nodes": in_order({*run.nodes, *(span["node"] for span in lanes)}),
@@ -90,13 +90,24 @@ def page_data(run: Run) -> dict[str, Any]:
                 "to": run.since(fault.to_ms),
                 "text": fault.text,
                 "is_harmless": fault.is_harmless,
+                "waited": fault.waited_ms,
+                "waited_for": fault.waited_for,
+                "starting": round(fault.starting_ms, 3),
             }
             for fault in run.faults
         ],
         "skipped": [*run.skipped],
-        "gaps": [{"from": run.since(start), "to": run.since(other)} for start, other in run.gaps],
+        "gaps": [
+            {"from": run.since(gap.from_ms), "to": run.since(gap.to_ms), "cause": gap.cause}
+            for gap in run.gaps
+        ],
         "steps": msgspec.to_builtins(run.steps),
     }
+
+
+def without_terminal_codes(text: str) -> str:
+    """Remove the colours and cursor movements from the output of a program."""
+    return _TERMINAL_CODES.sub("", text)
 
 
 def _verdict(run: Run) -> dict[str, Any]:

@@ -23,6 +23,20 @@ class Fault(msgspec.Struct, frozen=True):
     """It is another step of a scenario, such as a repair."""
     ends_leadership: bool = False
     """It removes the leader, or separates it from the majority."""
+    waited_ms: float = 0.0
+    """How long before ``from_ms`` its step was due, and waited for the cluster."""
+    waited_for: str = ""
+    starting_ms: float = 0.0
+    """How long after ``to_ms`` a node was still starting."""
+
+
+class Gap(msgspec.Struct, frozen=True):
+    """A period without an acknowledged write."""
+
+    from_ms: float
+    to_ms: float
+    cause: str = ""
+    """The faults that were in force, in words."""
 
 
 class Expectation(msgspec.Struct, frozen=True):
@@ -32,6 +46,8 @@ class Expectation(msgspec.Struct, frozen=True):
     limit: str
     measured: str
     met: bool
+    output: str = ""
+    """The last lines of a command that has failed."""
 
 
 class LogEntry(msgspec.Struct, frozen=True):
@@ -94,8 +110,7 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     faults: Sequence[Fault] = ()
     skipped: Sequence[str] = ()
     """The steps of the scenario that were not executed, each with its reason."""
-    gaps: Sequence[tuple[float, float]] = ()
-    """Periods without an acknowledged write."""
+    gaps: Sequence[Gap] = ()
     longest_gap_ms: float | None = None
     expectations: Sequence[Expectation] = ()
     """One that was missed makes the verdict red, whatever ``state`` is."""

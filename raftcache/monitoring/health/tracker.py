@@ -75,7 +75,7 @@ class _Node:
             if state != "paused":
                 self.fields = {}
         elif self.process:
-            self.process = "" if self.process == "paused" else "starting"
+            self.process = "" if self.process == "paused" and self.fields else "starting"
             self.fault = None
             self.silent_ms = at_ms + SILENT_MS
 
@@ -153,6 +153,13 @@ class _Cluster:
         fault = event.get("fault")
         if not isinstance(fault, Mapping) or fault.get("skipped"):
             return
+        if "processes" in fault:  # Other faults may keep a node down or paused.
+            for name, state in fault["processes"].items():
+                if name in self.nodes:
+                    process = _PROCESS_STATES.get(state, "running")
+                    self.nodes[name].set_process(process, at_ms, fault["number"])
+            return
+        # Older recordings have only the action.
         for node in [self.nodes[name] for name in fault["targets"] if name in self.nodes]:
             if event["kind"] == "undone":
                 if node.fault == fault["number"]:

@@ -3,11 +3,10 @@
 import random
 from itertools import permutations, product
 
-import msgspec
 import pytest
 
 from orchestrator.admin.links import (
-    LinkFault,
+    LinkRule,
     LinkState,
     as_json,
     cuts_around,
@@ -23,9 +22,9 @@ from orchestrator.cli.commands.network import probability
 from orchestrator.errors import UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
-from orchestrator.hosting.lifecycle.link_control import LinkPlan, plan_link
+from orchestrator.hosting.lifecycle.link_control import plan_link
 from raftcache.monitoring.health.links import Pair, cuts_between, describe_cuts, reachable_peers
-from raftcache.protocol.fault_rules import FaultRule
+from raftcache.protocol.fault_rules import CLIENTS, FaultRule
 from tests.support.views import THREE_READY
 
 THREE = ["n1", "n2", "n3"]
@@ -44,7 +43,7 @@ def open_links(
     reached = reachable or names
     closed: set[Pair] = set()
     for name in reached:
-        closed |= links_from_rules({name: rules_for(links_at[name], name, reached)}).cuts
+        closed |= links_from_rules({name: rules_for(links_at[name], name)}).cuts
     return set(permutations(names, 2)) - closed
 
 
@@ -108,7 +107,7 @@ def test_all_64_one_way_cuts_of_three_nodes_come_back_from_the_rules_as_they_wer
     pairs = list(permutations(THREE, 2))
     for chosen in product([False, True], repeat=6):
         cuts = frozenset(pair for pair, cut in zip(pairs, chosen, strict=True) if cut)
-        rules = {name: rules_for(LinkState(cuts), name, THREE) for name in THREE}
+        rules = {name: rules_for(LinkState(cuts), name) for name in THREE}
 
         assert links_from_rules(rules) == LinkState(cuts)
         assert open_links(dict.fromkeys(THREE, LinkState(cuts)), THREE) == set(pairs) - cuts
@@ -135,43 +134,26 @@ def test_unreachable_node_is_cut_off_by_rules_on_its_peers() -> None:
     }
 
 
-def test_link_fault_is_applied_at_the_sender_or_else_at_the_receiver() -> None:
+def test_link_fault_is_applied_at_the_sender_unless_that_is_a_client() -> None:
     """With a rule at both ends, it would be applied twice."""
-    links = LinkState(faults=(LinkFault("n1", LOSSY),))
+    links = LinkState(faults=(LinkRule("n1", LOSSY),))
+    of_requests = LinkState(faults=(LinkRule(CLIENTS, LOSSY),))
 
-    assert rules_for(links, "n1", THREE) == [LOSSY]
-    assert rules_for(links, "n2", THREE) == []
-    assert rules_for(links, "n2", ["n2", "n3"]) == [FaultRule(peer="n1", direction="in", drop=0.1)]
-    assert links_from_rules({"n2": rules_for(links, "n2", ["n2"])}) == links
+    assert (rules_for(links, "n1"), rules_for(links, "n2")) == ([LOSSY], [])
+    assert rules_for(of_requests, "n2") == [FaultRule(peer=CLIENTS, direction="in", drop=0.1)]
+    assert links_from_rules({"n2": rules_for(of_requests, "n2")}) == of_requests
 
 
 def test_cuts_come_first_and_rules_for_all_messages_last() -> None:
     """The first rule that matches a message decides."""
     typed = FaultRule(peer="n2", direction="out", delay_ms=5, types=("PreVote",))
-    links = LinkState(frozenset({("n1", "n3")}), (LinkFault("n1", LOSSY), LinkFault("n1", typed)))
+    links = LinkState(frozenset({("n1", "n3")}), (LinkRule("n1", LOSSY), LinkRule("n1", typed)))
 
-    assert rules_for(links, "n1", THREE) == [
+    assert rules_for(links, "n1") == [
         FaultRule(peer="n3", direction="out", drop=1.0),
         typed,
         LOSSY,
     ]
-
-
-def test_partition_replaces_cuts_and_keeps_other_faults() -> None:
-    before = LinkState(cuts_around(["n1"], THREE), (LinkFault("n1", LOSSY),))
-    change = LinkPlan(cuts=cuts_between([["n1", "n2"], ["n3"]]), replaces_cuts=True)
-
-    after = change.applied(before)
-
-    assert after == LinkState(change.cuts, before.faults)
-    assert change.undone(after) == LinkState(frozenset(), before.faults)
-
-
-def test_a_node_that_has_left_is_left_out() -> None:
-    links = LinkState(cuts_around(["n3"], THREE), (LinkFault("n1", LOSSY),))
-
-    assert links.among(["n1", "n2"]) == LinkState(frozenset(), links.faults)
-    assert not links.among(["n1", "n3"]).faults
 
 
 def test_reachable_peers_need_links_in_both_directions() -> None:
@@ -220,7 +202,7 @@ def test_symmetric_link_faults_are_described_once() -> None:
     slow = FaultRule(
         peer="n3", direction="out", delay_ms=20, jitter_ms=5, bandwidth=1024, types=("PreVote",)
     )
-    links = LinkState(faults=(LinkFault("n1", LOSSY), LinkFault("n2", back), LinkFault("n1", slow)))
+    links = LinkState(faults=(LinkRule("n1", LOSSY), LinkRule("n2", back), LinkRule("n1", slow)))
 
     assert describe_faults(links) == [
         "n1 <-> n2: 10 % lost",
@@ -242,8 +224,8 @@ def test_symmetric_link_faults_are_described_once() -> None:
 def test_node_rules_are_described_as_the_original_command(
     cuts: frozenset[Pair], order: str
 ) -> None:
-    assert describe_order("n1", rules_for(LinkState(cuts), "n1", THREE)) == order
-    more = [*rules_for(LinkState(cuts), "n1", THREE), LOSSY]
+    assert describe_order("n1", rules_for(LinkState(cuts), "n1")) == order
+    more = [*rules_for(LinkState(cuts), "n1"), LOSSY]
     assert describe_order("n1", more).endswith("on bad links with n2")
 
 
@@ -265,47 +247,6 @@ def test_invalid_probability_is_refused(text: str) -> None:
         probability(text)
 
 
-def test_a_second_fault_on_a_link_replaces_only_one_for_the_same_messages() -> None:
-    votes = msgspec.structs.replace(LOSSY, types=("RequestVote",))
-    slow = FaultRule(peer="n2", direction="out", delay_ms=5.0)
-    links = LinkState().with_faults([LinkFault("n1", LOSSY), LinkFault("n1", votes)])
-
-    again = links.with_faults([LinkFault("n1", slow)])
-
-    assert again.faults == (LinkFault("n1", votes), LinkFault("n1", slow))
-    late = msgspec.structs.replace(votes, drop=0.0, delay_ms=9.0)
-    assert again.with_faults([LinkFault("n1", late)]).faults == (
-        LinkFault("n1", slow),
-        LinkFault("n1", late),
-    )
-
-
-def test_a_node_is_healed_at_both_ends_of_its_links() -> None:
-    back = msgspec.structs.replace(LOSSY, peer="n1")
-    away = msgspec.structs.replace(LOSSY, peer="n3")
-    links = LinkState(
-        cuts_between([["n1"], ["n3"]]), (LinkFault("n2", back), LinkFault("n2", away))
-    )
-
-    assert links.without(["n1"]) == LinkState(frozenset(), (LinkFault("n2", away),))
-    assert links.without(["n2"]) == LinkState(links.cuts)
-    assert not links.without(["n3", "n2"])
-
-
-def test_undoing_a_link_change_keeps_unrelated_faults() -> None:
-    before = LinkPlan(cuts=cuts_around(["n3"], THREE), faults=(LinkFault("n1", LOSSY),))
-    later = LinkPlan(
-        cuts=cuts_around(["n2"], THREE, outward=False), faults=(LinkFault("n2", LOSSY),)
-    )
-    links = later.applied(before.applied(LinkState()))
-
-    left = later.undone(links)
-
-    assert left.faults == before.faults
-    assert left.cuts == before.cuts - later.cuts
-    assert left.cuts
-
-
 @pytest.mark.parametrize("one_way", [True, False])
 def test_a_link_is_disturbed_in_the_ways_that_were_asked_for(one_way: bool) -> None:  # noqa: FBT001
     state = new_state(Spec(), 3, 7400)
@@ -314,4 +255,4 @@ def test_a_link_is_disturbed_in_the_ways_that_were_asked_for(one_way: bool) -> N
 
     there = {("n1", "n2"), ("n1", "n3")}
     back = set() if one_way else {("n2", "n1"), ("n3", "n1")}
-    assert {one.pair for one in change.faults} == there | back
+    assert change.fault.pairs == there | back

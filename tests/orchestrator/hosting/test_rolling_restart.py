@@ -43,9 +43,6 @@ class SlowlyJoining:
     def start(self, names):
         self.learners.update(dict.fromkeys(names, self._polls))
 
-    def wait(self, *_arguments):
-        return self.view
-
     def members(self):
         self.learners -= Counter([*self.learners])
         return Members(members=[member(name, joins=name in self.learners) for name in self.names])
@@ -59,6 +56,7 @@ def member(name, *, joins):
 def restart(paths, monkeypatch):
     def run(nodes, seconds):
         monkeypatch.setattr(process_control, "_begin", lambda *_: nullcontext(nodes))
+        monkeypatch.setattr(process_control, "await_started", lambda *_: nodes.view)
         monkeypatch.setattr(process_control, "_update_gateway", lambda *_, **__: None)
         monkeypatch.setattr(effects, "MembershipEffects", lambda *_: nodes)
         monkeypatch.setattr(effects, "QUIET_POLL_SECONDS", 0.001)

@@ -9,7 +9,7 @@ import pytest
 
 from orchestrator.verification.demo.lessons.catalogue import BY_NAME
 from orchestrator.verification.demo.lessons.run import run_lesson
-from orchestrator.verification.report.report import Expectation, Fault, Run, render
+from orchestrator.verification.report.report import Expectation, Fault, Gap, Run, render
 from tests.support.reports import run as recorded
 
 pytestmark = pytest.mark.slow
@@ -79,7 +79,7 @@ def test_every_fault_has_a_label_and_no_two_overlap(
 
 @pytest.mark.parametrize("width", [1400, 390])
 def test_the_longest_outage_has_its_label(browser, tmp_path: Path, width: int) -> None:
-    gaps = [(2_000, 2_008), (2_010, 2_426), (2_430, 2_440)]
+    gaps = [Gap(2_000, 2_008), Gap(2_010, 2_426), Gap(2_430, 2_440)]
 
     with opened(browser, tmp_path, recorded([], gaps=gaps), width) as tab:
         labels = {label["text"] for label in tab.evaluate("drawn")}

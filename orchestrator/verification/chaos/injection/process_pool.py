@@ -4,6 +4,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from ....hosting.processes.environment import program_environment
@@ -22,6 +23,8 @@ class ProcessPool:
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._paused: set[str] = set()
         self._failures: list[str] = []
+        self._parent = ThreadPoolExecutor(1, "process pool")
+        """Starts the programs, because each is killed when the thread that has started it ends."""
 
     def running(self) -> list[str]:
         """Return the processes that are neither killed nor paused."""
@@ -32,7 +35,10 @@ class ProcessPool:
         self._paused.discard(name)
         if name in self._processes:
             self._processes[name].send_signal(signal.SIGCONT)
-            return
+        else:
+            self._parent.submit(self._start, name).result()
+
+    def _start(self, name: str) -> None:
         self._logs.mkdir(exist_ok=True)
         with self._output.open("ab") as out, (self._logs / f"{name}.log").open("ab") as log:
             self._processes[name] = subprocess.Popen(
@@ -76,4 +82,6 @@ class ProcessPool:
         """Kill all processes, and return the errors of any that exited early. It is idempotent."""
         for name in list(self._processes):
             self.kill(name)
+        self._parent.shutdown()
+        self._parent = ThreadPoolExecutor(1, "process pool")  # It has no thread until it is used.
         return self._failures

@@ -11,10 +11,13 @@ from typing import IO
 from ....display import shorten
 from ....hosting.processes.output import KEPT_BYTES
 from ....progress import polling
-from ...report.report import Expectation
+from ...report.report import Expectation, without_terminal_codes
 
 END_SECONDS_MAX = 60.0
 """How long the commands may go on after the last step."""
+FAILURE_LINES = 10
+"""How many lines of a failed command are shown with the verdict."""
+_LINE_CHARACTERS_MAX = 200
 _POLL_SECONDS = 0.02
 
 
@@ -24,7 +27,7 @@ class StepCommands:
     def __init__(self, environment: Mapping[str, str]) -> None:
         self.expectations: list[Expectation] = []
         self.output = ""
-        """The end of what they have printed; complete after :meth:`close`."""
+        """The end of what they have printed, failed commands last; complete after :meth:`close`."""
         self._environment = {**os.environ, **environment}
         self._running: list[tuple[str, subprocess.Popen[bytes], IO[bytes]]] = []
 
@@ -50,6 +53,7 @@ class StepCommands:
     def close(self) -> None:
         """Kill what is left of the commands, and collect their results."""
         running, self._running = self._running, []
+        passed = failed = ""
         for command, process, file in running:
             code = process.poll()
             with suppress(ProcessLookupError):
@@ -58,7 +62,18 @@ class StepCommands:
             with file:
                 file.seek(max(0, os.fstat(file.fileno()).st_size - KEPT_BYTES))
                 printed = file.read().decode(errors="replace")
-            self.output = f"{self.output}$ {command}\n{printed}"[-KEPT_BYTES:]
+            entry = f"$ {command}\n{printed.rstrip()}".rstrip() + "\n"
+            if code == 0:
+                passed = (passed + entry)[-KEPT_BYTES:]
+            else:
+                failed = (failed + entry)[-KEPT_BYTES:]
             measured = "none, as it did not end" if code is None else str(code)
             name = f"the exit code of `{shorten(command)}`"
-            self.expectations.append(Expectation(name, "0", measured, code == 0))
+            output = "" if code == 0 else _last_lines(printed)
+            self.expectations.append(Expectation(name, "0", measured, code == 0, output))
+        self.output += (passed + failed)[-KEPT_BYTES:]
+
+
+def _last_lines(printed: str) -> str:
+    lines = without_terminal_codes(printed).rstrip().splitlines()[-FAILURE_LINES:]
+    return "\n".join(line[:_LINE_CHARACTERS_MAX] for line in lines)

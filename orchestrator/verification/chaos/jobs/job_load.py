@@ -24,7 +24,7 @@ from ...checker.redis_jobs import (
     check_redis_jobs,
     missing_elements,
 )
-from ..injection.faults import Fault
+from ..injection.record import Fault
 from ..load.redis_connection import RedisConnection, Words
 from ..scenario import JOB_DATABASE, LINK_FAULTS, Load
 from .gateways import ANSWER_S, GATEWAYS, Gateways

@@ -1,205 +1,32 @@
-"""Judges a run, and finds the times in which no write was acknowledged, with their causes.
+"""Judges a run, and compares it with the expectations of its scenario.
 
 The verdict is from the checked history, the states of the nodes, and the recovery. ``violated``
-needs a proof. A check that could not be completed makes the verdict ``unknown``.
+needs a proof. A check that could not be completed makes the verdict ``unknown``, and so
+does a run in which no fault could be injected.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import pairwise
 
 import msgspec
 
 from raftcache.client import Client, RequestError
 from raftcache.common.names import join_names
-from raftcache.monitoring.narration.elections import Election
 
-from ....display import counted, shorten
+from ....display import counted
 from ....progress import polling
 from ...checker.check import Judgement as Verified
-from ...checker.history import UNCHANGING, Operation
+from ...checker.history import Operation
 from ...checker.linearizability import Verdict
 from ...checker.summary import Summary
 from ...report.report import Expectation
-from ..injection.faults import Fault
+from ..injection.record import Fault
 from ..jobs.job_load import JobVerdict
 from ..jobs.queue_load import QueueVerdict
 from ..load.near_load import NearVerdict
-from ..scenario import LINK_FAULTS, Limits
+from ..scenario import ACTIONS, ADMIN_ACTIONS, FAULTS, Limits, ScheduledStep
 
-WINDOW_MS_MIN = 100.0
-"""Shorter gaps between acknowledged writes are not reported."""
-UNEXPLAINED_MS_MIN = 250.0
-"""Gaps without a fault near them must be this long: a busy host causes shorter ones, too."""
-GAPS_PER_WINDOW = 10
-"""Gaps are only reported if they are this many times longer than the median gap."""
-_CAUSE_BEFORE_MS = 1_000.0
-"""A fault this long before the last acknowledgement may still be the cause of a gap."""
-LATER_FAULTS_NAMED = 8
 _ANSWERS = frozenset({"conflict", "fenced", "aborted", "wrong_type"})
 """Errors that are the answer to a condition, and no failure of the request."""
-
-
-class Window(msgspec.Struct, frozen=True, kw_only=True):
-    """A time in which no write was acknowledged. Times count from the start of the load."""
-
-    begin_s: float
-    end_s: float | None
-    """None: until the end of the load."""
-    ms: float
-    cause: str
-    """The fault that began it and the faults that followed, in words; empty if there is none."""
-    fault: int | None
-    """The number of the first fault."""
-    elected_ms: float | None
-    """From the first fault to the next leader, if there was an election in between."""
-    last_election_s: float | None = None
-    """When the last election of this time was won."""
-
-
-def longest_gap_ms(operations: Iterable[Operation], began_ms: float, ended_ms: float) -> float:
-    """Return the longest time without an acknowledged write."""
-    return round(max(end - start for start, end in gaps_ms(operations, began_ms, ended_ms)), 1)
-
-
-def gaps_ms(
-    operations: Iterable[Operation], began_ms: float, ended_ms: float
-) -> list[tuple[float, float]]:
-    """Return the times between acknowledged writes."""
-    times = sorted(
-        (operation.return_ns or 0) / 1e6
-        for operation in operations
-        if operation.outcome == "ok" and operation.op not in UNCHANGING
-    )
-    within = [at_ms for at_ms in times if began_ms < at_ms < ended_ms]
-    return list(pairwise([began_ms, *within, ended_ms]))
-
-
-def find_windows(
-    operations: Iterable[Operation],
-    faults: Sequence[Fault],
-    elections: Sequence[Election],
-    *,
-    began_ms: float,
-    ended_ms: float,
-) -> list[Window]:
-    """Return the times without an acknowledged write, each with the fault that caused it.
-
-    ``began_ms`` and ``ended_ms`` are the start and the end of the load (CLOCK_MONOTONIC).
-    """
-    gaps = gaps_ms(operations, began_ms, ended_ms)
-    lengths = sorted(end - start for start, end in gaps)
-    usual_ms = lengths[len(lengths) // 2] if len(lengths) > GAPS_PER_WINDOW else 0.0
-    least_ms = max(WINDOW_MS_MIN, usual_ms * GAPS_PER_WINDOW)
-    windows = []
-    for before, after in gaps:
-        if after - before < least_ms:
-            continue
-        fault, moment_ms, cause, explained = _cause(faults, before, after)
-        if not explained and after - before < UNEXPLAINED_MS_MIN:
-            continue
-        since_ms = max(before, moment_ms)
-        won = [
-            election.won_ms
-            for election in elections
-            if since_ms <= election.won_ms <= after + WINDOW_MS_MIN
-        ]
-        windows.append(
-            Window(
-                begin_s=round((before - began_ms) / 1_000, 3),
-                end_s=None if after == gaps[-1][1] else round((after - began_ms) / 1_000, 3),
-                ms=round(after - before, 1),
-                cause=cause + _later_faults(faults, fault, before, after),
-                fault=None if fault is None else fault.number,
-                elected_ms=round(min(won) - moment_ms, 1) if fault is not None and won else None,
-                last_election_s=round((max(won) - began_ms) / 1_000, 3) if won else None,
-            )
-        )
-    return windows
-
-
-def _cause(
-    faults: Sequence[Fault], begin_ms: float, end_ms: float
-) -> tuple[Fault | None, float, str, bool]:
-    """Return the fault of a gap, its time, its description, and whether it began or ended then.
-
-    That is the fault injected nearest to the start of the gap, else the fault undone nearest to it,
-    else a fault that disturbed the links or changed the members, else the first fault in the gap.
-    """
-    injected = [fault for fault in faults if not fault.skipped]
-    starts = [(fault.at_ms, fault, describe(fault)) for fault in injected]
-    early_starts = [start for start in starts if start[0] <= begin_ms + _CAUSE_BEFORE_MS]
-    undos = [
-        (fault.undone_ms, fault, f"{_relation(fault.undone_ms, begin_ms)}: {describe(fault)}")
-        for fault in injected
-        if fault.undone_ms is not None and fault.at_ms < begin_ms
-    ]
-    lasting = [
-        (begin_ms, fault, f"during: {describe(fault)}")
-        for fault in injected
-        if (fault.action in LINK_FAULTS or fault.done_ms)
-        and fault.at_ms < begin_ms < (fault.undone_ms or fault.done_ms or float("inf"))
-    ]
-    for moments in (early_starts, undos, lasting, starts):
-        near = [
-            (abs(at_ms - begin_ms), fault.number, at_ms, fault, words)
-            for at_ms, fault, words in moments
-            if begin_ms - _CAUSE_BEFORE_MS <= at_ms <= end_ms
-        ]
-        if near:
-            _, _, at_ms, fault, words = min(near, key=lambda item: item[:2])
-            return fault, at_ms, words, moments is not lasting
-    return None, begin_ms, "", False
-
-
-def _relation(undone_ms: float, begin_ms: float) -> str:
-    """Say whether a gap began during a fault. Its last write may precede it by a moment."""
-    return "during" if undone_ms > begin_ms + WINDOW_MS_MIN else "after the end of"
-
-
-def _later_faults(
-    faults: Sequence[Fault], first: Fault | None, begin_ms: float, end_ms: float
-) -> str:
-    """Name the other faults that were injected during a gap, which may have prolonged it."""
-    later = [
-        describe(fault)
-        for fault in faults
-        if fault is not first and not fault.skipped and begin_ms <= fault.at_ms < end_ms
-    ]
-    if len(later) > LATER_FAULTS_NAMED:
-        later[LATER_FAULTS_NAMED:] = [counted(len(later) - LATER_FAULTS_NAMED, "more fault")]
-    return "".join(f"; then {words}" for words in later)
-
-
-def describe(fault: Fault) -> str:
-    """Return a fault in words: the action, the nodes, and which of them was the leader."""
-    if fault.skipped:
-        return f"{fault.action} {fault.selector}: skipped, {fault.skipped}"
-    if fault.action == "run":
-        return f"run {shorten(fault.selector)}"
-    targets = ", ".join(fault.targets) or "no node"
-    if fault.action == "transfer":
-        return f"transfer from {fault.leader} to {targets}"
-    role = ""
-    if fault.leader in fault.targets:
-        leader = "the leader" if len(fault.targets) == 1 else f"{fault.leader} was the leader"
-        role = f" ({leader} of term {fault.term})"
-    if fault.action == "link":
-        return f"link {fault.words}"
-    return f"{fault.action} {fault.words or targets}{role}"
-
-
-def describe_end(fault: Fault) -> str:
-    """Return the end of a fault in words."""
-    if fault.action == "isolate":
-        return f"healed: the links of {', '.join(fault.targets)}"
-    if fault.action in LINK_FAULTS:
-        return f"healed: {fault.words.partition(':')[0]}"
-    has_single_target = len(fault.targets) == 1
-    if fault.action == "pause":
-        return f"{join_names(fault.targets)} {'continues' if has_single_target else 'continue'}"
-    return f"{join_names(fault.targets)} {'is' if has_single_target else 'are'} started again"
-
-
 STATES_SECONDS_MAX = 5.0
 _POLL_SECONDS = 0.05
 
@@ -209,6 +36,43 @@ class States(msgspec.Struct, frozen=True):
 
     equal: bool | None
     note: str
+
+
+class Coverage(msgspec.Struct, frozen=True):
+    """How much of its scenario a run has carried out."""
+
+    steps: int = 0
+    """The number of steps whose time has come."""
+    skipped: int = 0
+    doubt: str = ""
+    """Why the run has tested nothing; empty if it has, or if the scenario has no steps."""
+
+    @property
+    def sentence(self) -> str:
+        """The skipped steps in words; empty if there are none."""
+        verb = "was" if self.skipped == 1 else "were"
+        skipped = f"{self.skipped:,} of {counted(self.steps, 'step')} {verb} skipped."
+        return skipped if self.skipped else ""
+
+
+def coverage_of(planned: Sequence[ScheduledStep], faults: Sequence[Fault], run: str) -> Coverage:
+    """Compare the executed steps with the plan. ``run`` names what may have ended too early.
+
+    A run needs one of its faults. If the scenario has none, it needs one of its changes of the
+    members or the leader, or else any of its steps.
+    """
+    doubt = ""
+    for actions in (FAULTS, ADMIN_ACTIONS, ACTIONS):
+        first = next((due for due in planned if due.step.action in actions), None)
+        if first is None:
+            continue
+        tried = [fault for fault in faults if fault.action in actions]
+        if all(fault.skipped for fault in tried):
+            what = "step" if first is planned[0] else "fault"
+            early = f"{run} ended before the first {what}, at {first.at_ms / 1_000:g} s"
+            doubt = f"no fault was injected: {'all were skipped' if tried else early}"
+        break
+    return Coverage(len(faults), sum(bool(fault.skipped) for fault in faults), doubt)
 
 
 class Judgement(msgspec.Struct, frozen=True, kw_only=True):
@@ -234,10 +98,14 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
     """How many elements of ``load.redis_jobs`` were delivered, like ``messages``."""
     messages: int = 0
     large_transactions: int = 0
+    coverage: Coverage = Coverage()
 
     @property
     def sentence(self) -> str:
-        """The verdict in words."""
+        """The verdict in words, with the number of skipped steps."""
+        return f"{self._findings()} {self.coverage.sentence}".rstrip()
+
+    def _findings(self) -> str:
         if self.violations:
             return f"VIOLATED: {'; '.join(self.violations)}."
         if self.doubts:
@@ -270,6 +138,7 @@ def judge(
     near: NearVerdict | None = None,
     jobs: QueueVerdict | None = None,
     redis_jobs: JobVerdict | None = None,
+    coverage: Coverage | None = None,
 ) -> Judgement:
     """Judge a run by its checked history, the states of its nodes, and its recovery."""
     checked = verified.check
@@ -277,6 +146,7 @@ def judge(
     near = near or NearVerdict()
     jobs = jobs or QueueVerdict()
     redis_jobs = redis_jobs or JobVerdict()
+    coverage = coverage or Coverage()
     invalid = sum(fault.verdict is Verdict.INVALID for fault in checked.faults)
     violations = [
         *_wrong_counts(verified.summary),
@@ -291,6 +161,8 @@ def judge(
         more = invalid - len(verified.violations)
         violations.append(f"{more} more keys are not linearizable")
     doubts = [*near.doubts, *jobs.doubts, *redis_jobs.doubts]
+    if coverage.doubt:
+        doubts.append(coverage.doubt)
     if len(checked.faults) > invalid:
         undecided = len(checked.faults) - invalid
         doubts.append(f"the check of {undecided} keys took too long and was given up")
@@ -315,6 +187,7 @@ def judge(
         elements=redis_jobs.elements,
         messages=redis_jobs.messages,
         large_transactions=redis_jobs.transactions,
+        coverage=coverage,
     )
 
 
@@ -361,12 +234,14 @@ def compare(
     elections: int,
     unavailable_ms: float | None = None,
     failed_requests: int | None = None,
+    skipped_steps: int | None = None,
 ) -> list[Expectation]:
     """Return an expectation for each limit whose figure was measured."""
     figures = (
         ("the longest unavailability", limits.max_unavailable_ms, unavailable_ms, " ms"),
         ("the number of elections", limits.max_elections, elections, ""),
         ("the number of failed requests", limits.max_failed_requests, failed_requests, ""),
+        ("the number of skipped steps", limits.max_skipped_steps, skipped_steps, ""),
     )
     return [
         Expectation(name, f"{limit:,}{unit}", f"{round(value):,}{unit}", round(value) <= limit)
@@ -390,3 +265,8 @@ def describe_expectation(expectation: Expectation) -> str:
     word = "Met" if expectation.met else "MISSED"
     measured = f"{expectation.name} was {expectation.measured}"
     return f"{word}: {measured}, and the limit is {expectation.limit}."
+
+
+def quote_output(expectation: Expectation) -> list[str]:
+    """Return the last lines of a failed command, as they are shown below its expectation."""
+    return [f"  | {line}".rstrip() for line in expectation.output.splitlines()]

@@ -18,7 +18,7 @@ from raftcache.monitoring.narration.elections import Election, Elections
 from raftcache.monitoring.narration.stream import order_of
 
 from ....admin.observe.events import EventQueue, subscribe
-from ..injection.faults import Fault
+from ..injection.record import Fault
 
 _POLL_MS = 10
 _HOLD_MS = 500.0
@@ -46,7 +46,7 @@ class EventLog:
         self._on_event = on_event
         self._on_election = on_election
         self._on_complete = on_complete
-        self._held_from_ms = float("inf")
+        self._held_from_ms: list[float] = []
         self._collected = Elections()
         self._lock = threading.Lock()
         self._queue = EventQueue()
@@ -73,12 +73,16 @@ class EventLog:
 
     @contextmanager
     def hold(self) -> Iterator[None]:
-        """Record no later event during the block, which may add their cause at its end."""
-        self._held_from_ms = time.monotonic() * 1_000
+        """Record no later event during the block, which may add their cause at its end.
+
+        Several threads can do that at once.
+        """
+        from_ms = time.monotonic() * 1_000
+        self._held_from_ms.append(from_ms)
         try:
             yield
         finally:
-            self._held_from_ms = float("inf")
+            self._held_from_ms.remove(from_ms)
 
     def add(self, at_ms: float, kind: str, **fields: Any) -> None:
         """Add an event of the run itself."""
@@ -95,7 +99,7 @@ class EventLog:
         try:
             for event in subscribe(self._endpoints, _POLL_MS, topics=_TOPICS):
                 self._ready.set()
-                read_ms = min(time.monotonic() * 1_000, self._held_from_ms)
+                read_ms = min([time.monotonic() * 1_000, *self._held_from_ms])
                 if event is not None and isinstance(event.get("t_ms"), int | float):
                     self._receive(event)
                     read_ms = min(read_ms, event["t_ms"])  # Others of that time may be unread.

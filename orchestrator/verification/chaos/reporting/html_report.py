@@ -6,10 +6,10 @@ from typing import Any
 from raftcache.common.names import CLIENTS
 
 from ...checker.history import Operation, read_history
-from ...report.report import Fault, Run, write_report
-from ..injection.faults import Fault as InjectedFault
-from ..scenario import PROCESS_FAULTS, REVERSIBLE_FAULTS
-from .analysis import describe
+from ...report.report import Fault, Gap, Run, write_report
+from ..injection.record import Fault as InjectedFault
+from ..scenario import FAULTS, PROCESS_FAULTS
+from .descriptions import describe
 from .results import HISTORY, Results
 
 REPORT = "report.html"
@@ -31,7 +31,7 @@ def write_chaos_report(
     began_ms = results.began_ms
     last_ns = max((operation.return_ns or 0 for operation in operations), default=0)
     ended_ms = max(began_ms + results.seconds * 1_000, last_ns / 1e6)
-    gaps = [(began_ms + window.begin_s * 1_000, window.ms) for window in results.windows]
+    gaps = [(began_ms + window.begin_s * 1_000, window) for window in results.windows]
     run = Run(
         title=f"{results.name}, seed {results.seed}",
         state=judgement.verdict,
@@ -50,7 +50,7 @@ def write_chaos_report(
         faults=[*faults_of_report(results.faults, ended_ms)],
         skipped=skipped_steps(results.faults),
         longest_gap_ms=results.longest_gap_ms,
-        gaps=[(from_ms, from_ms + length_ms) for from_ms, length_ms in gaps],
+        gaps=[Gap(from_ms, from_ms + window.ms, window.cause) for from_ms, window in gaps],
     )
     write_report(results.folder / REPORT, run)
 
@@ -59,17 +59,18 @@ def faults_of_report(faults: Iterable[InjectedFault], ended_ms: float) -> Iterab
     """Yield the faults that were injected, as the report shows them."""
     for fault in faults:
         if not fault.skipped:
-            last_ms = (
-                ended_ms if fault.action in REVERSIBLE_FAULTS else fault.done_ms or fault.at_ms
-            )
+            to_ms = fault.undone_ms or max(fault.at_ms, min(fault.until_ms, ended_ms))
             yield Fault(
                 fault.at_ms,
-                fault.undone_ms or last_ms,
+                to_ms,
                 describe(fault),
                 fault.action,
                 _kind(fault),
-                is_harmless=fault.action not in {*REVERSIBLE_FAULTS, "restart"},
+                is_harmless=fault.action not in FAULTS,
                 ends_leadership=_ends_leadership(fault),
+                waited_ms=fault.waited_ms,
+                waited_for=fault.waited_for,
+                starting_ms=(fault.starting_until_ms or to_ms) - to_ms,
             )
 
 

@@ -18,12 +18,13 @@ from raftcache.monitoring.narration.elections import Election
 
 from ....display import counted, from_here
 from ...report.narration import after_fault
-from ..injection.faults import Fault, whole_ms_now
+from ..injection.record import Fault, whole_ms_now
 from ..load.recording import HistoryRecorder
 from ..scenario import REVERSIBLE_FAULTS, Scenario, ScheduledStep
-from .analysis import Judgement, describe, describe_end, describe_expectation
+from .analysis import Judgement, describe_expectation, quote_output
+from .descriptions import describe, describe_end, describe_wait
 from .html_report import REPORT, faults_of_report
-from .results import WIDTH, Results, summary_row, summary_rows
+from .results import COMMANDS_LOG, WIDTH, Results, summary_row, summary_rows
 
 WINDOWS_SHOWN = 15
 _INDENT = 11
@@ -88,6 +89,8 @@ class Printer:
             self._line(fault.at_ms, describe(fault))
             return
         self._faults.append(fault)
+        if waited := describe_wait(fault):
+            self._line(fault.at_ms, f"the next step has {waited}")
         is_plain = fault.action in {"add", "run"} or fault.selector in {
             ",".join(fault.targets),
             fault.words,
@@ -139,6 +142,8 @@ class Printer:
         rows = summary_rows(results, windows_max=WINDOWS_SHOWN)
         if results.folder.exists():
             rows += summary_row("picture", "", from_here(results.folder / REPORT))
+        if (results.folder / COMMANDS_LOG).exists():
+            rows += summary_row("output", "", from_here(results.folder / COMMANDS_LOG))
         self._print(["", *rows, ""])
         self._print(self._verdict(results.judgement))
         for expectation in results.expectations:
@@ -146,12 +151,14 @@ class Printer:
             self._print(
                 [f"  {self._paint(line, 'green' if expectation.met else 'red')}" for line in lines]
             )
+            self._print(quote_output(expectation))
 
     def _verdict(self, judgement: Judgement) -> list[str]:
         colour = {"ok": "green", "violated": "red"}.get(judgement.verdict, "yellow")
         parts = [judgement.sentence]
         if len(judgement.violations) > 1:
             parts = ["VIOLATED:", *(f"- {violation}" for violation in judgement.violations)]
+            parts.append(judgement.coverage.sentence)
         lines = [
             line
             for part in parts
@@ -208,7 +215,8 @@ def timeline(scenario: Scenario, planned: list[ScheduledStep]) -> list[str]:
             until = "   undone at the end" if late else f"   undone at {end_s:.2f} s"
         elif step.action in REVERSIBLE_FAULTS:
             until = "   undone at the end"
-        lines.append(f"{planned_step.at_ms / 1_000:7.2f} s  {step.action} {step.selector}{until}")
+        what = f"{step.action} {step.selector}{', when ready' if step.when_ready else ''}"
+        lines.append(f"{planned_step.at_ms / 1_000:7.2f} s  {what}{until}")
     lines.append(
         f"{scenario.duration_ms / 1_000:7.2f} s  the end: undo all faults, and wait for all nodes"
     )

@@ -5,8 +5,10 @@ It has the scenario (``scenario.yaml``), every operation (``history.jsonl``), th
 the logs of the nodes (``logs/``). Git ignores the folder of all runs.
 """
 
+import re
 import textwrap
 import time
+import unicodedata
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -16,14 +18,16 @@ import msgspec
 from raftcache.common.program import PROGRAM
 from raftcache.monitoring.narration.elections import Election
 
-from ....display import shell_word
+from ....display import counted, shell_word
 from ....errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, BadConfiguration
 from ....files import format_json, write_private
 from ....hosting.folder.paths import Paths
 from ...checker.summary import Writes
 from ...report.report import Expectation
-from ..injection.faults import Fault
-from .analysis import Judgement, Window, describe, describe_expectation
+from ..injection.record import Fault
+from .analysis import Judgement, describe_expectation, quote_output
+from .descriptions import describe, describe_wait
+from .outages import Window
 
 SCHEMA = 1
 WIDTH = 79
@@ -34,6 +38,7 @@ EVENTS = "events.jsonl"
 RESULTS = "results.json"
 SUMMARY = "summary.md"
 LOGS = "logs"
+COMMANDS_LOG = f"{LOGS}/commands.log"
 _EXIT_CODES = {"ok": EXIT_OK, "violated": EXIT_CHECK_FAILED, "unknown": EXIT_UNKNOWN}
 
 
@@ -102,6 +107,9 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
         """Return a time as seconds since the start of the load."""
         return round((at_ms - self.began_ms) / 1_000, 3)
 
+    def _optional_s(self, at_ms: float | None) -> float | None:
+        return None if at_ms is None else self.since_s(at_ms)
+
     def _election(self, election: Election) -> dict[str, Any]:
         return {
             "at_s": self.since_s(election.won_ms),
@@ -119,18 +127,23 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
             **{name: getattr(fault, name) for name in names},
             "planned_s": fault.planned_ms / 1_000,
             "at_s": self.since_s(fault.at_ms),
-            "undone_s": None if fault.undone_ms is None else self.since_s(fault.undone_ms),
+            "undone_s": self._optional_s(fault.undone_ms),
+            "starting_until_s": self._optional_s(fault.starting_until_ms),
+            "waited_s": fault.waited_ms / 1_000,
+            "waited_for": fault.waited_for or None,
             "skipped": fault.skipped or None,
         }
 
 
 def make_folder(runs: Path, name: str) -> Path:
-    """Create the folder of a new run.
+    """Create the folder of a new run. Of ``name``, it keeps what any shell and disk accept.
 
     Raises:
         BadConfiguration: it can't be created.
     """
     stamp = time.strftime("%Y%m%d-%H%M%S")
+    letters = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode()
+    name = re.sub(r"[^\w-]+", "-", letters).strip("-") or "scenario"
     create_runs(runs)
     for number in range(1, 1_000):
         folder = runs / f"{stamp}-{name}{'' if number == 1 else f'-{number}'}"
@@ -170,6 +183,13 @@ def write(results: Results) -> None:
     write_private(results.folder / SUMMARY, "\n".join([*_summary(results), ""]).encode())
 
 
+def write_commands_log(folder: Path, output: str) -> None:
+    """Write what the commands of `run` steps have printed, if there were any."""
+    if output:
+        (folder / LOGS).mkdir(exist_ok=True)
+        write_private(folder / COMMANDS_LOG, output.encode())
+
+
 def write_broken_off(folder: Path, *, name: str, seed: int, why: str) -> None:
     """Write the results of a run that was ended early."""
     sentence = f"Ended early: {why}. All faults were undone, and the cluster was stopped."
@@ -205,8 +225,12 @@ def summary_rows(results: Results, windows_max: int | None = None) -> list[str]:
     if results.shortfall:
         why = "each client waits for its answer, and faults or a busy host delayed them"
         rows += summary_row("load", "", f"only {results.shortfall}: {why}")
-    if skipped := sum(bool(fault.skipped) for fault in results.faults):
-        rows += summary_row("skipped", f"{skipped:,}", f"of {len(results.faults):,} steps")
+    steps = counted(len(results.faults), "step")
+    if waits := [fault.waited_ms for fault in results.faults if fault.waited_ms]:
+        note = f"until the cluster was ready, before {len(waits):,} of {steps}"
+        rows += summary_row("waited", f"{sum(waits) / 1_000:.1f} s", note)
+    if skipped := results.judgement.coverage.skipped:
+        rows += summary_row("skipped", f"{skipped:,}", f"of {steps}")
     healed = "no" if results.healed_s is None else f"{results.healed_s:.1f} s"
     rows += summary_row("healed in", healed, "until all nodes had caught up, after the last step")
     return rows + summary_row("states", "", results.judgement.states.note)
@@ -238,7 +262,7 @@ def _summary(results: Results) -> list[str]:
         "",
         f"**{results.judgement.sentence}**",
         "",
-        *(f"{describe_expectation(expectation)}\n" for expectation in results.expectations),
+        *map(_paragraph, results.expectations),
         "```text",
         *summary_rows(results),
         "```",
@@ -249,11 +273,15 @@ def _summary(results: Results) -> list[str]:
             f"{results.since_s(fault.at_ms):.3f} s",
             f"{fault.action} {fault.selector}",
             f"none: {fault.skipped}" if fault.skipped else describe(fault),
-            "" if fault.undone_ms is None else f"{results.since_s(fault.undone_ms):.3f} s",
+            *(
+                "" if at_ms is None else f"{results.since_s(at_ms):.3f} s"
+                for at_ms in (fault.undone_ms, fault.starting_until_ms)
+            ),
+            describe_wait(fault),
         ]
         for fault in results.faults
     ]
-    lines += _table(["at", "step", "fault", "undone at"], fault_rows)
+    lines += _table(["at", "step", "fault", "undone at", "starting until", "before"], fault_rows)
     lines += ["", "## Elections", ""]
     election_rows = [
         [
@@ -269,6 +297,12 @@ def _summary(results: Results) -> list[str]:
     file = shell_word(results.folder / SCENARIO)
     command = f"    {PROGRAM} chaos run {file} --seed {results.seed}"
     return [*lines, "", "## Repeat", "", command]
+
+
+def _paragraph(expectation: Expectation) -> str:
+    """Return an expectation, with the output of its command as a block of code."""
+    block = "".join(f"  {line}\n" for line in quote_output(expectation))
+    return f"{describe_expectation(expectation)}\n\n{block}".rstrip() + "\n"
 
 
 def _table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:

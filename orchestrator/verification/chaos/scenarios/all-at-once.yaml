@@ -14,6 +14,6 @@ load:
   mix: {get: 2, set: 4, cas: 1, incr: 3}
 
 steps:
-  - {at: 5s, kill: all, for: 2s}
-  - {at: 14s, kill: all, for: 500ms}
-  - {at: 22s, pause: all, for: 2s}
+  - {at: 5s, kill: all, for: 2s, when: ready}
+  - {at: 14s, kill: all, for: 500ms, when: ready}
+  - {at: 22s, pause: all, for: 2s, when: ready}

@@ -15,8 +15,8 @@ load:
   timeout: 2s
 
 steps:
-  - {at: 2s, partition: "n1,n2|n4,n5", for: 4s}            # n3 is in touch with all
-  - {at: 8s, partition: "leader,n1,n2|n3,n4,n5", for: 3s}  # the leader may be on both sides
-  - {at: 13s, partition: "leader|one-follower", for: 3s}   # three others are the bridge
-  - {at: 18s, partition: "n1,n2,n3|n3,n4,n5", for: 4s}     # n3 again, said otherwise
-  - {at: 24s, partition: "n1|n2|n4|n5", for: 3s}           # a star: only n3 has a majority
+  - {at: 2s, partition: "n1,n2|n4,n5", for: 4s, when: ready}            # n3 is in touch with all
+  - {at: 8s, partition: "leader,n1,n2|n3,n4,n5", for: 3s, when: ready}  # the leader may be in both
+  - {at: 13s, partition: "leader|one-follower", for: 3s, when: ready}   # three others bridge them
+  - {at: 18s, partition: "n1,n2,n3|n3,n4,n5", for: 4s, when: ready}     # n3 again, said otherwise
+  - {at: 24s, partition: "n1|n2|n4|n5", for: 3s, when: ready}           # only n3 has a majority

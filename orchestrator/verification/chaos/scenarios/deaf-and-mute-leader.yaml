@@ -4,7 +4,7 @@
 
 name: deaf-and-mute-leader
 about: Nobody hears the leader for a while; then it hears nobody; then a follower, likewise.
-duration: 30s
+duration: 29s
 
 cluster:
   nodes: 3
@@ -16,7 +16,7 @@ load:
   timeout: 2s
 
 steps:
-  - {at: 2s, every: 10s, isolate: leader, direction: out, for: 2s}
-  - {at: 6s, every: 10s, isolate: leader, direction: in, for: 2s}
-  - {at: 10s, every: 10s, isolate: one-follower, direction: in, for: 1500ms}
-  - {at: 15s, every: 10s, isolate: one-follower, direction: out, for: 1500ms}
+  - {at: 1s, every: 14s, isolate: leader, direction: out, for: 2s, when: ready}
+  - {at: 5s, every: 14s, isolate: leader, direction: in, for: 2s, when: ready}
+  - {at: 9s, every: 14s, isolate: one-follower, direction: in, for: 1500ms, when: ready}
+  - {at: 12s, every: 14s, isolate: one-follower, direction: out, for: 1500ms, when: ready}

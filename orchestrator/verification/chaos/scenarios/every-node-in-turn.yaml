@@ -14,12 +14,12 @@ load:
   mix: {get: 4, set: 3, cas: 1, incr: 2}
 
 steps:
-  - {at: 2s, kill: n1, for: 2s}
-  - {at: 6s, kill: n2, for: 2s}
-  - {at: 10s, kill: n3, for: 2s}
-  - {at: 14s, stop: n1, for: 2s}
-  - {at: 18s, stop: n2, for: 2s}
-  - {at: 22s, stop: n3, for: 2s}
-  - {at: 26s, pause: n1, for: 1500ms}
-  - {at: 29s, pause: n2, for: 1500ms}
-  - {at: 32s, pause: n3, for: 1500ms}
+  - {at: 2s, kill: n1, for: 2s, when: ready}
+  - {at: 6s, kill: n2, for: 2s, when: ready}
+  - {at: 10s, kill: n3, for: 2s, when: ready}
+  - {at: 14s, stop: n1, for: 2s, when: ready}
+  - {at: 18s, stop: n2, for: 2s, when: ready}
+  - {at: 22s, stop: n3, for: 2s, when: ready}
+  - {at: 26s, pause: n1, for: 1500ms, when: ready}
+  - {at: 29s, pause: n2, for: 1500ms, when: ready}
+  - {at: 32s, pause: n3, for: 1500ms, when: ready}

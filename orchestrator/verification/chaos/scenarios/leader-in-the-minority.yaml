@@ -19,3 +19,4 @@ steps:
   - every: 5s +- 1s
     partition: "leader,one-follower|followers"
     for: 2500ms
+    when: ready

@@ -19,3 +19,4 @@ steps:
   - every: 4s +- 1s
     isolate: leader
     for: 2s
+    when: ready

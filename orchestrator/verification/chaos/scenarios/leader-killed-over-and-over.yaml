@@ -18,3 +18,4 @@ steps:
   - every: 4s +- 500ms
     kill: leader
     for: 2s
+    when: ready

@@ -15,8 +15,8 @@ load:
   near_cache: 250ms
 
 steps:
-  - {at: 2s, every: 9s, isolate: one-follower, for: 2s}
-  - {at: 4500ms, every: 9s, isolate: leader, for: 1500ms}
-  - {at: 7s, every: 9s, pause: one-follower, for: 1s}
-  - {at: 9s, every: 9s, kill: leader, for: 1s}
-  - {at: 28500ms, kill: all, for: 500ms}
+  - {at: 2s, every: 9s, isolate: one-follower, for: 2s, when: ready}
+  - {at: 4500ms, every: 9s, isolate: leader, for: 1500ms, when: ready}
+  - {at: 7s, every: 9s, pause: one-follower, for: 1s, when: ready}
+  - {at: 9s, every: 9s, kill: leader, for: 1s, when: ready}
+  - {at: 28500ms, kill: all, for: 500ms, when: ready}

@@ -19,3 +19,4 @@ steps:
   - every: 4s +- 1s
     pause: leader
     for: 1500ms
+    when: ready

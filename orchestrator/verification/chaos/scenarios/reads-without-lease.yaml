@@ -21,15 +21,19 @@ steps:
     every: 8s +- 300ms
     pause: leader
     for: 700ms
+    when: ready
   - at: 3s
     every: 8s +- 300ms
     isolate: leader
     for: 700ms
+    when: ready
   - at: 5s
     every: 8s +- 300ms
     kill: leader
     for: 500ms
+    when: ready
   - at: 7s
     every: 8s +- 300ms
     stop: leader
     for: 500ms
+    when: ready

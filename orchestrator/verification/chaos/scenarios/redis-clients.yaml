@@ -18,9 +18,9 @@ load:
   timeout: 10s
 
 steps:
-  - {at: 2s, kill: leader, for: 2s}
-  - {at: 6s, pause: leader, for: 1500ms}
-  - {at: 10s, isolate: leader, for: 2s}
-  - {at: 14s, link: leader clients, one_way: true, drop: 30%, for: 2s}
-  - {at: 18s, pause: majority, for: 7s}
-  - {at: 27s, kill: leader, for: 1s}
+  - {at: 2s, kill: leader, for: 2s, when: ready}
+  - {at: 6s, pause: leader, for: 1500ms, when: ready}
+  - {at: 10s, isolate: leader, for: 2s, when: ready}
+  - {at: 14s, link: leader clients, one_way: true, drop: 30%, for: 2s, when: ready}
+  - {at: 18s, pause: majority, for: 7s, when: ready}
+  - {at: 27s, kill: leader, for: 1s, when: ready}

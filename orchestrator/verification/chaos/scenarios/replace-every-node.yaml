@@ -16,8 +16,8 @@ expect:
   max_failed_requests: 0
 
 steps:
-  - {at: 1s, add: 2}
-  - {at: 5s, transfer: n1}
-  - {at: 7s, remove: "n1,n2"}
-  - {at: 11s, add: n6}
-  - {at: 15s, remove: n3}
+  - {at: 1s, add: 2, when: ready}
+  - {at: 5s, transfer: n1, when: ready}
+  - {at: 7s, remove: "n1,n2", when: ready}
+  - {at: 11s, add: n6, when: ready}
+  - {at: 15s, remove: n3, when: ready}

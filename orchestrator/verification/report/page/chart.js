@@ -107,22 +107,36 @@ const byText = (mark) => `${mark.number}. ${mark.text}`;
 const byFirstWords = (mark) => byText(mark).replace(/^((?:\S+ ){2}\S+) .*/, "$1 …");
 const byNumber = (mark) => String(mark.number);
 
+/* A mark includes the wait of its step, and the time in which its nodes were still starting. */
+const firstOf = (mark) => mark.from - (mark.waited ?? 0);
+const lastOf = (mark) => mark.to + (mark.starting ?? 0);
+
 /* Puts each visible mark on the first line on which neither its bar nor its label meets another. */
 function place(marks, labelOf, toX = x) {
   const ends = [];
   const right = canvas.clientWidth - 4;
-  return marks.filter((mark) => toX(mark.to) >= GUTTER && toX(mark.from) <= canvas.clientWidth).map((mark) => {
+  return marks.filter((mark) => toX(lastOf(mark)) >= GUTTER && toX(firstOf(mark)) <= canvas.clientWidth).map((mark) => {
     const label = labelOf(mark);
     const needed = Math.min(pen.measureText(label).width, width() - 8);
     const left = Math.max(GUTTER, Math.min(toX(mark.from), right - needed));
-    let line = ends.findIndex((end) => end <= left);
+    let line = ends.findIndex((end) => end <= Math.min(left, toX(firstOf(mark))));
     if (line < 0) line = ends.length;
-    ends[line] = Math.max(left + needed + 12, toX(mark.to) + 4);
+    ends[line] = Math.max(left + needed + 12, toX(lastOf(mark)) + 4);
     return { mark, label, left, needed, line };
   });
 }
 
 const linesOf = (placed) => placed.reduce((most, placement) => Math.max(most, placement.line + 1), 1);
+
+function paintMark(mark, y) {
+  const [from, to] = [x(mark.from), x(mark.to)];
+  pen.fillStyle = colour("soft");
+  pen.fillRect(x(firstOf(mark)), y + 2, from - x(firstOf(mark)), 2);
+  pen.fillStyle = colour("starting");
+  pen.fillRect(to, y, x(lastOf(mark)) - to, 6);
+  pen.fillStyle = colour(mark.is_harmless ? "step" : "fault");
+  pen.fillRect(from, y, Math.max(4, to - from), 6);
+}
 
 /* The row keeps its height while zooming. It shows the longest labels for which there is room. */
 function rowOfMarks(label, marks, labels) {
@@ -138,8 +152,7 @@ function rowOfMarks(label, marks, labels) {
     pen.textBaseline = "top";
     for (const placement of placed) {
       const top = y + (placement.line % lines) * ROW.mark;
-      pen.fillStyle = colour(placement.mark.is_harmless ? "step" : "fault");
-      pen.fillRect(x(placement.mark.from), top + 14, Math.max(4, x(placement.mark.to) - x(placement.mark.from)), 6);
+      paintMark(placement.mark, top + 14);
       pen.fillStyle = colour("text");
       if (placement.label) pen.fillText(placement.label, placement.left + 1, top + 1, placement.needed);
     }
@@ -147,7 +160,7 @@ function rowOfMarks(label, marks, labels) {
   const at = (ms, below) => {
     const meets = (placement) => placement.left - 4 <= x(ms) && x(ms) <= Math.max(placement.left + placement.needed, x(placement.mark.to)) + 4;
     const found = placed.find((placement) => placement.line % lines === Math.floor(below / ROW.mark) && meets(placement));
-    return found ? `${byText(found.mark)}, ${during(found.mark)}` : "";
+    return found ? `${byText(found.mark)}, ${during(found.mark)}${aroundMark(found.mark)}` : "";
   };
   return { label, height: lines * ROW.mark, paint, at };
 }
@@ -371,13 +384,17 @@ function during({ from, to }) {
   return from === to ? `at ${seconds(from)}` : `from ${seconds(from)} to ${seconds(to)}`;
 }
 
+function aroundMark({ waited, waited_for: reason, starting }) {
+  return (starting ? `, then starting for ${milliseconds(starting)}` : "") + (waited ? `; it had waited ${milliseconds(waited)} for ${reason}` : "");
+}
+
 function describeRole(node, span) {
   return span ? `${node}: ${lookOf(span).label}, ${during(span)}` : "";
 }
 
 function gapAt(ms) {
   const gap = run.gaps.find((period) => period.from <= ms && ms <= period.to);
-  return gap ? `No write was acknowledged ${during(gap)}.` : "";
+  return gap ? `No write was acknowledged ${during(gap)}${gap.cause ? `: ${gap.cause}` : ""}.` : "";
 }
 
 function describeOperation(client, operation) {

@@ -32,6 +32,7 @@ function legend() {
   const ofRun = [
     ["fault", "injected fault", run.faults.some((fault) => !fault.is_harmless)],
     ["step", "step that is no fault", run.faults.some((fault) => fault.is_harmless)],
+    ["wait", "the step waited for the cluster", run.faults.some((fault) => fault.waited)],
     ["gap", "no write was acknowledged", run.gaps.length],
   ];
   return { run: ofRun.filter(([, , has]) => has), nodes: ofNodes, clients: ofClients };
@@ -66,6 +67,7 @@ function writeHead() {
     const row = element("tr", "", byId("expectations"));
     row.className = expectation.met ? "met" : "missed";
     for (const text of [expectation.name, expectation.limit, expectation.measured, row.className]) element("td", text, row);
+    if (expectation.output) element("pre", expectation.output, row.firstChild);
   }
   byId("expectations").hidden = !run.expectations.length;
   byId("output").textContent = run.output;
@@ -80,7 +82,16 @@ function writeFaults() {
   for (const fault of run.faults) {
     const item = element("li", "", byId("faults"));
     goTo(item, seconds(fault.from), fault.from, 200, Math.max(600, fault.to - fault.from + 600));
-    item.append(` ${fault.text}${fault.to > fault.from ? `, for ${milliseconds(fault.to - fault.from)}` : ""}`);
+    item.append(` ${fault.text}${fault.to > fault.from ? `, for ${milliseconds(fault.to - fault.from)}` : ""}${aroundMark(fault)}`);
+  }
+}
+
+function writeGaps() {
+  byId("outages").hidden = !run.gaps.length;
+  for (const gap of run.gaps) {
+    const item = element("li", "", byId("gaps"));
+    goTo(item, seconds(gap.from), gap.from, 200, gap.to - gap.from + 600);
+    item.append(` for ${milliseconds(gap.to - gap.from)}: ${gap.cause || "no fault was near"}`);
   }
 }
 
@@ -102,6 +113,7 @@ writeHead();
 writeSteps();
 writeLegend();
 writeFaults();
+writeGaps();
 writeElections();
 writeTerms();
 startChart();

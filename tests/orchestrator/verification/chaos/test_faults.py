@@ -1,216 +1,248 @@
-"""How steps inject and undo faults, on a fake cluster."""
+"""How steps inject and undo faults on a real cluster, also when they overlap."""
 
+import os
 import random
-import time
-from collections.abc import Callable
-from types import SimpleNamespace
-from typing import Any
+import signal
 
 import pytest
 
-from orchestrator.admin.selectors import Candidates
+from orchestrator.admin.links import cuts_around, describe_faults
 from orchestrator.errors import TryAgain
-from orchestrator.verification.chaos.injection import faults as module
-from orchestrator.verification.chaos.injection.faults import Fault, FaultInjector, drive
-from orchestrator.verification.chaos.scenario import ScheduledStep, Step
+from orchestrator.hosting.folder.fault_file import FaultFile
+from orchestrator.hosting.folder.state import locked
+from orchestrator.hosting.lifecycle import link_rules, process_control
+from orchestrator.hosting.supervision.supervisor import Supervisor
+from orchestrator.hosting.temporary import TemporaryCluster
+from orchestrator.verification.chaos.injection import targets
+from orchestrator.verification.chaos.injection.faults import FaultInjector
+from orchestrator.verification.chaos.injection.record import whole_ms_now
+from orchestrator.verification.chaos.parser import parse_scenario
+from orchestrator.verification.chaos.reporting.descriptions import describe_end
+from orchestrator.verification.chaos.scenario import ScheduledStep
+from tests.support.waiting import BOUND_S, wait_until
+
+pytestmark = pytest.mark.processes
 
 NAMES = ["n1", "n2", "n3"]
 
 
-class World:
-    def __init__(self) -> None:
-        self.state = dict.fromkeys(NAMES, "ready")
-        self.log: list[str] = []
-        self.fail: dict[str, BaseException] = {}
-        self.paths = None
-        self.changed_ms = 0.0
-
-    def node(self, name: str) -> SimpleNamespace:
-        state = self.state[name]
-        return SimpleNamespace(state=state, has_process=state in {"ready", "paused"})
-
-    def observe(self, *_: object) -> SimpleNamespace:
-        up = [name for name in NAMES if self.node(name).has_process]
-        paused = [name for name in NAMES if self.state[name] == "paused"]
-        found = Candidates(NAMES, up, paused, "n1" if "n1" in up else None, None)
-        return SimpleNamespace(
-            leader=found.leader, term=1, candidates=lambda _state: found, node=self.node
-        )
-
-    def action(self, word: str, before: set[str], after: str) -> Callable[..., SimpleNamespace]:
-        """Return a command that changes the state of nodes."""
-
-        def do(_paths: object, names: list[str], **_: object) -> SimpleNamespace:
-            if word in self.fail:
-                raise self.fail[word]
-            changed = [name for name in names if self.state[name] in before]
-            self.state.update(dict.fromkeys(changed, after))
-            if changed:
-                self.changed_ms = time.monotonic() * 1_000
-                self.log.append(f"{word} {','.join(changed)}")
-            return SimpleNamespace(at_ms=time.monotonic() * 1_000)
-
-        return do
+@pytest.fixture(scope="module")
+def cluster():
+    with TemporaryCluster(shape="storage: {durability: os}\n", signals=False) as site:
+        site.up()
+        yield site.cluster
 
 
 @pytest.fixture
-def world(monkeypatch: pytest.MonkeyPatch) -> World:
-    made = World()
-    actions = SimpleNamespace(
-        kill=made.action("kill", {"ready", "paused"}, "down"),
-        stop=made.action("stop", {"ready", "paused"}, "down"),
-        pause=made.action("pause", {"ready"}, "paused"),
-        resume=made.action("resume", {"paused"}, "ready"),
-        start=made.action("start", {"down"}, "ready"),
+def faults(cluster, monkeypatch):
+    monkeypatch.setattr(targets, "LEADER_SECONDS_MAX", BOUND_S)
+    monkeypatch.setattr(link_rules, "REQUEST_SECONDS", BOUND_S)
+    injector = FaultInjector(cluster, random.Random(1))
+    yield injector
+    monkeypatch.undo()
+    injector.heal(BOUND_S)
+    assert not FaultFile(cluster.paths).faults
+
+
+def fire(faults, text):
+    [step] = parse_scenario(f"steps: [{{at: 0s, {text}}}]".encode(), nodes=4).steps
+    return faults.fire(ScheduledStep(0, step))
+
+
+def undo(faults, fault):
+    """Let the faults end that last for a millisecond."""
+    wait_until(lambda: faults.undo_due() or fault.undone_ms or fault.skipped, "the fault ends")
+
+
+def state_of(cluster, name):
+    return cluster.status().node(name).state
+
+
+def await_links(cluster, *, cuts=frozenset(), others=()):
+    def is_reported():
+        view = cluster.status()
+        found = (view.links.cuts, describe_faults(view.links))
+        return len(view.statuses) == len(view.running) and found == (cuts, [*others])
+
+    wait_until(is_reported, "the nodes report these faults")
+
+
+def test_fault_records_the_nodes_selected_at_injection(faults, cluster):
+    before = cluster.wait("ready", seconds=BOUND_S)
+
+    fault = fire(faults, "kill: leader")
+
+    assert (fault.targets, fault.leader, fault.term) == (
+        [before.leader],
+        before.leader,
+        before.term,
     )
-    monkeypatch.setattr(module, "process_control", actions)
-    monkeypatch.setattr(module, "observe", made.observe)
-    monkeypatch.setattr(module, "endpoints", lambda _state: {})
-    monkeypatch.setattr(module, "LEADER_SECONDS_MAX", 0.0)
-    return made
+    assert state_of(cluster, before.leader) == "killed"
 
 
-def faults_of(world: Any) -> FaultInjector:
-    return FaultInjector(world, random.Random(1))
+@pytest.mark.parametrize(
+    ("lasting", "short", "state", "words"),
+    [
+        ("kill", "kill", "killed", "the kill of n2 has ended; n2 stays down"),
+        ("stop", "pause", "stopped", "the pause of n2 has ended; n2 stays down"),
+        ("pause", "pause", "paused", "the pause of n2 has ended; n2 stays paused"),
+        ("pause", "kill", "paused", "the kill of n2 has ended; n2 stays paused"),
+    ],
+)
+@pytest.mark.parametrize("is_short_first", [False, True])
+def test_node_keeps_the_state_of_the_fault_that_lasts_longer(
+    faults, cluster, lasting, short, state, words, is_short_first
+):
+    steps = [f"{lasting}: n2", f"{short}: n2, for: 1ms"]
+    fired = {text: fire(faults, text) for text in (steps[::-1] if is_short_first else steps)}
+
+    undo(faults, fired[steps[1]])
+
+    assert [fault.skipped for fault in faults.faults] == ["", ""]
+    assert (state_of(cluster, "n2"), describe_end(fired[steps[1]])) == (state, words)
+    assert fired[steps[0]].undone_ms is None
+    faults.undo_all()
+    cluster.wait("ready", seconds=BOUND_S)
 
 
-def step(action: str, selector: str, for_ms: int | None = None) -> ScheduledStep:
-    return ScheduledStep(0, Step(line=1, action=action, selector=selector, at_ms=0, for_ms=for_ms))
+def test_pause_lasts_although_its_node_restarts(faults, cluster):
+    pause = fire(faults, "pause: n2")
+    first = cluster.status().node("n2").pid
+
+    fire(faults, "restart: n2")
+    second = cluster.status().node("n2")
+    assert (second.state, second.pid != first) == ("paused", True)
+
+    # supervisord gives up on a program that has often ended within its first second.
+    wait_until(lambda: cluster.status().node("n2").supervisor == "RUNNING")
+    os.kill(second.pid, signal.SIGKILL)
+
+    def is_paused_again():
+        faults.undo_due()
+        node = cluster.status().node("n2")
+        return node.state == "paused" and node.pid != second.pid
+
+    wait_until(is_paused_again, "supervisord's new process is paused")
+    assert pause.undone_ms is None
 
 
-def test_fault_records_the_nodes_selected_at_injection(world: World) -> None:
-    fault = faults_of(world).fire(step("kill", "leader"))
-
-    assert fault == Fault(
-        number=1, line=1, action="kill", selector="leader", planned_ms=0, at_ms=fault.at_ms,
-        targets=["n1"], leader="n1", term=1,
-    )  # fmt: skip
-
-
-def test_timed_fault_is_undone_when_due(world: World) -> None:
-    faults = faults_of(world)
-    faults.fire(step("pause", "n2", for_ms=3_600_000))
-    faults.fire(step("kill", "n3", for_ms=0))
+def test_a_start_ends_the_kill_so_that_its_undo_leaves_a_later_kill_alone(faults, cluster):
+    first = fire(faults, "kill: n2, for: 1ms")
+    start = fire(faults, "start: down")
+    cluster.kill("n2", wait=False)
 
     faults.undo_due()
 
-    assert world.log == ["pause n2", "kill n3", "start n3"]
-    assert faults.faults[0].undone_ms is None
+    assert first.undone_ms == start.at_ms
+    assert state_of(cluster, "n2") == "killed"
 
 
-def test_a_fault_lasts_as_long_as_asked_however_long_its_injection_took(world: World) -> None:
-    faults = faults_of(world)
-    kill = module.process_control.kill
+@pytest.mark.parametrize(
+    ("step", "command"), [("kill: n2", "start"), ("pause: n2", "resume"), ("isolate: n2", "heal")]
+)
+def test_fault_ends_when_a_command_ends_it(faults, cluster, step, command):
+    fault = fire(faults, step)
+    before_ms = whole_ms_now()
+    getattr(cluster, command)()
+    after_ms = whole_ms_now()
 
-    def slow_kill(*args: Any, **options: Any) -> SimpleNamespace:
-        time.sleep(0.02)
-        return kill(*args, **options)
+    faults.undo_due()
 
-    module.process_control.kill = slow_kill
-    fault = faults.fire(step("kill", "n3", for_ms=10_000))
-
-    assert faults.next_due_ms() == fault.at_ms + 10_000
-
-
-def test_a_step_that_earlier_ones_delayed_until_the_end_is_recorded(world: World) -> None:
-    reported: list[str] = []
-    faults = FaultInjector(world, random.Random(1), lambda fault: reported.append(fault.skipped))
-    turns = iter([True, False])
-
-    drive(
-        faults,
-        [step("kill", "n1"), step("pause", "n2"), ScheduledStep(10_000, step("stop", "n3").step)],
-        began_ms=time.monotonic() * 1_000,
-        end_ms=60_000.0,
-        go_on=lambda _: next(turns),
-    )
-
-    assert world.log == ["kill n1"]
-    assert reported == ["", "the run ended before its turn"]
+    assert before_ms <= fault.undone_ms <= after_ms
 
 
-@pytest.mark.parametrize(("word", "undo"), [("kill", "start"), ("pause", "resume")])
-def test_the_end_of_a_fault_is_no_later_than_its_effects(
-    world: World, word: str, undo: str
-) -> None:
-    faults = faults_of(world)
-    undone = faults.fire(step(word, "n2"))
-    faults.undo_all()
-    assert undone.undone_ms <= world.changed_ms
+def test_faults_of_a_node_end_when_it_is_removed(faults, cluster):
+    cluster.wait("ready", seconds=BOUND_S)
+    assert fire(faults, "add: n4").targets == ["n4"]
+    fired = [fire(faults, step) for step in ("isolate: n4", "pause: n4")]
+    cluster.wait("leader", seconds=BOUND_S)
 
-    ended = faults.fire(step(word, "n2"))
-    faults.fire(step(undo, "n2"))
-    assert ended.undone_ms <= world.changed_ms
+    with faults.undoing_in_time():
+        assert fire(faults, "remove: n4").targets == ["n4"]
+        wait_until(lambda: all(fault.undone_ms for fault in fired), "the faults end")
+
+    assert describe_end(fired[1]) == "the pause of n4 has ended"
+    await_links(cluster)
 
 
-@pytest.mark.parametrize("word", ["kill", "stop", "pause", "restart"])
-def test_undo_is_registered_before_the_fault_is_injected(world: World, word: str) -> None:
+def test_faults_of_links_combine_and_outlast_restarts(faults, cluster):
+    fire(faults, "link: n1 n2, delay: 2ms")
+    loss = fire(faults, "link: n1 n2, drop: 1%, for: 1ms")
+    fire(faults, "isolate: n3")
+    split = fire(faults, "partition: 'n1|n2', for: 1ms")
+    await_links(cluster, cuts=cuts_around(NAMES, NAMES), others=["n1 <-> n2: 1 % lost, 2 ms late"])
+
+    fire(faults, "kill: all")
+    undo(faults, split)
+    fire(faults, "start: all")
+
+    await_links(cluster, cuts=cuts_around(["n3"], NAMES), others=["n1 <-> n2: 2 ms late"])
+    assert loss.undone_ms is not None
+
+
+def test_fault_of_links_begins_when_a_node_applies_it(faults):
+    fire(faults, "kill: n2")
+    never = fire(faults, "link: n2 clients, drop: 1%, for: 1ms")
+    late = fire(faults, "link: n2 clients, delay: 1ms")
+    undo(faults, never)
+
+    start = fire(faults, "start: n2")
+    wait_until(lambda: faults.undo_due() or late.at_ms > start.at_ms, "n2 confirms the fault")
+
+    assert (never.skipped, never.undone_ms) == ("no node that had to apply it was running", None)
+
+
+def test_faults_end_while_a_command_holds_the_lock_of_the_cluster(faults, cluster):
+    fired = [fire(faults, f"{step}, for: 1ms") for step in ("isolate: n1", "pause: n2", "kill: n3")]
+
+    with locked(cluster.paths, "add"), faults.undoing_in_time():
+        wait_until(lambda: all(fault.undone_ms for fault in fired), "all faults end")
+        cluster.wait("ready", seconds=BOUND_S)
+
+
+@pytest.mark.parametrize("action", ["kill", "pause", "restart"])
+def test_undo_is_registered_before_the_fault_is_injected(faults, cluster, monkeypatch, action):
     """Ctrl-C may come at any point of the injection."""
-    faults = faults_of(world)
-    world.fail = {"kill": KeyboardInterrupt(), "stop": TryAgain("x"), "pause": TryAgain("x")}
-    with pytest.raises((KeyboardInterrupt, TryAgain)):
-        faults.fire(step(word, "n2"))
-    world.state["n2"] = "paused" if word == "pause" else "down"
+    inject = process_control.inject
+
+    def interrupted(*arguments):
+        inject(*arguments)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(process_control, "inject", interrupted)
+    with pytest.raises(KeyboardInterrupt):
+        fire(faults, f"{action}: n2")
 
     faults.undo_all()
 
-    assert world.state["n2"] == "ready"
+    cluster.wait("ready", seconds=BOUND_S)
 
 
-def test_faults_are_undone_in_reverse_order_despite_a_failing_undo(world: World) -> None:
-    faults = faults_of(world)
-    faults.fire(step("kill", "n1"))
-    faults.fire(step("pause", "n2"))
-    world.fail = {"start": TryAgain("supervisord does not answer")}
+def test_all_faults_are_undone_despite_a_failing_undo(faults, cluster, monkeypatch):
+    def refuse(*_):
+        raise TryAgain("supervisord does not answer")
+
+    fire(faults, "pause: n1")
+    fire(faults, "kill: n2")
+    monkeypatch.setattr(Supervisor, "start_program", refuse)
 
     with pytest.raises(TryAgain):
         faults.undo_all()
 
-    assert world.log == ["kill n1", "pause n2", "resume n2"]
+    assert state_of(cluster, "n1") != "paused"
 
 
-def test_node_under_two_faults_is_restored_by_the_later_one(world: World) -> None:
-    faults = faults_of(world)
-    faults.fire(step("pause", "n2", for_ms=0))
-    faults.fire(step("kill", "n2"))
+def test_a_step_that_fits_no_node_does_nothing_and_says_why(faults, monkeypatch):
+    monkeypatch.setattr(targets, "LEADER_SECONDS_MAX", 0.0)
+    fire(faults, "kill: all")
+    reasons = {
+        "kill: leader": "there is no leader now",
+        "restart: n1": "n1 is killed",
+        "resume: paused": "no node is paused now",
+        "kill: random(3)": "random(3) selects 3 nodes, but only 0 match",
+    }
 
-    faults.undo_due()
+    fired = {text: fire(faults, text) for text in reasons}
 
-    assert world.state["n2"] == "down"
-    faults.undo_all()
-    assert world.state["n2"] == "ready"
-
-
-def test_a_start_settles_the_faults_that_it_ends(world: World) -> None:
-    """Otherwise an old undo would start a node that a later fault has killed."""
-    faults = faults_of(world)
-    first = faults.fire(step("kill", "n2", for_ms=0))
-    faults.fire(step("start", "down"))
-    faults.fire(step("kill", "n2"))
-
-    faults.undo_due()
-
-    assert first.undone_ms is not None
-    assert world.state["n2"] == "down"
-
-
-@pytest.mark.parametrize(
-    ("action", "selector", "why"),
-    [
-        ("kill", "leader", "there is no leader now"),
-        ("pause", "n1", "n1 is down"),
-        ("start", "n2", "n2 is ready"),
-        ("resume", "paused", "no node is paused now"),
-        ("kill", "random(3)", "random(3) selects 3 nodes, but only 2 match"),
-    ],
-)
-def test_a_step_that_fits_no_node_does_nothing_and_says_why(
-    world: World, action: str, selector: str, why: str
-) -> None:
-    world.state["n1"] = "down"
-    faults = faults_of(world)
-
-    fault = faults.fire(step(action, selector))
-
-    assert (fault.targets, fault.skipped, world.log) == ([], why, [])
-    assert faults.next_due_ms() == float("inf")
+    assert {text: fault.skipped for text, fault in fired.items()} == reasons
+    assert not any(fault.targets for fault in fired.values())

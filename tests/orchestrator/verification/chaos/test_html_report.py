@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.verification.chaos.injection.faults import Fault
+from orchestrator.verification.chaos.injection.record import Fault
 from orchestrator.verification.chaos.reporting.html_report import faults_of_report
 
 ALL = ["n1", "n2", "n3"]

@@ -1,20 +1,16 @@
 """Steps on links: their syntax, their effect and their descriptions."""
 
 import random
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
-from orchestrator.admin.links import LinkFault, LinkState, cuts_around
+from orchestrator.admin.links import cuts_around
 from orchestrator.admin.selectors import Candidates
 from orchestrator.errors import BadConfiguration
-from orchestrator.hosting.lifecycle.link_control import LinkPlan
-from orchestrator.verification.chaos.injection import link_faults as module
-from orchestrator.verification.chaos.injection.faults import Fault
-from orchestrator.verification.chaos.injection.link_faults import Links, plan
+from orchestrator.verification.chaos.injection.link_steps import plan
+from orchestrator.verification.chaos.injection.record import Fault
 from orchestrator.verification.chaos.parser import parse_scenario
-from orchestrator.verification.chaos.reporting.analysis import describe, describe_end
+from orchestrator.verification.chaos.reporting.descriptions import describe, describe_end
 from orchestrator.verification.chaos.scenario import Step
 from raftcache.monitoring.health.links import cuts_between
 from raftcache.protocol.fault_rules import FaultRule
@@ -25,25 +21,6 @@ NAMES = ["n1", "n2", "n3"]
 def step_of(text: str) -> Step:
     [step] = parse_scenario(f"steps:\n  - {{at: 1s, {text}}}".encode()).steps
     return step
-
-
-class World:
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.sent: list[LinkState] = []
-        monkeypatch.setattr(
-            module, "control", SimpleNamespace(set_links=lambda _, links, __: self.set_links(links))
-        )
-        paths: Any = None
-        self.links = Links(paths)
-
-    def set_links(self, links: LinkState) -> float:
-        self.sent.append(links)
-        return 5.0
-
-
-@pytest.fixture
-def world(monkeypatch: pytest.MonkeyPatch) -> World:
-    return World(monkeypatch)
 
 
 def test_link_step_is_parsed_into_a_fault_rule() -> None:
@@ -147,9 +124,10 @@ def test_link_step_resolves_to_cuts_nodes_and_a_description(
 ) -> None:
     candidates = Candidates(NAMES, NAMES, [], "n1", None)
 
-    change, nodes, said = plan(step_of(text), candidates, random.Random(1))
+    fault, nodes, said = plan(step_of(text), candidates, random.Random(1))
 
-    assert (change.cuts, nodes, said) == (cuts, about, words)
+    assert (fault.present_pairs if fault.rule.is_cut else set()) == cuts
+    assert (nodes, said) == (about, words)
 
 
 def test_fault_description_names_the_leader_and_the_healed_links() -> None:
@@ -159,52 +137,4 @@ def test_fault_description_names_the_leader_and_the_healed_links() -> None:
     )  # fmt: skip
 
     assert describe(fault) == "isolate n1, which receives nothing (the leader of term 4)"
-    assert describe_end(fault) == "healed: the links of n1"
-
-
-def test_ending_one_fault_keeps_the_cuts_of_another(world: World) -> None:
-    lonely = LinkPlan(cuts=cuts_around(["n1"], NAMES), isolated=("n1",))
-    lossy = LinkPlan(faults=(LinkFault("n1", FaultRule(peer="n2", direction="out", drop=0.1)),))
-    world.links.apply(1, lonely)
-    world.links.apply(2, LinkPlan(cuts=cuts_around(["n2"], NAMES), isolated=("n2",)))
-    world.links.apply(3, lossy)
-
-    world.links.end(1)
-    world.links.end(1)
-
-    assert world.sent[-1] == LinkState(cuts_around(["n2"], NAMES), lossy.faults)
-    assert len(world.sent) == 4
-
-
-def test_partition_replaces_earlier_cuts_and_ends_their_faults(world: World) -> None:
-    split = LinkPlan(cuts=cuts_between([["n1", "n2"], ["n3"]]), replaces_cuts=True)
-    world.links.apply(1, LinkPlan(cuts=cuts_around(["n1"], NAMES)))
-
-    world.links.apply(2, split)
-
-    assert world.links.take_ended() == [1]
-    assert world.links.take_ended() == []
-    world.links.end(1)
-    assert world.sent[-1] == LinkState(split.cuts)
-
-
-def test_a_heal_of_some_nodes_leaves_the_rest_of_a_fault(world: World) -> None:
-    world.links.apply(1, LinkPlan(cuts=cuts_around(NAMES, NAMES)))
-
-    world.links.heal(["n1"])
-    assert (world.links.take_ended(), world.sent[-1].cuts) == ([], cuts_between([["n2"], ["n3"]]))
-    world.links.heal(NAMES)
-
-    assert (world.links.take_ended(), world.sent[-1]) == ([1], LinkState())
-
-
-def test_resend_does_nothing_before_the_first_link_fault(world: World) -> None:
-    world.links.resend()
-    assert world.sent == []
-    world.links.apply(1, LinkPlan(cuts=cuts_around(["n1"], NAMES)))
-    world.links.end(1)
-
-    world.links.resend()
-
-    assert world.sent[-1] == LinkState()
-    assert len(world.sent) == 3
+    assert describe_end(fault) == "healed: the isolation of n1"

@@ -70,13 +70,16 @@ def test_run_passes_its_checks_and_saves_all_artifacts(run) -> None:
     assert stop["targets"] == [stop["leader"]]
     assert stop["undone_s"] > pause["undone_s"]
     assert (nothing["targets"], bool(nothing["skipped"])) == ([], True)
-    assert sorted(pause["targets"] + stop["targets"]) == ["n1", "n2", "n3"]
+    assert pause["targets"] == ["n1", "n2", "n3"]
+    assert kill["starting_until_s"] > kill["undone_s"]
+    assert document["sentence"].endswith("1 of 6 steps was skipped.")
     # On a busy host an earlier interruption may still be going on when all are paused.
     during = [
         one
         for one in document["unavailable"]
         if one["begin_s"] < pause["undone_s"] and (one["end_s"] or math.inf) > pause["at_s"]
     ]
+    assert {stop["number"], pause["number"]} <= {*max(during, key=lambda one: one["ms"])["faults"]}
     assert max(one["ms"] for one in during) >= 1_000
     assert len(document["elections"]) >= 2
     assert {"fault_set", "fault_cleared", "fault", "undone", "role", "vote_granted"} <= {
@@ -87,6 +90,7 @@ def test_run_passes_its_checks_and_saves_all_artifacts(run) -> None:
     summary = (results.folder / "summary.md").read_text()
     assert "| kill leader |" in summary
     assert "MISSED: the number of elections" in summary
+    assert "    | tcp://" in summary
     assert "tcp://" in (results.folder / "logs" / "commands.log").read_text()
     assert (results.folder.parent / ".gitignore").read_text().endswith("*\n")
     assert len(list((results.folder / "logs").glob("n?.log"))) == 3
@@ -196,7 +200,7 @@ def test_steps_fire_while_a_command_runs(shell: Shell) -> None:
 
 
 def test_a_report_that_can_not_be_written_changes_no_exit_code(shell: Shell) -> None:
-    (shell.folder / "none.yaml").write_text("duration: 1s\nsteps: [{at: 900ms, kill: n1}]\n")
+    (shell.folder / "none.yaml").write_text("duration: 1s\nsteps: []\n")
     (shell.folder / "runs").write_text("a file")
 
     code, _, err = shell("run", "--nodes", "1", "--chaos", "none.yaml", "--", "true")

@@ -11,6 +11,7 @@ from orchestrator.verification.chaos.injection import step_commands
 from orchestrator.verification.chaos.injection.step_commands import StepCommands
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.chaos.reporting.analysis import compare, count_failed
+from orchestrator.verification.chaos.reporting.results import make_folder
 from orchestrator.verification.chaos.scenario import SHIPPED, Limits
 from raftcache.client import Client, OutcomeUnknown
 from tests.orchestrator.verification.checker.builders import op
@@ -54,6 +55,9 @@ def test_step_has_a_default_for_its_nodes(step: str, selector: str) -> None:
         ("steps: [{at: 1s, run: }]", "run: expected a command"),
         ("steps: [{at: 1s, link: clients clients, drop: 1}]", "must be different nodes"),
         ("steps: [{at: 1s, link: clients n1, reorder: 1}]", "the connections of clients"),
+        ("steps: [{at: 1s, kill: n1, when: later}]", "when: 'later' is not allowed; use ready"),
+        ('name: "a\\0"\nsteps: []', "name: expected 1 to 80 printable characters"),
+        (f"name: {'x' * 81}\nsteps: []", "name: expected 1 to 80 printable characters"),
         ("expect: {elections: 1}\nsteps: []", "did you mean `max_elections`?"),
         ("expect: {max_unavailable: 5}\nsteps: []", "expect.max_unavailable"),
     ],
@@ -65,6 +69,23 @@ def test_invalid_step_or_expectation_is_refused(text: str, complaint: str) -> No
     assert complaint in refused.value.message
 
 
+@pytest.mark.parametrize(
+    ("name", "folder"),
+    [
+        ("Café au lait", "Cafe-au-lait"),
+        ("../a/b", "a-b"),
+        ("停電", "scenario"),
+        ("x" * 80, "x" * 80),
+    ],
+)
+def test_name_is_any_text_and_its_folder_is_plain(tmp_path: Path, name: str, folder: str) -> None:
+    scenario = parse_scenario(f"name: {name}\nsteps: []".encode())
+
+    made = make_folder(tmp_path, scenario.name)
+
+    assert (scenario.name, made.parent, made.name.split("-", 2)[2]) == (name, tmp_path, folder)
+
+
 def test_steps_may_name_nodes_that_other_steps_add() -> None:
     scenario = parse_scenario(b"steps: [{at: 2s, kill: n5}, {every: 1s, repeat: 2, add: 1}]")
 
@@ -73,13 +94,19 @@ def test_steps_may_name_nodes_that_other_steps_add() -> None:
 
 @pytest.mark.parametrize(("excess", "met"), [(0, True), (1, False)])
 def test_expectation_is_met_up_to_its_limit(excess, met) -> None:
-    limits = Limits(max_unavailable_ms=500, max_elections=0, max_failed_requests=2)
-
-    compared = compare(
-        limits, elections=excess, unavailable_ms=500 + excess, failed_requests=2 + excess
+    limits = Limits(
+        max_unavailable_ms=500, max_elections=0, max_failed_requests=2, max_skipped_steps=1
     )
 
-    assert [one.met for one in compared] == [met] * 3
+    compared = compare(
+        limits,
+        elections=excess,
+        unavailable_ms=500 + excess,
+        failed_requests=2 + excess,
+        skipped_steps=1 + excess,
+    )
+
+    assert [one.met for one in compared] == [met] * 4
 
 
 def test_only_requests_without_an_answer_about_their_key_count_as_failed() -> None:
@@ -102,6 +129,18 @@ def test_command_that_does_not_end_is_killed_and_misses_its_expectation(
     assert [(one.met, one.measured) for one in commands.expectations] == [
         (False, "none, as it did not end")
     ]
+
+
+def test_output_of_a_failed_command_is_not_displaced_by_that_of_later_commands() -> None:
+    commands = StepCommands({})
+    commands.start(r"printf '\033[31mbroken\033[0m\n'; exit 1")
+    commands.start(f"yes | head -c {KEPT_BYTES}")
+
+    commands.wait()
+    commands.close()
+
+    assert [one.output for one in commands.expectations] == ["broken", ""]
+    assert "broken" in commands.output.splitlines()[-1]
 
 
 def test_copied_output_is_complete_and_only_its_end_is_kept(tmp_path: Path) -> None:
@@ -156,27 +195,36 @@ def test_write_whose_reply_is_lost_takes_effect(shell: Shell) -> None:
 
 
 @pytest.mark.processes
-def test_run_warns_without_faults_and_keeps_the_output(shell: Shell) -> None:
+def test_run_is_undecided_without_faults_and_keeps_the_output(shell: Shell) -> None:
     (shell.folder / "late.yaml").write_text("duration: 1h\nsteps: [{at: 50m, kill: n1}]\n")
     script = "echo '<b>printed</b>'; echo complained >&2"
 
     code, out, err = shell("run", "--nodes", "1", "--chaos", "late.yaml", "--", "sh", "-c", script)
 
-    assert (code, out) == (0, "<b>printed</b>\n"), err
+    assert (code, out) == (2, "<b>printed</b>\n"), err
     assert "complained\n" in err
-    assert "warning: no fault was injected: the command ended before the first step" in err
+    assert "UNKNOWN: no fault was injected: the command ended before the first step" in err
     (page,) = (shell.folder / "runs").glob("*/report.html")
     shown = embedded(page.read_text())
+    assert shown["verdict"]["state"] == "unknown"
     assert sorted(shown["output"].split()) == ["<b>printed</b>", "complained"]
 
 
 @pytest.mark.processes
 def test_run_exits_with_1_if_an_expectation_is_missed(shell: Shell) -> None:
-    (shell.folder / "step.yaml").write_text("steps: [{at: 0s, run: 'touch done; exit 5'}]\n")
+    (shell.folder / "step.yaml").write_text(
+        "expect: {max_skipped_steps: 0}\n"
+        "steps: [{at: 0s, resume: n1}, {at: 0s, run: 'seq 30; touch done; exit 5'}]\n"
+    )
     command = ["sh", "-c", "until [ -e done ]; do sleep 0.1; done"]
 
     code, _, err = shell("run", "--nodes", "1", "--chaos", "step.yaml", "--", *command)
 
     assert code == 1, err
-    assert "MISSED: the exit code of `touch done; exit 5` was 5" in err
-    assert "warning: no fault was injected: the scenario has none" in err
+    assert "MISSED: the exit code of `seq 30; touch done; exit 5` was 5" in err
+    assert "limit is 0.\n" + "".join(f"  | {line}\n" for line in range(21, 31)) in err
+    assert "MISSED: the number of skipped steps was 1" in err
+    assert "The scenario has no faults. 1 of 2 steps was skipped." in err
+    (log,) = (shell.folder / "runs").glob("*/logs/commands.log")
+    assert f"output  {log.relative_to(shell.folder)}\n" in err
+    assert log.read_text().splitlines()[1:] == [str(line) for line in range(1, 31)]

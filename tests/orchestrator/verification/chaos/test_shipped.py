@@ -5,7 +5,7 @@ import math
 import pytest
 from msgspec.structs import replace
 
-from orchestrator.verification.chaos.injection import faults
+from orchestrator.verification.chaos.injection import faults, targets
 from orchestrator.verification.chaos.parser import read_scenario
 from orchestrator.verification.chaos.scenario import EDITS, REVERSIBLE_FAULTS, SHIPPED, shipped
 from orchestrator.verification.checker.history import ON_COLLECTIONS
@@ -34,8 +34,8 @@ def _steps_wait_for_the_cluster(monkeypatch, run):
     """A step is skipped if its nodes are not there, which on a busy host could be any step."""
     fire = faults.FaultInjector.fire
 
-    def fire_when_ready(self, planned):
-        wait_until(lambda: self.undo_due() or self.next_due_ms() == math.inf)
+    def fire_when_ready(self, planned, *_):
+        wait_until(lambda: not self.overdue(replace(planned, at_ms=FAULT_MS)))
         before = run.progress.recorder.acknowledged
         wait_until(lambda: run.progress.recorder.acknowledged > before + 5, "writes succeed")
         if all(one.undone_ms for one in self.faults if one.action in REVERSIBLE_FAULTS):
@@ -43,7 +43,7 @@ def _steps_wait_for_the_cluster(monkeypatch, run):
         return fire(self, planned)
 
     monkeypatch.setattr(faults.FaultInjector, "fire", fire_when_ready)
-    monkeypatch.setattr(faults, "_LOOK_SECONDS", 5)
+    monkeypatch.setattr(targets, "_LOOK_SECONDS", 5)
 
 
 @pytest.mark.parametrize(

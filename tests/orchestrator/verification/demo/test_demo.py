@@ -15,7 +15,7 @@ import pytest
 
 from orchestrator.hosting.processes.process import processes_of_run
 from orchestrator.hosting.temporary import TemporaryCluster
-from orchestrator.verification.chaos.injection import faults
+from orchestrator.verification.chaos.injection import schedule
 from orchestrator.verification.demo.demo import DemoPrinter, as_json, run_demo
 from tests.support.waiting import BOUND_S, wait_until
 
@@ -26,7 +26,7 @@ def test_a_demo_loses_nothing_and_leaves_only_its_report(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    monkeypatch.setattr(faults, "LEADER_SECONDS_MAX", BOUND_S)
+    monkeypatch.setattr(schedule, "WAIT_MS_MAX", BOUND_S * 1_000)
     printer = DemoPrinter(lambda text, _colour: text, explain=True)
 
     results = run_demo(printer)

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from orchestrator.verification.chaos.injection.faults import Fault
+from orchestrator.verification.chaos.injection.record import Fault
 from orchestrator.verification.demo.demo import SCENARIO, DemoPrinter
 
 

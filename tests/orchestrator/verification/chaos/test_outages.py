@@ -1,10 +1,10 @@
-"""Times without an acknowledged write, each with the fault that caused it."""
+"""Times without an acknowledged write, each with the faults that were in force."""
 
 import pytest
 from msgspec.structs import replace
 
-from orchestrator.verification.chaos.injection.faults import Fault
-from orchestrator.verification.chaos.reporting.analysis import find_windows, gaps_ms
+from orchestrator.verification.chaos.injection.record import Fault
+from orchestrator.verification.chaos.reporting.outages import find_windows, gaps_ms, record_starts
 from orchestrator.verification.checker.history import Operation
 from raftcache.monitoring.narration.elections import Election
 from tests.orchestrator.verification.checker.builders import op
@@ -38,7 +38,7 @@ def won(at_s: float) -> Election:
 
 def test_outage_window_is_attributed_to_the_nearest_fault() -> None:
     times = [10 + k / 50 for k in range(50)] + [11.5 + k / 50 for k in range(50)]
-    faults = [kill(1, 10.2), kill(2, 11.0, undone_s=11.4)]
+    faults = [kill(1, 10.2, undone_s=10.4), kill(2, 11.0, undone_s=11.4)]
 
     windows = find_windows(map(at, times), faults, [won(11.25)], began_ms=10_000, ended_ms=12_500)
 
@@ -79,6 +79,50 @@ def test_outage_window_is_attributed_to_a_fault_and_not_to_its_end(undone_s, rel
     [window] = find_windows([], faults, [], began_ms=10_000, ended_ms=15_000)
 
     assert window.cause == f"{relation}: isolate n2; then kill n2 (the leader of term 4)"
+
+
+def test_outage_window_names_earlier_faults_that_are_still_in_force() -> None:
+    ended = replace(kill(1, 1, undone_s=2), targets=["n3"], leader="n1")
+    slow = replace(kill(2, 3), action="link", words="n1 <-> n3: 9 ms late")
+    starting = replace(ended, number=3, at_ms=4_000, undone_ms=6_000, targets=["n1"])
+    starting.starting, starting.starting_until_ms = ["n1"], 14_000
+
+    [window] = find_windows(
+        [], [ended, slow, starting, kill(4, 10.01)], [], began_ms=10_000, ended_ms=15_000
+    )
+
+    assert window.cause.split("; ") == [
+        "kill n2 (the leader of term 4)",
+        "during: link n1 <-> n3: 9 ms late",
+        "n1 was still starting after: kill n1 (the leader of term 4)",
+    ]
+    assert (window.fault, window.faults) == (4, [4, 2, 3])
+
+
+@pytest.mark.parametrize(("heard_ms", "until_ms"), [([4_500], 4_500), ([], 9_000)])
+def test_killed_node_is_starting_until_it_is_heard_again(heard_ms, until_ms) -> None:
+    first, second = kill(1, 1, undone_s=2), kill(2, 1.5, undone_s=3)
+    first.processes, second.processes = {"n2": "killed"}, {"n2": "up"}
+
+    def event(at_ms, kind, number, state):
+        return {
+            "t_ms": at_ms,
+            "kind": kind,
+            "fault": {"number": number, "processes": {"n2": state}},
+        }
+
+    events = [
+        *({"t_ms": at_ms, "kind": "ready", "node": "n2"} for at_ms in (0, *heard_ms)),
+        event(1_000, "fault", 1, "killed"),
+        event(1_500, "fault", 2, "killed"),
+        event(2_000, "undone", 1, "killed"),
+        event(3_000, "undone", 2, "up"),
+    ]
+
+    record_starts([first, second], events, 9_000)
+
+    assert (first.starting, first.until_ms) == ([], 2_000)
+    assert (second.starting, second.until_ms) == (["n2"], until_ms)
 
 
 def test_outage_window_without_a_fault_has_no_cause() -> None:

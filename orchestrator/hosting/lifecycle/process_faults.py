@@ -1,0 +1,134 @@
+"""Lists the faults of processes, and gives a process the state that its faults demand.
+
+A process is down while any fault has ended it, else paused while any fault has paused it, and runs
+again when its last fault has ended. The list is changed before the process gets a signal. On a
+full disk a fault is injected without being listed.
+"""
+
+import signal
+import time
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from ...admin.cluster import PAUSED, UP
+from ...admin.faults import FaultList, ProcessFault
+from ...errors import PortInUse, TryAgain
+from ...files import DiskFull
+from ...progress import polling
+from ..access import describe_used_ports, observe_once, require_running
+from ..config.spec import GATEWAY
+from ..folder.fault_file import FaultFile, update_faults
+from ..folder.paths import Paths
+from ..folder.state import load_existing, locked, save_if_possible
+from ..processes.process import Process, arguments_of, identify, is_alive, sample, send, wait_paused
+from ..supervision.supervisor import Supervisor
+
+_SIGNAL_SECONDS = 2.0
+
+
+class Restored(NamedTuple):
+    """What has happened to processes when faults have ended."""
+
+    at_ms: float
+    """When the first process was started or continued, on CLOCK_MONOTONIC."""
+    states: dict[str, str]
+    """The state of each process: ``up``, or what other faults demand."""
+    started: list[str]
+    resumed: list[str]
+    """The processes that were paused, and run again."""
+
+
+def add_process_fault(paths: Paths, fault: ProcessFault) -> None:
+    """Add a fault to the list. Earlier faults of processes that run have ended in another way."""
+    with update_faults(paths) as file, suppress(DiskFull):
+        listed = [name for name in fault.names if file.faults.process_state(name) != UP]
+        processes = find_processes(Supervisor(paths), listed) if listed else {}
+        running = [name for name, process in processes.items() if not _is_paused(process)]
+        file.save(file.faults.repaired(running).with_process_fault(fault))
+
+
+def restore_processes(
+    paths: Paths,
+    names: Sequence[str],
+    change: Callable[[FaultList], FaultList],
+    *,
+    may_start: bool,
+) -> Restored:
+    """End faults by a change of the list, and restore these processes as far as the rest allows.
+
+    This does not wait for the lock of the cluster, nor for the nodes.
+
+    Raises:
+        NoCluster: the cluster does not run.
+        PortInUse: a process can't be started.
+    """
+    supervisor = Supervisor(paths)
+    if not supervisor.is_running():
+        require_running(paths, observe_once(paths, load_existing(paths)))
+    if may_start:
+        supervisor.await_stopped()
+    with update_faults(paths) as file:
+        file.save(change(file.faults))
+        known = [name for name in names if name in {*file.faults.nodes, GATEWAY}]
+        states = {name: file.faults.process_state(name) for name in known}
+        restored = _apply_states(paths, states, may_start=may_start)
+    if restored.started or restored.resumed:
+        _store_wanted(paths, known)
+    return restored
+
+
+def find_processes(supervisor: Supervisor, names: Collection[str]) -> dict[str, Process]:
+    """Return the processes of these nodes or of the gateway, if they have any."""
+    children = {
+        **supervisor.children(),
+        GATEWAY: supervisor.gateway() if GATEWAY in names else None,
+    }
+    found = {name: identify(child.pid) for name in names if (child := children.get(name))}
+    return {name: process for name, process in found.items() if process is not None}
+
+
+def _apply_states(paths: Paths, states: dict[str, str], *, may_start: bool) -> Restored:
+    supervisor = Supervisor(paths)
+    alive = [name for name, state in states.items() if state in {UP, PAUSED}]
+    processes = find_processes(supervisor, alive)
+    started = [name for name in alive if may_start and name not in processes]
+    if started and (taken := describe_used_ports(load_existing(paths), started)):
+        raise PortInUse("\n".join(taken), hint="end that program first")
+    at_ms = time.monotonic_ns() // 1_000_000
+    resumed = [name for name in processes if states[name] == UP and _is_paused(processes[name])]
+    for name, process in processes.items():
+        if states[name] == UP:  # An earlier SIGSTOP may not have taken effect yet.
+            send(process, signal.SIGCONT)
+    for name in started:
+        supervisor.start_program(name)
+    if started:
+        processes = find_processes(supervisor, alive)
+    pause_processes({name: found for name, found in processes.items() if states[name] == PAUSED})
+    return Restored(at_ms, states, started, resumed)
+
+
+def pause_processes(processes: Mapping[str, Process]) -> None:
+    """SIGSTOP processes. A new process must run its program first, not a copy of supervisord."""
+    for name, process in processes.items():
+        for _ in polling(_SIGNAL_SECONDS, 0.001):
+            if f"{name}.json" in arguments_of(process.pid) or not is_alive(process):
+                break
+        send(process, signal.SIGSTOP)
+    wait_paused([*processes.values()], _SIGNAL_SECONDS)
+
+
+def _is_paused(process: Process) -> bool:
+    seen = sample(process.pid)
+    return seen is not None and seen.paused
+
+
+def _store_wanted(paths: Paths, names: Collection[str]) -> None:
+    """Store the wanted states, unless a command runs. They only explain why a node is down."""
+    with suppress(TryAgain), locked(paths, "undo", seconds=0.0):
+        state = load_existing(paths)
+        faults = FaultFile(paths).faults
+        for node in state.nodes:
+            if node.name in names:
+                node.wanted = faults.process_state(node.name)
+        save_if_possible(paths, state)

@@ -1,0 +1,66 @@
+"""What a run records about each of its steps. Times are CLOCK_MONOTONIC, in milliseconds."""
+
+import math
+import time
+
+import msgspec
+
+from ....admin.observe.view import ClusterView
+from ..scenario import FAULTS
+
+
+def whole_ms_now() -> int:
+    """Return the time as nodes report it. Differences of such times need no rounding."""
+    return time.monotonic_ns() // 1_000_000
+
+
+class Wait(msgspec.Struct, frozen=True):
+    """The wait of a step with ``when: ready``."""
+
+    ms: int
+    """0: the cluster was ready at once."""
+    reason: str
+    """What it waited for last."""
+    view: ClusterView | None
+    """The cluster when it was ready; None: it never was."""
+
+
+class Fault(msgspec.Struct, kw_only=True):
+    """One execution of a step."""
+
+    number: int
+    line: int
+    """Line of the step in the scenario's file."""
+    action: str
+    selector: str
+    planned_ms: int
+    """Counted from the start of the load."""
+    at_ms: float
+    """When the processes got their signal, or the first node applied the fault of its links."""
+    targets: list[str] = []
+    leader: str | None = None
+    """The leader at that time."""
+    term: int | None = None
+    words: str = ""
+    """Description of a fault of links."""
+    skipped: str = ""
+    """Why the step was skipped; empty: it was not."""
+    waited_ms: int = 0
+    """How long the step was postponed until the cluster was ready."""
+    waited_for: str = ""
+    processes: dict[str, str] = {}
+    """The state of each target after the step, and later after its end, given all other faults."""
+    undone_ms: float | None = None
+    """When the processes were restored, or the last running node dropped the fault of its links."""
+    starting: list[str] = []
+    """The nodes that had to start after that. They are known after the run."""
+    starting_until_ms: float | None = None
+    """Until when one of them was still starting."""
+    done_ms: float | None = None
+    """When a change of the members or of the leader was complete."""
+
+    @property
+    def until_ms(self) -> float:
+        """Until when it had an effect, including the start of its nodes."""
+        unfinished_ms = math.inf if self.action in FAULTS else self.at_ms
+        return self.starting_until_ms or self.undone_ms or self.done_ms or unfinished_ms

@@ -1,0 +1,114 @@
+"""Executes the steps of a scenario at their times, and postpones steps with ``when: ready``.
+
+While a step waits, the time of the scenario stands still: later steps and the end keep their
+distance from it. Faults that are in force still end after their time.
+"""
+
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import closing
+
+from raftcache.common.names import join_names
+
+from ....admin.cluster import UP, endpoints
+from ....admin.faults import FaultList
+from ....admin.observe.probe import Prober
+from ....admin.observe.view import ClusterView
+from ....hosting.access import observe
+from ....hosting.folder.fault_file import FaultFile
+from ....hosting.folder.state import load_existing
+from ..scenario import ScheduledStep
+from .faults import FaultInjector
+from .record import Wait, whole_ms_now
+
+WAIT_MS_MAX = 30_000
+"""How long a step waits for the cluster. After that, it is skipped."""
+ALL_WAITS_MS = 60_000
+"""All waits of a run together may take this much longer than its duration."""
+_TURN_SECONDS = 0.1
+_POLL_SECONDS = 0.05
+
+
+def drive(
+    faults: FaultInjector,
+    planned: Sequence[ScheduledStep],
+    *,
+    began_ms: float,
+    end_ms: float,
+    go_on: Callable[[float], bool],
+) -> None:
+    """Execute each step at its time, and undo faults, until the scenario's time is ``end_ms``.
+
+    ``go_on`` is called about ten times a second with that time; False ends the run.
+    Steps that were due, but that earlier steps delayed until then, are recorded as skipped.
+    """
+    waiting = deque(planned)
+    waited_ms = 0
+    with faults.undoing_in_time():
+        while (now_ms := whole_ms_now() - began_ms - waited_ms) < end_ms and go_on(now_ms):
+            faults.check()
+            next_ms = waiting[0].at_ms if waiting else end_ms
+            if now_ms < next_ms:
+                time.sleep(min((next_ms - now_ms) / 1_000, _TURN_SECONDS))
+                continue
+            due = waiting.popleft()
+            if not due.step.when_ready:
+                faults.fire(due)
+                continue
+            limit_ms = min(WAIT_MS_MAX, end_ms + ALL_WAITS_MS - waited_ms)
+            wait = _await_ready(faults, due, limit_ms, lambda: go_on(now_ms))
+            if wait is None:
+                return
+            waited_ms += wait.ms
+            if wait.view is None:
+                faults.skip(due, f"it waited {wait.ms / 1_000:.0f} s for {wait.reason}", wait)
+            else:
+                faults.fire(due, wait)
+    for late in waiting:
+        if late.at_ms <= now_ms:
+            faults.skip(late, "the run ended before its turn")
+
+
+def _await_ready(
+    faults: FaultInjector, due: ScheduledStep, limit_ms: float, go_on: Callable[[], bool]
+) -> Wait | None:
+    """Wait until the cluster is ready for a step, or the time is over. None: the run has ended."""
+    paths = faults.paths
+    state = load_existing(paths)
+    began_ms = whole_ms_now()
+    reason = ""
+    with closing(Prober(endpoints(state))) as prober:
+        while True:
+            # In this order, a node whose fault ends meanwhile is still waited for.
+            overdue = faults.overdue(due)
+            view = observe(paths, state, prober)
+            missing = find_missing(view, FaultFile(paths).faults)
+            if overdue:
+                missing = f"the end of the {overdue[0].action} step in line {overdue[0].line}"
+            waited_ms = whole_ms_now() - began_ms
+            if not missing:
+                return Wait(waited_ms if reason else 0, reason, view)
+            reason = missing
+            if waited_ms >= limit_ms:
+                return Wait(waited_ms, reason, None)
+            faults.check()
+            if not go_on():
+                return None
+            time.sleep(_POLL_SECONDS)
+
+
+def find_missing(view: ClusterView, faults: FaultList) -> str:
+    """Return what a step has to wait for; nothing if every node that should run has caught up.
+
+    A node should run unless a fault has ended or paused its process.
+    """
+    if view.leader is None or faults.process_state(view.leader) != UP:
+        return "a leader"
+    # A node that has just been resumed may not know of the present term yet.
+    late = [
+        node.name
+        for node in view.nodes
+        if faults.process_state(node.name) == UP and (node.state, node.term) != ("ready", view.term)
+    ]
+    return f"{join_names(late)} to catch up" if late else ""

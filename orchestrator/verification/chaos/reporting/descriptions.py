@@ -1,0 +1,55 @@
+"""Describes the steps of a run, and their ends, in words."""
+
+from raftcache.common.names import join_names
+
+from ....admin.cluster import PAUSED, UP
+from ....display import shorten
+from ..injection.record import Fault
+from ..scenario import LINK_FAULTS
+
+
+def describe(fault: Fault) -> str:
+    """Return a fault in words: the action, the nodes, and which of them was the leader."""
+    if fault.skipped:
+        return f"{fault.action} {fault.selector}: skipped, {fault.skipped}"
+    if fault.action == "run":
+        return f"run {shorten(fault.selector)}"
+    targets = ", ".join(fault.targets) or "no node"
+    if fault.action == "transfer":
+        return f"transfer from {fault.leader} to {targets}"
+    role = ""
+    if fault.leader in fault.targets:
+        leader = "the leader" if len(fault.targets) == 1 else f"{fault.leader} was the leader"
+        role = f" ({leader} of term {fault.term})"
+    if fault.action == "link":
+        return f"link {fault.words}"
+    return f"{fault.action} {fault.words or targets}{role}"
+
+
+def describe_wait(fault: Fault) -> str:
+    """Return how long a step that was executed had waited; nothing if it had not."""
+    if fault.skipped or not fault.waited_ms:
+        return ""
+    return f"waited {fault.waited_ms / 1_000:.1f} s for {fault.waited_for}"
+
+
+def describe_end(fault: Fault) -> str:
+    """Return the end of a fault in words, with the nodes that other faults still affect."""
+    if fault.action == "isolate":
+        return f"healed: the isolation of {', '.join(fault.targets)}"
+    if fault.action in LINK_FAULTS:
+        return f"healed: {fault.words}"
+    restored = ("is started again", "are started again")
+    if fault.action == "pause":
+        restored = ("continues", "continue")
+    verbs_by_state = {UP: restored, PAUSED: ("stays paused", "stay paused")}
+    names_by_verbs: dict[tuple[str, str], list[str]] = {}
+    for name, state in fault.processes.items():
+        verbs = verbs_by_state.get(state, ("stays down", "stay down"))
+        names_by_verbs.setdefault(verbs, []).append(name)
+    parts = [
+        f"{join_names(names)} {verbs[len(names) > 1]}" for verbs, names in names_by_verbs.items()
+    ]
+    if [*names_by_verbs] != [restored]:
+        parts.insert(0, f"the {fault.action} of {join_names(fault.targets)} has ended")
+    return "; ".join(parts)

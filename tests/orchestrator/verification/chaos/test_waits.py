@@ -1,0 +1,144 @@
+"""When steps are executed, and how `when: ready` postpones them, in virtual time."""
+
+from contextlib import nullcontext
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from orchestrator.admin.faults import FaultList, ProcessFault
+from orchestrator.verification.chaos.injection import schedule
+from orchestrator.verification.chaos.injection.schedule import WAIT_MS_MAX, drive, find_missing
+from orchestrator.verification.chaos.parser import parse_scenario
+from orchestrator.verification.chaos.scenario import plan
+from tests.support.views import THREE_READY
+
+READY = replace(
+    THREE_READY, nodes=[replace(node, term=THREE_READY.term) for node in THREE_READY.nodes]
+)
+
+
+def with_n3(**fields):
+    first, second, third = READY.nodes
+    return replace(READY, nodes=[first, second, replace(third, **fields)])
+
+
+class World:
+    """A clock, a cluster whose n3 starts until ``ready_ms``, and an injector that takes notes."""
+
+    paths = None
+    undoing_in_time = nullcontext
+
+    def __init__(self, monkeypatch):
+        self.now_ms = self.ready_ms = self.overdue_until_ms = self.step_ms = 0
+        self.log = []
+        for name, fake in {
+            "whole_ms_now": lambda: self.now_ms,
+            "time": SimpleNamespace(sleep=self.sleep),
+            "observe": self.observe,
+            "load_existing": lambda _: SimpleNamespace(nodes=[]),
+            "FaultFile": lambda _: SimpleNamespace(faults=FaultList()),
+        }.items():
+            monkeypatch.setattr(schedule, name, fake)
+
+    def sleep(self, seconds):
+        self.now_ms += round(seconds * 1_000)
+
+    def observe(self, *_):
+        return READY if self.now_ms >= self.ready_ms else with_n3(state="starting")
+
+    def check(self):
+        pass
+
+    def overdue(self, _):
+        return [SimpleNamespace(action="kill", line=7)] * (self.now_ms < self.overdue_until_ms)
+
+    def fire(self, due, wait=None):
+        self.log.append((self.now_ms, due.step.selector, wait and (wait.ms, wait.reason)))
+        self.now_ms += self.step_ms
+
+    def skip(self, due, reason, _wait=None):
+        self.log.append((self.now_ms, due.step.selector, reason))
+
+    def run(self, *steps, go_on=lambda _: True):
+        scenario = parse_scenario(f"duration: 5s\nsteps: [{', '.join(steps)}]".encode())
+        drive(self, plan(scenario, 1), began_ms=0, end_ms=scenario.duration_ms, go_on=go_on)
+        return self.log
+
+
+@pytest.fixture
+def world(monkeypatch):
+    return World(monkeypatch)
+
+
+def test_a_wait_moves_the_later_steps_and_the_end(world):
+    world.ready_ms = 4_000
+
+    log = world.run(
+        "{at: 500ms, kill: n3}",
+        "{at: 1s, kill: n1, when: ready}",
+        "{at: 3s, pause: n2}",
+        "{at: 4s, stop: n3, when: ready}",
+    )
+
+    assert log == [
+        (500, "n3", None),
+        (4_000, "n1", (3_000, "n3 to catch up")),
+        (6_000, "n2", None),
+        (7_000, "n3", (0, "")),
+    ]
+    assert world.now_ms == 8_000
+
+
+def test_a_step_waits_for_a_fault_that_was_planned_to_end_before_it(world):
+    world.overdue_until_ms = 1_200
+
+    assert world.run("{at: 1s, kill: n1, when: ready}") == [
+        (1_200, "n1", (200, "the end of the kill step in line 7"))
+    ]
+
+
+def test_each_wait_and_all_waits_together_are_bounded(world):
+    world.ready_ms = float("inf")
+
+    log = world.run("{every: 1s, kill: n1, when: ready}")
+
+    assert log[0][0] == 1_000 + WAIT_MS_MAX
+    assert [reason for _, _, reason in log] == [
+        f"it waited {seconds} s for n3 to catch up" for seconds in (30, 30, 5, 0)
+    ]
+
+
+def test_a_wait_ends_with_the_run_and_skips_no_step(world):
+    world.ready_ms = float("inf")
+
+    log = world.run("{at: 1s, kill: n1, when: ready}", go_on=lambda _: world.now_ms < 2_000)
+
+    assert (log, world.now_ms) == ([], 2_000)
+
+
+def test_a_step_that_earlier_ones_delayed_until_the_end_is_recorded(world):
+    world.step_ms = 4_000
+
+    assert world.run("{at: 1s, add: 1}", "{at: 2s, kill: n2}") == [
+        (1_000, "1", None),
+        (5_000, "n2", "the run ended before its turn"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("view", "fault", "missing"),
+    [
+        (READY, None, ""),
+        (replace(READY, leader=None), None, "a leader"),
+        (with_n3(state="behind"), None, "n3 to catch up"),
+        (with_n3(state="crashed"), None, "n3 to catch up"),
+        (with_n3(term=0), None, "n3 to catch up"),
+        (with_n3(state="killed"), "killed", ""),
+        (with_n3(state="paused"), "paused", ""),
+    ],
+)
+def test_cluster_is_ready_when_all_nodes_without_a_fault_have_caught_up(view, fault, missing):
+    faults = FaultList(processes=(ProcessFault(fault, ("n3",)),) if fault else ())
+
+    assert find_missing(view, faults) == missing
