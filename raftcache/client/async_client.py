@@ -8,6 +8,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 
 from ..errors import TooLarge
+from ..operations import BACKGROUND_OPS
 from .async_watch import AsyncWatch
 from .client_base import AsyncClientBase, Endpoints, Folder
 from .commands import Commands, as_coroutine
@@ -25,8 +26,9 @@ from .requests.clock import now_ms
 from .requests.routing import Kind
 from .requests.sessions import TTL_S, Session
 from .requests.specs import RequestSpec
-from .requests.steps import Changed, Steps, await_steps
+from .requests.steps import Await, Changed, Steps, await_steps
 from .requests.value_codecs import AnyCodec, Codec, CodecName, Seconds, StrCodec, Text, V
+from .requests.wire_format import Fields
 from .watch import Cursor
 from .weak_set import SharedWeakSet
 
@@ -55,6 +57,12 @@ class AsyncClient(AsyncClientBase[V]):
     A client belongs to the event loop of its first call, which also runs the listeners. When that
     loop is closed, the client continues in the next loop, with the same session and its locks. A
     client that was closed opens again in ``async with``.
+
+    The event loop renews the session. If it is blocked for two thirds of ``session_ttl``, the
+    client can lose its locks, its claimed jobs and its bound keys.
+
+    ``items`` and ``keys`` return asynchronous iterators, for ``async for``. ``pipeline``, ``lock``
+    and ``queue`` return the asyncio classes, which have ``async with`` blocks.
     """
 
     _sessions: AsyncSessionManager
@@ -101,6 +109,8 @@ class AsyncClient(AsyncClientBase[V]):
         self._loop: asyncio.AbstractEventLoop | None = None
         self._transport = AsyncTransport(self._routing)
         self._queues: dict[Kind, BatchQueue] = {}
+        self._unstarted: set[AsyncWatch[Any]] = set()
+        """The watches that do not know their first revision yet. Calls on keys wait for them."""
         self._jobs: SharedWeakSet[AsyncJob[Any]] = SharedWeakSet()
         self._sessions = AsyncSessionManager(
             self._transport, self._listeners, self._ttl_ms, exactly_once=self._exactly_once
@@ -192,10 +202,12 @@ class AsyncClient(AsyncClientBase[V]):
     ) -> AsyncWatch[V]:
         """Return an asynchronous iterator over the changes of a key or of keys with ``prefix``.
 
-        The watch starts at revision ``from_rev``. By default it starts with the first change after
-        its ``async with`` block is entered or, without a block, after the iteration begins. It
-        continues until it is closed, also after a leader change, and neither skips nor repeats
-        events. With ``prev``, each event also has the previous value.
+        It has the arguments and the guarantees of :meth:`Client.watch`, but it is no coroutine, so
+        it can't ask for the current revision before it returns. Without ``from_rev``, the watch
+        starts in the background, and the client's later reads and writes wait for that. So it
+        includes every change that this client makes after this call. The changes of other clients
+        are included once an ``async with`` block of the watch is entered, or such a read or write
+        has succeeded. The watch uses the connections of its client.
 
         Raises:
             Compacted: (from the iterator) The cluster no longer has the history back to
@@ -207,7 +219,21 @@ class AsyncClient(AsyncClientBase[V]):
         self._check_usable()
         watch = AsyncWatch(cursor, self._transport, self._transport_of_loop, self._timeout * 1_000)
         self._watches.add(watch)
+        if cursor.next_rev is None:
+            self._notice_fork()
+            watch._start_soon(self._unstarted)  # noqa: SLF001 - a part of the client
         return watch
+
+    async def _await_watches(self, deadline_ms: float) -> None:
+        """Wait until all watches have started, so that they miss nothing after the next call."""
+        for watch in [*self._unstarted]:
+            await watch._await_start(deadline_ms)  # noqa: SLF001 - a part of the client
+        self._check_usable()
+
+    def _set_later(self, fields: Fields) -> Steps[int]:
+        if self._unstarted:
+            yield Await(self._await_watches(self._deadline_ms(None)))
+        return (yield from super()._set_later(fields))
 
     async def session(self, *, timeout: Seconds | None = None) -> Session:
         """Return the current session; open one if there is none.
@@ -283,6 +309,8 @@ class AsyncClient(AsyncClientBase[V]):
         self._check_usable()
         loop = self._own_loop()
         deadline_ms = self._deadline_ms(timeout)
+        if self._unstarted and spec.op not in BACKGROUND_OPS and not spec.any_node:
+            await self._await_watches(deadline_ms)
         if self._write_queue is not None and (keys := self._write_queue.keys_of(spec.fields)):
             await self._run(self._write_queue.wait(keys, deadline_ms))
             self._check_usable()

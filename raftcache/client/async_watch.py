@@ -1,14 +1,18 @@
 """Watches for asyncio. They use the connections of their client and the cursor of :mod:`.watch`."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from types import TracebackType
-from typing import Self
+from typing import Any, Self
 
+from ..errors import Unreachable
+from .connections.asyncio.batching import ONE_DEADLINE_MS
 from .connections.asyncio.transport import AsyncTransport
+from .requests.clock import left_s, now_ms
 from .requests.records import Event
 from .requests.value_codecs import Seconds, V
-from .watch import POLL_MS, Cursor, WatchBase
+from .watch import POLL_MS, REPLY_MS, RETRIED, Cursor, WatchBase
 
 
 class AsyncWatch(WatchBase[V]):
@@ -31,7 +35,13 @@ class AsyncWatch(WatchBase[V]):
         """How long the start may take."""
         self._transport_of_loop = transport_of_loop or (lambda: exchange)
         """Returns the connections of the running event loop."""
+        self._start: asyncio.Task[None] | None = None
+        """Reads the revision at which the watch begins."""
+        self._unstarted: set[Self] = set()
+        """The watches for whose start the calls of the client wait."""
         self._poll: asyncio.Task[None] | None = None
+        """It may outlast the call that began it."""
+        self._is_iterated = False
         self._closed = False
 
     def __repr__(self) -> str:
@@ -52,6 +62,8 @@ class AsyncWatch(WatchBase[V]):
     async def next(self, timeout: Seconds | None = None) -> Event[V] | None:
         """Return the next change, or None if the watch was closed or ``timeout`` seconds passed.
 
+        0 and False do not wait, and None, True and -1 wait forever.
+
         Raises:
             Compacted: The cluster no longer has the next changes, so some were missed. Read the
                 keys again and start a new watch.
@@ -67,12 +79,18 @@ class AsyncWatch(WatchBase[V]):
     def close(self) -> None:
         """End the iteration, also if another task is waiting in it."""
         self._closed = True
-        if self._poll is not None:
-            self._poll.cancel()
+        self._unstarted.discard(self)
+        for task in filter(None, map(_running, (self._start, self._poll))):
+            task.cancel()
 
     async def __aenter__(self) -> Self:
         """Start the watch: it includes all changes from now on."""
-        await self._cursor.announce(self._transport_of_loop(), self._timeout_ms)
+        if start := _running(self._start):
+            await asyncio.wait([start])
+            if not start.cancelled():
+                start.result()
+        await self._cursor.start(self._transport_of_loop(), self._timeout_ms)
+        await self._cursor.announce(self._transport_of_loop())
         return self
 
     async def __aexit__(
@@ -84,18 +102,72 @@ class AsyncWatch(WatchBase[V]):
         """Close the watch."""
         self.close()
 
+    def _start_soon(self, unstarted: set[Self]) -> None:
+        """Start in the background, and be one of the client's ``unstarted`` watches until then."""
+        self._unstarted = unstarted
+        unstarted.add(self)
+        with suppress(RuntimeError):  # no event loop of the client is running
+            self._starting(self._timeout_ms)
+
+    async def _await_start(self, deadline_ms: float) -> None:
+        """Wait until the watch has started, or has an error that its iteration will raise.
+
+        Raises:
+            Unreachable: The deadline has passed.
+        """
+        cause: BaseException | None = None
+        while self._cursor.next_rev is None and not self._closed:
+            if (seconds := left_s(deadline_ms)) == 0:
+                raise Unreachable(
+                    f"nothing was sent, because {self!r} has not started, and could have missed a"
+                    f" change: {cause or 'no node answered by the deadline'}"
+                )
+            start = self._starting(seconds * 1_000)
+            # The task may end at the same deadline, with a more precise error.
+            await asyncio.wait([start], timeout=seconds + ONE_DEADLINE_MS / 1_000)
+            if start.done() and not start.cancelled() and (error := start.exception()):
+                if not isinstance(error, RETRIED):
+                    break
+                cause = cause or error
+        self._unstarted.discard(self)
+
+    def _starting(self, limit_ms: float) -> asyncio.Task[None]:
+        """Return the task that starts the watch; create one if none is running."""
+        transport = self._transport_of_loop()
+
+        async def start() -> None:
+            await self._cursor.start(transport, limit_ms)
+            self._unstarted.discard(self)
+
+        self._start = _running(self._start) or _in_background(start())
+        return self._start
+
     async def _poll_once(self, left_ms: float) -> None:
-        if self._poll is not None:
+        if self._is_iterated:
             raise RuntimeError("another task iterates over this watch: each needs its own")
-        task = asyncio.current_task()
-        assert task is not None, "a coroutine runs in a task"
-        cancellations = task.cancelling()
-        self._poll = asyncio.create_task(self._cursor.poll(self._transport_of_loop(), left_ms))
         try:
-            await self._poll
-        except asyncio.CancelledError:
-            if task.cancelling() > cancellations or not self._closed:  # this task was cancelled
-                self._poll.cancel()
-                raise
+            self._is_iterated = True
+            poll = _running(self._poll) or _in_background(self._poll_until(now_ms() + left_ms))
+            self._poll = poll
+            await asyncio.wait([poll], timeout=min(left_ms + REPLY_MS, POLL_MS) / 1_000)
         finally:
-            self._poll = None
+            self._is_iterated = False
+        if poll.done() and not poll.cancelled():
+            poll.result()
+
+    async def _poll_until(self, deadline_ms: float) -> None:
+        if start := _running(self._start):
+            await asyncio.wait([start])
+        await self._cursor.poll(self._transport_of_loop(), left_s(deadline_ms) * 1_000)
+
+
+def _in_background(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    """Create a task for which nobody may wait. Its exception is not logged."""
+    task = asyncio.create_task(work)
+    task.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
+    return task
+
+
+def _running(task: asyncio.Task[None] | None) -> asyncio.Task[None] | None:
+    """Return a task, unless it or its event loop has ended."""
+    return None if task is None or task.done() or task.get_loop().is_closed() else task

@@ -13,6 +13,7 @@ from .forks import RenewedAfterFork, process_lock
 from .requests import specs
 from .requests.clock import left, now_ms
 from .requests.durations import parse_client_timeout, parse_timeout, session_ttl_ms_of
+from .requests.response_times import RoundTrip
 from .requests.routing import Routing
 from .requests.sessions import Listener, Session, State
 from .requests.steps import Await, Changed, NeedSession, Pause, Step, Steps, Within
@@ -84,7 +85,8 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         self._routing = Routing(specs.parse_endpoints(endpoints), key=find_key(key))
         self._requests = specs.RequestBuilder(codec_of(codec))
         self._timeout = parse_client_timeout(timeout)
-        self._routing.nodes.watch_outage.timeout_ms = self._timeout * 1_000
+        nodes = self._routing.nodes
+        nodes.watch_outage.timeout_ms = nodes.round_trip.timeout_ms = self._timeout * 1_000
         self._exactly_once = exactly_once
         self._ttl_ms = session_ttl_ms_of(session_ttl)
         self._is_closing = False
@@ -126,7 +128,9 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         It also receives ``SUSPENDED`` when a watch has reached no node for the timeout of the
         client, and ``CONNECTED`` when the cluster answers again. The watch continues.
 
-        A blocking client calls it in a separate thread, an asyncio client in its event loop.
+        A blocking client calls it in a separate thread, and calls it again if it raises a
+        ``RequestError``. An asyncio client calls it once, in its event loop, and does not await its
+        result: to use the client, the listener must start a task.
         """
         self._listeners.append(listener)
 
@@ -144,6 +148,10 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     def _root(self) -> Any:
         """The client that has the connections and takes whole keys."""
         return self
+
+    @property
+    def _round_trip(self) -> RoundTrip:
+        return self._routing.nodes.round_trip
 
     @property
     def _session(self) -> Session | None:

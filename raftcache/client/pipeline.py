@@ -332,7 +332,7 @@ class AsyncPipeline(_Collected[V]):
             await self.send()
 
     async def send(self) -> None:
-        """Send the commands collected so far; raise the same errors as :meth:`Pipeline.send`."""
+        """Send the commands collected so far."""
         while self._commands:
             with self._next_batch() as (operations, outcomes):
                 outcomes.extend(await self._perform(operations))

@@ -76,7 +76,7 @@ class Connection:
                 self._note_success()
                 return result
         except NO_ANSWER as error:
-            outage_of(self.client).begin()
+            outage_of(self.client).begin(self._timeout)
             self._note_failure(error)
         except (NoLocalCluster, NoSpace) as error:
             self._note_failure(error)

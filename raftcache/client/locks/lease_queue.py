@@ -21,12 +21,13 @@ from typing import Final
 
 import msgspec
 
-from ...errors import Fenced, RaftCacheError, RequestError
+from ...errors import NO_ANSWER, Fenced, RaftCacheError, RequestError
 from ..requests.clock import left, now_ms, now_s
 from ..requests.durations import parse_delay
 from ..requests.records import Delete, Fence, Item, LockFence, Set
+from ..requests.response_times import RoundTrip
 from ..requests.sessions import BoundKey, Listener, Session, State
-from ..requests.specs import RequestSpec, Results, count
+from ..requests.specs import PROBE, RequestSpec, Results, count
 from ..requests.steps import REQUESTS, Changed, NeedSession, Pause, Steps, Within, first_change
 from ..requests.value_codecs import Seconds, Text, as_bytes
 from ..requests.wire_format import mod_rev_of, record_of
@@ -168,26 +169,37 @@ class Limits:
     """The time limits for getting a place.
 
     ``timeout`` limits the wait for the place (None: forever). ``patience`` limits each reply of the
-    cluster, unless ``timeout`` is shorter. The cluster always has a minimum time to reply, so a
-    ``timeout`` of 0 tries once.
+    cluster, unless ``timeout`` is shorter. The cluster always has a minimum time to reply, which
+    grows with the ``round_trip``, so a ``timeout`` of 0 tries once.
     """
 
-    def __init__(self, timeout: float | None, patience: float) -> None:
+    def __init__(
+        self, timeout: float | None, patience: float, round_trip: RoundTrip | None = None
+    ) -> None:
         self.deadline = now_s() + (math.inf if timeout is None else timeout)
         self._patience = patience
-        self._reply_by = self._in(_REPLY_S)
+        self._round_trip = round_trip or RoundTrip()
+        self._reply_by = now_s() + _REPLY_S
 
     @property
     def seconds(self) -> float:
         """The time limit of the next reply."""
-        return left(self._reply_by)
+        return min(self._patience, max(left(self.deadline), self.short(left(self._reply_by))))
+
+    def short(self, seconds: float) -> float:
+        """Return the time limit of a reply that may take ``seconds`` on a fast link."""
+        return self._round_trip.extend_s(seconds)
+
+    def measure(self) -> Steps[bool]:
+        """Measure the round trip; return whether replies now get much more time than before."""
+        before = self.short(_REPLY_S)
+        with suppress(RequestError):
+            yield Within(PROBE, self._round_trip.probe_s)
+        return self.short(_REPLY_S) > before + _REPLY_S
 
     def begin_again(self) -> None:
-        """Restart the time limit of replies after waiting for a place."""
-        self._reply_by = self._in(LAST_REPLY_S)
-
-    def _in(self, least: float) -> float:
-        return now_s() + min(self._patience, max(left(self.deadline), least))
+        """Restart the minimum time for replies after waiting for a place."""
+        self._reply_by = now_s() + LAST_REPLY_S
 
 
 def creation(key: bytes, value: bytes) -> RequestSpec[int]:
@@ -257,6 +269,18 @@ class Queue:
             # then. This client would wait for its own key.
             limits.begin_again()
             yield from self.leave(held, seconds=limits.seconds)
+
+    def try_once(self, begun: list[Held], limits: Limits) -> Steps[Held | None]:
+        """Like :meth:`enter` with a timeout of 0, which says nothing about the time for replies."""
+        try:
+            return (yield from self.enter(begun, limits))
+        except NO_ANSWER:
+            if not (yield from limits.measure()):
+                raise
+        limits.begin_again()
+        for held in begun:  # or its key could be ahead of the next one
+            yield from self.leave(held, seconds=limits.seconds)
+        return (yield from self.enter(begun, limits))
 
     def _enter(self, begun: list[Held], session: Session, limits: Limits) -> Steps[Held | None]:
         key = self.prefix + b"%x-%x" % (session.id, next(_count))
@@ -346,8 +370,9 @@ class Queue:
     def _wake_next(self, mine: Fence, limits: Limits) -> Steps[None]:
         """Write the own key again. If that fails, the next waiter notices the place later."""
         write = Set(mine.key, self._own_label(), bind=True, fence=mine)
+        seconds = min(limits.seconds, limits.short(_REPLY_S))
         try:
-            yield Within(REQUESTS.write(write, mod_rev_of), min(limits.seconds, _REPLY_S))
+            yield Within(REQUESTS.write(write, mod_rev_of), seconds)
         except Fenced as error:
             raise LeaseLost(f"{self.name}: the session ended while this waited") from error
         except RequestError:
@@ -365,7 +390,7 @@ class Queue:
                 return
             waited += seconds
             with suppress(RequestError):  # there may be no leader now
-                record = yield Within(REQUESTS.get(mine.key, record_of), _REPLY_S)
+                record = yield Within(REQUESTS.get(mine.key, record_of), limits.short(_REPLY_S))
                 if record is None or waited >= change.seconds:
                     return
 

@@ -63,15 +63,16 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         seconds = self._timeout if timeout is None else parse_wait(timeout)
         if seconds == math.inf:
             self._check_not_held(owner)
-        limits = Limits(seconds, self._client._timeout)
-        held = yield from self._queue.enter(begun, limits)
+        limits = Limits(seconds, self._client._timeout, self._client._round_trip)
+        enter = self._queue.enter if seconds else self._queue.try_once
+        held = yield from enter(begun, limits)
         if held is not None:
             held.owner = owner
             self._acquired.append(held)
             self._listen(held)
             return held
         try:
-            yield from self._queue.leave(begun[-1], seconds=LAST_REPLY_S)
+            yield from self._queue.leave(begun[-1], seconds=limits.short(LAST_REPLY_S))
         except RequestError:
             self._abandon(begun)
         return None
@@ -471,7 +472,8 @@ class AsyncLock(LockBase[AsyncClientBase[Any]], _AsyncLeaseHolder):
         async with AsyncLock(cache, "nightly") as held:
             await cache.set("report", build(), fence=held.fence)
 
-    It has the arguments and the guarantees of :class:`Lock`. ``on_risk`` runs in the event loop.
+    It has the arguments and the guarantees of :class:`Lock`. ``on_risk`` runs in the event loop,
+    and must not be a coroutine function.
     """
 
 

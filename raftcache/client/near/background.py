@@ -26,7 +26,7 @@ from . import reads
 from .memory import ROUND_S, Memory
 
 REQUEST_S: Final = 2.0
-"""The timeout of a renewal or a report, and of a poll after the node has held it."""
+"""On a fast link, the timeout of a renewal, a report, or a poll after the node has held it."""
 RETRY_S: Final = 0.25
 """The pause after a request that has failed."""
 ROUND_S_MIN: Final = 0.01
@@ -39,6 +39,7 @@ class _Thread(BackgroundTransport):
     def __init__(self, name: str, routing: Routing, memories: set[Memory]) -> None:
         super().__init__(name, routing.endpoints, routing.key)
         self._memories = memories
+        self._round_trip = routing.nodes.round_trip
 
     def wake(self) -> None:
         self.worker.wake()
@@ -49,9 +50,8 @@ class _Watches(_Thread):
 
     def _on_idle(self) -> float | None:
         with suppress(RequestError, Interrupted):
-            self.send(
-                RoutedCall(self.routing, Kind.READ, now_ms() + POLL_MS, any_node=True), "ping", {}
-            )
+            deadline_ms = now_ms() + self._round_trip.extend(POLL_MS)
+            self.send(RoutedCall(self.routing, Kind.READ, deadline_ms, any_node=True), "ping", {})
             if (connection := self.take(self.last_endpoint)) is not None:
                 with closing(connection), suppress(RequestError):
                     self._follow(connection)
@@ -65,7 +65,8 @@ class _Watches(_Thread):
             self.check_cancelled()
             waiting = {group for group, _, _ in polls.values()}
             for group in {*reads.groups([*self._memories.copy()])} - waiting:
-                steps = reads.poll(group, REQUEST_S, HOLD_MS)
+                seconds = self._round_trip.extend_s(REQUEST_S)
+                steps = reads.poll(group, seconds, HOLD_MS)
                 request_id = self.next_id()
                 fields = cast("Within", next(steps)).spec.fields
                 is_named = self.routing.nodes.ask(connection, None, now_ms())
@@ -73,7 +74,7 @@ class _Watches(_Thread):
                     "watch", fields, request_id=request_id, timeout_ms=POLL_MS
                 )
                 if is_named and connection.try_send(request):
-                    polls[request_id] = group, steps, now_s() + HOLD_MS / 1_000 + REQUEST_S
+                    polls[request_id] = group, steps, now_s() + HOLD_MS / 1_000 + seconds
             connection.wait(CHECK_MS)
             while (frame := connection.receive()) is not None:
                 reply = wire_format.decode_reply(frame) or {}
@@ -107,7 +108,9 @@ class _Renewals(_Thread):
                     wanted[memory] = keys
             next_rounds.append(memory.round_began + period)
         try:
-            run_steps(reads.read_all(wanted, REQUEST_S, for_caller=False), self._send_step)
+            seconds = self._round_trip.extend_s(REQUEST_S)
+            steps = reads.read_all(wanted, seconds, self._round_trip, for_caller=False)
+            run_steps(steps, self._send_step)
         except (RequestError, Interrupted):
             return RETRY_S
         return max(ROUND_S_MIN, left(min(next_rounds))) if next_rounds else None

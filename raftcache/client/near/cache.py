@@ -122,7 +122,7 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[C, V]):
         deadline = self.client._deadline_ms(seconds) / 1_000
         memory = self._check(key)
         memory.count_miss()
-        results = yield from reads.read({memory: [key]}, deadline)
+        results = yield from reads.read({memory: [key]}, deadline, self._root._round_trip)
         self._keep_current(memory)
         return results[0]
 
@@ -135,7 +135,7 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[C, V]):
 
     def _load(self, timeout: Seconds | None) -> Steps[None]:
         memory = self._check()
-        yield from reads.load(memory, self.client._seconds(timeout))
+        yield from reads.load(memory, self.client._seconds(timeout), self._root._round_trip)
         self._keep_current(memory)
 
     def _keep_current(self, memory: Memory) -> None:
@@ -235,7 +235,7 @@ class AsyncNearCache(NearCacheBase["AsyncClient[V]", V], AsyncWriteCommands[V]):
     async def get(
         self, key: Text, default: object = None, *, timeout: Seconds | None = None
     ) -> object:
-        """Return the value of a key, or ``default``, like :meth:`NearCache.get`."""
+        """Return the value of a key, or ``default`` if the key does not exist."""
         if type(key) is not bytes:
             key = key.encode() if type(key) is str else as_bytes(key)
         if self._namespace:

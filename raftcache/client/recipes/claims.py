@@ -86,7 +86,8 @@ def _delete(claims: list[Claim], known: Routing) -> None:
     with closing(BlockingTransport(routing, lambda: True)) as transport, suppress(RequestError):
         for start in range(0, len(due), _BATCH_CLAIMS):
             batch = REQUESTS.batch(due[start : start + _BATCH_CLAIMS])
-            call = RoutedCall(routing, Kind.READ, now_ms() + DELETE_MS)  # retried like a read
+            deadline_ms = now_ms() + routing.nodes.round_trip.extend(DELETE_MS)
+            call = RoutedCall(routing, Kind.READ, deadline_ms)  # retried like a read
             transport.send(call, batch.op, batch.fields)
 
 

@@ -14,13 +14,13 @@ from ..connections.blocking.background_transport import BackgroundTransport
 from ..connections.blocking.transport import Interrupted
 from ..forks import RenewedAfterFork, process_lock
 from ..requests import routing
-from ..requests.clock import left, now_ms, now_s
+from ..requests.clock import now_ms
 from ..requests.sessions import Session
 from ..requests.specs import RequestSpec
 from ..requests.steps import NeedSession, Steps, Within
 
 ANSWER_MS: Final = 1_000
-"""The timeout of a probe."""
+"""The shortest timeout of a probe."""
 RETRY_S: Final = 0.1
 """The pause after a failed probe."""
 
@@ -32,6 +32,7 @@ class Outage(BackgroundTransport, RenewedAfterFork):
         RenewedAfterFork.__init__(self)
         self.answers = 0
         """How many requests of all attempts were answered."""
+        self._patience_ms = 0.0
         self._connect(endpoints, key)
 
     def _connect(self, endpoints: Sequence[str], key: ClientKey | None) -> None:
@@ -53,8 +54,9 @@ class Outage(BackgroundTransport, RenewedAfterFork):
         self._notice_fork()
         self._is_known = is_known
 
-    def begin(self) -> None:
-        """Record that the cluster did not answer, and start to probe it."""
+    def begin(self, patience: float = 0) -> None:
+        """Record that the cluster did not answer in ``patience`` seconds, and start to probe it."""
+        self._patience_ms = patience * 1_000
         self.is_known = not self.is_closed
         if not self.is_closed:
             self.worker.wake()
@@ -69,7 +71,8 @@ class Outage(BackgroundTransport, RenewedAfterFork):
         """Ask the cluster whether it answers; return the seconds until the next attempt."""
         if not self.is_known:
             return None
-        call = routing.RoutedCall(self.routing, routing.Kind.READ, now_ms() + ANSWER_MS)
+        deadline_ms = now_ms() + max(ANSWER_MS, self._patience_ms)
+        call = routing.RoutedCall(self.routing, routing.Kind.READ, deadline_ms)
         try:
             self.send(call, "get", {"key": b"\0"})
         except (RequestError, Interrupted):
@@ -79,7 +82,7 @@ class Outage(BackgroundTransport, RenewedAfterFork):
 
 
 class Attempt:
-    """The requests of one call. Each may take ``patience`` seconds, and two such periods in all."""
+    """The requests of one call. Each may take ``patience`` seconds."""
 
     def __init__(self, outage: Outage, patience: float) -> None:
         self._outage = outage
@@ -87,8 +90,7 @@ class Attempt:
         self.begin_again()
 
     def begin_again(self) -> None:
-        """Restart the time limit, after a wait for something else than an answer."""
-        self._until = now_s() + 2 * self._patience
+        """Forget the answers to other calls so far, after a wait for something else."""
         self._answers = self._outage.answers
 
     @property
@@ -101,13 +103,13 @@ class Attempt:
 
     def send(self, spec: RequestSpec[Any]) -> Steps[Any]:
         """Send a request and return its result."""
-        result = yield Within(spec, self._seconds())
+        result = yield Within(spec, self._patience)
         self._count_answer()
         return result
 
     def run(self, steps: Callable[[float], Steps[Any]]) -> Steps[Any]:
         """Perform steps that get the seconds of one request, and return their result."""
-        result = yield from steps(self._seconds())
+        result = yield from steps(self._patience)
         self._count_answer()
         return result
 
@@ -117,11 +119,8 @@ class Attempt:
 
     def session(self) -> Steps[Session]:
         """Return the session of the client."""
-        session: Session = yield NeedSession(self._seconds())
+        session: Session = yield NeedSession(self._patience)
         return session
-
-    def _seconds(self) -> float:
-        return min(self._patience, left(self._until))
 
 
 _by_client: Final[weakref.WeakKeyDictionary[Any, Outage]] = weakref.WeakKeyDictionary()

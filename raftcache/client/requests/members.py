@@ -9,6 +9,7 @@ import msgspec
 
 from ...limits import CLIENT_NAME_MAX
 from .listeners import WatchOutage
+from .response_times import RoundTrip
 
 REFRESH_MS: Final = 3_000
 """How often a client asks for the members while it sends requests."""
@@ -51,6 +52,7 @@ class KnownNodes(tuple[str, ...]):  # noqa: SLOT001 - a tuple can't have slots
 
     def __init__(self, _endpoints: Iterable[str]) -> None:
         self.watch_outage = WatchOutage()
+        self.round_trip = RoundTrip()
 
     def ask(self, connection: NodeConnection, leader: str | None, now_ms: float) -> bool:
         """Send a request for the members if it is time, or if ``leader`` is not one of them.

@@ -9,6 +9,7 @@ included in the estimate. So large requests get more time, and small ones still 
 leader quickly.
 """
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -23,6 +24,10 @@ small: large requests are sent twice. Too large: they wait longer after the lead
 _SHARE_OF_NEW = 1 / 8
 _SHARE_OF_NEW_DEVIATION = 1 / 4
 _DEVIATIONS = 4
+_ROUND_TRIPS = 6
+"""What a request needs over a new connection, which takes five if it is encrypted."""
+_PROBE_S_MAX = 30.0
+"""After this time, a connection without a sign of its host is closed anyway."""
 
 
 class RoutingLimits(msgspec.Struct, frozen=True):
@@ -41,7 +46,8 @@ class RoutingLimits(msgspec.Struct, frozen=True):
     search_ms: float = 1_000
     """How long a node may hold a write if it is not known to be the leader, or any node a request
     that can be retried. A node without a leader holds requests. If it is cut off from the
-    majority, it would hold them until the deadline."""
+    majority, it would hold them until the deadline. For a request that can be retried, it is
+    doubled whenever a node has needed more time."""
     backoff_ms: float = 4
     """The pause before a refused request is retried, doubled each time, with jitter."""
     backoff_ms_max: float = 100
@@ -66,6 +72,34 @@ def work_ms(fields: Mapping[str, Any]) -> float:
         return _BYTE_MS * len(fields.get("value", b""))
     size_bytes = sum([len(operation.get("value", b"")) for operation in operations])
     return _OPERATION_MS * len(operations) + _BYTE_MS * size_bytes
+
+
+@dataclass(slots=True)
+class RoundTrip:
+    """How long the last request of a client took, in any of its threads.
+
+    Some requests get less time than the client's timeout, so that an outage does not delay a short
+    wait or the end of a program. Their limits grow with this, or they would fail on a slow link.
+    """
+
+    timeout_ms: float = math.inf
+    """The timeout of the client."""
+    last_ms: float | None = None
+    """None: no node has answered yet."""
+
+    def extend(self, limit_ms: float) -> float:
+        """Return a limit for a fast link plus the delay of this link, up to the timeout."""
+        extended_ms = limit_ms + _ROUND_TRIPS * (self.last_ms or 0)
+        return max(limit_ms, min(extended_ms, self.timeout_ms))
+
+    def extend_s(self, seconds: float) -> float:
+        """Do the same as :meth:`extend`, in seconds."""
+        return self.extend(seconds * 1_000) / 1_000
+
+    @property
+    def probe_s(self) -> float:
+        """The timeout of a request that only measures the round trip."""
+        return min(self.timeout_ms / 1_000, _PROBE_S_MAX)
 
 
 @dataclass(slots=True)

@@ -58,7 +58,7 @@ class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
     joins: bool = False
     """Whether the request can be sent in a batch with others."""
     reconnects: bool = True
-    """False: the call fails as soon as its connection is refused or lost."""
+    """False: the call fails when every node that may answer has refused its connection."""
     extend_deadline: Callable[[], Awaitable[float]] | None = None
     """Asked when the outcome of a numbered write is unknown at its deadline. It returns for how
     many further seconds the write is retried with the same number; 0: the call fails."""
@@ -67,6 +67,10 @@ class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
     def any_node(self) -> bool:
         """Whether any node can answer as well as the leader."""
         return self.fields.get("read") == "local" or self.op == "watch"
+
+
+PROBE: Final = RequestSpec("ping", {}, Kind.READ, dict, reconnects=False)
+"""Measures the round trip. Any node answers it at once, also without a leader."""
 
 
 class ClaimReply(msgspec.Struct, frozen=True):

@@ -86,7 +86,8 @@ class AsyncSessionManager(SessionManager):
         when_done(task, on_end)
 
     async def _clean_up_until_done(self, cleanup: Cleanup) -> None:
-        while await self.clean_up(self._transport, [cleanup], now_ms() + _CLEANUP_MS):
+        extend = self._transport.routing.nodes.round_trip.extend
+        while await self.clean_up(self._transport, [cleanup], now_ms() + extend(_CLEANUP_MS)):
             await self._transport.sleep(_CLEANUP_AGAIN_S)
 
     async def _open_or_wait(self, transport: Transport, deadline_ms: float) -> None:

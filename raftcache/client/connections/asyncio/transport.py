@@ -20,7 +20,8 @@ from ..shared.zmq_context import ZmqContext
 from .connection import AsyncConnection, Report
 
 RETIRED_MAX = 8
-"""How many connections are kept for late replies. Then the oldest is closed."""
+"""How many connections are kept for late replies. Then each further one replaces the newest,
+because on a slow link the oldest get their replies first."""
 
 _PAUSE_ID = 0
 
@@ -137,9 +138,25 @@ class AsyncTransport:
         if connection is None:
             assert not self._is_closed, "a closed client sends nothing"
             self.connections[endpoint] = connection = AsyncConnection(
-                loop, self._context, endpoint, self._on_retired, self.routing
+                loop,
+                self._context,
+                endpoint,
+                self._on_retired,
+                self.routing,
+                on_late_reply=self._on_late_reply,
             )
         return connection
+
+    def _on_late_reply(self, connection: AsyncConnection) -> bool:
+        """Use a retired connection again, unless a newer one works; return whether it is used."""
+        newer = self.connections.get(connection.endpoint)
+        if newer is not None and newer.has_answered:
+            return False
+        self._retired = [other for other in self._retired if other is not connection]
+        if newer is not None:
+            newer.give_way()
+        self.connections[connection.endpoint] = connection
+        return True
 
     def _on_retired(self, connection: AsyncConnection) -> None:
         retired = dict.fromkeys([*self._retired, connection])
@@ -147,4 +164,4 @@ class AsyncTransport:
         if self.connections.get(connection.endpoint) is connection:
             del self.connections[connection.endpoint]
         if len(self._retired) > RETIRED_MAX:
-            self._retired.pop(0).close()
+            self._retired.pop(-2).close()

@@ -164,9 +164,10 @@ class Driver:
         if attempt.numbers is not None:
             attempt.numbers.settle()
             self._spare_numbers, attempt.numbers = attempt.numbers, None
-        if is_sent and kind is not _MUTATION:
-            taken_ms = now_ms() - now - work
-            routing.response_times.learn(taken_ms if taken_ms > 0 else 0.0)
+        if is_sent:
+            routing.nodes.round_trip.last_ms = taken_ms = now_ms() - now
+            if kind is not _MUTATION:
+                routing.response_times.learn(taken_ms - work if taken_ms > work else 0.0)
         return is_sent
 
     def _number(self, attempt: _Attempt, fields: Fields) -> Numbered | None:

@@ -118,7 +118,7 @@ class DriverPool:
         cleanups = self._cleanups
         while cleanups:
             left = [cleanups.popleft() for _ in range(min(len(cleanups), _CLEANUPS_MAX))]
-            deadline_ms = now_ms() + _CLEANUP_MS
+            deadline_ms = now_ms() + self._routing.nodes.round_trip.extend(_CLEANUP_MS)
             try:
                 left = run_blocking(self._sessions.clean_up(transport, left, deadline_ms))
             except Interrupted:

@@ -29,7 +29,10 @@ from ..shared.zmq_context import ZmqContext
 CHECK_MS = 200
 """How often a waiting call checks whether it was cancelled. Smaller: more wakeups."""
 _STATUS_MS = 1_000
-"""How long a node may take to report its cluster id."""
+"""How long to wait for a node's cluster id before the next node is asked. A late reply still
+counts. The time is doubled whenever all nodes were silent."""
+_STATUS_DOUBLINGS_MAX = 2
+_STATUS_ID = 0
 CLOSED_IN_FLIGHT = "the client was closed before an answer came"
 
 
@@ -59,8 +62,8 @@ class BlockingTransport:
         """The node whose reply was processed last."""
         self.foreign: set[str] = set()
         """The endpoints whose nodes have reported another id than ``routing.cluster_id``."""
-        self._unchecked: set[str] = set()
-        """The endpoints with a new connection, over which no cluster id has been reported yet."""
+        self._silent_checks = 0
+        """How many requests for the cluster id in a row were not answered in time."""
         self._is_wanted = is_wanted
         self.next_id = itertools.count(1).__next__
         self._connections: dict[str, Connection] = {}
@@ -165,10 +168,11 @@ class BlockingTransport:
             call.settle(now_ms(), routing.NotSent(reason_of(error)), endpoint)
             return None
         try:
-            if self.routing.cluster_id is not None and endpoint in self._unchecked:
+            if self.routing.cluster_id not in (None, connection.cluster_id):
                 wait_ms = _left_ms(answer_by_ms)
-                if not self._check_cluster_id(call, connection, step):
-                    return None
+                reply = self._check_cluster_id(call, connection, step)
+                if reply is not None or connection.cluster_id != self.routing.cluster_id:
+                    return reply
                 answer_by_ms = now_ms() + wait_ms
             if not self._try_send(call, connection, request):
                 reply = self._await_connection(call, connection, step.connect_by_ms)
@@ -185,27 +189,37 @@ class BlockingTransport:
 
     def _check_cluster_id(
         self, call: routing.RoutedCall, connection: Connection, step: routing.Send
-    ) -> bool:
-        """Return whether a node reports the expected id; if not, settle the step as not sent."""
-        endpoint = connection.endpoint
-        wait_ms = min(step.timeout_ms, _STATUS_MS)
-        request = wire_format.encode_request("status", {}, request_id=0, timeout_ms=wait_ms)
+    ) -> Fields | None:
+        """Ask a node for its cluster id. Unless it is the right one, settle the step as not sent.
+
+        Returns:
+            The reply to an earlier request, if it has completed the call meanwhile.
+        """
+        request = wire_format.encode_request(
+            "status", {}, request_id=_STATUS_ID, timeout_ms=_STATUS_MS
+        )
         if not connection.send(request, _left_ms(step.connect_by_ms)):
             self._settle_not_sent(call, connection)
-            return False
-        by_ms = now_ms() + wait_ms
+            return None
+        rounds = min(self._silent_checks // len(self.routing.endpoints), _STATUS_DOUBLINGS_MAX)
+        by_ms = min(now_ms() + (_STATUS_MS << rounds), call.deadline_ms)
         outcome = None
         while outcome is None and (left_ms := _left_ms(by_ms)) > 0:
-            connection.wait(left_ms)
-            outcome, reply = self._take_reply(connection, 0)
+            self._wait(left_ms, connection, zmq.POLLIN)
+            if (reply := self._take_replies(call)) is not None:
+                return reply
+            outcome, status = self._take_reply(connection, _STATUS_ID)
+        self._silent_checks = self._silent_checks + 1 if outcome is None else 0
         if isinstance(outcome, routing.OkReply):
-            if reply.get("cluster_id") == self.routing.cluster_id:
-                self._unchecked.remove(endpoint)
-                return True
-            self.foreign.add(endpoint)
-        connection.close()
-        call.settle(now_ms(), routing.NotSent("it did not report the id of the cluster"), endpoint)
-        return False
+            connection.cluster_id = status.get("cluster_id")
+            if connection.cluster_id == self.routing.cluster_id:
+                return None
+            self.foreign.add(connection.endpoint)
+        if outcome is not None:
+            connection.close()
+        not_sent = routing.NotSent("it did not report the id of the cluster", outcome is None)
+        call.settle(now_ms(), not_sent, connection.endpoint)
+        return None
 
     def _try_send(self, call: routing.RoutedCall, connection: Connection, request: bytes) -> bool:
         return call.ask_for_members(connection, now_ms()) and connection.try_send(request)
@@ -233,7 +247,7 @@ class BlockingTransport:
         if has_ended or connection.is_overdue():
             reason = connection.failure() if has_ended else reason
             connection.close()
-        call.settle(now_ms(), routing.NotSent(reason), endpoint)
+        call.settle(now_ms(), routing.NotSent(reason, not has_ended), endpoint)
 
     def _listen(
         self, call: routing.RoutedCall, by_ms: float, current: Connection | None = None
@@ -277,7 +291,7 @@ class BlockingTransport:
                 return specs.outcome_of(reply), reply
             if reply.get("id") == MEMBERS_ID:
                 self.routing.nodes.learn(reply)
-            else:
+            elif reply.get("id") != _STATUS_ID:  # a slow node is asked for its id repeatedly
                 self._strays += 1
         return (routing.ConnectionLost() if ended else None), {}
 
@@ -287,6 +301,9 @@ class BlockingTransport:
         self.last_endpoint = connection.endpoint
         connection.has_answered = not isinstance(outcome, routing.ConnectionLost)
         if connection.has_answered and not connection.has_ended():
+            # After a late reply, a newer connection may be idle that is not even ready.
+            if (newer := self.take(connection.endpoint)) is not None:
+                newer.close()
             self.put_back(connection)
         else:
             connection.close()
@@ -303,11 +320,12 @@ class BlockingTransport:
         if connection is None:
             context = self._context.started()
             connection = Connection(context, endpoint, self._cancel_fd(), self.routing.key)
-            self._unchecked.add(endpoint)
         return connection
 
-    def _wait(self, left_ms: float, connecting: Connection | None = None) -> bool:
-        """Wait until a reply may have arrived, or a connection may be ready.
+    def _wait(
+        self, left_ms: float, connecting: Connection | None = None, event: int = zmq.POLLOUT
+    ) -> bool:
+        """Wait until a reply may have arrived, or a new connection may have the ``event``.
 
         Returns:
             Whether one of them may have happened.
@@ -317,7 +335,7 @@ class BlockingTransport:
             return False
         poller = zmq.Poller()
         if connecting is not None:
-            connecting.listen_with(poller, zmq.POLLOUT)
+            connecting.listen_with(poller, event)
         for connection in self._unanswered.values():
             connection.listen_with(poller)
         return bool(poller.poll(math.ceil(left_ms)))

@@ -133,6 +133,18 @@ class Worker:
             raise
         return job.take()
 
+    def begin(self, work: Callable[[], None], until_ms: float) -> None:
+        """Run a function in the worker's thread, and wait for it no longer than ``until_ms``.
+
+        If it has begun by then, it continues, and its exception is lost. Otherwise it never runs.
+        """
+        job = _Job(work)
+        self._submit(job)
+        if job.done.wait(left_s(until_ms)):
+            job.take()
+        else:
+            job.claim()
+
     def _is_idle(self) -> bool:
         """Return whether no job waits. Otherwise one busy thread could delay all others."""
         return not self._awaits_lock and self._jobs.empty()
@@ -149,9 +161,9 @@ class Worker:
             self._caller_ident = None
             self._running.release()
 
-    def wake(self) -> None:
-        """Let the worker call ``on_idle`` soon, and start its thread if necessary."""
-        self._submit(_Job(lambda: None))
+    def wake(self, work: Callable[[], None] = lambda: None) -> None:
+        """Let the worker run ``work`` and ``on_idle`` soon, and start its thread if necessary."""
+        self._submit(_Job(work))
 
     def stop(self, last: Callable[[], object], *, wait: bool = True) -> None:
         """End the current job, refuse all others, run ``last`` and stop; again this has no effect.

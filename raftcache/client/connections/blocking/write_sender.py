@@ -2,7 +2,8 @@
 
 import math
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import closing, suppress
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -10,6 +11,7 @@ import msgspec
 from ....errors import NO_ANSWER, RequestError
 from ...requests.clock import now_ms
 from ...requests.routing import RoutedCall, Routing
+from ...requests.specs import PROBE
 from ...requests.wire_format import Fields, error_of
 from ..shared.connection import Connection
 from ..shared.session_manager import NO_CHANGE
@@ -46,6 +48,9 @@ class WriteSender:
         self._sessions = BlockingSessionManager(
             [*known.endpoints], known.key, [], ttl_ms, exactly_once=exactly_once
         )
+        self._round_trip = routing.nodes.round_trip
+        self._sessions.keepalive.routing.nodes.round_trip = self._round_trip
+        self._is_probing = False
         self._sessions.keepalive.worker.wake()  # Python 3.12.0 to 3.12.2 start no thread at exit.
         self.is_unanswered = False
         """Whether the last request got no answer in time."""
@@ -66,25 +71,47 @@ class WriteSender:
     ) -> list[RequestError | None]:
         """Send a batch, and return each operation's error or None. An empty batch is a probe.
 
-        With ``in_last_session``, the batch uses the same session as the previous batch. Once its
-        reply arrives, no earlier batch can take effect any more.
+        ``timeout_ms`` is for a fast link. With ``in_last_session``, the batch uses the same session
+        as the previous batch. Once its reply arrives, no earlier batch can take effect any more.
 
         Raises:
             RequestError: The whole batch has failed.
         """
         spec = msgspec.structs.replace(NO_CHANGE, fields={"ops": ops}) if ops else NO_CHANGE
         size = sum([len(op.get("value", "")) for op in ops])
-        self.deadline_ms = now_ms() + timeout_ms + size / _BYTES_PER_MS
+        if self.deadline_ms == -math.inf and self._round_trip.last_ms is None:
+            self.deadline_ms = now_ms() + self._round_trip.probe_s * 1_000
+            self._probe(self._transport)
         numbered = self._sessions.number_in_last(spec.fields) if in_last_session else None
         try:
+            if numbered is None and self._sessions.exactly_once:
+                self._set_deadline(timeout_ms)
+                run_blocking(self._sessions.await_session(self._transport, self.deadline_ms))
+            self._set_deadline(timeout_ms + size / _BYTES_PER_MS)
             reply = run_blocking(
                 self._sessions.send(self._transport, spec, self.deadline_ms, numbered)
             )
         except RequestError as error:
             self.is_unanswered = isinstance(error, NO_ANSWER)
+            if self.is_unanswered and not self._is_probing:  # the link may have become slow
+                self._is_probing = True
+                keepalive = self._sessions.keepalive
+                keepalive.worker.wake(partial(self._probe, keepalive))
             raise
         self.is_unanswered = False
         return [None if result["ok"] else error_of(result) for result in reply["results"]]
+
+    def _set_deadline(self, limit_ms: float) -> None:
+        self.deadline_ms = now_ms() + self._round_trip.extend(limit_ms)
+
+    def _probe(self, transport: BlockingTransport) -> None:
+        """Measure the round trip, on which the timeout of a batch depends."""
+        deadline_ms = now_ms() + self._round_trip.probe_s * 1_000
+        try:
+            with suppress(RequestError):
+                run_blocking(self._sessions.send(transport, PROBE, deadline_ms))
+        finally:
+            self._is_probing = False
 
     def close(self) -> None:
         """End the session and close the connections."""

@@ -20,6 +20,7 @@ from zmq.backend import zmq_poll
 
 from ....common.monitors import open_monitor
 from ....common.tcp_keepalive import limit_silence
+from ....limits import CLIENT_HANDSHAKE_MS
 from ...client_key import KEY_VARIABLE, ClientKey
 from ...forks import generation
 from ...requests.clock import now_ms
@@ -44,12 +45,14 @@ _NO_KEY: Final = (
     " not its port for clients"
 )
 
-_HANDSHAKE_MS = 2_000
-_CONNECT_MS = 2_000
+_CONNECT_MS = 5_000
 """Without this limit, the system tries for two minutes to reach a host, with ever longer pauses. If
 the host returns meanwhile, a new connection is faster."""
-_READY_MS = 10_000
-"""Enough to look up a host name and to connect."""
+_HANDSHAKE_MS = CLIENT_HANDSHAKE_MS
+_READY_MS = 20_000
+"""Enough to look up a host name, to connect and for the handshake."""
+_EXAMINE_MS = 1_000
+"""If a connection is not ready after this time, its port may be of a service that stays silent."""
 
 _EVENTS = int(zmq.EVENTS)
 _POLLIN = int(zmq.POLLIN)
@@ -70,6 +73,8 @@ class Connection:
     """Of the process that has opened the sockets. None: there are none."""
     is_named = False
     """Whether the node was told who uses it."""
+    cluster_id: str | None = None
+    """The id that the node has reported. None: it was not asked, or has not answered."""
 
     def __init__(
         self,
@@ -84,7 +89,7 @@ class Connection:
         self._key = key
         self._cancel_fd = cancel_fd
         self._connect_by_ms = now_ms() + _CONNECT_MS
-        self._ready_by_ms = now_ms() + _READY_MS
+        self._opened_ms = now_ms()
         self._was_ready = False
         descriptors.require(descriptors.FOR_CONNECTION)
         self._had_few_descriptors = not descriptors.are_free(descriptors.FEW)
@@ -215,7 +220,7 @@ class Connection:
             return False
         if self._had_few_descriptors or not descriptors.are_free(1):
             return True  # libzmq may have found none for the TCP socket, and never tries again
-        return now_ms() > self._ready_by_ms or self._connector.is_outdated()
+        return now_ms() > self._opened_ms + _READY_MS or self._connector.is_outdated()
 
     def delay(self) -> str:
         """Return why the connection is not ready yet."""
@@ -223,6 +228,8 @@ class Connection:
             return descriptors.SHORTAGE
         if self._connector.address is None:
             return "the host name was not found in time"
+        if not self._was_ready and now_ms() > self._opened_ms + _EXAMINE_MS:
+            wrong_ports.examine(self._connector.address)
         return wrong_ports.explanation(self._connector.address) or "no connection in time"
 
     def failure(self) -> str:

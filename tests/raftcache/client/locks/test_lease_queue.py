@@ -7,6 +7,7 @@ import pytest
 from raftcache.client import Fenced, OverQuota
 from raftcache.client.locks.lease_queue import STALLED_S, Held, LeaseLost, Limits, Queue
 from raftcache.client.requests import wire_format
+from raftcache.client.requests.response_times import RoundTrip
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.steps import NeedSession, Steps, Within
 from tests.support.effort import scaled
@@ -231,16 +232,26 @@ def test_invalid_delay_is_refused(delay):
         Queue("lock", "l", delay=delay)
 
 
-@pytest.mark.parametrize(("timeout", "most"), [(None, 5), (3, 3), (0, 1), (100, 5)])
-def test_requests_of_an_acquire_share_one_deadline(timeout, most):
-    limits = Limits(timeout, patience=5)
-    steps = Queue("lock", "l").enter([], limits)
-    first = next(steps)
-    assert isinstance(first, NeedSession)
-    assert first.seconds is not None
-    second = steps.send(Session(7, 1e15, 0))
-    assert isinstance(second, Within)
-    assert most >= first.seconds > second.seconds > 0
+def limits_of_the_first_requests(timeout, round_trip=None):
+    steps = Queue("lock", "l").enter([], Limits(timeout, 5, round_trip))
+    first, second = next(steps), steps.send(Session(7, 1e15, 0))
+    assert (type(first), type(second)) == (NeedSession, Within)
+    return first.seconds, second.seconds
+
+
+@pytest.mark.parametrize(("timeout", "most"), [(3, 3), (0, 1)])
+def test_requests_of_a_short_acquire_share_one_deadline(timeout, most):
+    first, second = limits_of_the_first_requests(timeout)
+    assert most >= first > second > 0
+
+
+@pytest.mark.parametrize("timeout", [None, 100])
+def test_each_request_of_a_long_acquire_has_the_timeout_of_the_client(timeout):
+    assert limits_of_the_first_requests(timeout) == (5, 5)
+
+
+def test_requests_of_a_short_acquire_get_more_time_on_a_slow_link():
+    assert limits_of_the_first_requests(0, RoundTrip(5_000, last_ms=2_000)) == (5, 5)
 
 
 def steps_of_a_crowd(store, places):

@@ -9,6 +9,7 @@ from raftcache.client import Timeout, forks
 from raftcache.client.near import reads
 from raftcache.client.near.memory import ENTRY_BYTES, IDLE_S, ROUND_S, Memory
 from raftcache.client.requests import wire_format
+from raftcache.client.requests.response_times import RoundTrip
 from raftcache.store.model.records import EVICT
 from tests.support.effort import scaled
 from tests.support.memory_store import MemoryStore
@@ -63,7 +64,7 @@ class World:
 
     def reading(self, key):
         self.memory.count_miss()
-        results = yield from self.slowly(reads.read({self.memory: [key]}, math.inf))
+        results = yield from self.slowly(reads.read({self.memory: [key]}, math.inf, RoundTrip()))
         self.memory.wake(self.wake)
         return results[0].get("value")
 
@@ -251,7 +252,7 @@ def test_new_cluster_removes_all_entries_whatever_its_revision(writes, cluster_i
 
 def test_failed_read_leaves_no_entry():
     world = filled()
-    steps = reads.read({world.memory: [b"p/c"]}, math.inf)
+    steps = reads.read({world.memory: [b"p/c"]}, math.inf, RoundTrip())
     next(steps)
     with pytest.raises(Timeout):
         steps.throw(Timeout("no answer"))
@@ -317,13 +318,13 @@ def test_reports_keep_their_rate_take_turns_and_include_all_that_are_due():
     keys = [b"p/%03d" % number for number in range(300)]
     for key in keys:
         world.set(key, b"1", ttl_ms=10_000)
-    world.run(reads.load(world.memory, 1))
+    world.run(reads.load(world.memory, 1, RoundTrip()))
 
     def read_and_report(seconds):
         world.now += seconds
         assert all(world.recall(key) == b"1" for key in keys)
         reported, _ = world.memory.next_round()
-        world.run(reads.read_all({world.memory: reported}, 1, for_caller=False))
+        world.run(reads.read_all({world.memory: reported}, 1, RoundTrip(), for_caller=False))
         return reported
 
     first, second = read_and_report(ROUND_S), read_and_report(ROUND_S)
@@ -335,7 +336,7 @@ def test_background_work_ends_without_reads_and_resumes_with_the_next_one():
     world = filled(max_age=60)
     world.recall(A)
     assert world.memory.next_round() == ([A], False)
-    world.run(reads.read_all({world.memory: [A]}, 1, for_caller=False))
+    world.run(reads.read_all({world.memory: [A]}, 1, RoundTrip(), for_caller=False))
     world.now += IDLE_S
     assert (world.memory.next_round(), world.wakes) == (None, 1)
 
@@ -394,7 +395,7 @@ def test_guarantees_hold_in_random_interleavings(seed):  # noqa: C901 - one bran
                 [world.cut_off_the_watch, *[lambda: setattr(world, "watched", None)] * 3]
             )()
         elif dice < 0.1:
-            renewal = reads.read({world.memory: keys[:2]}, math.inf, for_caller=False)
+            renewal = reads.read({world.memory: keys[:2]}, math.inf, RoundTrip(), for_caller=False)
             running.append(world.slowly(chance.choice([renewal, reads.poll((world.memory,), 1)])))
         elif dice < 0.25:
             running.append(get(key))

@@ -38,7 +38,7 @@ class KnownOutage:
     is_known = is_closed = False
     answers = 0
 
-    def begin(self) -> None:
+    def begin(self, _patience: float = 0) -> None:
         self.is_known = True
 
 
