@@ -44,6 +44,7 @@ class Member(NamedTuple):
     declaration: str
     doc: str
     is_method: bool
+    is_coroutine: bool = False
 
 
 def api() -> str:
@@ -86,28 +87,52 @@ def _describe(name: str, value: Any) -> list[str]:
         _markdown(inspect.cleandoc(vars(value)["__doc__"])),
         f"A subclass of {', '.join(bases)}." if bases else "",
     ]
-    for owner, shared in _described_elsewhere(name, members).items():
-        listed = ", ".join(f"`{member_name}`" for member_name in shared)
-        parts.append(_markdown(f"Described under :class:`{owner}`: {listed}."))
-        for member_name in shared:
-            del members[member_name]
+    twin = name.removeprefix("Async") if name.startswith("Async") else None
+    if owner := twin or _SAME_METHODS.get(name):
+        theirs = _members(_public()[owner])
+        is_same = _is_twin if twin else _is_same_method
+        shared = {
+            own: members.pop(own)
+            for own in [*members]
+            if own in theirs and is_same(members[own], theirs[own])
+        }
+        known = {"__init__", *shared, *members, *["__iter__"] * hasattr(value, "__aiter__")}
+        lacking = [own for own in theirs if own not in known]
+        parts += _references(owner, shared, lacking if twin else [])
     return parts + _member_parts(name, members)
 
 
-def _described_elsewhere(name: str, members: dict[str, Member]) -> dict[str, list[str]]:
-    """Return the members that another class describes, by the name of that class."""
-    found = {}
-    if name.startswith("Async") and (twin := _public().get(name.removeprefix("Async"))):
-        theirs = _members(twin)
-        found[twin.__name__] = [member_name for member_name in members if member_name in theirs]
-    elif owner := _SAME_METHODS.get(name):
-        theirs = _members(_public()[owner])
-        found[owner] = [
-            member_name
-            for member_name, member in members.items()
-            if member.is_method and member == theirs.get(member_name)
-        ]
-    return {owner: shared for owner, shared in found.items() if shared}
+def _is_same_method(member: Member, other: Member) -> bool:
+    return member.is_method and member == other
+
+
+def _is_twin(member: Member, blocking: Member) -> bool:
+    """Return whether an asyncio member says nothing that the blocking one does not say."""
+    is_declared_alike = _as_blocking(member.declaration) == _as_blocking(blocking.declaration)
+    return is_declared_alike and _as_blocking(blocking.doc).startswith(_as_blocking(member.doc))
+
+
+def _as_blocking(text: str) -> str:
+    """Return a text without its layout, and without the words that only name asyncio's terms."""
+    text = re.sub(r"\b(async |Async|an? )", "", " ".join(text.split()))
+    return re.sub(r",?\s*\)|\s", "", text.replace("task", "thread"))
+
+
+def _references(owner: str, shared: dict[str, Member], lacking: list[str]) -> list[str]:
+    """Return the paragraphs that name the members which a class shares with ``owner``, or lacks."""
+    coroutines = [name for name, member in shared.items() if member.is_coroutine]
+    others = [name for name in shared if name not in coroutines]
+    where = f"under :class:`{owner}`"
+    groups = {
+        f"Coroutines, described {where}": coroutines,
+        f"Not coroutines, described {where}" if coroutines else f"Described {where}": others,
+        f"Only :class:`{owner}` has": lacking,
+    }
+    return [
+        _markdown(f"{title}: {', '.join(f'`{name}`' for name in names)}.")
+        for title, names in groups.items()
+        if names
+    ]
 
 
 def _member_parts(owner: str, members: dict[str, Member]) -> list[str]:
@@ -173,7 +198,9 @@ def _own_members(kind: type) -> dict[str, Member]:
             inspect.unwrap(function) if callable(function) else getattr(function, "__func__", None)
         )
         if _is_written(function):
-            found[name] = _method(function)
+            found[name] = _method(function)._replace(
+                is_coroutine=inspect.iscoroutinefunction(value)
+            )
     if _is_written(init := vars(kind).get("__init__")):
         for target, member in _attributes(_parsed(init).body[0].body):
             if (name := target.removeprefix("self.")).isidentifier() and name != target:

@@ -59,6 +59,19 @@ def test_api_reference_has_every_public_name_and_method() -> None:
     assert [name for name in methods if f"#### `Client.{name}`" not in page] == []
 
 
+def test_api_reference_says_where_the_asyncio_client_differs() -> None:
+    page = (DOCS / "reference/api.md").read_text(encoding="utf-8")
+
+    def section(name: str) -> str:
+        return " ".join(page.partition(f"\n### {name}\n")[2].partition("\n### ")[0].split())
+
+    for name in ("watch", "close"):
+        assert f"#### `AsyncClient.{name}`" in section("AsyncClient")
+    assert "Only [`Client`](#client) has: `__contains__`," in section("AsyncClient")
+    assert re.search(r"Not coroutines, [^.]*`close`", section("AsyncNearCache"))
+    assert re.search(r"Coroutines, [^.]*`close`", section("AsyncNamespace"))
+
+
 def test_the_chart_has_the_figures_of_the_comparison_with_sentinel() -> None:
     """If not, run: .venv/bin/python -m bin.references.sentinel_chart."""
     assert len(sentinel_chart.figures()) == len(sentinel_chart.SYSTEMS) * len(sentinel_chart.FAULTS)
