@@ -24,6 +24,7 @@ from ..store.model.commands import (
 from .fields import key_of, operations_of, revision_of
 from .refusals import FieldError
 from .schema import UNDECODABLE
+from .whole_numbers import decode_with_floats
 
 _DECODERS: Final = {
     (writes, json): (msgspec.json if json else msgspec.msgpack)
@@ -116,7 +117,10 @@ def _held_key(raw: Any, *, json: bool, name: str) -> bytes:
 
 def _action(raw: msgspec.Raw, kind: CollectionType | None, *, writes: bool, json: bool) -> Any:
     try:
-        action = _DECODERS[writes, json](raw)
+        try:
+            action = _DECODERS[writes, json](raw)
+        except msgspec.ValidationError:
+            action = decode_with_floats(raw, WriteAction if writes else ReadAction, json=json)
         if json:  # JSON integers can exceed the 64 bits that the log supports.
             msgspec.msgpack.encode(action)
         check(kind, action)

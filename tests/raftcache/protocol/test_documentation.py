@@ -29,6 +29,13 @@ def test_every_example_is_answered_as_the_page_says() -> None:
     assert len(asked) >= 30, "the page's examples were found"
 
 
+def integers(value: object) -> list[int]:
+    if isinstance(value, dict | list):
+        parts = value.values() if isinstance(value, dict) else value
+        return [number for part in parts for number in integers(part)]
+    return [value] if type(value) is int else []
+
+
 def compare(cluster: SimulatedCluster, example: Example, ids: SessionIds) -> list[str]:
     """Send a request, and return how its reply differs from the documented one."""
     leader = cluster.elect()
@@ -37,6 +44,7 @@ def compare(cluster: SimulatedCluster, example: Example, ids: SessionIds) -> lis
     frames = [routing_id(len(cluster.calls) + 1), b"", body]
     call = cluster.send(node, frames, socket=ADMIN_SOCKET if example.admin else CLIENT_SOCKET)
     cluster.run_until(lambda: call.done)
+    assert all(abs(number) < 2**53 for number in integers(call.reply)), "JavaScript is exact"
     reply = ids.as_shown(example, call.reply)
     return [f"{example.request}: {what}" for what in differences(example, reply)]
 

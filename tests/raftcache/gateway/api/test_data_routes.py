@@ -181,6 +181,24 @@ def test_whole_numbers_may_have_a_fraction_of_zero(running):
     assert answer_to(b"-1e1")[0] == 200
     for other in (b"1.5", b"1e99", b"1e999999999", b"1e-999999999"):
         assert answer_to(other)[0] == 400
+    assert b"got `float`" in answer_to(b"1.5")[1]
+
+
+def test_whole_floats_are_accepted_in_all_parts_of_a_transaction(running):
+    key = {"b64": "/w=="}
+    body = {
+        "compare": [{"key": key, "field": "mod_rev", "cmp": "=", "to": 0.0}],
+        "then": [
+            {"op": "set", "key": key, "value": key, "ttl_ms": 6e4, "if_mod_rev": 0.0},
+            {"op": "append", "key": key, "value": "x", "offset": 2.0},
+        ],
+    }
+
+    answer = running.ask(
+        "POST", "/api/v1/txn", json.dumps(body).encode(), Content_Type="application/json"
+    )
+
+    assert (answer.status, json.loads(answer.body)["results"][1]) == (200, {"ok": True, "size": 3})
 
 
 @pytest.mark.parametrize("applied", ["no", "unknown"])
