@@ -5,7 +5,7 @@ value has one evident meaning. docs/guides/client-details.md has the rules for u
 """
 
 import math
-from typing import Final
+from typing import Any, Final
 
 from ...limits import SESSION_TTL_MS_MAX, TTL_MS_MAX
 from .value_codecs import Seconds, seconds_of
@@ -69,10 +69,12 @@ def parse_positive(duration: Seconds, name: str) -> float:
 
 def ttl_ms_of(ttl: Seconds, name: str = "ttl") -> int:
     """Convert the TTL of a key to milliseconds."""
-    seconds = seconds_of(ttl, name)
-    if seconds > TTL_S_MAX:
+    is_plain = type(ttl) is int or type(ttl) is float  # most writes have one, so this saves a call
+    seconds: Any = ttl if is_plain else seconds_of(ttl, name)
+    if not seconds <= TTL_S_MAX:  # also true for NaN
         raise ValueError(f"{name} is {seconds} s: it must be at most {TTL_S_MAX:,} (100 years)")
-    if seconds <= 0 or (ttl_ms := round(seconds * 1_000)) < 1:
+    ttl_ms: int = round(seconds * 1_000) if seconds > 0 else 0
+    if ttl_ms < 1:
         raise ValueError(f"{name} is {seconds} s: it must be at least a millisecond")
     return ttl_ms
 
