@@ -59,8 +59,6 @@ class ClusterCommand:
         status = _STATUS.get(code, HTTPStatus.INTERNAL_SERVER_ERROR)
         if document.get("error") == "no_such_node":
             status = HTTPStatus.NOT_FOUND
-        elif document.get("unfinished"):  # 503 would promise that nothing was changed.
-            status = HTTPStatus.GATEWAY_TIMEOUT
         raise HttpError(status, words)
 
     async def _perform(

@@ -109,7 +109,7 @@ ERRORS: Final[Mapping[HTTPStatus, tuple[str, str]]] = {
     ),
     S.BAD_GATEWAY: ("The cluster refused the request for an unknown reason.", "unknown error"),
     S.SERVICE_UNAVAILABLE: (
-        "The cluster has no leader or is too busy. Nothing was changed: try again.",
+        "The cluster has no leader or is too busy. No key was changed: try again.",
         "no leader is known; nothing was changed",
     ),
     S.GATEWAY_TIMEOUT: (

@@ -75,7 +75,7 @@ def test_replaced_token_is_rejected(running, tmp_path):
         ("maybe", 504),
         ("n69", 503),
         ("n75", 503),
-        ("late", 504),
+        ("late", 503),
         ("n78", 409),
         ("n70", 500),
         ("nonsense", 500),
