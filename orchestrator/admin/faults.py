@@ -85,11 +85,18 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True):
             self, pairs=frozenset(pair for pair in self.pairs if {*pair}.isdisjoint(names))
         )
 
-    def extended_to(self, added: Sequence[str]) -> Self:
-        """Return this fault with the links of new nodes, if it applies to them."""
+    def extended_to(self, added: Sequence[str], members: Sequence[str]) -> Self:
+        """Return this fault with the links of the nodes that are ``added`` to the ``members``.
+
+        In a partition, they get the links of the member that reaches the most others. So they join
+        the group in which a leader can be, and do not connect it with the other groups.
+        """
+        template = NEW_NODES
+        if added and members and self.action == "partition":
+            template = min(members, key=lambda name: sum(name in pair for pair in self.pairs))
 
         def names_of(end: str) -> list[str]:
-            return [end, *added] if end == NEW_NODES else [end]
+            return [end, *added] if end == template else [end]
 
         pairs = (pair for ends in self.pairs for pair in product(*map(names_of, ends)))
         return replace(self, pairs=frozenset((a, b) for a, b in pairs if a != b or a == NEW_NODES))
@@ -159,8 +166,10 @@ class FaultList(msgspec.Struct, frozen=True, kw_only=True):
         """Follow a change of the members. The faults of a node end when it is removed."""
         added = [name for name in names if name not in self.nodes]
         removed = [name for name in self.nodes if name not in names]
-        links = tuple(fault.extended_to(added) for fault in self.links)
-        return replace(self, nodes=tuple(names), links=links).healed(removed).repaired(removed)
+        members = [name for name in names if name in self.nodes]
+        left = self.healed(removed).repaired(removed)
+        links = tuple(fault.extended_to(added, members) for fault in left.links)
+        return replace(left, nodes=tuple(names), links=links)
 
     def process_state(self, name: str) -> str:
         """Return what the faults demand of a process: ``up``, ``paused``, or how it was ended."""

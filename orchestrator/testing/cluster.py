@@ -211,7 +211,7 @@ class RaftCluster:
 
     def partition(self, *groups: str) -> Failover:
         """Cut the links between groups such as ``"n1|n2,n3"`` (default: isolate the leader)."""
-        return self._inject("partition", groups or ("leader|followers",), self.cluster.partition)
+        return self._inject("partition", groups or ("leader|all",), self.cluster.partition)
 
     def isolate(self, *nodes: str) -> Failover:
         """Cut nodes off from all others."""

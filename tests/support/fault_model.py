@@ -83,6 +83,16 @@ class Model:
             if {*link} & {*names}:
                 faults.clear()
 
+    def add(self, added):
+        """In each partition, a new node is cut off like the node that reaches the most others."""
+        for fault in [fault for fault in self._in_order if fault.action == "partition"]:
+            cut = [link for link in self._present() if any(fault is f for f in self._faults[link])]
+            unreached = [[b for a, b in cut if a == name] for name in self.nodes]
+            for other in min(unreached, key=len):
+                self._faults[added, other].append(fault)
+                self._faults[other, added].append(fault)
+        self.nodes.append(added)
+
     def _present(self):
         return [link for link in self._faults if {*link} <= {*self.nodes, CLIENTS}]
 

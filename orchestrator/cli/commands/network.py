@@ -16,7 +16,7 @@ from ...hosting.lifecycle.link_control import HealResult, LinkChange, LinkPlan
 from ...units import parse_size_bytes
 from ..command import CommandCall, argument, command, exclusive, switch, to_seconds
 from ..console import Console
-from .process import DURATION, NO_WAIT, NODES, document_failover, undone_after, who_leads
+from .process import DURATION, NO_WAIT, NODES, document_failover, undone_after, warn, who_leads
 
 _RULE_FIELDS = ("types", "drop", "delay_ms", "jitter_ms", "duplicate", "reorder", "bandwidth")
 
@@ -56,8 +56,10 @@ def _kinds(text: str) -> tuple[str, ...]:
 def run_partition(call: CommandCall) -> None:
     """Cut all links between groups of nodes; links that were cut before are restored.
 
-    A node in no group keeps its links: with 'n1|n3', n2 reaches both. Prints who leads afterwards.
-    When the time of --for is over, the earlier cuts are in force again.
+    A node in no group keeps its links: with 'n1|n3', n2 reaches both. Unlike `followers`, `all` as
+    the last group includes nodes that are down. A node that is added later joins the largest group,
+    unless some node is in no group. Prints who leads afterwards. When the time of --for is over,
+    the earlier cuts are in force again.
 
     Examples:
         bin/cluster partition 'leader|followers'
@@ -182,7 +184,8 @@ def _inject(call: CommandCall, plan: LinkPlan) -> None:
     fault_id = "" if duration is None else new_fault_id()
 
     def undo() -> None:
-        _report_healed(console, control.undo(call.paths, fault_id))
+        healed = control.undo(call.paths, fault_id)
+        _report_healed(console, healed, "another command has healed or replaced the fault")
 
     with undone_after(duration, undo):
         changed = control.inject(call.paths, plan, wait=not call.options.no_wait, fault_id=fault_id)
@@ -234,14 +237,15 @@ def _report(console: Console, changed: LinkChange) -> None:
 def run_heal(call: CommandCall) -> None:
     """Remove the faults of all links, or of the links of some nodes.
 
-    This waits until all nodes have caught up.
+    This waits until the running nodes have caught up. If too few nodes run for a majority, or the
+    remaining faults keep a node from the leader, a warning names the command that helps.
 
     Examples:
         bin/cluster heal
         bin/cluster heal old-leader
     """
     healed = control.heal(call.paths, call.options.nodes, wait=not call.options.no_wait)
-    _report_healed(call.console, healed)
+    warnings = _report_healed(call.console, healed, "there is no such fault")
     call.console.document(
         mended=as_json(healed.removed),
         **as_json(healed.left),
@@ -249,13 +253,15 @@ def run_heal(call: CommandCall) -> None:
         term=healed.view.term,
         ready=healed.ready,
         seconds=round(healed.seconds, 3),
+        warnings=warnings,
     )
 
 
-def _report_healed(console: Console, healed: HealResult) -> None:
+def _report_healed(console: Console, healed: HealResult, why_nothing: str) -> list[str]:
+    """Print the remaining faults and who leads; return the warnings for the document."""
     if not healed.has_ended_faults:
-        console.say("nothing to do: there is no such fault")
-        return
+        console.say(f"nothing to do: {why_nothing}")
+        return []
     nodes = [node.name for node in healed.view.nodes]
     if healed.left:
         console.say("healed; remaining faults:")
@@ -263,6 +269,8 @@ def _report_healed(console: Console, healed: HealResult) -> None:
             console.say(f"  {line}")
     else:
         console.say("healed: no link has a fault")
+    if healed.obstacle is not None:
+        return warn(console, healed.obstacle)
     leader, term = healed.view.leader, healed.view.term
     if leader is None:
         console.say(f"  there is no leader yet:  {PROGRAM} wait --for leader")
@@ -272,6 +280,7 @@ def _report_healed(console: Console, healed: HealResult) -> None:
         )
     else:
         console.say(f"  {leader} leads term {term}; not all have caught up:  {PROGRAM} status")
+    return []
 
 
 @command()

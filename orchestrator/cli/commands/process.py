@@ -227,7 +227,7 @@ def _report_resumed(call: CommandCall, resumed: list[str]) -> None:
         f"resumed {list_processes(resumed)}" if resumed else "none of these was paused"
     )
     if without_gateway(resumed):
-        _warn(call.console, find_obstacle(current_view(call.cluster, call.cluster.load())))
+        warn(call.console, find_obstacle(current_view(call.cluster, call.cluster.load())))
 
 
 @command(argument("nodes", nargs="*", metavar="NODES", help=_PROCESSES))
@@ -306,11 +306,11 @@ def _report_started(
         )
     if GATEWAY in names:
         console.say(f"{done} the gateway: it accepts connections  ({seconds:.1f} s)")
-    warnings = _warn(console, obstacle)
+    warnings = warn(console, obstacle)
     return {"seconds": round(seconds, 3), "view": view_as_json(view), "warnings": warnings}
 
 
-def _warn(console: Console, obstacle: Obstacle | None) -> list[str]:
+def warn(console: Console, obstacle: Obstacle | None) -> list[str]:
     """Warn if nodes can't catch up with a leader; return the warnings for the document."""
     if obstacle is None:
         return []

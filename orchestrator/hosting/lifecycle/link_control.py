@@ -21,6 +21,7 @@ from ...admin.cluster import endpoints
 from ...admin.faults import NEW_NODES, LinkFault
 from ...admin.links import LinkState, cuts_around, parse_groups
 from ...admin.observe.failover import WAIT_SECONDS, Failover, await_new_leader
+from ...admin.observe.majority import Obstacle, cut_off, find_obstacle, missing_majority
 from ...admin.observe.probe import Prober
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import Candidates, resolve, split_selectors
@@ -70,6 +71,8 @@ class HealResult(msgspec.Struct, frozen=True, kw_only=True):
     view: ClusterView
     ready: bool
     """Whether all running nodes have caught up with the leader."""
+    obstacle: Obstacle | None
+    """Why they can't, until another command is given."""
     seconds: float
 
 
@@ -236,7 +239,7 @@ def heal(paths: Paths, texts: Sequence[str] = (), *, wait: bool = True) -> HealR
 
 
 def _await_recovery(paths: Paths, change: RuleChange, began: float, *, wait: bool) -> HealResult:
-    """With ``wait``, wait until all nodes have caught up, unless that takes unusually long."""
+    """With ``wait``, wait until the nodes have caught up, as far as they can in the usual time."""
     state = load_existing(paths)
     has_ended_faults = change.after != change.before
     seconds = WAIT_SECONDS * state.slowness if wait and has_ended_faults else 0.0
@@ -244,8 +247,11 @@ def _await_recovery(paths: Paths, change: RuleChange, began: float, *, wait: boo
         for _ in polling(seconds, _POLL_SECONDS):
             view = observe(paths, state, prober)
             require_running(paths, view)
-            if _have_caught_up(view):
+            late = [name for name in view.running if view.node(name).state != "ready"]
+            is_settled = view.leader is not None and late == cut_off(view, late)
+            if is_settled or missing_majority(view):
                 break
+    obstacle = find_obstacle(view, view.running)
     before, after = change.before.link_state(), change.after.link_state()
     return HealResult(
         has_ended_faults=has_ended_faults,
@@ -255,15 +261,10 @@ def _await_recovery(paths: Paths, change: RuleChange, began: float, *, wait: boo
         ),
         left=after,
         view=view,
-        ready=_have_caught_up(view),
+        ready=is_settled and obstacle is None,
+        obstacle=obstacle,
         seconds=time.monotonic() - began,
     )
-
-
-def _have_caught_up(view: ClusterView) -> bool:
-    """Return whether the running nodes have caught up with a leader."""
-    states = (view.node(name).state for name in view.running)
-    return view.leader is not None and all(state == "ready" for state in states)
 
 
 def _chosen(candidates: Candidates, texts: Sequence[str], rng: random.Random | None) -> list[str]:

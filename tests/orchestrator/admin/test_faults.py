@@ -111,6 +111,20 @@ def test_a_new_node_gets_the_faults_of_all_and_does_not_reach_an_isolated_node()
     assert {link.pair for link in links.faults} == cuts_around(four, four)
 
 
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (["n1", "n2,n3"], ["n1", "n2,n3,n4,n5"]),
+        (["n1,n3", "n2"], ["n1,n3,n4,n5", "n2"]),
+        (["n1", "n3"], ["n1", "n3"]),
+    ],
+)
+def test_new_nodes_join_the_majority_of_a_partition(before, after) -> None:
+    faults = with_faults(Drawn("partition", *before)).with_nodes([*THREE, "n4", "n5"])
+
+    assert faults.link_state().cuts == cuts_between([group.split(",") for group in after])
+
+
 def test_a_node_that_gets_the_name_of_a_removed_node_does_not_get_its_faults() -> None:
     faults = with_faults(Drawn("isolate", "n3")).with_process_fault(ProcessFault("killed", ("n3",)))
 
@@ -157,7 +171,7 @@ def test_rules_equal_the_model_after_any_faults_undos_and_new_nodes(seed: int) -
             faults = faults.healed(names)
             model.heal(names)
         elif action == "add" and len(model.nodes) < 5:
-            model.nodes.append(f"n{len(model.nodes) + 1}")
+            model.add(f"n{len(model.nodes) + 1}")
             faults = faults.with_nodes(model.nodes)
 
         links = faults.link_state()

@@ -2,7 +2,9 @@
 
 import pytest
 
+from orchestrator.admin.links import cuts_around
 from orchestrator.errors import TryAgain
+from orchestrator.hosting.lifecycle import link_control
 from tests.support.shell import SMALL_LOG, cluster_in
 
 pytest_plugins = ["orchestrator.testing"]
@@ -55,6 +57,31 @@ def test_a_node_starts_without_a_leader(running, fault, reason, remedy):
     assert running.document("wait")["leader"]
 
 
+@pytest.mark.parametrize(
+    ("fault", "healed", "reason"),
+    [
+        (["kill", "n2,n3"], "all", "1 of 3 nodes runs"),
+        (["pause", "n2,n3"], "all", "1 of 3 nodes runs"),
+        (["partition", "n1|n2|n3"], None, "no 2 of them reach each other"),
+        (["isolate", "n3"], None, "n3 is cut off from the leader"),
+    ],
+)
+def test_the_end_of_a_link_fault_waits_only_for_what_can_happen(
+    running, monkeypatch, fault, healed, reason
+):
+    monkeypatch.setattr(link_control, "WAIT_SECONDS", 3_600)
+    delay = ["link", "n1", "n2", "--delay", "1ms", "--no-wait"]
+    running.document(*fault)
+
+    code, out, err = running(*delay, "--for", "1ms")
+
+    assert (code, reason in err, "all have caught up" in out) == (0, True, False)
+    if healed:
+        running.document(*delay)
+        document = running.document("heal", healed)
+        assert (document["ready"], reason in document["warnings"][0]) == (False, True)
+
+
 def test_nodes_are_started_one_by_one(running):
     running.document("kill", "all")
 
@@ -103,6 +130,16 @@ def test_no_start_restores_a_majority_whose_data_was_in_memory(tmp_path):
         code, _, err = shell("start", "n1")
 
         assert (code, "no majority can be restored" in err) == (75, True)
+
+
+def test_the_fixture_cuts_the_leader_off_from_a_node_that_starts_later(raft_cluster):
+    leader, (_, down) = raft_cluster.leader, raft_cluster.followers
+    raft_cluster.kill(down)
+
+    raft_cluster.partition()
+    raft_cluster.start()
+
+    assert raft_cluster.status().links.cuts == cuts_around([leader], raft_cluster.nodes)
 
 
 def test_the_fixture_warns_and_fails_at_once(raft_cluster):

@@ -137,6 +137,16 @@ def test_the_end_of_a_short_fault_leaves_the_pause_of_another_terminal(shell, cl
     cluster.wait("ready", seconds=BOUND_S)
 
 
+def test_a_timed_fault_says_that_another_command_has_ended_it(shell, cluster):
+    with shell.running("isolate", "n3", "--for", "1h", "--no-wait") as process:
+        process.stdout.readline()
+        cluster.heal()
+        process.send_signal(signal.SIGINT)
+        out, _ = process.communicate(timeout=3 * BOUND_S)
+
+    assert "another command has healed or replaced the fault" in out
+
+
 def test_the_end_of_a_kill_leaves_a_later_kill_of_the_same_node(shell, cluster):
     with other_terminal(shell, "kill", "n2"):
         cluster.up(seconds=BOUND_S)
@@ -145,8 +155,9 @@ def test_the_end_of_a_kill_leaves_a_later_kill_of_the_same_node(shell, cluster):
     assert cluster.status().node("n2").state == "killed"
 
 
-def test_added_node_is_cut_off_from_an_isolated_node(shell, cluster):
-    cluster.isolate("n3")
+@pytest.mark.parametrize("fault", [("isolate", "n3"), ("partition", "n3|n1,n2")])
+def test_added_node_does_not_reach_a_node_that_is_cut_off(shell, cluster, fault):
+    shell.document(*fault)
     cluster.wait("leader", seconds=BOUND_S)
 
     shell.document("add")

@@ -3,8 +3,8 @@
 import random
 from collections.abc import Collection, Sequence
 
-from raftcache.common.names import in_order
-from raftcache.monitoring.health.links import Pair
+from raftcache.common.names import in_order, join_names
+from raftcache.monitoring.health.links import Pair, reachable_peers
 
 from ....admin.faults import LinkFault
 from ....admin.links import describe_rule
@@ -27,6 +27,8 @@ def plan(step: Step, nodes: Candidates, rng: random.Random) -> tuple[LinkFault, 
         change = control.plan_partition(nodes, [step.selector], rng)
         about = {name for group in change.groups for name in group}
         words = " | ".join(", ".join(group) for group in change.groups)
+        if bridges := [name for name in nodes.names if name not in about]:
+            words += f" with {join_names(bridges)} as a bridge"
     elif step.action == "isolate":
         inward, outward = step.direction != "out", step.direction != "in"
         change = control.plan_isolation(
@@ -46,6 +48,15 @@ def plan(step: Step, nodes: Candidates, rng: random.Random) -> tuple[LinkFault, 
         about = {name for way in ways for name in way}
         words = f"{_name_links(ways)}: {describe_rule(step.rule)}"
     return change.fault, [name for name in nodes.names if name in about], words
+
+
+def cuts_off_leader(fault: LinkFault, nodes: Candidates) -> bool:
+    """Return whether a fault leaves the leader without a majority of the voters."""
+    if not fault.rule.is_cut:
+        return False
+    voters = [name for name in nodes.names if name not in nodes.learners]
+    reachable = reachable_peers(fault.pairs, [name for name in voters if name in nodes.up])
+    return nodes.leader in reachable and 2 * len(reachable[nodes.leader]) <= len(voters)
 
 
 def _name_links(ways: Sequence[Pair]) -> str:

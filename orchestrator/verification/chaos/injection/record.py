@@ -43,6 +43,8 @@ class Fault(msgspec.Struct, kw_only=True):
     term: int | None = None
     words: str = ""
     """Description of a fault of links."""
+    cuts_off_leader: bool = False
+    """Whether a fault of links leaves the leader without a majority."""
     skipped: str = ""
     """Why the step was skipped; empty: it was not."""
     waited_ms: int = 0

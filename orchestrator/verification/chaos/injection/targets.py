@@ -16,7 +16,7 @@ from ....hosting.folder.fault_file import FaultFile
 from ....hosting.folder.paths import Paths
 from ....hosting.folder.state import load_existing, update_state
 from ..scenario import LINK_FAULTS, PROCESS_FAULTS, Step
-from .link_steps import plan
+from .link_steps import cuts_off_leader, plan
 from .process_pool import ProcessPool
 from .record import Fault
 
@@ -73,6 +73,7 @@ def _choose(
         return None
     if step.action in LINK_FAULTS:
         link, fault.targets, fault.words = plan(step, nodes, rng)
+        fault.cuts_off_leader = cuts_off_leader(link, nodes)
         return link
     names = resolve([step.selector], nodes, rng)
     listed = FaultFile(paths).faults

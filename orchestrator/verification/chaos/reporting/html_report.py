@@ -75,11 +75,9 @@ def faults_of_report(faults: Iterable[InjectedFault], ended_ms: float) -> Iterab
 
 
 def _ends_leadership(fault: InjectedFault) -> bool:
-    if fault.action == "partition":
-        sides = [side.split(", ") for side in fault.words.split(" | ")]
-        return any(fault.leader in side and 2 * len(side) <= len(fault.targets) for side in sides)
-    removes = fault.action in {*PROCESS_FAULTS, "restart", "isolate", "remove"}
-    return fault.action == "transfer" or (removes and fault.leader in fault.targets)
+    if fault.action in {*PROCESS_FAULTS, "restart", "remove"}:
+        return fault.leader in fault.targets
+    return fault.action == "transfer" or fault.cuts_off_leader
 
 
 def skipped_steps(faults: Iterable[InjectedFault]) -> list[str]:

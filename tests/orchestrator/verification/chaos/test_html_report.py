@@ -9,22 +9,20 @@ ALL = ["n1", "n2", "n3"]
 
 
 @pytest.mark.parametrize(
-    ("action", "targets", "words", "ends"),
+    ("action", "targets", "cuts_off", "ends"),
     [
-        ("kill", ["n1"], "", True),
-        ("kill", ["n2"], "", False),
-        ("isolate", ["n1"], "n1", True),
-        ("partition", ALL, "n1 | n2, n3", True),
-        ("partition", ALL, "n1, n2 | n3", False),
-        ("link", ALL, "n1 <-> n2: 5 ms late", False),
-        ("transfer", ["n2"], "", True),
-        ("heal", ALL, "", False),
+        ("kill", ["n1"], False, True),
+        ("kill", ["n2"], False, False),
+        ("partition", ALL, True, True),
+        ("partition", ALL, False, False),
+        ("transfer", ["n2"], False, True),
+        ("heal", ALL, False, False),
     ],
 )
-def test_a_fault_ends_the_leadership_only_if_it_hits_the_leader(action, targets, words, ends):
+def test_a_fault_ends_the_leadership_only_if_it_hits_the_leader(action, targets, cuts_off, ends):
     fault = Fault(
         number=1, line=1, action=action, selector="", planned_ms=0, at_ms=0,
-        targets=targets, words=words, leader="n1", term=1,
+        targets=targets, cuts_off_leader=cuts_off, leader="n1", term=1,
     )  # fmt: skip
 
     assert [one.ends_leadership for one in faults_of_report([fault], 1)] == [ends]

@@ -7,7 +7,7 @@ import pytest
 from orchestrator.admin.links import cuts_around
 from orchestrator.admin.selectors import Candidates
 from orchestrator.errors import BadConfiguration
-from orchestrator.verification.chaos.injection.link_steps import plan
+from orchestrator.verification.chaos.injection.link_steps import cuts_off_leader, plan
 from orchestrator.verification.chaos.injection.record import Fault
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.chaos.reporting.descriptions import describe, describe_end
@@ -83,6 +83,12 @@ def test_a_cluster_of_one_has_no_links() -> None:
             NAMES,
             "n1 | n2, n3",
         ),
+        (
+            "partition: n1|n3",
+            cuts_between([["n1"], ["n3"]]),
+            ["n1", "n3"],
+            "n1 | n3 with n2 as a bridge",
+        ),
         ("isolate: n2", cuts_around(["n2"], NAMES), ["n2"], "n2"),
         (
             "isolate: leader, direction: in",
@@ -128,6 +134,27 @@ def test_link_step_resolves_to_cuts_nodes_and_a_description(
 
     assert (fault.present_pairs if fault.rule.is_cut else set()) == cuts
     assert (nodes, said) == (about, words)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("partition: 'n1|n2,n3'", True),
+        ("partition: 'n1,n2|n3'", False),
+        ("partition: n1|n3", False),
+        ("isolate: n1, direction: in", True),
+        ("isolate: n2", False),
+        ("isolate: followers", True),
+        ("link: n1 all, drop: 1", True),
+        ("link: n1 all, delay: 5ms", False),
+    ],
+)
+def test_a_step_cuts_off_the_leader_if_it_leaves_it_no_majority(text, expected) -> None:
+    candidates = Candidates(NAMES, NAMES, [], "n1", None)
+
+    fault, _, _ = plan(step_of(text), candidates, random.Random(1))
+
+    assert cuts_off_leader(fault, candidates) is expected
 
 
 def test_fault_description_names_the_leader_and_the_healed_links() -> None:
