@@ -94,6 +94,10 @@ class Unfinished(TryAgain):
     """Processes or members were changed, or may have been, but the operation is not complete."""
 
 
+class EndedAtStart(Unfinished):
+    """The gateway ended in its first second, for example because its port was just taken."""
+
+
 class BadConfiguration(OrchestratorError):  # noqa: N818 - named for the fact
     """cluster.yaml, the stored state or this host does not allow the operation."""
 

@@ -13,6 +13,7 @@ import sys
 import tempfile
 import time
 import zlib
+from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Self
@@ -24,6 +25,7 @@ from ..admin.cluster import NodeRecord
 from ..errors import (
     BadConfiguration,
     CheckFailed,
+    EndedAtStart,
     NoCluster,
     OrchestratorError,
     PortInUse,
@@ -47,6 +49,8 @@ CLIENTS = 500
 """Maximum client connections per node: few, so that any limit of file descriptors suffices."""
 ATTEMPTS = 3
 """How many ranges of ports a start tries, if other programs take ports meanwhile."""
+_PORT_FAILURES = (PortInUse, RefusedToStart, EndedAtStart)
+"""How a start can fail if another program has taken a port."""
 _CHAOS = "chaos: {enabled: true}\n"
 _REMOVE_ATTEMPTS = 5
 
@@ -80,8 +84,6 @@ class TemporaryCluster(CleanupStack):
         """The folder with cluster.yaml, logs and data."""
         self._size = nodes
         self._settings = _settings(nodes, clients, shape)
-        self._may_move = True
-        """Whether :meth:`up` may choose other ports."""
         try:
             self._claim = _write_file(self.folder, nodes, self._settings)
             """Reserves the ports until the end, because all nodes may be down for a while."""
@@ -107,30 +109,30 @@ class TemporaryCluster(CleanupStack):
     def events_up_to(self, last_node: int) -> list[str]:
         """Return the event endpoints of all nodes, and of those that may be added up to a number.
 
-        They are available before the cluster is up, which then keeps these ports.
+        The first :meth:`up` may change them.
         """
-        self._may_move = False
         return [node.events for node in self._first_nodes(max(last_node, len(self.endpoints)))]
 
-    def up(self) -> None:
+    def up(self, before_attempt: Callable[[], None] = lambda: None) -> None:
         """Start all nodes and wait until they are ready.
 
         If another program takes a port during the first start, it begins again on other ports.
+        ``before_attempt`` is called when the ports are chosen, and no node runs on them yet.
 
         Raises:
             TryAgain: they were not ready in time.
         """
-        retries = (
-            ATTEMPTS - 1 if self._may_move and not self.cluster.paths.cluster_json.exists() else 0
-        )
-        for _ in range(retries):
+        attempts = 1 if self.cluster.paths.cluster_json.exists() else ATTEMPTS
+        for attempt in range(1, attempts + 1):
+            before_attempt()
             try:
                 self.cluster.up(seconds=UP_SECONDS_MAX)
-            except (PortInUse, RefusedToStart):
+            except _PORT_FAILURES:
+                if attempt == attempts:
+                    raise
                 self._move()
             else:
                 return
-        self.cluster.up(seconds=UP_SECONDS_MAX)
 
     def _move(self) -> None:
         """Delete what a failed start has left, and choose other ports."""
@@ -154,7 +156,7 @@ class TemporaryCluster(CleanupStack):
             return self._start_gateway()
 
         for _ in range(ATTEMPTS - 1):
-            with suppress(RefusedToStart):  # Its port was taken just now.
+            with suppress(*_PORT_FAILURES):
                 return start()
         return start()
 

@@ -83,9 +83,8 @@ def run_run(call: CommandCall) -> int:
     chaos: dict[str, Any] = {"report": None}
     with (
         TemporaryCluster(size, prefix="raftcache-run-", shape=shape) as site,
-        _faults(console, site, scenario) as faults,
+        _start(console, site, scenario) as faults,
     ):
-        site.up()
         nodes = f"{counted(size, 'node')} {'is' if size == 1 else 'are'}"
         console.note(f"{nodes} up for {shlex.join(command)[:60]}")
         # The fence of an outer `lock` belongs to another cluster, which would refuse it.
@@ -132,10 +131,12 @@ def _scenario(call: CommandCall) -> "Scenario | None":
     return read_scenario(find(call.options.chaos), nodes=call.options.nodes)
 
 
-def _faults(
+def _start(
     console: Console, site: "TemporaryCluster", scenario: "Scenario | None"
 ) -> "AbstractContextManager[CommandFaults | None]":
+    """Start the cluster. With a scenario, its events are recorded until the block ends."""
     if scenario is None:
+        site.up()
         return nullcontext()
     from ...verification.chaos.command_faults import CommandFaults
 

@@ -4,6 +4,7 @@ import secrets
 import shlex
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Self
 
@@ -28,7 +29,7 @@ from .scenario import ADMIN_ACTIONS, FAULTS, Scenario, plan, random_for_targets
 class CommandFaults:
     """The faults and events of one run. The report shows no operations: it does not see them.
 
-    Enter it before the cluster starts, to record the first election, too.
+    Entering it starts the cluster, so that the first election is recorded, too.
     """
 
     def __init__(
@@ -38,16 +39,21 @@ class CommandFaults:
         self._scenario = scenario
         self._say = say
         self._seed = secrets.randbelow(1_000_000) if scenario.seed is None else scenario.seed
-        self._log = EventLog(site.events_up_to(scenario.last_node))
-        self._commands = StepCommands(site.environment)
+        self._log = EventLog()
+        self._commands = StepCommands()
         self._began_ms = 0.0
         self._faults: list[Fault] = []
         self.expectations: list[Expectation] = []
         self.coverage = Coverage()
 
     def __enter__(self) -> Self:
-        """Begin to record events."""
-        self._log.start()
+        """Begin to record events, and start the cluster."""
+        site = self._site
+        try:
+            site.up(lambda: self._log.start(site.events_up_to(self._scenario.last_node)))
+        except BaseException:
+            self._log.stop()
+            raise
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -77,7 +83,7 @@ class CommandFaults:
             random_for_targets(self._seed),
             self._tell_of_fault,
             self._log.add_fault,
-            run=self._commands.start,
+            run=partial(self._commands.start, environment=self._site.environment),
         )
         self._faults = faults.faults
         with CleanupStack(signals=False) as undoing:
@@ -89,6 +95,7 @@ class CommandFaults:
                 began_ms=self._began_ms,
                 end_ms=self._scenario.duration_ms,
                 go_on=lambda _now_ms: goes_on(),
+                notify=self._say,
             )
             faults.undo_all()
             self._commands.wait(lambda: not is_cancelled())

@@ -89,9 +89,8 @@ class _Run:
         self.seed = seed
         self.folder = folder
         self.observer = observer
-        sources = site.events_up_to(scenario.last_node)
-        self._log = EventLog(sources, observer.event, observer.election, observer.print_until)
-        self._commands = StepCommands(site.environment)
+        self._log = EventLog(observer.event, observer.election, observer.print_until)
+        self._commands = StepCommands()
         self._history = io.BytesIO()
         self._blamed: list[Operation] = []
         """Operations that contradict each other."""
@@ -103,8 +102,7 @@ class _Run:
         """Start the cluster, run the load with its faults, and judge the history."""
         try:
             self.observer.begin(self.scenario, self.seed)
-            self._log.start()
-            self.site.up()
+            self.site.up(lambda: self._log.start(self.site.events_up_to(self.scenario.last_node)))
             logs = self.folder / files.LOGS
             redis_jobs = JobLoad(self.scenario.load, self.site.endpoints, seed=self.seed, logs=logs)
             with CleanupStack() as undoing:
@@ -143,8 +141,9 @@ class _Run:
         chance = random_for_targets(self.seed)
         tell = self.observer.fault
         log = self._log
+        run = partial(commands.start, environment=site.environment)
         faults = FaultInjector(
-            site.cluster, chance, tell, log.add_fault, commands.start, pools=pools, hold=log.hold
+            site.cluster, chance, tell, log.add_fault, run, pools=pools, hold=log.hold
         )
         with CleanupStack() as undoing:
             undoing.callback(load.stop)
@@ -163,6 +162,7 @@ class _Run:
                 began_ms=began_ms,
                 end_ms=self.scenario.duration_ms,
                 go_on=partial(self._go_on, load),
+                notify=self.observer.say,
             )
             healing_ms = time.monotonic() * 1_000
             failure = self._heal(faults)

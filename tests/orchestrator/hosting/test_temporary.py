@@ -2,13 +2,15 @@
 
 import socket
 from contextlib import ExitStack
+from types import SimpleNamespace
 
 import pytest
 
-from orchestrator.errors import PortInUse
+from orchestrator.errors import OrchestratorError, PortInUse
 from orchestrator.hosting.config.spec import PORT_BAND, REDIS_OFFSET
 from orchestrator.hosting.lifecycle import start
 from orchestrator.hosting.processes.ports import is_used_by_others
+from orchestrator.hosting.supervision import gateway
 from orchestrator.hosting.temporary import ATTEMPTS, TemporaryCluster
 from raftcache import Client
 
@@ -96,3 +98,25 @@ def test_a_gateway_that_starts_later_avoids_a_taken_port(take):
         url = site.serve_redis()
 
         assert url == site.serve_redis() != f"redis://127.0.0.1:{usual}"
+
+
+@pytest.mark.parametrize(("supervisor_state", "exit_code"), [("FATAL", 75), ("EXITED", 78)])
+def test_a_gateway_that_ends_at_its_start_has_the_released_exit_code_and_is_retried(
+    monkeypatch, supervisor_state, exit_code
+):
+    ended = SimpleNamespace(url="", state="crashed", supervisor=supervisor_state)
+    monkeypatch.setattr(gateway, "read_status", lambda *_: ended)
+    monkeypatch.setattr(gateway.Supervisor, "last_exit", lambda *_: 78)
+    ports = []
+
+    def up(**_):
+        ports.append(first_port(site))
+        gateway.await_ready(site.cluster.paths, None)
+
+    with TemporaryCluster(1, signals=False) as site:
+        monkeypatch.setattr(site.cluster, "up", up)
+
+        with pytest.raises(OrchestratorError) as failure:
+            site.up()
+
+    assert (failure.value.exit_code, len(ports)) == (exit_code, ATTEMPTS)

@@ -209,9 +209,9 @@ def watched(browser, tmp_path):
         page = stack.enter_context(LivePage(browser, shell.document("up")["page"]))
         cluster = Cluster.at(tmp_path / "cluster.yaml")
         top = stack.enter_context(closing(Monitor(cluster)))
-        log = EventLog([node.events for node in cluster.state.nodes], events.append)
+        log = EventLog(events.append)
         stack.callback(log.stop)
-        log.start()
+        log.start([node.events for node in cluster.state.nodes])
         injector = FaultInjector(cluster, random.Random(SEED), record=log.add_fault, hold=log.hold)
         yield Observers(shell, page, top, events), injector
 

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 
 from raftcache.common.names import join_names
+from raftcache.monitoring.health.links import is_cut
 
 from ....admin.cluster import UP, endpoints
 from ....admin.faults import FaultList
@@ -26,6 +27,8 @@ WAIT_MS_MAX = 30_000
 """How long a step waits for the cluster. After that, it is skipped."""
 ALL_WAITS_MS = 60_000
 """All waits of a run together may take this much longer than its duration."""
+ANNOUNCE_MS = 2_000
+"""A longer wait is announced, because the run seems to stand still."""
 _TURN_SECONDS = 0.1
 _POLL_SECONDS = 0.05
 
@@ -37,10 +40,12 @@ def drive(
     began_ms: float,
     end_ms: float,
     go_on: Callable[[float], bool],
+    notify: Callable[[str], None],
 ) -> None:
     """Execute each step at its time, and undo faults, until the scenario's time is ``end_ms``.
 
-    ``go_on`` is called about ten times a second with that time; False ends the run.
+    ``go_on`` is called about ten times a second with that time; False ends the run. ``notify``
+    is told what a step waits for, if that takes long.
     Steps that were due, but that earlier steps delayed until then, are recorded as skipped.
     """
     waiting = deque(planned)
@@ -57,7 +62,7 @@ def drive(
                 faults.fire(due)
                 continue
             limit_ms = min(WAIT_MS_MAX, end_ms + ALL_WAITS_MS - waited_ms)
-            wait = _await_ready(faults, due, limit_ms, lambda: go_on(now_ms))
+            wait = _await_ready(faults, due, limit_ms, lambda: go_on(now_ms), notify)
             if wait is None:
                 return
             waited_ms += wait.ms
@@ -71,13 +76,18 @@ def drive(
 
 
 def _await_ready(
-    faults: FaultInjector, due: ScheduledStep, limit_ms: float, go_on: Callable[[], bool]
+    faults: FaultInjector,
+    due: ScheduledStep,
+    limit_ms: float,
+    go_on: Callable[[], bool],
+    notify: Callable[[str], None],
 ) -> Wait | None:
     """Wait until the cluster is ready for a step, or the time is over. None: the run has ended."""
     paths = faults.paths
     state = load_existing(paths)
     began_ms = whole_ms_now()
     reason = ""
+    is_announced = False
     with closing(Prober(endpoints(state))) as prober:
         while True:
             # In this order, a node whose fault ends meanwhile is still waited for.
@@ -92,6 +102,9 @@ def _await_ready(
             reason = missing
             if waited_ms >= limit_ms:
                 return Wait(waited_ms, reason, None)
+            if waited_ms >= ANNOUNCE_MS and not is_announced:
+                notify(f"the next step waits for {reason}")
+                is_announced = True
             faults.check()
             if not go_on():
                 return None
@@ -105,10 +118,14 @@ def find_missing(view: ClusterView, faults: FaultList) -> str:
     """
     if view.leader is None or faults.process_state(view.leader) != UP:
         return "a leader"
-    # A node that has just been resumed may not know of the present term yet.
+    # A node that has just been resumed or cut off may still report that it is ready.
+    cuts = faults.link_state().cuts
     late = [
         node.name
         for node in view.nodes
-        if faults.process_state(node.name) == UP and (node.state, node.term) != ("ready", view.term)
+        if faults.process_state(node.name) == UP
+        and (
+            (node.state, node.term) != ("ready", view.term) or is_cut(cuts, node.name, view.leader)
+        )
     ]
     return f"{join_names(late)} to catch up" if late else ""

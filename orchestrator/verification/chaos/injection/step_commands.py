@@ -24,19 +24,18 @@ _POLL_SECONDS = 0.02
 class StepCommands:
     """The commands of one run. Each is expected to end with exit code 0."""
 
-    def __init__(self, environment: Mapping[str, str]) -> None:
+    def __init__(self) -> None:
         self.expectations: list[Expectation] = []
         self.output = ""
         """The end of what they have printed, failed commands last; complete after :meth:`close`."""
-        self._environment = {**os.environ, **environment}
         self._running: list[tuple[str, subprocess.Popen[bytes], IO[bytes]]] = []
 
-    def start(self, command: str) -> None:
-        """Start a command in a shell."""
+    def start(self, command: str, environment: Mapping[str, str]) -> None:
+        """Start a command in a shell, with these additional variables."""
         file = tempfile.TemporaryFile()  # noqa: SIM115 - closed by `close`
         process = subprocess.Popen(
             ["/bin/sh", "-c", command],
-            env=self._environment,
+            env={**os.environ, **environment},
             stdin=subprocess.DEVNULL,
             stdout=file,
             stderr=file,

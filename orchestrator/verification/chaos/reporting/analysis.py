@@ -59,10 +59,10 @@ def coverage_of(planned: Sequence[ScheduledStep], faults: Sequence[Fault], run: 
     """Compare the executed steps with the plan. ``run`` names what may have ended too early.
 
     A run needs one of its faults. If the scenario has none, it needs one of its changes of the
-    members or the leader, or else any of its steps.
+    members or the leader, or else any step but `heal`, which is executed even without a fault.
     """
     doubt = ""
-    for actions in (FAULTS, ADMIN_ACTIONS, ACTIONS):
+    for actions in (FAULTS, ADMIN_ACTIONS, {*ACTIONS} - {"heal"}):
         first = next((due for due in planned if due.step.action in actions), None)
         if first is None:
             continue

@@ -35,14 +35,12 @@ class EventLog:
 
     def __init__(
         self,
-        endpoints: Sequence[str],
         on_event: Callable[[dict[str, Any]], None] = lambda _: None,
         on_election: Callable[[Election], None] = lambda _: None,
         on_complete: Callable[[float], None] = lambda _: None,
     ) -> None:
         self.events: list[dict[str, Any]] = []
         self.elections: list[Election] = []
-        self._endpoints = endpoints
         self._on_event = on_event
         self._on_election = on_election
         self._on_complete = on_complete
@@ -55,19 +53,25 @@ class EventLog:
         self.zero_ms = time.monotonic() * 1_000
         """From when ``at_s`` counts in further events: the start of the load, once it is known."""
         self._end = threading.Event()
-        self._ready = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="event log")
+        self._thread: threading.Thread | None = None
 
-    def start(self) -> None:
-        """Start to receive; returns when the sockets exist."""
+    def start(self, endpoints: Sequence[str]) -> None:
+        """Receive from these endpoints; returns when the sockets exist.
+
+        Earlier events are discarded: they are from a start that failed on other ports.
+        """
+        self._end_thread()
+        self.events, self.elections, self._recorded = [], [], {}
+        self._collected, self._queue = Elections(), EventQueue()
+        self._end.clear()
+        ready = threading.Event()
+        self._thread = threading.Thread(target=self._run, args=[endpoints, ready], name="event log")
         self._thread.start()
-        self._ready.wait()
+        ready.wait()
 
     def stop(self) -> None:
         """Record the remaining events, and stop. Harmless if repeated or not started."""
-        self._end.set()
-        if self._thread.ident is not None:
-            self._thread.join()
+        self._end_thread()
         self._record(float("inf"))
         self.events.sort(key=order_of)
 
@@ -95,10 +99,15 @@ class EventLog:
         at_ms, kind = (fault.at_ms, "fault") if ended_ms is None else (ended_ms, "undone")
         self.add(at_ms, kind, fault=msgspec.to_builtins(fault))
 
-    def _run(self) -> None:
+    def _end_thread(self) -> None:
+        self._end.set()
+        if self._thread is not None and self._thread.ident is not None:
+            self._thread.join()
+
+    def _run(self, endpoints: Sequence[str], ready: threading.Event) -> None:
         try:
-            for event in subscribe(self._endpoints, _POLL_MS, topics=_TOPICS):
-                self._ready.set()
+            for event in subscribe(endpoints, _POLL_MS, topics=_TOPICS):
+                ready.set()
                 read_ms = min([time.monotonic() * 1_000, *self._held_from_ms])
                 if event is not None and isinstance(event.get("t_ms"), int | float):
                     self._receive(event)
@@ -107,7 +116,7 @@ class EventLog:
                 if self._end.is_set():
                     return
         finally:
-            self._ready.set()
+            ready.set()
 
     def _receive(self, event: dict[str, Any]) -> None:
         kind = event["kind"]

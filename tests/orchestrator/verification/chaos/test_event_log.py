@@ -11,7 +11,7 @@ from tests.support.waiting import wait_until
 
 def test_late_events_are_sorted_into_place_on_stop() -> None:
     """A busy host delivers a node's events when those of others are written already."""
-    log = EventLog([])
+    log = EventLog()
     log.add(5, "fault")
     log.stop()
 
@@ -29,9 +29,9 @@ def test_late_events_are_sorted_into_place_on_stop() -> None:
 def test_events_wait_for_a_fault_that_is_being_injected(monkeypatch: pytest.MonkeyPatch) -> None:
     complete_ms: list[float] = []
     kinds: list[str] = []
-    log = EventLog([], lambda event: kinds.append(event["kind"]), on_complete=complete_ms.append)
+    log = EventLog(lambda event: kinds.append(event["kind"]), on_complete=complete_ms.append)
     monkeypatch.setattr(event_log, "_HOLD_MS", 1.0)
-    log.start()
+    log.start([])
     try:
         with log.hold():
             began_ms = time.monotonic() * 1_000
@@ -44,3 +44,17 @@ def test_events_wait_for_a_fault_that_is_being_injected(monkeypatch: pytest.Monk
         log.stop()
 
     assert kinds == ["fault", "role"]
+
+
+def test_a_second_start_forgets_the_events_of_the_first_cluster() -> None:
+    log = EventLog()
+    log.start([])
+    log.add(1, "first")
+    wait_until(lambda: log.events)
+    log.add(time.monotonic() * 1_000, "first")
+
+    log.start([])
+    log.add(2, "second")
+    log.stop()
+
+    assert [event["kind"] for event in log.events] == ["second"]

@@ -5,14 +5,19 @@ import math
 import os
 import shlex
 import signal
+import socket
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
+from orchestrator.hosting.lifecycle import start
 from orchestrator.hosting.processes.process import processes_of_run
 from orchestrator.hosting.supervision import supervisor
+from orchestrator.hosting.temporary import TemporaryCluster
+from orchestrator.verification.chaos.command_faults import CommandFaults
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.checker.history import read_history
 from tests.support.causes import assert_causes_come_first
@@ -154,6 +159,46 @@ def test_an_interrupted_run_leaves_no_process_even_if_one_is_paused(shell: Shell
     for path in (folder, *folder.glob("*.json*"), folder / "summary.md"):
         assert path.stat().st_mode & 0o077 == 0
     assert "Traceback" not in output.read_text()
+
+
+@pytest.fixture
+def taken_ports(monkeypatch: pytest.MonkeyPatch):
+    """Another program takes the port of n1 after the first start has found it free."""
+    ports, carry_out = [], start._carry_out
+
+    def take_port(paths, plan, *arguments, **options):
+        if not ports:
+            ports.append(int(plan.state.nodes[0].client.rpartition(":")[2]))
+            stack.enter_context(socket.create_server(("127.0.0.1", ports[0])))
+        return carry_out(paths, plan, *arguments, **options)
+
+    monkeypatch.setattr(start, "_carry_out", take_port)
+    with ExitStack() as stack:
+        yield ports
+
+
+def test_a_run_moves_to_other_ports(run, taken_ports) -> None:
+    step = "{at: 0s, run: 'echo $RAFTCACHE_ENDPOINTS'}"
+    scenario = parse_scenario(CALM.replace(b"[]", f"[{step}]".encode()))
+
+    results = run(scenario, lambda seen: seen.faults and seen.recorder.acknowledged)
+
+    endpoint = (results.folder / "logs/commands.log").read_text().split()[-1]
+    assert results.exit_code == 0
+    assert int(endpoint.rpartition(":")[2]) != taken_ports[0]
+    assert '"leader"' in (results.folder / "events.jsonl").read_text()
+
+
+def test_the_faults_of_a_command_follow_its_cluster_to_other_ports(taken_ports) -> None:
+    scenario = parse_scenario(b"cluster: {nodes: 1}\nsteps: []")
+
+    with (
+        TemporaryCluster(1, signals=False) as site,
+        CommandFaults(site, scenario, print) as faults,
+    ):
+        wait_until(lambda: faults._log.events, "the node is heard")
+
+        assert not site.endpoints["n1"].endswith(f":{taken_ports[0]}")
 
 
 def test_a_command_gets_its_cluster_and_gives_its_exit_code(shell: Shell) -> None:

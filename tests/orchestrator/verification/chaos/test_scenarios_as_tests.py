@@ -120,8 +120,8 @@ def test_command_that_does_not_end_is_killed_and_misses_its_expectation(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(step_commands, "END_SECONDS_MAX", 0.0)
-    commands = StepCommands({})
-    commands.start("sleep 1000")
+    commands = StepCommands()
+    commands.start("sleep 1000", {})
 
     commands.wait()
     commands.close()
@@ -132,9 +132,9 @@ def test_command_that_does_not_end_is_killed_and_misses_its_expectation(
 
 
 def test_output_of_a_failed_command_is_not_displaced_by_that_of_later_commands() -> None:
-    commands = StepCommands({})
-    commands.start(r"printf '\033[31mbroken\033[0m\n'; exit 1")
-    commands.start(f"yes | head -c {KEPT_BYTES}")
+    commands = StepCommands()
+    commands.start(r"printf '\033[31mbroken\033[0m\n'; exit 1", {})
+    commands.start(f"yes | head -c {KEPT_BYTES}", {})
 
     commands.wait()
     commands.close()
@@ -177,14 +177,13 @@ def test_write_whose_reply_is_lost_takes_effect(shell: Shell) -> None:
     shell("up")
     try:
         endpoints = shell.document("env")["endpoints"]
-        assert shell("link", "n1", "clients", "--one-way", "--drop", "1", "--no-wait")[0] == 0
-        assert "all clients" in shell("faults")[1]
-        assert shell.document("status", code=1)["leader"] == "n1"
-        with (
-            Client(endpoints, timeout=3, exactly_once=False) as client,
-            pytest.raises(OutcomeUnknown),
-        ):
-            client.set("key", "value")
+        with Client(endpoints, timeout=BOUND_S, exactly_once=False) as client:
+            client.get("key")  # A client that has never had a reply does not send such a write.
+            assert shell("link", "n1", "clients", "--one-way", "--drop", "1", "--no-wait")[0] == 0
+            assert "all clients" in shell("faults")[1]
+            assert shell.document("status", code=1)["leader"] == "n1"
+            with pytest.raises(OutcomeUnknown):
+                client.set("key", "value", timeout=3)
 
         assert shell("heal")[0] == 0
         assert shell("link", "n1", "clients", "--delay", "20ms", "--no-wait")[0] == 0

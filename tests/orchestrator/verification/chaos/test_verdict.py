@@ -97,6 +97,7 @@ def coverage(*steps: str) -> Coverage:
         (["skipped isolate: n1", "done heal: all", "done transfer: n1"], "all were skipped"),
         (["skipped add: 1", "done run: x"], "all were skipped"),
         (["skipped start: n1"], "all were skipped"),
+        (["skipped start: n1", "done heal: all"], "all were skipped"),
         (["unreached kill: n1"], "the run ended before the first step, at 1 s"),
         (["done run: x", "unreached kill: n1"], "the run ended before the first fault, at 2 s"),
     ],

@@ -6,7 +6,8 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from orchestrator.admin.faults import FaultList, ProcessFault
+from orchestrator.admin.faults import FaultList, LinkFault, ProcessFault
+from orchestrator.admin.links import cuts_around
 from orchestrator.verification.chaos.injection import schedule
 from orchestrator.verification.chaos.injection.schedule import WAIT_MS_MAX, drive, find_missing
 from orchestrator.verification.chaos.parser import parse_scenario
@@ -31,7 +32,7 @@ class World:
 
     def __init__(self, monkeypatch):
         self.now_ms = self.ready_ms = self.overdue_until_ms = self.step_ms = 0
-        self.log = []
+        self.log, self.notes = [], []
         for name, fake in {
             "whole_ms_now": lambda: self.now_ms,
             "time": SimpleNamespace(sleep=self.sleep),
@@ -62,7 +63,8 @@ class World:
 
     def run(self, *steps, go_on=lambda _: True):
         scenario = parse_scenario(f"duration: 5s\nsteps: [{', '.join(steps)}]".encode())
-        drive(self, plan(scenario, 1), began_ms=0, end_ms=scenario.duration_ms, go_on=go_on)
+        planned, end_ms = plan(scenario, 1), scenario.duration_ms
+        drive(self, planned, began_ms=0, end_ms=end_ms, go_on=go_on, notify=self.notes.append)
         return self.log
 
 
@@ -96,6 +98,15 @@ def test_a_step_waits_for_a_fault_that_was_planned_to_end_before_it(world):
     assert world.run("{at: 1s, kill: n1, when: ready}") == [
         (1_200, "n1", (200, "the end of the kill step in line 7"))
     ]
+
+
+@pytest.mark.parametrize(("ready_ms", "count"), [(2_500, 0), (20_000, 1)])
+def test_a_long_wait_is_announced_once(world, ready_ms, count):
+    world.ready_ms = ready_ms
+
+    world.run("{at: 1s, kill: n1, when: ready}")
+
+    assert world.notes == ["the next step waits for n3 to catch up"] * count
 
 
 def test_each_wait_and_all_waits_together_are_bounded(world):
@@ -142,3 +153,15 @@ def test_cluster_is_ready_when_all_nodes_without_a_fault_have_caught_up(view, fa
     faults = FaultList(processes=(ProcessFault(fault, ("n3",)),) if fault else ())
 
     assert find_missing(view, faults) == missing
+
+
+@pytest.mark.parametrize("is_leader", [True, False])
+def test_a_node_that_has_just_been_cut_off_has_not_caught_up(is_leader):
+    names = [node.name for node in READY.nodes]
+    followers = [name for name in names if name != READY.leader]
+    isolated = READY.leader if is_leader else followers[0]
+    isolation = LinkFault(action="isolate", pairs=cuts_around([isolated], names))
+
+    missing = find_missing(READY, FaultList(links=(isolation,)))
+
+    assert missing == f"{' and '.join(followers) if is_leader else isolated} to catch up"
