@@ -159,6 +159,10 @@ def test_nested_arrays_are_skipped_and_never_built(codec: Any, field: str) -> No
     others = {"op": "batch"} if field == "ops" else {"op": "set", "key": "k", "value": "v"}
     fields = {**others, field: [[]] * 200_000}
     frame = codec.encode(fields)
+    # The first refusal creates decoders. Their field names can make Python double its table of
+    # interned strings, which takes megabytes in a process that has run many tests.
+    with pytest.raises(Refused):
+        decode_request(frame, Limits())
 
     tracemalloc.start()
     with pytest.raises(Refused):
