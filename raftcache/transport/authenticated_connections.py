@@ -2,10 +2,13 @@
 
 libzmq reports a new connection by its file descriptor, but neither the end of its handshake nor its
 key. The first message of a connection has both its descriptor and its key. Until then it counts as
-unauthenticated, but no longer than :data:`HELLO_S`.
+unauthenticated, and is checked every :data:`CHECK_S` with the kernel's counts of its bytes:
 
-Only who knows the public key of the cluster can send a valid HELLO, the first command of CurveZMQ.
-libzmq closes all others that send more than a greeting. The kernel counts the received bytes.
+- If libzmq has sent more than its greeting, it has accepted the HELLO, the first command of
+  CurveZMQ. That requires the public key of the cluster, so the connection counts as a client's.
+- If nothing has arrived, the connection is rejected. A client sends its first bytes at once.
+- Otherwise it may be a client on a slow link, whose HELLO takes two round trips. It is rejected at
+  the last check before libzmq's limit for the handshake.
 """
 
 import socket as sockets
@@ -15,7 +18,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from random import SystemRandom
 from threading import Event, Thread
-from typing import Final
+from typing import Final, NamedTuple
+
+import zmq
 
 from .connection_limit import ConnectionLimit, borrow, shut_down
 from .overflow_socket import OverflowSocket
@@ -28,11 +33,11 @@ client with a slow connection is closed during its handshake."""
 GREETING_BYTES: Final = 64
 """The size of the greeting of ZeroMQ, which comes before the HELLO."""
 _TCP_INFO: Final = getattr(sockets, "TCP_INFO", 11)
-_RECEIVED: Final = struct.Struct("=128xQ")
-"""Where ``tcp_info`` of Linux has the number of received bytes."""
-HELLO_S: Final = 1.5
-"""How long a client may take to send its HELLO. After a little longer, libzmq would close its
-connection."""
+_BYTE_COUNTS: Final = struct.Struct("=128xQ64xQQ")
+"""Where ``tcp_info`` of Linux has the numbers of received, sent and retransmitted bytes."""
+CHECK_S: Final = 1.5
+"""The time between the checks of an unauthenticated connection. It is a little less than the
+shortest limit for a handshake."""
 SILENT_S: Final = 0.5
 """After a credential was revoked, a connection without a message may belong to it. It has this long
 to send one with a trusted key."""
@@ -42,6 +47,13 @@ CLOSED_S: Final = 0.4
 """Smaller: existing clients get less CPU time. Larger: new clients wait longer."""
 REJECTED_MAX: Final = 100
 """How many connections may be rejected in both together before the rate is limited."""
+
+
+class _Handshake(NamedTuple):
+    """When an unauthenticated connection is checked next, and when libzmq would close it."""
+
+    check_at: float
+    deadline: float
 
 
 class AuthenticatedConnections(ConnectionLimit):
@@ -58,8 +70,9 @@ class AuthenticatedConnections(ConnectionLimit):
         self._rate: ConnectionRate | None = None
         self._keys: dict[int, str] = {}
         """The key of each connection that has sent a message."""
-        self._unauthenticated: dict[int, float] = {}
-        """The unauthenticated connections, the oldest first, and until when they count as such."""
+        self._handshake_s = int(socket.getsockopt(zmq.HANDSHAKE_IVL)) / 1_000
+        self._unauthenticated: dict[int, _Handshake] = {}
+        """The unauthenticated connections, in the order of their next checks."""
         self._silent: set[int] = set()
         """What :meth:`disconnect` may have to close."""
         self._silent_until = 0.0
@@ -88,16 +101,7 @@ class AuthenticatedConnections(ConnectionLimit):
         self.update()
         self._rejected_connections.release()
         now = time.monotonic()
-        while self._unauthenticated:
-            descriptor, until = next(iter(self._unauthenticated.items()))
-            if until > now and len(self._unauthenticated) <= UNAUTHENTICATED_MAX:
-                break
-            if has_sent_hello(descriptor):
-                self._admit(descriptor)
-                continue
-            self.update()  # libzmq may have given this descriptor to another connection
-            if self._unauthenticated.get(descriptor) == until:
-                self._reject(descriptor)
+        self._check_unauthenticated(now)
         if self._silent and now >= self._silent_until:
             for descriptor in self._silent:
                 if descriptor not in self._keys or not self._is_trusted(self._keys[descriptor]):
@@ -116,6 +120,26 @@ class AuthenticatedConnections(ConnectionLimit):
         self._silent = self.open - self._keys.keys()
         self._silent_until = time.monotonic() + SILENT_S
         self._is_trusted = is_trusted
+
+    def _check_unauthenticated(self, now: float) -> None:
+        """Check the connections that are due, and further ones while there are too many."""
+        while self._unauthenticated:
+            descriptor, handshake = next(iter(self._unauthenticated.items()))
+            has_room = len(self._unauthenticated) <= UNAUTHENTICATED_MAX
+            if handshake.check_at > now and has_room:
+                return
+            received, sent = byte_counts(descriptor)
+            if sent > GREETING_BYTES:
+                self._admit(descriptor)
+                continue
+            self.update()  # libzmq may have given this descriptor to another connection
+            if self._unauthenticated.get(descriptor) is not handshake:
+                continue
+            if received and has_room and now + CHECK_S < handshake.deadline:
+                del self._unauthenticated[descriptor]
+                self._unauthenticated[descriptor] = _Handshake(now + CHECK_S, handshake.deadline)
+            else:
+                self._reject(descriptor)
 
     def _reject(self, descriptor: int) -> None:
         del self._unauthenticated[descriptor]
@@ -139,7 +163,8 @@ class AuthenticatedConnections(ConnectionLimit):
 
     def _on_accepted(self, descriptor: int) -> None:
         self.open.add(descriptor)
-        self._unauthenticated[descriptor] = time.monotonic() + HELLO_S
+        now = time.monotonic()
+        self._unauthenticated[descriptor] = _Handshake(now + CHECK_S, now + self._handshake_s)
 
     def _on_ended(self, descriptor: int) -> None:
         self._keys.pop(descriptor, None)
@@ -149,13 +174,13 @@ class AuthenticatedConnections(ConnectionLimit):
         super()._on_ended(descriptor)
 
 
-def has_sent_hello(descriptor: int) -> bool:
-    """Return whether more than a greeting has arrived. Where that is unknown, return False."""
+def byte_counts(descriptor: int) -> tuple[int, int]:
+    """Return how many bytes a connection has received and sent; zeros where that is unknown."""
     with suppress(OSError, struct.error), borrow(descriptor) as connection:
-        information = connection.getsockopt(sockets.IPPROTO_TCP, _TCP_INFO, _RECEIVED.size)
-        received: int = _RECEIVED.unpack(information)[0]
-        return received > GREETING_BYTES
-    return False
+        information = connection.getsockopt(sockets.IPPROTO_TCP, _TCP_INFO, _BYTE_COUNTS.size)
+        received, sent, retransmitted = _BYTE_COUNTS.unpack(information)
+        return received, sent - retransmitted
+    return 0, 0
 
 
 class ConnectionRate:

@@ -4,6 +4,7 @@ import contextlib
 import select
 import socket
 import struct
+from types import SimpleNamespace
 import time
 
 import msgspec
@@ -23,15 +24,19 @@ from raftcache.protocol.join import JoinRequest, encode_join_frame
 from raftcache.protocol.peer import PeerFrame, encode_peer_frame
 from raftcache.protocol.senders import sender_of
 from raftcache.transport import authenticated_connections
+from raftcache.transport.authenticated_connections import byte_counts
 from raftcache.transport.client_socket import ClientSocket
 from raftcache.transport.curve import Authenticator
-from raftcache.transport.event_socket import Publisher
+from raftcache.transport.event_socket import LIVE_TOPIC, Publisher
 from raftcache.transport.peer_sockets import PeerSockets
 from raftcache.transport.rejected_connections import RejectedConnections
+from tests.support.slow_link import SlowLink
 from tests.support.waiting import wait_until
 
 REJECTED_MAX = 10
 """How many connections of strangers are kept open."""
+GREETING = b"\xff" + bytes(8) + b"\x7f\x03\x01" + b"CURVE".ljust(52, b"\0")
+ENDLESS_COMMAND = b"\x06" + (5_000).to_bytes(8) + bytes(1_000)
 
 
 class Node:
@@ -61,12 +66,15 @@ class Node:
 
     def connect(self, listening, keys, *, kind=zmq.DEALER):
         """Connect a new socket with these keys; return it and the events of its handshake."""
+        return self.connect_to(listening.getsockopt_string(zmq.LAST_ENDPOINT), keys, kind=kind)
+
+    def connect_to(self, endpoint, keys, *, kind=zmq.DEALER):
         made = self.others.socket(kind)
         made.setsockopt(zmq.LINGER, 0)
         if keys is not None:
             encrypt(made, keys, self.node("n1").cluster[0].public)
         events = made.get_monitor_socket()
-        made.connect(listening.getsockopt_string(zmq.LAST_ENDPOINT))
+        made.connect(endpoint)
         self.made += [made, events]
         return made, events
 
@@ -265,7 +273,7 @@ def test_connections_that_never_authenticate_are_counted(node):
 
 def test_unauthenticated_connections_cannot_lock_out_clients(node, monkeypatch):
     monkeypatch.setattr(authenticated_connections, "UNAUTHENTICATED_MAX", 5)
-    port = int(node.clients.router.getsockopt_string(zmq.LAST_ENDPOINT).rpartition(":")[2])
+    port = port_of(node.clients.router)
     silent = [socket.create_connection(("127.0.0.1", port)) for _ in range(30)]
     limit = node.clients.connections
 
@@ -283,6 +291,65 @@ def test_unauthenticated_connections_cannot_lock_out_clients(node, monkeypatch):
     node.until(lambda: limit.cut == len(silent) and len(ended()) == len(silent) - REJECTED_MAX)
     for one in silent:
         one.close()
+
+
+def port_of(listening):
+    return int(listening.getsockopt_string(zmq.LAST_ENDPOINT).rpartition(":")[2])
+
+
+@pytest.mark.slow
+def test_clients_and_subscribers_connect_over_a_slow_link(node):
+    """The HELLO arrives after two seconds, and the handshake ends after three."""
+    with (
+        SlowLink(port_of(node.clients.router), 0.55) as to_clients,
+        SlowLink(port_of(node.publisher.socket), 0.55) as to_events,
+    ):
+        dealer, _ = node.connect_to(f"tcp://{to_clients.address}", node.client())
+        subscriber, _ = node.connect_to(f"tcp://{to_events.address}", node.client(), kind=zmq.SUB)
+        dealer.send_multipart([b"", b"request"])
+        subscriber.subscribe(LIVE_TOPIC)
+        limits = node.clients.connections, node.publisher.connections
+
+        def is_cut():
+            return any(limit.cut for limit in limits)
+
+        node.until(lambda: is_cut() or node.clients.receive(1))
+        node.until(lambda: is_cut() or node.publisher.has_live_subscribers())
+
+        assert not is_cut()
+
+
+@pytest.mark.parametrize(
+    ("sent", "checks"),
+    [(b"", 1), (GREETING[:10], 6), (GREETING, 6), (GREETING + ENDLESS_COMMAND, 6)],
+    ids=["nothing", "a signature", "a greeting", "more than a HELLO has"],
+)
+def test_a_stranger_never_counts_as_a_client(node, monkeypatch, sent, checks):
+    clock = SimpleNamespace(monotonic=lambda: now)
+    monkeypatch.setattr(authenticated_connections, "time", clock)
+    now = 0.0
+    limit = node.clients.connections
+
+    with socket.create_connection(("127.0.0.1", port_of(node.clients.router))) as stranger:
+        stranger.sendall(sent)
+        node.until(lambda: [byte_counts(it)[0] for it in limit.open] == [len(sent)])
+        for _ in range(checks):
+            assert (limit.count, limit.cut) == (0, 0)
+            now += authenticated_connections.CHECK_S
+            limit.enforce()
+
+        assert (limit.count, limit.cut) == (0, 1)
+
+
+def test_an_idle_client_counts_as_a_client(node, monkeypatch):
+    _, events = node.connect(node.clients.router, node.client())
+    assert node.outcome(events) == "accepted"
+    monkeypatch.setattr(authenticated_connections, "CHECK_S", 0)
+    limit = node.clients.connections
+
+    limit.enforce()
+
+    assert (limit.count, limit.cut) == (1, 0)
 
 
 def test_most_unauthenticated_connections_never_reach_libzmq(node, monkeypatch):
