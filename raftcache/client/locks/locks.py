@@ -17,7 +17,7 @@ from typing import Any, Generic, TypeAlias, TypeVar
 from ...errors import RequestError, Timeout
 from ..block_end import Block, after_aexit, at_end, entered, noticed_end
 from ..client_base import AsyncClientBase, BlockingClientBase, ClientBase, check_client
-from ..requests.durations import parse_lock_timeout, parse_wait
+from ..requests.durations import parse_acquire_timeout, parse_lock_timeout
 from ..requests.sessions import SessionListener, State
 from ..requests.steps import Steps
 from ..requests.value_codecs import Seconds, Text
@@ -60,7 +60,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         self, begun: list[Held], timeout: Seconds | None, owner: object
     ) -> Steps[Held | None]:
         """Wait for a place; leave the queue after the timeout. ``begun`` as in :class:`Queue`."""
-        seconds = self._timeout if timeout is None else parse_wait(timeout)
+        seconds = self._timeout if timeout is None else parse_acquire_timeout(timeout)
         if seconds == math.inf:
             self._check_not_held(owner)
         limits = Limits(seconds, self._client._timeout, self._client._round_trip)

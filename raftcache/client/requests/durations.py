@@ -31,24 +31,29 @@ def parse_client_timeout(timeout: Seconds) -> float:
 
 
 def parse_wait(timeout: Seconds | None, name: str = "timeout") -> float:
-    """Return how long to wait for a lock, a job, an event or a result; ``math.inf``: forever.
+    """Return how long to wait for a job, an event or a result; ``math.inf``: forever.
 
-    True, False and -1 mean the same as for ``threading.Lock.acquire``. Any other negative number is
-    taken for a remaining time that has run out.
+    True and False say whether to block, as for ``queue.Queue.get``. A negative number is a
+    remaining time that has run out.
     """
-    if timeout is None or timeout is True or timeout == _NO_LIMIT:
+    if timeout is None or timeout is True:
         return math.inf
     return 0.0 if timeout is False else max(seconds_of(timeout, name), 0.0)
 
 
+def parse_acquire_timeout(timeout: Seconds | None) -> float:
+    """Like :func:`parse_wait`, for a lock. Here -1 means forever, as for ``threading.Lock``."""
+    return math.inf if timeout == _NO_LIMIT else parse_wait(timeout)
+
+
 def parse_lock_timeout(timeout: Seconds | None) -> float:
-    """Like :func:`parse_wait`, for a lock object. Its ``timeout=False`` could mean "no timeout"."""
+    """Return the default timeout of a lock object. False is refused: it could mean "no timeout"."""
     if isinstance(timeout, bool):
         raise TypeError(
             f"timeout is {timeout}: it must be a number of seconds (0: try once), or None to wait"
             " forever"
         )
-    return parse_wait(timeout)
+    return parse_acquire_timeout(timeout)
 
 
 def parse_delay(delay: Seconds, name: str = "delay") -> float:

@@ -235,8 +235,10 @@ def test_a_duration_takes_the_values_of_its_rule_and_refuses_all_others(duration
 
 # What the values mean while there is something to wait for
 
-FOREVER = pytest.mark.parametrize(
-    "value", [True, -1, -1.0, math.inf, 10**400], ids=lambda it: f"{it!s:.5}"
+_FOREVER = [True, math.inf, 10**400]
+FOREVER = pytest.mark.parametrize("value", _FOREVER, ids=lambda it: f"{it!s:.5}")
+FOREVER_FOR_LOCKS = pytest.mark.parametrize(
+    "value", [*_FOREVER, *_MINUS_ONE], ids=lambda it: f"{it!s:.5}"
 )
 AT_ONCE = [False, 0, -0.001, -2, -math.inf, timedelta(seconds=-1)]
 HOLDERS = pytest.mark.parametrize("name", ["Lock", "Semaphore", "Election"])
@@ -257,7 +259,7 @@ def polls(store):
 
 
 @HOLDERS
-@FOREVER
+@FOREVER_FOR_LOCKS
 def test_acquire_waits_whatever_the_timeout_of_its_object_is(client, store, name, value):
     made = holder(client, name, timeout=0)
     held = made.acquire()
@@ -293,7 +295,7 @@ def test_acquire_tries_once_if_no_time_is_left(client, store, name):
     assert "watch" not in store.ops()
 
 
-@FOREVER
+@FOREVER_FOR_LOCKS
 def test_waiting_forever_for_the_own_lock_raises(kind, client, value):
     lock = client.inner.lock("l")
 
@@ -334,7 +336,7 @@ def test_queues_and_watches_do_not_wait_if_no_time_is_left(client, store):
     queue = client.recipe("WorkQueue", "q")
     watch = client.wrap(client.watch("k"))
 
-    for value in AT_ONCE:
+    for value in [*AT_ONCE, *_MINUS_ONE]:  # a remaining time in whole seconds can be -1
         assert (queue.get(value), watch.next(value)) == (None, None)
     assert not any(request.get("wait_ms") for request in store.requests)
 
