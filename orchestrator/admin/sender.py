@@ -4,12 +4,14 @@
 The threads and the session of ``Client`` are not needed: a command sends one request at a time.
 """
 
+import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.blocking.transport import BlockingTransport
+from raftcache.client.connections.shared.connector import LOOKUP_MS
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.members import NodeConnection
 from raftcache.client.requests.response_times import RoutingLimits
@@ -40,33 +42,43 @@ OnFailure = Callable[[RequestError | None], None]
 class Sender:
     """Sends requests until :meth:`close`, first to ``leader``, then in the order of the names.
 
-    With ``cluster_id``, a node gets requests only after it has reported this id. For
-    ``link_seconds``, see :class:`Prober`.
+    After :meth:`set_nodes` with a cluster id, a node gets requests only if it reports this id.
     """
 
     def __init__(
-        self,
-        endpoints: Mapping[str, str],
-        leader: LastLeader | None,
-        key: ClientKey | None = None,
-        cluster_id: str | None = None,
-        link_seconds: float = 0,
+        self, endpoints: Mapping[str, str], leader: LastLeader | None, key: ClientKey | None = None
     ) -> None:
-        self.link_seconds = link_seconds
+        self.link_seconds = 0.0
         self.node = ""
         """The node that has last replied to a request, or failed to."""
         self._delay_ms = 0.0
         """How much later than expected the last reply came. A long poll allows for that, because
         routing does not learn from long polls, and would take a slow node for a failed one."""
         self._endpoints: Mapping[str, str] = {}
-        self._routing = Routing([*endpoints.values()], _limits(link_seconds * 1_000), key=key)
-        self._routing.leader = None if leader is None else endpoints.get(leader.node)
+        self._routing = Routing([*endpoints.values()], _limits(0), key=key)
         self._transport = BlockingTransport(self._routing, lambda: True)
-        self.set_nodes(endpoints, cluster_id)
+        self.set_nodes(endpoints, None)
+        self.set_leader(leader)
 
     def close(self) -> None:
         """Close the connections, and drop unsent requests."""
         self._transport.close()
+
+    def connect_ahead(self) -> None:
+        """Begin to connect to all nodes. Only the lookup of their hosts is awaited, briefly."""
+        deadline_ms = now_ms() + LOOKUP_MS
+        for connection in self._transport.connect_ahead(self._endpoints.values()):
+            while (pause_ms := connection.resolve()) is not None and now_ms() < deadline_ms:
+                time.sleep(pause_ms / 1_000)
+
+    def set_link_seconds(self, seconds: float) -> None:
+        """Allow for a link that needs this time to connect, and for a request and its reply."""
+        self.link_seconds = seconds
+        self._routing.options = self._routing.response_times.options = _limits(seconds * 1_000)
+
+    def set_leader(self, leader: LastLeader | None) -> None:
+        """Send the next request to this node first."""
+        self._routing.leader = None if leader is None else self._endpoints.get(leader.node)
 
     def set_nodes(self, endpoints: Mapping[str, str], cluster_id: str | None) -> None:
         """Use these nodes from now on, also for the request in progress."""
@@ -109,6 +121,8 @@ class Sender:
         if call.taken_ms > wait_ms:
             self._delay_ms = min(call.taken_ms - wait_ms, _READ_MS_MAX)
         self._routing.leader = self._endpoints.get(leader_name(reply) or "")
+        if self._routing.leader is not None and call.endpoint in self._routing.endpoints:
+            self._routing.prefer(call.endpoint)  # also if its reply was late
         return reply
 
 

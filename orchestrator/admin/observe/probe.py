@@ -89,10 +89,7 @@ class Prober:
             left_ms = int((deadline - time.monotonic()) * 1000)
             if left_ms <= 0:
                 break
-            pauses = [
-                int(connector.advance() or left_ms) for connector in self._connectors.values()
-            ]
-            for ready_socket, events in poller.poll(min(left_ms, _POLL_MS_MAX, *pauses)):
+            for ready_socket, events in self._poll(poller, left_ms):
                 name = by_socket[ready_socket]
                 if ready_socket.closed:
                     continue
@@ -106,6 +103,18 @@ class Prober:
                     self._close_others(name, ready_socket, poller)
         return replies
 
+    def await_connection(self, names: Iterable[str], seconds: float) -> bool:
+        """Wait until one of these nodes is connected; return False after ``seconds``."""
+        poller = zmq.Poller()
+        for name in names:
+            for made in self._sockets_of(name):
+                poller.register(made, zmq.POLLOUT)
+        deadline = time.monotonic() + seconds
+        while (left_ms := int((deadline - time.monotonic()) * 1000)) > 0:
+            if self._poll(poller, left_ms):
+                return True
+        return False
+
     def query(
         self, names: Iterable[str], op: str, seconds: float, others_seconds: float | None = None
     ) -> dict[str, Reply]:
@@ -116,6 +125,11 @@ class Prober:
     def statuses(self, names: Iterable[str], seconds: float) -> dict[str, Reply]:
         """Return the status of every node that answers in time."""
         return self.query(names, "status", seconds)
+
+    def _poll(self, poller: zmq.Poller, left_ms: int) -> "list[tuple[zmq.Socket[bytes], int]]":
+        """Wait for events. It may end early, to connect to a host whose address was found."""
+        pauses = [int(connector.advance() or left_ms) for connector in self._connectors.values()]
+        return poller.poll(min(left_ms, _POLL_MS_MAX, *pauses))
 
     def _sockets_of(self, name: str) -> "list[zmq.Socket[bytes]]":
         if any(map(self._has_moved, self._sockets.get(name, ()))):

@@ -56,7 +56,11 @@ class RemoteAccess:
             raise BadConfiguration(str(error)) from error
         self.timeout = timeout
         self._found: Found | None = None
-        self._link_seconds = 0.0
+
+    @property
+    def link_seconds(self) -> float:
+        """The time that the link may need to connect, and to carry a request and its reply."""
+        return 0.0 if self._found is None else self._found.link_seconds
 
     def load(self) -> ClusterInfo:
         """Ask the nodes for the members; if none answers, return the last known ones.
@@ -73,7 +77,6 @@ class RemoteAccess:
         with closing(self._prober({place: place for place in places})) as prober:
             found = discover(places, prober, self.timeout if self._found is None else 0)
         if found is not None:
-            self._link_seconds = found.link_seconds
             self._found = found
         if self._found is None:
             raise unreachable(self.seeds, self.source, self.key)
@@ -114,7 +117,9 @@ class RemoteAccess:
 
     def admin_sender(self, state: ClusterInfo) -> Sender:
         """Return a sender for the same sockets."""
-        return Sender(endpoints(state), state.leader, self.key, link_seconds=self._link_seconds)
+        sender = Sender(endpoints(state), state.leader, self.key)
+        sender.set_link_seconds(self.link_seconds)
+        return sender
 
     def observe(
         self, state: ClusterInfo, prober: Prober, seconds: float = ASK_SECONDS
@@ -138,14 +143,21 @@ class RemoteAccess:
         return view_of(state, own, processes)
 
     def client(self, seconds: float) -> OneShotClient:
-        """Return a client for single requests."""
+        """Return a client for single requests. It connects while the members are looked up."""
+        sender = Sender({seed: seed for seed in self.seeds}, None, self.key)
+        try:
+            sender.connect_ahead()
+            state = self.load()
+        except BaseException:
+            sender.close()
+            raise
+        sender.set_link_seconds(self.link_seconds)
         return OneShotClient(
-            self.load(),
+            state,
             seconds=seconds,
-            key=self.key,
+            sender=sender,
             load=self.load,
             require_quorum=self.require_quorum,
-            link_seconds=self._link_seconds,
         )
 
     def explain_silence(self) -> str:
@@ -183,7 +195,7 @@ class RemoteAccess:
 
     def _prober(self, places: Mapping[str, str]) -> Prober:
         keys = None if self.key is None else self.key.read()
-        return Prober(places, keys, link_seconds=self._link_seconds, timeout=self.timeout)
+        return Prober(places, keys, link_seconds=self.link_seconds, timeout=self.timeout)
 
 
 def _needs_slow_nodes(view: ClusterView) -> bool:

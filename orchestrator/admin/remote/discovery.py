@@ -13,6 +13,7 @@ import zmq
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.shared.connection import Connection
 from raftcache.client.connections.shared.wrong_ports import identify
+from raftcache.client.requests.response_times import ROUND_TRIPS
 from raftcache.common.names import in_order
 from raftcache.protocol.replies import WRONG_PORT
 from raftcache.status import Status, statuses_of
@@ -26,8 +27,7 @@ from ..observe.view import ANSWER_SECONDS
 OTHERS_SECONDS = 0.1
 """How long to wait for other replies afterwards."""
 _CONNECT_SECONDS = 1.0
-_ROUND_TRIPS = 6
-"""One more than the first reply over an encrypted connection takes."""
+_SILENT = "does not answer"
 
 
 class Found(NamedTuple):
@@ -57,7 +57,7 @@ def discover(endpoints: Sequence[str], prober: Prober, seconds: float = 0) -> Fo
     _require_one_cluster(statuses)
     members = prober.query(statuses, "members", max(ANSWER_SECONDS, seconds), OTHERS_SECONDS)
     # Either measurement may be too long, because a node was starting or did not answer.
-    link_seconds = min(2 * (answered - began), _ROUND_TRIPS * (time.monotonic() - answered))
+    link_seconds = min(2 * (answered - began), ROUND_TRIPS * (time.monotonic() - answered))
     newest: Reply = max(
         members.values(),
         key=lambda reply: int(reply["configuration_index"]),
@@ -80,13 +80,15 @@ def discover(endpoints: Sequence[str], prober: Prober, seconds: float = 0) -> Fo
 def _first_statuses(endpoints: Sequence[str], prober: Prober, seconds: float) -> dict[str, Status]:
     """Return the statuses of the nodes that answer first.
 
-    The wait is longer than usual only if some host does not refuse the connection.
+    The wait is longer than usual only if some host does not refuse the connection. Connecting takes
+    several round trips, so the reply has a time limit of its own.
     """
     deadline = time.monotonic() + seconds
     request = {"op": "status", "id": 0}  # With one id, a late reply still counts.
     replies = prober.ask(endpoints, request, ANSWER_SECONDS, others_seconds=OTHERS_SECONDS)
     left = deadline - time.monotonic()
-    if not any(replies.values()) and left > 0 and any(map(is_listening, endpoints)):
+    may_be_slow = not any(replies.values()) and left > 0 and any(map(is_listening, endpoints))
+    if may_be_slow and prober.await_connection(endpoints, left):
         replies = prober.ask(endpoints, request, left, others_seconds=OTHERS_SECONDS)
     return statuses_of(
         {place: reply for place, reply in replies.items() if reply and reply.get("ok")}
@@ -95,9 +97,12 @@ def _first_statuses(endpoints: Sequence[str], prober: Prober, seconds: float) ->
 
 def unreachable(endpoints: Iterable[str], source: str, key: ClientKey | None) -> NoCluster:
     """Return the error for a cluster of which no node answers, with the reason for each."""
+    found = reasons(endpoints, key)
+    hint = "check that the nodes run, and that these are their ports for clients"
+    if any(_SILENT in reason for reason in found):
+        hint += "\nover a slow link, raise --timeout"
     return NoCluster(
-        f"no node answers at the addresses in {source}\n" + "\n".join(reasons(endpoints, key)),
-        hint="check that the nodes run, and that these are their ports for clients",
+        "\n".join([f"no node answers at the addresses in {source}", *found]), hint=hint
     )
 
 
@@ -157,10 +162,10 @@ def _why_unreachable(endpoint: str, key: ClientKey | None) -> str:
     except socket.gaierror:
         return "there is no host with this name"
     except TimeoutError:
-        return "does not answer"
+        return _SILENT
     except OSError as error:
         return error.strerror or str(error)
-    return _refusal(endpoint, key) or "accepts connections, but does not answer requests of clients"
+    return _refusal(endpoint, key) or f"accepts connections, but {_SILENT} requests of clients"
 
 
 def _refusal(endpoint: str, key: ClientKey | None) -> str | None:

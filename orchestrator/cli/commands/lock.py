@@ -101,7 +101,7 @@ def run_lock(call: CommandCall) -> int:
     state = call.cluster.load()
     endpoints = [node.client for node in state.nodes]
     key = _credential_path(call)
-    timeout = max(options.timeout, options.wait or 0)
+    timeout = options.timeout + (0 if call.remote is None else call.remote.link_seconds)
     with Client(endpoints, timeout=timeout, session_ttl=options.ttl / 1_000, key=key) as client:
         try:
             _check_cluster(client, state)

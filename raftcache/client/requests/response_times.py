@@ -24,7 +24,7 @@ small: large requests are sent twice. Too large: they wait longer after the lead
 _SHARE_OF_NEW = 1 / 8
 _SHARE_OF_NEW_DEVIATION = 1 / 4
 _DEVIATIONS = 4
-_ROUND_TRIPS = 6
+ROUND_TRIPS = 6
 """What a request needs over a new connection, which takes five if it is encrypted."""
 _PROBE_S_MAX = 30.0
 """After this time, a connection without a sign of its host is closed anyway."""
@@ -89,7 +89,7 @@ class RoundTrip:
 
     def extend(self, limit_ms: float) -> float:
         """Return a limit for a fast link plus the delay of this link, up to the timeout."""
-        extended_ms = limit_ms + _ROUND_TRIPS * (self.last_ms or 0)
+        extended_ms = limit_ms + ROUND_TRIPS * (self.last_ms or 0)
         return max(limit_ms, min(extended_ms, self.timeout_ms))
 
     def extend_s(self, seconds: float) -> float:

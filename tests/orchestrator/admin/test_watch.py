@@ -15,6 +15,7 @@ from orchestrator.errors import CheckFailed, NoCluster, TryAgain, UsageError
 from raftcache.client.requests.value_codecs import BYTES
 from raftcache.client.watch import Cursor
 from tests.support.fake_node import FakeNode, Fields, Request, Script, refusal
+from tests.support.waiting import wait_until
 
 from .scripted import CLUSTER_ID, FOREVER_SECONDS, GONE, nodes_of, state_of
 
@@ -77,6 +78,22 @@ def test_watch_resumes_at_another_node_from_the_next_revision(stack: ExitStack) 
     asked = [request["from_rev"] for request in second.requests if request["op"] == "watch"]
     assert asked[0] == 3
     assert notes == ["n1 does not answer any more: continues at n2"]
+
+
+def test_watch_stays_at_a_node_whose_reply_was_late(stack: ExitStack) -> None:
+    def never_answers(_node: FakeNode, _request: Request) -> None:
+        return None
+
+    def answers_after_the_other_was_asked(node: FakeNode, request: Request) -> Fields | None:
+        wait_until(lambda: second.requests)
+        return sends_one()(node, request)
+
+    first, second = nodes_of(stack, answers_after_the_other_was_asked, never_answers)
+    stream, notes = watching(stack, [first, second], from_rev=None)
+
+    assert next(stream.events())["rev"] == 7
+    assert not any(request.get("wait_ms") for request in second.requests)
+    assert notes == []
 
 
 def test_watch_reports_an_outage_and_its_end(

@@ -32,7 +32,6 @@ SHORT_MS = 10
 @pytest.fixture(autouse=True)
 def _short_limits(monkeypatch):
     for module, names in (
-        (transport, ["_STATUS_MS"]),
         (write_queue, ["SEND_MS"]),
         (session_manager, ["_CLOSE_MS", "_UNDO_MS"]),
         (watch, ["REPLY_MS", "ANNOUNCE_MS"]),
@@ -43,14 +42,15 @@ def _short_limits(monkeypatch):
     ):
         for name in names:
             monkeypatch.setattr(module, name, SHORT_MS if "_MS" in name else SHORT_MS / 1_000)
-    monkeypatch.setattr(response_times, "_ROUND_TRIPS", 500)  # also enough for a busy host
+    monkeypatch.setattr(response_times, "ROUND_TRIPS", 500)  # also enough for a busy host
     monkeypatch.setattr("raftcache.client.locks.locks.LAST_REPLY_S", SHORT_MS / 1_000)
     monkeypatch.setattr("raftcache.client.async_watch.REPLY_MS", SHORT_MS)
 
 
 @pytest.fixture
 def link(node):
-    with SlowLink(node, DELAY_S) as made:
+    with SlowLink(node.endpoint, DELAY_S) as made:
+        node.endpoint = made.endpoint  # which it advertises
         yield made
 
 
@@ -169,8 +169,8 @@ def test_many_silent_connections_do_not_displace_the_oldest(link, monkeypatch):
 
 def test_a_late_cluster_id_is_accepted():
     reply = {"cluster_id": "ours", **found(b"v")}
-    with FakeNode(always(reply)) as node, SlowLink(node, DELAY_S) as link:
-        routing = Routing([link.endpoint], cluster_id="ours")
+    with FakeNode(always(reply)) as node, SlowLink(node.endpoint, DELAY_S) as link:
+        routing = Routing([link.endpoint], RoutingLimits(silence_ms=SHORT_MS), cluster_id="ours")
         with closing(transport.BlockingTransport(routing, lambda: True)) as sender:
             call = RoutedCall(routing, Kind.READ, now_ms() + BOUND_S * 1_000)
 
@@ -210,6 +210,7 @@ def test_trying_a_lock_once_does_not_wait_for_nodes_that_are_down(kind, dead_end
 
 
 @pytest.mark.slow
-def test_a_handshake_may_take_seconds(node):
-    with SlowLink(node, 0.6) as link, connected("sync", link) as client:
+def test_a_handshake_may_take_seconds(link):
+    link.delay_s = 0.6
+    with connected("sync", link) as client:
         assert client.get("k") is None

@@ -4,8 +4,8 @@ import contextlib
 import select
 import socket
 import struct
-from types import SimpleNamespace
 import time
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -66,7 +66,7 @@ class Node:
 
     def connect(self, listening, keys, *, kind=zmq.DEALER):
         """Connect a new socket with these keys; return it and the events of its handshake."""
-        return self.connect_to(listening.getsockopt_string(zmq.LAST_ENDPOINT), keys, kind=kind)
+        return self.connect_to(endpoint_of(listening), keys, kind=kind)
 
     def connect_to(self, endpoint, keys, *, kind=zmq.DEALER):
         made = self.others.socket(kind)
@@ -293,19 +293,23 @@ def test_unauthenticated_connections_cannot_lock_out_clients(node, monkeypatch):
         one.close()
 
 
+def endpoint_of(listening):
+    return listening.getsockopt_string(zmq.LAST_ENDPOINT)
+
+
 def port_of(listening):
-    return int(listening.getsockopt_string(zmq.LAST_ENDPOINT).rpartition(":")[2])
+    return int(endpoint_of(listening).rpartition(":")[2])
 
 
 @pytest.mark.slow
 def test_clients_and_subscribers_connect_over_a_slow_link(node):
     """The HELLO arrives after two seconds, and the handshake ends after three."""
     with (
-        SlowLink(port_of(node.clients.router), 0.55) as to_clients,
-        SlowLink(port_of(node.publisher.socket), 0.55) as to_events,
+        SlowLink(endpoint_of(node.clients.router), 0.55) as to_clients,
+        SlowLink(endpoint_of(node.publisher.socket), 0.55) as to_events,
     ):
-        dealer, _ = node.connect_to(f"tcp://{to_clients.address}", node.client())
-        subscriber, _ = node.connect_to(f"tcp://{to_events.address}", node.client(), kind=zmq.SUB)
+        dealer, _ = node.connect_to(to_clients.endpoint, node.client())
+        subscriber, _ = node.connect_to(to_events.endpoint, node.client(), kind=zmq.SUB)
         dealer.send_multipart([b"", b"request"])
         subscriber.subscribe(LIVE_TOPIC)
         limits = node.clients.connections, node.publisher.connections

@@ -127,3 +127,14 @@ def test_a_kill_while_a_command_is_started_ends_it_too(verb, raft_cluster, tmp_p
     [child] = [int(line) for line in log.read_text().splitlines() if line.isdecimal()]
     with pytest.raises(ProcessLookupError):
         os.kill(child, 0)
+
+
+def test_a_long_wait_does_not_delay_the_error_if_no_node_answers(raft_cluster):
+    raft_cluster.pause("n1")
+    process = locking(raft_cluster, "nightly", "--wait", "1h", "--timeout", "200ms", "--", "true")
+    try:
+        assert process.wait(BOUND_S) == 75
+    finally:
+        process.kill()
+        process.communicate()
+        raft_cluster.resume("n1")

@@ -11,7 +11,7 @@ connection takes it out of the idle ones before.
 import contextlib
 import itertools
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 import msgspec
 import zmq
@@ -28,10 +28,9 @@ from ..shared.zmq_context import ZmqContext
 
 CHECK_MS = 200
 """How often a waiting call checks whether it was cancelled. Smaller: more wakeups."""
-_STATUS_MS = 1_000
-"""How long to wait for a node's cluster id before the next node is asked. A late reply still
-counts. The time is doubled whenever all nodes were silent."""
 _STATUS_DOUBLINGS_MAX = 2
+"""The wait for a node's cluster id begins at the first timeout of routing, and is doubled whenever
+all nodes were silent. A late reply still counts."""
 _STATUS_ID = 0
 CLOSED_IN_FLIGHT = "the client was closed before an answer came"
 
@@ -101,9 +100,7 @@ class BlockingTransport:
             while reply is None:
                 self.check_cancelled()
                 asked = (connection.endpoint for connection in self._unanswered.values())
-                for endpoint in call.to_connect_ahead(asked):
-                    with contextlib.suppress(OSError, zmq.ZMQError):  # reported when it is asked
-                        self.put_back(self._connection(endpoint))
+                self.connect_ahead(call.to_connect_ahead(asked))
                 step = call.next_step(now_ms())
                 self._strays = 0
                 if isinstance(step, routing.Pause):
@@ -120,6 +117,15 @@ class BlockingTransport:
                 connection.close()
             self._unanswered.clear()
         return reply
+
+    def connect_ahead(self, endpoints: Iterable[str]) -> list[Connection]:
+        """Begin to connect to these nodes, and return the connections, which stay idle."""
+        connections = []
+        for endpoint in endpoints:
+            with contextlib.suppress(OSError, zmq.ZMQError):  # reported when the node is asked
+                connections.append(self._connection(endpoint))
+                self.put_back(connections[-1])
+        return connections
 
     def take(self, endpoint: str) -> Connection | None:
         """Return the idle connection to a node, if there is one. Nobody else uses it then."""
@@ -196,13 +202,13 @@ class BlockingTransport:
             The reply to an earlier request, if it has completed the call meanwhile.
         """
         request = wire_format.encode_request(
-            "status", {}, request_id=_STATUS_ID, timeout_ms=_STATUS_MS
+            "status", {}, request_id=_STATUS_ID, timeout_ms=step.timeout_ms
         )
         if not connection.send(request, _left_ms(step.connect_by_ms)):
             self._settle_not_sent(call, connection)
             return None
         rounds = min(self._silent_checks // len(self.routing.endpoints), _STATUS_DOUBLINGS_MAX)
-        by_ms = min(now_ms() + (_STATUS_MS << rounds), call.deadline_ms)
+        by_ms = min(now_ms() + self.routing.options.silence_ms * 2**rounds, call.deadline_ms)
         outcome = None
         while outcome is None and (left_ms := _left_ms(by_ms)) > 0:
             self._wait(left_ms, connection, zmq.POLLIN)

@@ -48,8 +48,9 @@ _NO_KEY: Final = (
 _CONNECT_MS = 5_000
 """Without this limit, the system tries for two minutes to reach a host, with ever longer pauses. If
 the host returns meanwhile, a new connection is faster."""
-_HANDSHAKE_MS = CLIENT_HANDSHAKE_MS
-_READY_MS = 20_000
+_HANDSHAKE_MS = _CONNECT_MS + CLIENT_HANDSHAKE_MS
+"""Longer than the node's limit, because a proxy accepts a connection before it reaches the node."""
+_READY_MS = 25_000
 """Enough to look up a host name, to connect and for the handshake."""
 _EXAMINE_MS = 1_000
 """If a connection is not ready after this time, its port may be of a service that stays silent."""

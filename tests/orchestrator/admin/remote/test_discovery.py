@@ -5,10 +5,16 @@ from contextlib import ExitStack, closing
 
 import pytest
 
+from orchestrator.admin import sender
+from orchestrator.admin.remote import discovery
 from orchestrator.admin.remote.access import RemoteAccess
 from orchestrator.errors import NoCluster, NoQuorum, UsageError
+from raftcache.client.requests.routing import Kind
+from raftcache.client.requests.specs import RequestSpec
 from tests.orchestrator.admin.scripted import CLUSTER_ID, GONE
 from tests.support.fake_node import FakeNode, Fields, Request
+from tests.support.slow_link import SlowLink
+from tests.support.waiting import BOUND_S, wait_until
 
 
 def member(name: str, client: str, incarnation: int = 1, role: str = "voter") -> Fields:
@@ -23,7 +29,12 @@ def short_timeouts(monkeypatch):
         monkeypatch.setattr(f"orchestrator.admin.remote.{name}", 0.2)
 
 
-def node(
+def node(stack: ExitStack, name: str, members: list[Fields], **options) -> str:
+    """Start a node that knows these members; return its endpoint."""
+    return start_node(stack, name, members, **options).endpoint
+
+
+def start_node(
     stack: ExitStack,
     name: str,
     members: list[Fields],
@@ -31,9 +42,7 @@ def node(
     index: int = 1,
     cluster_id: str = CLUSTER_ID,
     leader: str | None = "n1",
-) -> str:
-    """Start a node that knows these members; return its endpoint."""
-
+) -> FakeNode:
     def answer(_node: FakeNode, request: Request) -> Fields:
         known = None if leader is None else {"id": leader, "client": "tcp://n1.example:7400"}
         fields = {"node": name, "term": 3, "leader": known}
@@ -42,7 +51,7 @@ def node(
             return {**fields, "cluster": "c", "cluster_id": cluster_id, **status}
         return {**fields, "members": members, "configuration_index": index}
 
-    return stack.enter_context(FakeNode(answer)).endpoint
+    return stack.enter_context(FakeNode(answer))
 
 
 def test_one_node_is_enough_and_keeps_the_address_at_which_it_answers(stack: ExitStack) -> None:
@@ -119,6 +128,7 @@ def test_each_address_has_its_reason_if_no_node_answers(stack, short_timeouts) -
     assert first.endswith("RAFTCACHE_ENDPOINTS")
     assert refuses == f"{GONE.removeprefix('tcp://')}: Connection refused"
     assert listens.startswith(f"{place.removeprefix('tcp://')}: accepts connections, but does not")
+    assert caught.value.hint.endswith("over a slow link, raise --timeout")
 
 
 def test_a_cluster_that_was_found_once_is_not_forgotten(request) -> None:
@@ -136,6 +146,40 @@ def test_without_a_quorum_nothing_is_sent(stack: ExitStack) -> None:
     client = RemoteAccess([node(stack, "n1", members, leader=None)], "").client(1.0)
     with closing(client), pytest.raises(NoQuorum, match="1 of 3 nodes answer, and 2 must agree"):
         client.get(b"k")
+
+
+def slow_cluster(stack, delay_s):
+    """Return slow links to three nodes, which advertise them, and the requests of each node."""
+    members = []
+    nodes = [start_node(stack, name, members) for name in ("n1", "n2", "n3")]
+    links = [stack.enter_context(SlowLink(it.endpoint, delay_s)) for it in nodes]
+    members += [member(f"n{number}", link.endpoint) for number, link in enumerate(links, 1)]
+    return links, nodes
+
+
+def test_a_write_over_a_slow_link_goes_straight_to_the_leader(stack, monkeypatch):
+    """Each reply takes longer than the usual limits, and than the timeout of the request."""
+    for name in ("_READ_MS", "_CONNECT_MS"):
+        monkeypatch.setattr(sender, name, 1)
+    monkeypatch.setattr(discovery, "OTHERS_SECONDS", BOUND_S)
+    links, nodes = slow_cluster(stack, 0.15)
+    cluster = RemoteAccess([link.endpoint for link in links], "", timeout=BOUND_S)
+
+    with closing(cluster.client(0.1)) as client:
+        client.send(RequestSpec("set", {"key": b"k", "value": b"v"}, Kind.MUTATION, dict))
+
+    checks = [[it["op"] for it in node.requests].count("status") for node in nodes]
+    assert checks == [2, 1, 1]
+
+
+def test_the_client_connects_while_the_members_are_looked_up(stack):
+    (link, *_), _ = slow_cluster(stack, 0)
+
+    with closing(RemoteAccess([link.endpoint], "").client(BOUND_S)) as client:
+        wait_until(lambda: link.connections == 2)
+        client.send(RequestSpec("ping", {}, Kind.READ, dict))
+
+    assert link.connections == 2
 
 
 def test_a_timeout_does_not_delay_the_error_if_connections_are_refused(short_timeouts):

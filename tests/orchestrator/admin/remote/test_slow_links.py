@@ -58,10 +58,9 @@ def test_commands_reach_other_hosts_over_a_slow_link(tmp_path):
             write_settings(node)
         let_join(nodes)
         nodes.start()
-        ports = [int(endpoint.rpartition(":")[2]) for endpoint in nodes.endpoints]
-        links = [stack.enter_context(SlowLink(port, DELAY_SECONDS)) for port in ports]
+        links = [stack.enter_context(SlowLink(it, DELAY_SECONDS)) for it in nodes.endpoints]
 
-        run_all(tmp_path, COMMANDS, "--endpoints", ",".join(link.address for link in links))
+        run_all(tmp_path, COMMANDS, "--endpoints", ",".join(link.endpoint for link in links))
 
 
 @pytest.mark.processes
