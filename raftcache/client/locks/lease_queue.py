@@ -180,6 +180,7 @@ class Limits:
         self._patience = patience
         self._round_trip = round_trip or RoundTrip()
         self._reply_by = now_s() + _REPLY_S
+        self._measure_by = now_s() + self._round_trip.probe_s
 
     @property
     def seconds(self) -> float:
@@ -194,7 +195,7 @@ class Limits:
         """Measure the round trip; return whether replies now get much more time than before."""
         before = self.short(_REPLY_S)
         with suppress(RequestError):
-            yield Within(PROBE, self._round_trip.probe_s)
+            yield Within(PROBE, left(self._measure_by))
         return self.short(_REPLY_S) > before + _REPLY_S
 
     def begin_again(self) -> None:

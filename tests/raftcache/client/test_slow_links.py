@@ -3,6 +3,7 @@
 The inner limits are shortened, so that a link with a short delay exceeds all of them.
 """
 
+import socket
 from contextlib import closing
 
 import pytest
@@ -17,7 +18,7 @@ from raftcache.client.recipes import outages
 from raftcache.client.requests import response_times
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.response_times import RoundTrip, RoutingLimits
-from raftcache.client.requests.routing import Kind, RoutedCall, Routing
+from raftcache.client.requests.routing import Kind, NoAnswer, NotSent, RoutedCall, Routing
 from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, found, leader_at, refusal
 from tests.support.node_scripts import always
@@ -104,6 +105,28 @@ def test_the_first_queued_write_succeeds(client, store):
     client.flush()
 
     assert (client.write_stats(), store.values) == ({"written": 1, "failed": 0}, {b"k": b"v"})
+
+
+def test_the_first_queued_write_fails_with_its_probe_if_no_node_answers(kind, caplog):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        endpoint = f"127.0.0.1:{silent.getsockname()[1]}"
+        with connected(kind, endpoint, timeout=0.2) as client:
+            client.set("k", "v", wait=False)
+            client.flush(timeout=BOUND_S)
+
+    assert "failed (1 so far): no node could be reached" in caplog.text
+
+
+def test_a_session_counts_from_the_first_request_that_may_have_opened_it():
+    """If the time to connect counted, its first renewal could come too late."""
+    call = RoutedCall(Routing(["tcp://a:1"]), Kind.READ, deadline_ms=10_000)
+
+    for at_ms, outcome in [(0, NotSent("no connection in time")), (1_000, NoAnswer())]:
+        call.send_to("tcp://a:1", at_ms)
+        call.settle(at_ms + 250, outcome, "tcp://a:1")
+    call.send_to("tcp://a:1", 2_000)
+
+    assert call.open_since_ms == 1_000
 
 
 def test_queued_writes_succeed_again_after_the_link_has_become_slow(client):

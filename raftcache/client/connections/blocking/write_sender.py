@@ -3,7 +3,6 @@
 import math
 from collections.abc import Sequence
 from contextlib import closing, suppress
-from functools import partial
 from typing import Final
 
 import msgspec
@@ -79,11 +78,10 @@ class WriteSender:
         """
         spec = msgspec.structs.replace(NO_CHANGE, fields={"ops": ops}) if ops else NO_CHANGE
         size = sum([len(op.get("value", "")) for op in ops])
-        if self.deadline_ms == -math.inf and self._round_trip.last_ms is None:
-            self.deadline_ms = now_ms() + self._round_trip.probe_s * 1_000
-            self._probe(self._transport)
         numbered = self._sessions.number_in_last(spec.fields) if in_last_session else None
         try:
+            if self.deadline_ms == -math.inf and self._round_trip.last_ms is None:
+                self._probe_first(timeout_ms)
             if numbered is None and self._sessions.exactly_once:
                 self._set_deadline(timeout_ms)
                 run_blocking(self._sessions.await_session(self._transport, self.deadline_ms))
@@ -95,8 +93,7 @@ class WriteSender:
             self.is_unanswered = isinstance(error, NO_ANSWER)
             if self.is_unanswered and not self._is_probing:  # the link may have become slow
                 self._is_probing = True
-                keepalive = self._sessions.keepalive
-                keepalive.worker.wake(partial(self._probe, keepalive))
+                self._sessions.keepalive.worker.wake(self._probe_in_background)
             raise
         self.is_unanswered = False
         return [None if result["ok"] else error_of(result) for result in reply["results"]]
@@ -104,12 +101,26 @@ class WriteSender:
     def _set_deadline(self, limit_ms: float) -> None:
         self.deadline_ms = now_ms() + self._round_trip.extend(limit_ms)
 
-    def _probe(self, transport: BlockingTransport) -> None:
-        """Measure the round trip, on which the timeout of a batch depends."""
+    def _probe_first(self, timeout_ms: float) -> None:
+        """Measure the round trip, on which the timeout of a batch depends.
+
+        Raises:
+            RequestError: No node has answered, and the time of the batch is over, too.
+        """
+        began_ms = now_ms()
+        self.deadline_ms = began_ms + self._round_trip.probe_s * 1_000
+        try:
+            run_blocking(self._sessions.send(self._transport, PROBE, self.deadline_ms))
+        except RequestError:
+            if now_ms() >= began_ms + timeout_ms:
+                raise
+
+    def _probe_in_background(self) -> None:
+        """Measure the round trip again, in the thread of the session."""
         deadline_ms = now_ms() + self._round_trip.probe_s * 1_000
         try:
             with suppress(RequestError):
-                run_blocking(self._sessions.send(transport, PROBE, deadline_ms))
+                run_blocking(self._sessions.send(self._sessions.keepalive, PROBE, deadline_ms))
         finally:
             self._is_probing = False
 

@@ -4,9 +4,9 @@ import random
 
 import pytest
 
-from raftcache.client import Fenced, OverQuota
+from raftcache.client import Fenced, OverQuota, Timeout, Unreachable
 from raftcache.client.locks.lease_queue import STALLED_S, Held, LeaseLost, Limits, Queue
-from raftcache.client.requests import wire_format
+from raftcache.client.requests import clock, wire_format
 from raftcache.client.requests.response_times import RoundTrip
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.steps import NeedSession, Steps, Within
@@ -252,6 +252,20 @@ def test_each_request_of_a_long_acquire_has_the_timeout_of_the_client(timeout):
 
 def test_requests_of_a_short_acquire_get_more_time_on_a_slow_link():
     assert limits_of_the_first_requests(0, RoundTrip(5_000, last_ms=2_000)) == (5, 5)
+
+
+def test_trying_once_fails_within_the_timeout_of_the_client(monkeypatch):
+    limits = Limits(0, 5, RoundTrip(5_000))
+    steps = Queue("lock", "l").try_once([], limits)
+    next(steps)
+    later_ms = clock.now_ms() + 1_000
+    monkeypatch.setattr(clock, "now_s", lambda: later_ms / 1_000)
+
+    probe = steps.throw(Unreachable("no connection in time"))
+
+    assert probe.seconds <= 4
+    with pytest.raises(Unreachable, match="no connection in time"):
+        steps.throw(Timeout("no answer"))
 
 
 def steps_of_a_crowd(store, places):
