@@ -65,6 +65,7 @@ def listen_in_order(
     key: str = "",
     note: Callable[[str], None] = lambda _: None,
     explain: Callable[[], str] = str,
+    link_seconds: float = 0,
 ) -> Iterator[dict[str, Any]]:
     """Yield every event of every node, for ``seconds`` or without an end, sorted by time.
 
@@ -75,7 +76,9 @@ def listen_in_order(
     """
     queue = EventQueue(times)
     endpoints = [node.events for node in state.nodes]
-    for event in subscribe(endpoints, _POLL_MS, seconds, key, note, explain):
+    for event in subscribe(
+        endpoints, _POLL_MS, seconds, key, note, explain, link_seconds=link_seconds
+    ):
         if event is not None:
             queue.add(event)
         yield from queue.take(time.monotonic() * 1_000 - HOLD_MS)
@@ -91,14 +94,16 @@ def subscribe(
     explain: Callable[[], str] = str,
     *,
     topics: Sequence[bytes] = TOPICS,
+    link_seconds: float = 0,
 ) -> Iterator[dict[str, Any] | None]:
     """Yield events, and None if there was none for ``poll_ms``.
 
     ``key`` is the file with the credential of this client, if the nodes require one. ``note`` is
     told when no node can be reached, with the reason that ``explain`` returns, if that changes, and
-    when one can be reached again.
+    when one can be reached again. ``link_seconds`` is the time that connecting may take over a slow
+    link. It does not count towards ``seconds``.
     """
-    began_s = connected_s = explained_s = time.monotonic()
+    began_s = connected_s = explained_s = time.monotonic() + link_seconds
     reason: str | None = None
     subscription = EventSubscription(topics, key)
     try:

@@ -184,6 +184,7 @@ class RemoteAccess:
             key="" if self.key is None else str(self.key.path),
             note=note,
             explain=lambda: self._explain_lost_events(state),
+            link_seconds=self.link_seconds,
         )
 
     def _explain_lost_events(self, state: ClusterInfo) -> str:
