@@ -6,6 +6,7 @@ from raftcache.gateway.redis.commands.table import COMMANDS
 
 from ....display import counted
 from .findings import Findings, Problem
+from .optional_commands import Check
 from .server import RedisServer, Refusal, counters_of
 
 MISSING_COMMAND: Final = Problem("missing_command", "commands in use that Raft Cache lacks")
@@ -44,7 +45,7 @@ def check_commands(server: RedisServer, calls: dict[str, int], findings: Finding
     Count ``calls`` before reading any key, and call this function after reading all keys.
     """
     if not calls:
-        findings.could_not_check("the commands in use, because Redis hides INFO commandstats")
+        findings.unknown(Check.COMMANDS_IN_USE)
         return
     administration = []
     for name in (name for name in calls if not is_supported(name)):
@@ -63,7 +64,7 @@ def check_commands(server: RedisServer, calls: dict[str, int], findings: Finding
             f"replicas: {', '.join(administration)}"
         )
     findings.could_not_check("commands that were not used since Redis' statistics were last reset")
-    if server.info("replication").get("role") in {"slave", "replica"}:
+    if server.is_replica():
         findings.could_not_check("the commands that the master gets, because this is a replica")
 
 
@@ -94,6 +95,6 @@ def check_notifications(server: RedisServer, findings: Findings) -> None:
     """Report enabled keyspace notifications, which the command statistics do not reveal."""
     reply = server.read("CONFIG", "GET", "notify-keyspace-events")
     if isinstance(reply, Refusal) or not reply:
-        findings.could_not_check("keyspace notifications, because Redis refuses CONFIG GET")
+        findings.unknown(Check.NOTIFICATIONS)
     elif b"K" in reply[1] or b"E" in reply[1]:
         findings.add(NOTIFICATIONS, None, reply[0], reply[1].decode())

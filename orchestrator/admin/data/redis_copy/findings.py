@@ -4,6 +4,8 @@ import sqlite3
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from .optional_commands import Check
+
 
 class Problem(NamedTuple):
     """A reason for the exit code 1."""
@@ -59,6 +61,10 @@ class Findings:
         """Record a check that was not possible."""
         if text not in self.unchecked:
             self.unchecked.append(text)
+
+    def unknown(self, check: Check) -> None:
+        """Record that Redis has refused the commands of a check."""
+        self.could_not_check(str(check))
 
     def subjects(self, problem: Problem) -> Iterator[Subject]:
         """Yield the subjects of a problem in the order of their databases and names."""

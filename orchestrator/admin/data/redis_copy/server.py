@@ -1,7 +1,9 @@
 """A connection to a Redis server that returns raw replies with every version of redis-py."""
 
 import os
+import re
 from collections.abc import Sequence
+from functools import cached_property
 from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
 
 from raftcache.common.program import PROGRAM
@@ -78,6 +80,37 @@ class RedisServer:
                 f"{self.address} is a Sentinel, which has no keys; nothing was copied",
                 hint="use the address of the master, which SENTINEL MASTERS shows",
             )
+
+    def is_replica(self) -> bool | None:
+        """Return whether the server is a replica, or None if it does not say."""
+        role = self.info("replication").get("role") or self._hello().get("role")
+        return None if role is None else role != "master"
+
+    def is_older_than(self, *, redis: str, valkey: str) -> bool:
+        """Return whether the server is known to be older than this release of its program.
+
+        The reply "unknown command" does not prove that, because commands can be renamed.
+        """
+        is_valkey, version = self._release
+        return bool(version) and version < _version_numbers(valkey if is_valkey else redis)
+
+    @cached_property
+    def _release(self) -> tuple[bool, list[int]]:
+        """Whether the server is Valkey, and its version, which is empty if it is hidden."""
+        facts = self.info("server") or self._hello()
+        is_valkey = "valkey_version" in facts or facts.get("server") == "valkey"
+        version = facts.get("valkey_version") or facts.get("redis_version") or facts.get("version")
+        return is_valkey, _version_numbers(version or "")
+
+    def _hello(self) -> dict[str, str]:
+        """Return the text fields of ``HELLO``, which no ACL can refuse."""
+        reply = self.read("HELLO", 2)
+        fields = as_mapping(reply) if isinstance(reply, list) else {}
+        return {
+            name.decode(errors="replace"): value.decode(errors="replace")
+            for name, value in fields.items()
+            if isinstance(value, bytes)
+        }
 
     def info(self, section: str) -> dict[str, str]:
         """Return the fields of a section of ``INFO``; no fields if the server hides it."""
@@ -156,6 +189,10 @@ class RedisServer:
         if self.address.password:
             reason = reason.replace(os.fsdecode(self.address.password), "***")
         return RedisUnavailable(f"the connection to {self.address} has failed: {reason}", hint=hint)
+
+
+def _version_numbers(version: str) -> list[int]:
+    return [*map(int, re.findall(r"[0-9]+", version))]
 
 
 def as_mapping(reply: list[Any]) -> dict[bytes, Any]:

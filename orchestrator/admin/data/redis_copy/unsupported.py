@@ -3,6 +3,7 @@
 from typing import Final
 
 from .findings import Findings, Problem
+from .optional_commands import Check
 from .server import RedisServer, Refusal, as_mapping, counters_of
 
 OTHER_TYPE: Final = Problem("unsupported_type", "keys with the type of a module can't be copied")
@@ -43,8 +44,8 @@ class UnsupportedData:
         if not isinstance(reply, Refusal):
             for library in reply:
                 self._findings.add(FUNCTIONS, None, as_mapping(library)[b"library_name"])
-        elif not _is_unknown_command(reply):
-            self._findings.could_not_check("functions, because Redis refuses FUNCTION LIST")
+        elif not self._server.is_older_than(redis="7.0", valkey="7.0"):
+            self._findings.unknown(Check.FUNCTIONS)
 
     def begin_database(self, database: int) -> None:
         """Attribute the following keys to this database."""
@@ -66,10 +67,10 @@ class UnsupportedData:
         if not isinstance(reply, Refusal):
             if any(ttl >= 0 for ttl in reply or ()):
                 self._findings.add(FIELD_TTL, self._database, name)
-        elif _is_unknown_command(reply):
+        elif self._server.is_older_than(redis="7.4", valkey="9.0"):
             self._fields_may_expire = False
         else:
-            self._findings.could_not_check("expiring hash fields, because Redis refuses HPTTL")
+            self._findings.unknown(Check.FIELD_TTLS)
 
     def on_refusal(self, name: bytes, message: str) -> None:
         """Report a key that Redis has refused to read.
@@ -86,15 +87,16 @@ class UnsupportedData:
     def on_consumer_groups(self, name: bytes) -> None:
         """Report a stream that has consumer groups, with their names."""
         reply = self._server.probe("XINFO GROUPS", name)
-        groups = [] if isinstance(reply, Refusal) else [as_mapping(one)[b"name"] for one in reply]
+        if isinstance(reply, Refusal):
+            self._findings.unknown(Check.GROUP_NAMES)
+            reply = []
+        groups = [as_mapping(group)[b"name"] for group in reply]
         detail = b", ".join(groups).decode(errors="backslashreplace")
         self._findings.add(CONSUMER_GROUP, self._database, name, detail)
 
     def on_hidden_stream(self, name: bytes, *, is_empty: bool) -> None:
         """Record that Redis refuses ``XINFO``, so only the entries of a stream can be read."""
-        self._findings.could_not_check(
-            "the consumer groups and last IDs of streams, because Redis refuses XINFO"
-        )
+        self._findings.unknown(Check.STREAMS)
         if is_empty:
             self.on_refusal(name, "an empty stream needs XINFO")
 
@@ -105,7 +107,3 @@ class UnsupportedData:
     def on_long_ttl(self) -> None:
         """Record that a time to live exceeds the limit."""
         self._findings.warn("times to live of more than 100 years are shortened to 100 years")
-
-
-def _is_unknown_command(refusal: Refusal) -> bool:
-    return "unknown command" in refusal.message.lower()
