@@ -8,6 +8,8 @@ from ..operations import REDIS_PREFIXES
 
 CHANNELS_PREFIX: Final = b"redis/channels/"
 """Publishing a message is recorded as a change of a key with this prefix."""
+RECEIPTS_PREFIX: Final = b"redis/imported/"
+"""The keys with this prefix record the revisions at which imports wrote to job databases."""
 
 
 def job_databases_of(never_evict: Iterable[str]) -> list[int]:

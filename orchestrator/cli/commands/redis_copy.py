@@ -10,15 +10,23 @@ from typing import Any
 from raftcache.settings import LimitSettings
 
 from ...admin.access import leader_evictions
+from ...admin.data.client import TIMEOUT_SECONDS
 from ...admin.data.redis_copy.address import parse_url
 from ...admin.data.redis_copy.findings import Findings, Subject
+from ...admin.data.redis_copy.job_guard import JOB_KEY_EXISTS
 from ...admin.data.redis_copy.procedures import RedisCopy
 from ...admin.data.redis_copy.scratch import scratch_database
 from ...admin.data.redis_copy.selection import Selection
 from ...admin.data.redis_copy.server import RedisServer
 from ...admin.data.redis_copy.transfer import SOURCE_CHANGED, Transfer
 from ...display import counted, from_here
-from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
+from ...errors import (
+    EXIT_CHECK_FAILED,
+    EXIT_OK,
+    OrchestratorError,
+    UsageError,
+    without_no_effect_claim,
+)
 from ...progress import ProgressNotes
 from ...units import format_size
 from ..command import CommandCall
@@ -38,12 +46,18 @@ def import_from_redis(call: CommandCall) -> int:
         open_client(call, call.options.timeout) as client,
     ):
         first_leader, before = leader_evictions(call.cluster)
-        transfer = copy.import_keys(client)
+        transfer, replaced, is_complete = copy.import_keys(client, overwrite=call.options.force)
         leader, after = leader_evictions(call.cluster)
         if evicted := after - before if leader == first_leader else 0:
             copy.findings.warn(f"the cache is full, and has evicted {counted(evicted, 'key')}")
+        for warning in replaced.warnings():
+            copy.findings.warn(warning)
         headline = f"imported {counted(transfer.written, 'key')} from {copy.address}"
-        return _report_copy(call.console, copy, transfer, headline, began, evicted=evicted)
+        headline += replaced.summary()
+        fields = {"evicted": evicted, "replaced": replaced.total}
+        if not is_complete:
+            return _report_stop(call.console, copy, transfer, headline, began, **fields)
+        return _report_copy(call.console, copy, transfer, headline, began, **fields)
 
 
 def export_to_redis(call: CommandCall) -> int:
@@ -70,6 +84,7 @@ def check_redis(call: CommandCall) -> int:
     settings, origin = _settings(call)
     with _connected(call, is_import=True) as copy:
         transfer, survey = copy.dry_run(settings)
+        _check_job_keys(call, copy, transfer)
         if call.remote is not None:
             copy.findings.could_not_check("the settings of the cluster at these endpoints")
         seconds = time.monotonic() - began
@@ -101,6 +116,18 @@ def check_redis(call: CommandCall) -> int:
             job_databases=[{"database": n, "systems": names} for n, names in job_systems.items()],
             cluster_yaml=f"{lines}\n",
             seconds=round(seconds, 3),
+        )
+
+
+def _check_job_keys(call: CommandCall, copy: RedisCopy, transfer: Transfer) -> None:
+    """Predict whether the keys in the cluster will stop the import, if the cluster is running."""
+    try:
+        with closing(call.cluster.client(min(call.options.timeout, TIMEOUT_SECONDS))) as client:
+            copy.check_job_keys(client, transfer.routes, overwrite=call.options.force)
+    except OrchestratorError as error:
+        copy.findings.could_not_check(
+            "whether the import would replace keys that clients have written in a job database "
+            f"({without_no_effect_claim(error.message)})"
         )
 
 
@@ -150,6 +177,34 @@ def _report_copy(
         transfer,
         written=transfer.written,
         source_changed=SOURCE_CHANGED in copy.findings.problems,
+        seconds=round(seconds, 3),
+        **fields,
+    )
+
+
+def _report_stop(
+    console: Console,
+    copy: RedisCopy,
+    transfer: Transfer,
+    headline: str,
+    began: float,
+    **fields: Any,
+) -> int:
+    """Report an import that has stopped in order to keep the jobs of clients."""
+    seconds = time.monotonic() - began
+    console.say(f"{headline}  ({seconds:.1f} s)")
+    _say_findings(console, copy.findings)
+    if JOB_KEY_EXISTS in copy.findings.problems:
+        console.say("\nnothing was written: drain the old server, or use --force")
+    else:
+        console.say("\nthe import has stopped: it is incomplete, and nothing was compared")
+    copy.findings.could_not_check("whether both sides are equal, because the import has stopped")
+    return _finish(
+        console,
+        copy,
+        transfer,
+        written=transfer.written,
+        source_changed=False,
         seconds=round(seconds, 3),
         **fields,
     )

@@ -126,7 +126,7 @@ def test_jobs_in_every_state_are_kept(start, namespace, name, prefix, kind):
 @pytest.mark.parametrize("batch_keys", [1, 3])
 def test_the_rest_of_a_delay_counts_from_the_import(start, monkeypatch, batch_keys):
     source, target = start(), start()
-    monkeypatch.setattr(importer_module, "QUEUE_KEYS_MAX", batch_keys)
+    monkeypatch.setattr(importer_module, "TRANSACTION_OPS_MAX", batch_keys)
     target.node.edit = lambda _request, reply: reply | {"time_ms": 3 * HOUR_MS}
     source.mail.put(b"", delay=HOUR_MS / 1_000)
 

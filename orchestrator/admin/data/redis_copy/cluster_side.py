@@ -1,6 +1,6 @@
 """Reads and writes the Redis databases of a cluster, using the code for file export and import."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from raftcache.client.requests.sessions import Session
 from raftcache.operations import REDIS_PREFIXES
@@ -11,6 +11,8 @@ from ..client import OneShotClient
 from ..exporter import Exporter
 from ..files.rows import Row
 from ..importer import Importer, accepts_value
+from ..replaced_keys import ReplacedKeys
+from .job_guard import JobGuard
 from .sides import Chunk
 
 VALUE_BYTES_MAX = 32 * MIB
@@ -41,9 +43,16 @@ class ClusterReader:
 
 
 class ClusterWriter:
-    """Replaces existing keys, and applies each write once, also across a failover."""
+    """Replaces existing keys, and applies each write once, also across a failover.
 
-    def __init__(self, client: OneShotClient, session: Session) -> None:
+    ``guards`` has the guard of each job database.
+    """
+
+    def __init__(
+        self, client: OneShotClient, session: Session, guards: Mapping[int, JobGuard]
+    ) -> None:
+        self.replaced = ReplacedKeys(guards)
+        self._guards = guards
         self._client = client
         self._session = session
         self._accepted_bytes = 0
@@ -64,7 +73,9 @@ class ClusterWriter:
         return size <= self._accepted_bytes
 
     def write(self, database: int, rows: list[Row]) -> list[bytes]:
-        """Write rows, overwriting any existing keys."""
+        """Write rows, overwriting any existing keys that no guard protects."""
         renamed = [row._replace(key=REDIS_PREFIXES[database] + row.key) for row in rows]
-        Importer(self._client, lambda: renamed, ProgressNotes()).write_in(self._session)
+        transact = self._guards[database].apply if database in self._guards else None
+        importer = Importer(self._client, lambda: renamed, ProgressNotes(), self.replaced, transact)
+        importer.write_in(self._session)
         return []

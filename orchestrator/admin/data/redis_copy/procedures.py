@@ -3,7 +3,7 @@
 import sqlite3
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftcache.common.program import PROGRAM
 from raftcache.errors import OverQuota
@@ -20,9 +20,11 @@ from ....errors import (
 )
 from ....progress import ProgressNotes
 from ..client import OneShotClient
+from ..replaced_keys import ReplacedKeys, read_job_databases
 from .cluster_side import VALUE_BYTES_MAX, ClusterReader, ClusterWriter
 from .command_check import check_commands, check_notifications, count_calls
 from .findings import Findings, Problem
+from .job_guard import JOB_KEY_CHANGED, JOB_KEY_EXISTS, JobGuard, JobKeysChangedError
 from .ledger import Ledger
 from .redis_reader import Admit, RedisReader
 from .redis_source import NO_DATABASE, RedisSource
@@ -35,6 +37,15 @@ from .transfer import Transfer
 from .unsupported import UnsupportedData
 
 BOUND_KEYS: Final = Problem("bound_keys", "keys that are bound to a session can't be copied")
+
+
+class ImportResult(NamedTuple):
+    """What an import has written."""
+
+    transfer: Transfer
+    replaced: ReplacedKeys
+    is_complete: bool
+    """False if the keys of clients have stopped the import, so that nothing was compared."""
 
 
 class RedisCopy:
@@ -78,18 +89,64 @@ class RedisCopy:
         self.findings.could_not_check("whether the cluster is fast enough for your load")
         return transfer, survey
 
-    def import_keys(self, client: OneShotClient) -> Transfer:
-        """Copy the keys of the server to a cluster, and compare both sides."""
+    def check_job_keys(
+        self, client: OneShotClient, routes: dict[int, int], *, overwrite: bool
+    ) -> None:
+        """Report the keys of clients that an import would replace in job databases."""
+        guards = self._guards(client, overwrite=overwrite)
+        if not overwrite:
+            self._report_job_keys(guards, routes)
+        elif count := sum(1 for _ in self._job_keys_to_replace(guards, routes)):
+            self.findings.warn(
+                f"--force would replace {counted(count, 'key')} that clients have written in job "
+                "databases, and destroy the jobs in them"
+            )
+
+    def _guards(self, client: OneShotClient, *, overwrite: bool) -> dict[int, JobGuard]:
+        return {
+            database: JobGuard(client, database, self._notes, overwrite=overwrite)
+            for database in read_job_databases(client)
+        }
+
+    def _report_job_keys(self, guards: dict[int, JobGuard], routes: dict[int, int]) -> None:
+        for database, name in self._job_keys_to_replace(guards, routes):
+            self.findings.add(JOB_KEY_EXISTS, database, name)
+
+    def _job_keys_to_replace(
+        self, guards: dict[int, JobGuard], routes: dict[int, int]
+    ) -> Iterator[tuple[int, bytes]]:
+        for source, destination in routes.items():
+            if guard := guards.get(destination):
+                for name in guard.client_keys_in(self._server, source, self._selection.prefix):
+                    yield destination, name
+
+    def import_keys(self, client: OneShotClient, *, overwrite: bool) -> ImportResult:
+        """Copy the keys of the server to a cluster, and compare both sides.
+
+        Without ``overwrite``, it replaces no key that a client has written in a job database.
+        """
+        guards = self._guards(client, overwrite=overwrite)
         with client.session() as session:
-            writer = ClusterWriter(client, session)
+            writer = ClusterWriter(client, session, guards)
             source = RedisSource(self._server, self._selection, self.findings, writer.accepts)
             reader = self._redis_reader(self.findings, source.admit)
             transfer = self._transfer(source.find_routes())
+            if not overwrite:
+                self._report_job_keys(guards, transfer.routes)
+            if JOB_KEY_EXISTS in self.findings.problems:
+                return ImportResult(transfer, writer.replaced, is_complete=False)
             with _explained_stop("import", transfer):
-                transfer.copy(reader, writer, source.total)
+                try:
+                    transfer.copy(reader, writer, source.total)
+                except JobKeysChangedError as error:
+                    for name in error.names:
+                        self.findings.add(JOB_KEY_CHANGED, error.database, name, error.detail)
+                    return ImportResult(transfer, writer.replaced, is_complete=False)
                 transfer.compare_destination(ClusterReader(client, self._selection.prefix))
                 transfer.compare_source(reader, source.find_routes())
-        return transfer
+                for database in guards.keys() & transfer.routes.values():
+                    guards[database].delete_unused_receipts(session)
+        return ImportResult(transfer, writer.replaced, is_complete=True)
 
     def export_keys(self, client: OneShotClient, *, overwrite: bool) -> Transfer:
         """Copy the Redis databases of a cluster to the server, and compare both sides."""

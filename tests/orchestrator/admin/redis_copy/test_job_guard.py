@@ -1,0 +1,289 @@
+"""`import` and the keys that exist in the cluster, above all those of clients in job databases."""
+
+import pytest
+
+from orchestrator.admin.data.client import OneShotClient
+from orchestrator.errors import TryAgain
+from raftcache.client import Client
+from raftcache.common.redis_databases import RECEIPTS_PREFIX
+from tests.support.shell import cluster_in, run_here
+from tests.support.waiting import BOUND_S
+
+from .servers import DAY_MS, LONG, Server, problems
+
+pytestmark = pytest.mark.processes
+
+CLUSTER = """
+nodes: 1
+base_port: auto
+cache: {never_evict: [14, 15]}
+gateway: {redis: auto}
+"""
+TO_JOBS = "--map-db", "0:15"
+WRITES = {
+    "string": "APPEND string {}",
+    "list": "RPUSH list {}",
+    "hash": "HSET hash {} 1",
+    "set": "SADD set {}",
+    "zset": "ZADD zset 1 {}",
+    "stream": "XADD stream * f {}",
+}
+
+
+@pytest.fixture(scope="module")
+def shell(tmp_path_factory):
+    with cluster_in(tmp_path_factory.mktemp("jobs"), CLUSTER) as shell:
+        yield shell
+
+
+@pytest.fixture(autouse=True)
+def cache(shell):
+    with Client([shell.remembered()["nodes"][0]["client"]], timeout=BOUND_S) as cache:
+        cache.session()  # Wait until the node accepts the newest command version.
+        cache.delete_range("")
+        yield cache
+
+
+@pytest.fixture
+def site(shell):
+    """A Redis client of the cluster's job database."""
+    with Server(int(shell.remembered()["redis"].rpartition(":")[2])) as site:
+        site.run("SELECT 15")
+        yield site
+
+
+def write_each_type(server, element):
+    server.run(*(write.format(element) for write in WRITES.values()))
+
+
+def revisions(cache):
+    return {item.key: item.mod_rev for item in cache.range("", keys_only=True).items}
+
+
+def before_transaction(monkeypatch, number, action):
+    """Run an action after the guard's check, just before the import sends a transaction."""
+    send_once = OneShotClient.send_once
+    sent = []
+
+    def send(client, session, spec):
+        if spec.op == "txn":
+            sent.append(spec)
+            if len(sent) == number:
+                action()
+        return send_once(client, session, spec)
+
+    monkeypatch.setattr(OneShotClient, "send_once", send)
+
+
+def interrupt():
+    raise TryAgain("no node answered")
+
+
+@pytest.mark.parametrize("options", [(), ("--dry-run",)])
+def test_keys_of_clients_stop_the_import_before_its_first_write(
+    shell, source, site, cache, options
+):
+    source.run("SET page 1", "SELECT 1", "SET other 1")
+    write_each_type(source, "old")
+    write_each_type(site, "new")
+    site.run("SET only-here 1")
+    before = revisions(cache)
+
+    report = shell.document("import", source.url, "--map-db", "1:15", *options, code=1)
+
+    assert problems(report) == {"job_key_exists": sorted(WRITES)}
+    assert (report["ok"], report["written"]) == (False, 0)
+    assert revisions(cache) == before
+
+
+def test_refusal_names_the_keys_and_both_remedies(shell, source, site):
+    source.run("RPUSH queue:default job")
+    site.run("RPUSH queue:default job")  # An equal job is still another job.
+
+    code, out, _ = shell("import", source.url, *TO_JOBS)
+
+    assert code == 1
+    for text in ("database 15: queue:default", "Drain the old", "--force", "nothing was written"):
+        assert text in " ".join(out.split())
+
+
+def test_force_replaces_and_counts_the_keys_of_clients(shell, source, site):
+    source.run("SET added 1")
+    write_each_type(source, "old")
+    write_each_type(site, "new")
+
+    predicted = shell.document("import", source.url, *TO_JOBS, "--force", "--dry-run")
+    report = shell.document("import", source.url, *TO_JOBS, "--force")
+
+    assert any("--force would replace 6 keys" in text for text in predicted["warnings"])
+    assert (report["written"], report["replaced"]) == (7, 6)
+    assert "replaced 6 keys in job database 15" in report["warnings"][0]
+    assert site.strings("LRANGE", "list", 0, -1) == [b"old"]
+    assert shell.document("import", source.url, *TO_JOBS)["replaced"] == 7
+
+
+@pytest.mark.parametrize(
+    ("path", "options", "names"),
+    [
+        ("", (), []),
+        ("", TO_JOBS, ["a:1", "b:1"]),
+        ("", (*TO_JOBS, "--prefix", "a:"), ["a:1"]),
+        ("", (*TO_JOBS, "--prefix", "redis/15/b"), ["b:1"]),
+        ("", (*TO_JOBS, "--prefix", "redis/1/"), []),
+        ("", (*TO_JOBS, "--map-db", "1:15"), ["a:1", "b:1", "c:1"]),
+        ("", ("--map-db", "0:14"), []),
+        ("/1", (), []),
+        ("/1", ("--map-db", "1:15"), ["c:1"]),
+    ],
+)
+def test_only_selected_keys_stop_the_import(shell, source, site, path, options, names):
+    source.run("MSET a:1 old b:1 old", "SELECT 1", "SET c:1 old")
+    site.run("MSET a:1 new b:1 new c:1 new")
+
+    report = shell.document("import", source.url + path, *options, code=1 if names else 0)
+
+    assert problems(report).get("job_key_exists", []) == names
+    assert site.strings("MGET", "a:1", "b:1", "c:1") == [b"new"] * 3
+
+
+def test_keys_of_other_databases_are_replaced_and_counted(shell, source, site, cache):
+    write_each_type(source, "old")
+    site.run("SELECT 0", "SET list new", "RPUSH string new")
+
+    code, out, _ = shell("import", source.url)
+
+    assert code == 0
+    assert "; replaced 2 existing keys" in out
+    assert "warning" not in out
+    assert cache.count() == len(WRITES)
+
+
+def test_import_replaces_its_own_keys_after_the_source_has_changed(shell, source, target, cache):
+    source.fill()
+    shell.document("import", source.url, *TO_JOBS)
+    receipts = cache.count(RECEIPTS_PREFIX)
+    source.run("LPOP long-list", "DEL set", "SET set string", "XADD stream * f 1")
+
+    report = shell.document("import", source.url, *TO_JOBS)
+
+    assert report["replaced"] == report["written"] == 14
+    assert cache.count(RECEIPTS_PREFIX) <= receipts + 1  # The order of the keys may differ.
+    assert shell.document("export", target.url, "--map-db", "15:0")["warnings"] == []
+    assert target.contents() == source.contents()
+
+
+def test_keys_that_clients_have_changed_since_an_import_stop_the_next(shell, source, site):
+    write_each_type(source, "old")
+    source.run("SET unchanged 1", "SET watched 1", "RPUSH popped a b")
+    shell.document("import", source.url, *TO_JOBS)
+    write_each_type(site, "new")
+    site.run("LPOP popped", "GET unchanged", "WATCH watched")
+
+    report = shell.document("import", source.url, *TO_JOBS, code=1)
+
+    assert problems(report) == {"job_key_exists": sorted([*WRITES, "popped"])}
+
+
+@pytest.mark.parametrize("number", range(2, 8))
+def test_interrupted_import_is_repeated_from_elsewhere_without_force(
+    shell, source, site, tmp_path, monkeypatch, number
+):
+    source.run("SET small 1", *(("RPUSH", name, *range(LONG)) for name in "ab"))
+    source.run(("PEXPIRE", "a", DAY_MS))
+    with monkeypatch.context() as patch:
+        before_transaction(patch, number, interrupt)
+        shell.document("import", source.url, *TO_JOBS, code=2)
+    source.run("LPOP a", "LPOP b", "SET small 2")
+    monkeypatch.chdir(tmp_path)
+    endpoint = shell.remembered()["nodes"][0]["client"]
+
+    code, out, err = run_here("import", source.url, *TO_JOBS, "--endpoints", endpoint)
+
+    assert code == 0, out + err
+    for name in "ab":
+        assert site.ask("LRANGE", name, 0, -1) == source.ask("LRANGE", name, 0, -1)
+
+
+@pytest.mark.parametrize("kind", WRITES)
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_key_that_a_client_writes_during_the_import_is_kept(
+    shell, source, site, monkeypatch, kind, is_repeated
+):
+    write_each_type(source, "old")
+    if is_repeated:
+        shell.document("import", source.url, *TO_JOBS)
+    written = []
+
+    def write():
+        site.run(WRITES[kind].format("new"))
+        written.append(shell("export")[1])
+
+    before_transaction(monkeypatch, 1, write)
+    report = shell.document("import", source.url, *TO_JOBS, code=1)
+
+    assert problems(report) == {"job_key_changed": [kind]}
+    assert [shell("export")[1]] == written
+
+
+@pytest.mark.parametrize("options", [(), ("--force",)])
+@pytest.mark.parametrize(
+    ("command", "length"), [("RPUSH list new", 501), ("LPOP list", 499), ("DEL list", 0)]
+)
+def test_change_of_a_partly_copied_collection_stops_the_import(
+    shell, source, site, monkeypatch, command, length, options
+):
+    source.run(("RPUSH", "list", *range(LONG)))
+    before_transaction(monkeypatch, 2, lambda: site.run(command))
+
+    report = shell.document("import", source.url, *TO_JOBS, *options, code=1)
+
+    assert problems(report) == {"job_key_changed": ["list"]}
+    assert site.ask("LLEN", "list") == b":%d\r\n" % length
+
+
+def test_key_that_expires_during_a_repeated_import_is_copied(shell, source, site, monkeypatch):
+    source.run("SET result 1")
+    shell.document("import", source.url, *TO_JOBS)
+    before_transaction(monkeypatch, 1, lambda: site.run("PEXPIRE result 0"))
+
+    report = shell.document("import", source.url, *TO_JOBS)
+
+    assert (report["written"], report["replaced"]) == (1, 0)
+
+
+def test_more_keys_than_fit_into_one_transaction_are_guarded(shell, source, site):
+    source.run(("MSET", *range(5_000)))
+    shell.document("import", source.url, *TO_JOBS)
+    site.run("SET 998 new")
+
+    report = shell.document("import", source.url, *TO_JOBS, code=1)
+
+    assert problems(report) == {"job_key_exists": ["998"]}
+
+
+def test_file_replaces_keys_and_warns_about_job_databases(shell, source, site, tmp_path):
+    source.run("RPUSH queue old", "SELECT 1", "MSET page 1 added 1")
+    shell.document("import", source.url, *TO_JOBS)
+    file = str(tmp_path / "keys.jsonl")
+    assert shell.document("export", file)["keys"] == 3  # without the receipt
+    site.run("RPUSH queue new", "SELECT 1", "DEL added")
+
+    code, out, err = shell("import", file)
+    report = shell.document("import", file)
+
+    assert code == 0
+    assert "imported 3 keys; replaced 2 existing keys" in out
+    assert "warning: replaced 1 key in job database 15, such as 'queue'" in err
+    assert (report["replaced"], len(report["warnings"])) == (3, 1)
+    assert problems(shell.document("import", source.url, *TO_JOBS, code=1)) == {
+        "job_key_exists": ["queue"]
+    }
+
+
+def test_dry_run_without_a_cluster_says_that_it_could_not_check(source, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    code, out, _ = run_here("import", source.url, "--dry-run")
+
+    assert code == 0
+    assert "keys that clients have written" in " ".join(out.split("could not check:")[1].split())
