@@ -11,18 +11,27 @@ import math
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from difflib import get_close_matches
 from itertools import islice
 from operator import itemgetter
 from typing import NamedTuple
 
 from raftcache.limits import FRAME_BYTES_MAX
 
-from .rows import BadLine, Row, Warn, checked_row, from_base64, to_base64, ttl_ms_of
+from .numbers import refuse_ambiguous
+from .rows import (
+    BadLine,
+    Row,
+    Warn,
+    checked_row,
+    from_base64,
+    may_be_meant,
+    normal_name,
+    to_base64,
+    ttl_ms_of,
+)
 
 HEADER = b"key,value,ttl_ms,base64\n"
 _COLUMNS = ("key", "value", "ttl_ms", "ttl", "base64")
-_LIKE_A_TTL = re.compile("ttl|expir|time_to_live|lifetime|timeout")
 _TOTAL = re.compile(rb"(?i)\s*(?:grand |sub)?(?:totals?|sum):?\s*")
 _SEPARATORS = ",;\t|"
 _LINES_TO_HEADER_MAX = 100
@@ -35,7 +44,6 @@ _FORMULA = re.compile(rf"'*(?:[\t\r\n]|\s*{_SIGN})")
 _NEEDS_BASE64 = re.compile(rf"[\x00-\x08\x0b-\x1f\x7f]|[;\t\n][ \"]*{_SIGN}")
 """Control characters, and what is a formula for a spreadsheet that expects another separator."""
 _NUMBER = re.compile(rb" *-?[0-9]{1,20}(?:[.,][0-9]{1,20})? *")
-_GROUPED_DIGITS = re.compile(r"[1-9][0-9]{0,2}[.,][0-9]{3}")
 
 
 def encode(rows: Iterable[Row]) -> bytes:
@@ -148,9 +156,7 @@ def _read_header(lines: Iterator[str]) -> _Header:
     for number, line in enumerate(islice(lines, _LINES_TO_HEADER_MAX), 1):
         for separator in _SEPARATORS:
             cells = line.split(separator)
-            names = [
-                re.sub(r"[ -]", "_", cell.strip().strip('"').strip().lower()) for cell in cells
-            ]
+            names = [normal_name(cell.strip().strip('"')) for cell in cells]
             if "key" in names and "value" in names:
                 return _Header(
                     number, separator, cells[1].startswith(" "), names, line == HEADER.decode()
@@ -175,8 +181,7 @@ class _Columns:
             if name in _COLUMNS:
                 if names.count(name) > 1:
                     raise BadLine(header.line, f"there are two columns '{name}'")
-            elif _LIKE_A_TTL.search(name) or get_close_matches(name[:40], _COLUMNS):
-                # Without it, keys could lack their times to live, or be decoded wrongly.
+            elif may_be_meant(name, _COLUMNS):
                 known = ", ".join(_COLUMNS)
                 raise BadLine(
                     header.line,
@@ -229,9 +234,5 @@ def _ttl_ms(ttl_ms: str, ttl: str) -> int | None:
     text = ttl_ms or ttl
     if text.isascii() and ttl_ms.isdigit() and len(text) < 20 and not ttl:  # as exports have it
         return int(text)
-    if _GROUPED_DIGITS.fullmatch(text):
-        raise ValueError(
-            f"the time to live {text} is ambiguous: write it without a separator of thousands, "
-            "or with a unit, as in 1.5s"
-        )
+    refuse_ambiguous(text)
     return ttl_ms_of(ttl_ms, ttl)

@@ -3,15 +3,20 @@
 import base64
 import re
 from collections.abc import Callable
+from difflib import get_close_matches
+from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
 from raftcache.client.requests.recipe_keys import queue_of
 from raftcache.limits import KEY_BYTES_MAX, TTL_MS_MAX
 
 from ....units import parse_duration_ms
+from .numbers import plain_number
 from .parts import Part
 
 _NUMBER = re.compile(r"[0-9]+(\.[0-9]+)?")
+_LIKE_A_TTL = re.compile("ttl|expir|time_to_live|lifetime|timeout")
+_LIKE_AN_ENCODING = {"b64", "base64"}
 
 Warn: TypeAlias = Callable[[str], object]
 """Takes a sentence about a part of a file that is left out."""
@@ -75,10 +80,29 @@ def ttl_ms_of(ttl_ms: str, ttl: str) -> int | None:
     text, unit = (ttl_ms, "ms") if ttl_ms else (ttl, "s")
     if not text or text.lower() == "never":
         return None
+    number = text if _NUMBER.fullmatch(text) else plain_number(text)
     try:
-        return parse_duration_ms(text + unit if _NUMBER.fullmatch(text) else text)
+        return parse_duration_ms(text if number is None else number + unit)
     except ValueError as error:
         raise ValueError(f"the time to live is invalid: {error}") from None
+
+
+def normal_name(name: str) -> str:
+    """Return the name of a column or a field in lowercase, with underscores between its words."""
+    return re.sub(r"[ -]", "_", name.strip().lower())
+
+
+@lru_cache(maxsize=1_000)
+def may_be_meant(name: str, known: tuple[str, ...]) -> bool:
+    """Return whether an unknown column or field may be a wrong name for one of the ``known``.
+
+    It must not be left out then, because keys could lose their times to live or be decoded wrongly.
+    """
+    name = normal_name(re.sub(r"(?<=[a-z])(?=[A-Z][a-z])", "_", name))  # as in timeToLive
+    if name in _LIKE_AN_ENCODING or _LIKE_A_TTL.search(name):
+        return True
+    of_similar_length = [other for other in known if abs(len(other) - len(name)) <= 1]
+    return bool(get_close_matches(name, of_similar_length, cutoff=0.65))
 
 
 def to_base64(data: bytes) -> str:
