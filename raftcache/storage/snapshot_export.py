@@ -1,7 +1,7 @@
-"""Saves snapshots outside of a node's directory, and restores new clusters from them.
+"""Copies snapshots out of a node's directory, and starts new clusters from such files.
 
-An export is a copy of the snapshot file. An existing file is never replaced. The export gets its
-name only after it is complete, durable and verified.
+An export is an exact copy of the snapshot file, unlike a ``backup``. An existing file is never
+replaced. The export gets its name only after it is complete, durable and verified.
 """
 
 import contextlib
@@ -10,19 +10,17 @@ from typing import Final, Protocol
 
 from ..errors import StorageError
 from .files import OS_FILES, Files
-from .snapshot_file import SYNC_BYTES, SnapshotReader, SnapshotWriter, StoredSnapshot, explained
+from .snapshot_file import (
+    SYNC_BYTES,
+    SnapshotBytes,
+    SnapshotReader,
+    SnapshotWriter,
+    StoredSnapshot,
+    explained,
+)
 from .snapshot_format import SnapshotMeta
 
 _UNFINISHED_SUFFIX: Final = ".tmp"
-
-
-class SnapshotBytes(Protocol):
-    """The bytes of a snapshot file, which may be on another host."""
-
-    size_bytes: int
-
-    def raw_read(self, offset: int, count: int) -> bytes:
-        """Return up to ``count`` bytes from ``offset`` on, unchecked."""
 
 
 class Seed(Protocol):

@@ -9,7 +9,7 @@ import contextlib
 import errno
 import re
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
@@ -22,6 +22,7 @@ from .snapshot_format import (
     SLICE_BYTES_MAX,
     TRAILER_BYTES,
     ChunkChain,
+    SnapshotHeader,
     SnapshotMeta,
     bad_snapshot,
     check_in,
@@ -52,6 +53,15 @@ class StoredSnapshot(msgspec.Struct, frozen=True):
     """Length of the file."""
     check: int
     """A checksum of the whole file, which identifies it together with its length."""
+
+
+class SnapshotBytes(Protocol):
+    """The bytes of a snapshot file, which may be on another host."""
+
+    size_bytes: int
+
+    def raw_read(self, offset: int, count: int) -> bytes:
+        """Return up to ``count`` bytes from ``offset`` on, unchecked."""
 
 
 def snapshot_name(index: Index, term: Term) -> str:
@@ -232,33 +242,7 @@ class SnapshotReader:
             CorruptRecord: a byte is not as it was written.
             SnapshotFailed: the file system refused.
         """
-        chunks = ChunkChain(self._header_check)
-        cursor = _Cursor(self, self._header_bytes)
-        parts: list[bytes] = []
-        parts_bytes = 0
-        while True:
-            start = cursor.offset
-            header = cursor.take(CHUNK_HEADER_BYTES)
-            if (fields := decode_chunk_header(header)) is None:
-                raise bad_snapshot(self.path, start, "no chunk begins here")
-            length, more = fields
-            if length == 0:
-                break
-            payload = cursor.take(length)
-            if chunks.add(payload, more=more) != header:
-                raise bad_snapshot(self.path, start, "the checksum of a chunk is wrong")
-            parts.append(payload)
-            parts_bytes += len(payload)
-            if parts_bytes > SLICE_BYTES_MAX:
-                raise bad_snapshot(self.path, start, "a slice has no end")
-            if not more:
-                yield payload if len(parts) == 1 else b"".join(parts)
-                parts.clear()
-                parts_bytes = 0
-        # The header with length 0 is the beginning of the trailer, which is read as a whole.
-        trailer = self.raw_read(start, TRAILER_BYTES)
-        if parts or trailer != chunks.finish()[0] or start + TRAILER_BYTES != self.size_bytes:
-            raise bad_snapshot(self.path, start, "it does not end as it was written")
+        return read_slices(self, self._header, self.path)
 
     def verify(self) -> StoredSnapshot:
         """Read all of it and return what it is.
@@ -287,13 +271,44 @@ class SnapshotReader:
         self.meta = header.meta
         self.cluster_id = header.cluster_id
         self.check = check
-        self._header_bytes, self._header_check = header.length, header.check
+        self._header = header
+
+
+def read_slices(source: SnapshotBytes, file_header: SnapshotHeader, path: str) -> Iterator[bytes]:
+    """Yield the slices that follow a file's header, as :meth:`SnapshotReader.slices` does."""
+    chunks = ChunkChain(file_header.check)
+    cursor = _Cursor(source, file_header.length)
+    parts: list[bytes] = []
+    parts_bytes = 0
+    while True:
+        start = cursor.offset
+        header = cursor.take(CHUNK_HEADER_BYTES)
+        if (fields := decode_chunk_header(header)) is None:
+            raise bad_snapshot(path, start, "no chunk begins here")
+        length, more = fields
+        if length == 0:
+            break
+        payload = cursor.take(length)
+        if chunks.add(payload, more=more) != header:
+            raise bad_snapshot(path, start, "the checksum of a chunk is wrong")
+        parts.append(payload)
+        parts_bytes += len(payload)
+        if parts_bytes > SLICE_BYTES_MAX:
+            raise bad_snapshot(path, start, "a slice has no end")
+        if not more:
+            yield payload if len(parts) == 1 else b"".join(parts)
+            parts.clear()
+            parts_bytes = 0
+    # The header with length 0 is the beginning of the trailer, which is read as a whole.
+    trailer = source.raw_read(start, TRAILER_BYTES)
+    if parts or trailer != chunks.finish()[0] or start + TRAILER_BYTES != source.size_bytes:
+        raise bad_snapshot(path, start, "it does not end as it was written")
 
 
 class _Cursor:
-    """Reads a file sequentially, in blocks."""
+    """Reads a file sequentially, in blocks. No byte is read twice, because it may be downloaded."""
 
-    def __init__(self, reader: SnapshotReader, offset: int) -> None:
+    def __init__(self, reader: SnapshotBytes, offset: int) -> None:
         self._reader = reader
         self._block = b""
         self._position = 0
@@ -303,7 +318,9 @@ class _Cursor:
         """Return the next ``count`` bytes; fewer at the end of the file."""
         end = self._position + count
         if end > len(self._block):
-            self._block = self._reader.raw_read(self.offset, max(count, _BLOCK_BYTES))
+            rest = self._block[self._position :]
+            more = self._reader.raw_read(self.offset + len(rest), max(count, _BLOCK_BYTES))
+            self._block = rest + more
             self._position = 0
             end = count
         taken = self._block[self._position : end]

@@ -31,3 +31,28 @@ def test_a_release_continues_above_the_revisions_of_the_upgraded_cluster(release
             assert cache.set("a", "b") >= restored["next_revision"] > 2**50
     finally:
         new.end()
+
+
+def test_a_backup_of_nodes_of_the_last_release_has_no_deleted_data_and_restores_there(tmp_path):
+    check_out(RELEASES[-1], tmp_path)
+    old = Shell(tmp_path, YAML, root=tmp_path)
+    new = Shell(tmp_path, (tmp_path / "cluster.yaml").read_text())
+    try:
+        old.document("up")
+        with Client.local(tmp_path, timeout=BOUND_S) as cache:
+            cache.set("password", "former secret")
+            saved_rev = cache.set("password", "new")
+            new.document("snapshot", "save", "online")
+        old.document("down")
+        new.document("snapshot", "save", "offline", "--offline")
+        for name in ("online", "offline"):
+            assert b"secret" not in (tmp_path / name).read_bytes()
+            assert old.document("snapshot", "inspect", name)["revision"] == saved_rev
+
+        old.document("snapshot", "restore", "online", "--wipe")
+        old.document("up")
+
+        with Client.local(tmp_path, timeout=BOUND_S) as cache:
+            assert cache.get("password") == b"new"
+    finally:
+        new.end()

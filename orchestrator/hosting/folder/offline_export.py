@@ -17,6 +17,7 @@ from raftcache.client.watch import FROM_NOW
 from raftcache.errors import RaftCacheError
 from raftcache.raft.configuration import Configuration
 from raftcache.raft.types import EntryKind
+from raftcache.storage.backup import SnapshotStream
 from raftcache.storage.directory import open_directory
 from raftcache.storage.files import OS_FILES, kernel_boot_id
 from raftcache.storage.recovery import Recovered
@@ -114,11 +115,8 @@ def data_in_memory(state: ClusterState, notes: ProgressNotes) -> ClusterData:
     return ClusterData(reply["node"], machine, Configuration(voters=()), 1)
 
 
-@contextmanager
-def open_snapshot(
-    data: ClusterData, cluster_id: str, folder: Path, notes: ProgressNotes
-) -> Iterator[SnapshotReader]:
-    """Write a temporary snapshot below ``folder``; yield a reader for it."""
+def snapshot_stream(data: ClusterData, cluster_id: str, notes: ProgressNotes) -> SnapshotStream:
+    """Begin a snapshot of the data."""
     run = data.machine.begin_snapshot()
     meta = SnapshotMeta(
         last_included_index=run.last_applied,
@@ -128,8 +126,16 @@ def open_snapshot(
         contents=run.contents_version,
         taken=SnapshotTime(time.time_ns() // 1_000_000, data.machine.time_ms),
     )
+    return SnapshotStream(cluster_id, meta, _slices(run, notes))
+
+
+@contextmanager
+def open_snapshot(
+    data: ClusterData, cluster_id: str, folder: Path, notes: ProgressNotes
+) -> Iterator[SnapshotReader]:
+    """Write a temporary snapshot below ``folder``; yield a reader for it."""
     with temporary_folder(folder) as scratch:
-        stored = write_snapshot(OS_FILES, str(scratch), cluster_id, meta, _slices(run, notes))
+        stored = write_snapshot(OS_FILES, str(scratch), *snapshot_stream(data, cluster_id, notes))
         with closing(SnapshotReader(OS_FILES, stored.path, cluster_id=cluster_id)) as reader:
             reader.verify()
             yield reader

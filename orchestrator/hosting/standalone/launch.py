@@ -15,12 +15,12 @@ from raftcache.storage.advice import STANDALONE as STATE
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.identity import IDENTITY_NAME, read_identity
 
-from ...admin.snapshots import export_to
+from ...admin.snapshots import save_backup
 from ...errors import BadConfiguration
 from ...files import format_json
 from ...progress import ProgressNotes
 from ..folder.backups import backups_in, describe_folder
-from ..folder.offline_export import data_of_node, open_snapshot
+from ..folder.offline_export import data_of_node, snapshot_stream
 from ..processes.environment import program_environment
 from .options import NodeOptions
 
@@ -155,8 +155,7 @@ def _restore_settings(source: str, state: Path, run: Path, notes: ProgressNotes)
                 hint="name the folder that was the --data of a node, or a saved snapshot",
             )
         data = data_of_node(str(old), identity.cluster_id, identity.node_id, notes)
-        with open_snapshot(data, identity.cluster_id, run, notes) as reader:
-            export_to(reader, made, notes, force=True)
+        save_backup(snapshot_stream(data, identity.cluster_id, notes), made, notes, force=True)
     except (RaftCacheError, OSError) as error:
         raise BadConfiguration(f"--restore: {folder} can't be read: {error}") from error
     return {"restore": str(made), "restore_folder": str(folder)}

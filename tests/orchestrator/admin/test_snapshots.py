@@ -98,16 +98,23 @@ def test_a_timeout_limits_all_tries_together_in_spite_of_progress(node):
     assert node.now == 25
 
 
-def snapshot_from(*replies, linearizable=True, open_taken=itemgetter("snapshot_rev")):
+def snapshot_from(*replies, linearizable=True, open_taken=itemgetter("snapshot_rev"), applied=0):
     prober = Replies(*replies)
     cluster = SimpleNamespace(prober=lambda _: prober, admin_prober=lambda _: prober)
     options = {"linearizable": linearizable, "seconds": None, "notes": ProgressNotes()}
-    return snapshots.snapshot_of(cluster, None, "n1", open_taken, **options)
+    return snapshots.snapshot_of(cluster, None, "n1", open_taken, applied=applied, **options)
 
 
 def test_a_snapshot_includes_the_revision_of_a_read_unless_a_node_was_named():
     assert snapshot_from({"store_rev": 7}, {"snapshot_rev": 6}, {"snapshot_rev": 7}) == 7
     assert snapshot_from({"snapshot_rev": 0}, linearizable=False) == 0
+
+
+def test_a_snapshot_includes_applied_entries_that_took_no_revision():
+    """For example `PERSIST`, while an earlier snapshot is being written."""
+    taken = [{"snapshot_rev": 7, "index": index} for index in (19, 20)]
+    options = {"open_taken": itemgetter("index"), "applied": 20}
+    assert snapshot_from({"store_rev": 7}, *taken, **options) == 20
 
 
 def test_another_snapshot_is_taken_if_the_first_is_deleted_before_it_is_opened():

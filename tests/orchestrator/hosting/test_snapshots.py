@@ -195,7 +195,7 @@ def test_a_long_offline_save_reports_each_step(paths, saved, monkeypatch):
         "checking the files of n1",
         "reading the snapshot",
         "writing the snapshot",
-        "copying the snapshot",
+        "completing the backup",
     ]
     with closing(read_export(str(saved))) as reader:
         assert reader.meta.taken is not None
@@ -208,8 +208,8 @@ def test_a_save_adds_the_time_to_the_snapshot_of_an_older_node(tmp_path, saved):
         contents = snapshots.export_to(old, target, ProgressNotes(), force=False)
         with closing(read_export(str(target))) as new:
             assert (old.meta.taken, new.meta.taken.cluster_ms) == (None, 0)
-            assert list(new.slices()) == list(old.slices())
 
+    assert contents.keys == KEYS
     assert contents.size_bytes == target.stat().st_size
     assert {*tmp_path.iterdir()} == {saved, target}
 
@@ -331,10 +331,10 @@ def test_the_log_of_the_last_node_with_data_can_be_saved(tmp_path: Path) -> None
 
 
 def test_a_save_to_a_full_disk_names_the_file(tmp_path, saved, monkeypatch):
-    def fail(*_paths):
+    def fail(*_arguments):
         raise OSError(errno.ENOSPC, "full")
 
-    monkeypatch.setattr(type(OS_FILES), "rename", fail)
+    monkeypatch.setattr(type(OS_FILES), "write", fail)
 
     with closing(read_export(str(saved))) as reader, pytest.raises(RaftCacheError) as caught:
         snapshots.export_to(reader, tmp_path / "target", ProgressNotes(), force=False)
@@ -355,7 +355,7 @@ def test_a_file_is_replaced_by_the_second_save_only_when_that_is_asked_for(
     snapshots.export_to(reader, target, ProgressNotes(), force=True)
 
     with closing(reader), closing(read_export(str(target))) as copy:
-        assert [*copy.slices()] == [*reader.slices()]
+        assert snapshots.contents_of(copy).keys == KEYS
     assert {*tmp_path.iterdir()} == {saved, target}
     assert target.stat().st_mode & 0o777 == 0o600
 

@@ -162,9 +162,12 @@ def test_a_node_that_never_joined_is_removed_as_a_learner(run, nodes):
 def test_a_snapshot_is_copied_to_this_host(run, nodes: Nodes, tmp_path: Path) -> None:
     for number in range(20):
         nodes.done("n1", "set", key=b"key-%d" % number, value=bytes(100_000))
+    nodes.done("n1", "set", key=b"token", value=b"secret")
+    nodes.done("n1", "delete", key=b"token")
 
     saved = document(run, "snapshot", "save", "saved")
 
+    assert b"secret" not in (tmp_path / "saved").read_bytes()
     assert saved["keys"] == 20
     assert saved["bytes"] > PART_BYTES
     reader = read_export(str(tmp_path / "saved"))
