@@ -167,12 +167,13 @@ def single_node(folder: Path) -> Iterator[list[str]]:
 
 
 @contextlib.contextmanager
-def redis_server(folder: Path, *options: str) -> Iterator[int]:
-    """Run Redis without files; yield its port."""
+def redis_server(folder: Path, *options: str, file: str | None = None) -> Iterator[int]:
+    """Run Redis without saving its data; yield its port. ``file`` is its configuration file."""
     program = require_program("redis-server")
     with contextlib.closing(reserve_ports("127.0.0.1", [1], start=hash(folder))) as reserved:
         port = reserved.base + 1
-        arguments = [program, "--bind", "127.0.0.1", "--port", str(port), "--save", "", *options]
+        command = [program] if file is None else [program, file]
+        arguments = [*command, "--bind", "127.0.0.1", "--port", str(port), "--save", "", *options]
         with subprocess.Popen(arguments, cwd=folder, stdout=subprocess.DEVNULL) as process:
             try:
                 wait_until(lambda: process.poll() is not None or _accepts(port))

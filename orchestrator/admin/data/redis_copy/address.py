@@ -6,6 +6,7 @@ Error messages never quote the URL, because it may contain a password.
 import os
 import re
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Final
 from urllib.parse import parse_qsl, unquote, unquote_to_bytes
 
@@ -36,6 +37,8 @@ class RedisAddress:
     """The database that the URL selects, or None for all databases."""
     tls: dict[str, Any] | None
     """The TLS options for redis-py, or None without TLS."""
+    has_options: bool
+    """Whether the URL has a query, so that another option follows ``&`` instead of ``?``."""
     user: str = field(repr=False)
     password: bytes = field(repr=False)
 
@@ -77,6 +80,7 @@ def parse_url(url: str) -> RedisAddress:
         port=port,
         database=int(database) if database else None,
         tls=_tls_options(options) if found["tls"] else None,
+        has_options=found["query"] is not None,
         user=unquote(found["user"] or "") or options.get("username", ""),
         password=next(filter(None, passwords), b""),
     )
@@ -86,8 +90,10 @@ def _tls_options(options: dict[str, str]) -> dict[str, Any]:
     """Verify the certificate and the host name by default, with every version of redis-py."""
     files: dict[str, str] = {name: options[name] for name in _TLS_FILES if name in options}
     for name, path in files.items():
-        if not os.access(path, os.R_OK):
+        if not os.access(path, os.R_OK) or Path(path).is_dir():
             raise UsageError(f"the file of the option {name} can't be read: {path}")
+    if "ssl_keyfile" in files and "ssl_certfile" not in files:
+        raise UsageError("the option ssl_keyfile needs ssl_certfile, the client's certificate")
     verifies = options.get("ssl_cert_reqs", "").lower() not in {"none", "cert_none"}
     checks_name = options.get("ssl_check_hostname", "").lower() not in {"false", "no", "0"}
     return {

@@ -2,7 +2,7 @@
 
 import sqlite3
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Final, NamedTuple
 
 from raftcache.common.program import PROGRAM
@@ -26,15 +26,16 @@ from .command_check import check_commands, check_notifications, count_calls
 from .findings import Findings, Problem
 from .job_guard import JOB_KEY_CHANGED, JOB_KEY_EXISTS, JobGuard, JobKeysChangedError
 from .ledger import Ledger
+from .optional_commands import Check
 from .redis_reader import Admit, RedisReader
 from .redis_source import NO_DATABASE, RedisSource
-from .redis_writer import RedisWriter
+from .redis_writer import RedisWriter, check_destination
 from .scratch import scratch_database
 from .selection import Selection
 from .server import RedisServer
 from .survey import Survey
 from .transfer import Transfer
-from .unsupported import UnsupportedData
+from .unsupported import UNREADABLE, UnsupportedData
 
 BOUND_KEYS: Final = Problem("bound_keys", "keys that are bound to a session can't be copied")
 
@@ -150,17 +151,16 @@ class RedisCopy:
 
     def export_keys(self, client: OneShotClient, *, overwrite: bool) -> Transfer:
         """Copy the Redis databases of a cluster to the server, and compare both sides."""
+        check_destination(self._server, self.findings)
         reader = ClusterReader(client, self._selection.prefix)
         counts = reader.key_counts()
         transfer = self._transfer(self._export_routes(counts))
         total = sum(counts[database] for database in transfer.routes)
         evictions_before = self._redis_evictions()
-        with _explained_stop("export", transfer), scratch_database() as other_scratch:
-            transfer.copy(reader, RedisWriter(self._server, overwrite=overwrite), total)
-            ignored = Findings(other_scratch)  # What a cluster can't hold is no problem in Redis.
-            transfer.compare_destination(
-                self._redis_reader(ignored, lambda _db, _name, size: size <= VALUE_BYTES_MAX)
-            )
+        with _explained_stop("export", transfer):
+            with closing(RedisWriter(self._server, overwrite=overwrite)) as writer:
+                transfer.copy(reader, writer, total)
+            self._compare_exported_keys(transfer)
             transfer.compare_source(reader, self._export_routes(reader.key_counts()))
             self._report_other_keys(client, reader)
             self._report_other_databases(counts)
@@ -170,8 +170,24 @@ class RedisCopy:
                 )
         return transfer
 
+    def _compare_exported_keys(self, transfer: Transfer) -> None:
+        """Compare the keys in Redis. What a cluster can't hold is no problem there."""
+        with scratch_database() as other_scratch:
+            found = Findings(other_scratch)
+            transfer.compare_destination(
+                self._redis_reader(found, lambda _db, _name, size: size <= VALUE_BYTES_MAX)
+            )
+        if str(Check.STREAMS) in found.unchecked:
+            self.findings.unknown(Check.STREAMS)
+        if unreadable := found.problems.get(UNREADABLE):
+            self.findings.could_not_check(
+                f"{counted(unreadable, 'key')} of the destination that Redis refuses to read"
+            )
+
     def _redis_evictions(self) -> int:
-        return int(self._server.info("stats").get("evicted_keys", 0))
+        if (evicted := self._server.info("stats").get("evicted_keys")) is None:
+            self.findings.unknown(Check.EVICTIONS)
+        return int(evicted or 0)
 
     def _report_other_databases(self, counts: dict[int, int]) -> None:
         """Warn about databases that have keys, but that the URL does not select.

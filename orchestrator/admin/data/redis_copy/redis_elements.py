@@ -17,6 +17,14 @@ from .server import RedisCommand, RedisServer, Refusal
 PAGE_BYTES: Final = 1024 * 1024
 PAGE_ELEMENTS_MAX: Final = 128
 """Pages stay short, because Redis can't limit a reply in bytes and element sizes may vary."""
+LENGTH_COMMANDS: Final = {
+    "string": "STRLEN",
+    "list": "LLEN",
+    "hash": "HLEN",
+    "set": "SCARD",
+    "zset": "ZCARD",
+    "stream": "XLEN",
+}
 _SCANS: Final = {"hash": "HSCAN", "set": "SSCAN", "zset": "ZSCAN"}
 _HIGHEST_ID: Final = b"\xff" * 16
 

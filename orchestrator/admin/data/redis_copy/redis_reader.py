@@ -15,6 +15,7 @@ from ..files.json_elements import parse_id
 from ..files.parts import Part
 from ..files.rows import Row
 from .redis_elements import (
+    LENGTH_COMMANDS,
     PAGE_ELEMENTS_MAX,
     RefusedReadError,
     SpooledCollection,
@@ -31,14 +32,6 @@ SCAN_KEYS: Final = 1_000
 CHUNK_BYTES: Final = 2 * 1024 * 1024
 _ASSUMED_ELEMENT_BYTES: Final = 32 * 1024
 """The assumed size of an element if the server does not offer ``MEMORY USAGE``."""
-_LENGTHS: Final = {
-    "string": "STRLEN",
-    "list": "LLEN",
-    "hash": "HLEN",
-    "set": "SCARD",
-    "zset": "ZCARD",
-    "stream": "XLEN",
-}
 _PTTL_OF_MISSING_KEY: Final = -2
 
 Admit: TypeAlias = Callable[[int, bytes, int], bool]
@@ -101,12 +94,14 @@ class RedisReader:
         for name, reply in zip(names, types, strict=True):
             if isinstance(reply, Refusal):
                 self._unsupported.on_refusal(name, reply.message)
-            elif (kind := reply.decode(errors="replace")) in _LENGTHS:
+            elif (kind := reply.decode(errors="replace")) in LENGTH_COMMANDS:
                 kinds[name] = kind
             elif kind != "none":
                 self._unsupported.on_other_type(name, kind)
         keys = []
-        lengths = self._server.read_all([(_LENGTHS[kind], name) for name, kind in kinds.items()])
+        lengths = self._server.read_all(
+            [(LENGTH_COMMANDS[kind], name) for name, kind in kinds.items()]
+        )
         for (name, kind), length in zip(kinds.items(), lengths, strict=True):
             if isinstance(length, Refusal):
                 self._unsupported.on_refusal(name, length.message)

@@ -9,6 +9,7 @@ from raftcache.operations import REDIS_PREFIXES
 
 from ....display import counted
 from .findings import Findings, Problem
+from .optional_commands import Check
 from .selection import Selection
 from .server import RedisServer, counters_of
 
@@ -18,6 +19,11 @@ NO_DATABASE: Final = Problem(
 )
 HIDDEN_DATABASE: Final = Problem(
     "unreadable_database", "databases that Redis refuses to select can't be copied"
+)
+UNSYNCHRONIZED_REPLICA: Final = Problem(
+    "unsynchronized_replica",
+    "the source is a replica that has not received the data of its master since it started; wait "
+    "until it has, or use the master",
 )
 LONG_NAME: Final = Problem("name_too_long", "keys whose names are too long can't be copied")
 LARGE_VALUE: Final = Problem(
@@ -47,13 +53,10 @@ class RedisSource:
         self._findings = findings
         self._accepts = accepts
         self._routes: dict[int, int] = {}
-        if server.info("replication").get("master_link_status") == "down":
-            findings.warn(
-                "the source is a replica that has lost its master, so its data may be old"
-            )
 
     def find_routes(self) -> dict[int, int]:
         """Return the destination of each selected database that has keys now."""
+        self._check_replication()
         counts = self._key_counts()
         self._routes = {}
         for source, destination in self._selection.routes(counts).items():
@@ -78,6 +81,21 @@ class RedisSource:
             return False
         return True
 
+    def _check_replication(self) -> None:
+        """Report a replica that may lack some of its master's keys."""
+        facts = self._server.info("replication")
+        link = facts.get("master_link_status")
+        if facts.get("master_link_down_since_seconds") == "-1":
+            self._findings.add(UNSYNCHRONIZED_REPLICA, None, str(self._server.address).encode())
+        elif link == "down":
+            self._findings.warn(
+                "the source is a replica that has lost its master, so its data may be old"
+            )
+        elif (is_replica := self._server.is_replica()) is None:
+            self._findings.unknown(Check.ROLE)
+        elif is_replica and link is None:
+            self._findings.unknown(Check.REPLICATION)
+
     def _key_counts(self) -> dict[int, int]:
         counts = {
             int(name[2:]): counters_of(text).get("keys", 0)
@@ -90,19 +108,22 @@ class RedisSource:
 
     def _probe_databases(self) -> dict[int, int]:
         """Find the databases of a server that may hide ``INFO keyspace``."""
-        counts = {}
+        counts: dict[int, int] = {}
         for database in range(_PROBED_DATABASES_MAX):
             if refusal := self._server.select(database):
-                if "permission" in refusal.message:
-                    advice = "allow the user SELECT and INFO, or name one database in the URL"
-                    self._findings.add(
-                        HIDDEN_DATABASE, None, b"databases from %d on" % database, advice
-                    )
-                elif "out of range" not in refusal.message:
-                    self._findings.could_not_check(
-                        f"the databases from {database} on, because Redis refuses SELECT"
-                    )
-                break
+                if "out of range" not in refusal.message:
+                    self._report_hidden_databases(database)
+                return counts
             if size := self._server.read("DBSIZE"):
                 counts[database] = size if isinstance(size, int) else 0
+        self._report_hidden_databases(_PROBED_DATABASES_MAX)
         return counts
+
+    def _report_hidden_databases(self, first: int) -> None:
+        """Report that the databases from ``first`` on may have keys, if any of them is selected."""
+        keyspace = self._server.read("INFO", "keyspace")
+        is_empty = isinstance(keyspace, bytes) and keyspace.strip() == b"# Keyspace"
+        if not is_empty and self._selection.routes(range(first, first + _PROBED_DATABASES_MAX)):
+            self._findings.unknown(Check.DATABASES)
+            advice = "allow the user SELECT and INFO, or name one database in the URL"
+            self._findings.add(HIDDEN_DATABASE, None, b"databases from %d on" % first, advice)

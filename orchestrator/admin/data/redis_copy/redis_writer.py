@@ -1,44 +1,120 @@
 """Writes keys to a Redis server. A collection gets its real name only when it is complete."""
 
+from contextlib import suppress
 from hashlib import sha256
 from itertools import chain
 from typing import Any, Final
 
 from raftcache.common.stream_entries import fields_of, id_text
 
+from ....display import shorten
+from ....errors import CheckFailed
 from ..files.parts import Part
 from ..files.rows import Row
-from .server import RedisCommand, RedisServer, Refusal
+from .findings import Findings
+from .optional_commands import Check
+from .redis_elements import LENGTH_COMMANDS
+from .server import RedisCommand, RedisServer, RedisUnavailable, Refusal
 
 _STAGING_MS: Final = 3_600_000
-"""The staging key of an interrupted export expires after this time."""
+"""A staging key lives this much longer than its collection, so it does not expire half built."""
+
+
+def check_destination(server: RedisServer, findings: Findings) -> None:
+    """Refuse a replica. Even if it accepts writes, its next full synchronization discards them."""
+    if (is_replica := server.is_replica()) is None:
+        findings.unknown(Check.ROLE)
+    elif is_replica:
+        raise CheckFailed(
+            f"{server.address} is a replica; nothing was copied",
+            hint="use the address of its master",
+        )
 
 
 class RedisWriter:
-    """Writes rows.
+    """Writes rows until :meth:`close`.
 
     Without ``overwrite``, ``SET NX`` and ``RENAMENX`` keep existing keys. This also protects a key
     that a client creates during the export.
+
+    Redis may evict a staging key before any command, and the next addition then creates it again.
+    So a key is renamed only if it has the right length after its last addition. If it is evicted
+    after that, nothing is left to rename, and the comparison reports the missing key.
     """
 
     def __init__(self, server: RedisServer, *, overwrite: bool) -> None:
         self._server = server
         self._overwrite = overwrite
+        self._staged: set[bytes] = set()
+        """The collections that may have a staging key in the selected database."""
+        self._existing: set[bytes] = set()
+        """The collections whose remaining parts are skipped, because Redis has their names."""
+
+    def close(self) -> None:
+        """Delete the staging keys of unfinished collections, if Redis can still be reached."""
+        if self._staged:
+            self._server.close()  # An interruption may have left replies unread.
+            with suppress(RedisUnavailable):
+                self._server.send_all([("DEL", _staging_name(name)) for name in self._staged])
 
     def write(self, database: int, rows: list[Row]) -> list[bytes]:
         """Write rows; return the names that were not written because they exist."""
         self._server.read("PING")  # Unlike a write, it reconnects after an idle timeout.
         if refusal := self._server.select(database):
             raise self._server.refused(f"SELECT {database}", refusal)
+        self._begin([row.key for row in rows if row.part and not row.part.offset])
+        wanted = [row for row in rows if row.key not in self._existing]
         # A pipeline continues after an error, so nothing is renamed before these have succeeded.
-        self._send([command for row in rows if row.part for command in _stage(row, row.part)])
-        complete = [row for row in rows if row.is_last]
-        replies = self._send([*map(self._publish, complete)])
-        kept = [row for row, reply in zip(complete, replies, strict=True) if not reply]
+        self._stage([(row, row.part) for row in wanted if row.part])
+        kept = self._publish([row for row in wanted if row.is_last])
+        finished = {row.key for row in rows if row.is_last}
+        kept += self._existing & finished
+        self._existing -= finished
+        self._staged -= finished
+        return kept
+
+    def _begin(self, names: list[bytes]) -> None:
+        """Delete what an earlier export has staged, and find the collections to skip.
+
+        To stage a collection that Redis already has would need its memory twice.
+        """
+        self._send([("DEL", _staging_name(name)) for name in names])
+        if not self._overwrite:
+            kinds = self._send([("TYPE", name) for name in names])
+            self._existing |= {
+                name for name, kind in zip(names, kinds, strict=True) if kind != b"none"
+            }
+
+    def _stage(self, parts: list[tuple[Row, Part]]) -> None:
+        """Add parts to their staging keys, and check that these keys have lost no element."""
+        self._staged |= {row.key for row, _ in parts}
+        self._send([command for row, part in parts for command in _staging_commands(row, part)])
+        newest = {row.key: part for row, part in parts}
+        lengths = self._send(
+            [(LENGTH_COMMANDS[part.type], _staging_name(name)) for name, part in newest.items()]
+        )
+        for (name, part), length in zip(newest.items(), lengths, strict=True):
+            if length != part.end:
+                shown = shorten(name.decode(errors="replace"))
+                raise CheckFailed(
+                    f"{self._server.address} has evicted or lost the unfinished copy of the "
+                    f"{part.type} {shown!r}, so that key was not written",
+                    hint="raise maxmemory in Redis",
+                )
+
+    def _publish(self, rows: list[Row]) -> list[bytes]:
+        """Write strings and rename complete collections; return the names that already exist."""
+        expiries: list[RedisCommand] = [
+            ("PEXPIRE", _staging_name(row.key), row.ttl_ms)
+            for row in rows
+            if row.part and row.ttl_ms is not None
+        ]
+        replies = self._send([*expiries, *map(self._publishing_command, rows)])[len(expiries) :]
+        kept = [row for row, reply in zip(rows, replies, strict=True) if not reply]
         self._send([("DEL", _staging_name(row.key)) for row in kept if row.part])
         return [row.key for row in kept]
 
-    def _publish(self, row: Row) -> RedisCommand:
+    def _publishing_command(self, row: Row) -> RedisCommand:
         if row.part:
             return "RENAME" if self._overwrite else "RENAMENX", _staging_name(row.key), row.key
         lifetime = () if row.ttl_ms is None else ("PX", row.ttl_ms)
@@ -49,13 +125,8 @@ class RedisWriter:
         for command, reply in zip(commands, replies, strict=True):
             # A staging key may have expired or been evicted. The comparison finds out which.
             if isinstance(reply, Refusal) and "no such key" not in reply.message:
-                self._discard_staging_keys(commands)
                 raise self._server.refused(command[0], reply)
         return replies
-
-    def _discard_staging_keys(self, commands: list[RedisCommand]) -> None:
-        staged = {command[1] for command in commands if command[0] != "SET"}
-        self._server.send_all([("DEL", name) for name in staged])
 
 
 def _staging_name(name: bytes) -> bytes:
@@ -67,13 +138,16 @@ def _staging_name(name: bytes) -> bytes:
     return b"%s.raftcache-export-%s" % (name, sha256(name).hexdigest()[:16].encode())
 
 
-def _stage(row: Row, part: Part) -> list[RedisCommand]:
-    """Return the commands that add a part to the staging key of its collection."""
+def _staging_commands(row: Row, part: Part) -> list[RedisCommand]:
+    """Return the commands that add a part to the staging key of its collection.
+
+    That key expires only if the collection does. Otherwise the ``volatile-`` policies would evict
+    it, although Redis could make room for the collection by evicting other keys.
+    """
     name = _staging_name(row.key)
-    commands: list[RedisCommand] = [] if part.offset else [("DEL", name)]
-    commands += _additions(name, part)
-    ttl_ms = row.ttl_ms if row.is_last else _STAGING_MS
-    commands.append(("PERSIST", name) if ttl_ms is None else ("PEXPIRE", name, ttl_ms))
+    commands = _additions(name, part)
+    if row.ttl_ms is not None:
+        commands.append(("PEXPIRE", name, row.ttl_ms + _STAGING_MS))
     return commands
 
 

@@ -11,6 +11,8 @@ from raftcache.common.program import PROGRAM
 from ....errors import EXIT_UNAVAILABLE, CheckFailed, OrchestratorError, UsageError
 from ....extra import MissingPackage
 from .address import PASSWORD_VARIABLES, RedisAddress
+from .connection_hints import hint_for
+from .optional_commands import Check
 
 try:
     import redis
@@ -22,6 +24,8 @@ RedisCommand: TypeAlias = tuple[str | bytes | float, ...]
 _LOGIN_HINT: Final = (
     f"put the password into the variable {PASSWORD_VARIABLES[0]}, and a user name into the URL"
 )
+_LOADING_HINT: Final = "wait until Redis has loaded its data"
+_KEYS_OF_TWO_SLOTS: Final = ("a", "b")
 
 
 class RedisUnavailable(OrchestratorError):  # noqa: N818 - named for the fact
@@ -62,8 +66,8 @@ class RedisServer:
 
     def check_kind(self) -> None:
         """Refuse a server whose keys can't be copied."""
-        facts = self.info("server") | self.info("cluster")
-        mode = facts.get("redis_mode") or facts.get("server_mode")
+        facts = self.info("server") | self.info("cluster") | self.info("persistence")
+        mode = facts.get("redis_mode") or facts.get("server_mode") or self._mode_without_info()
         if "raftcache_version" in facts:
             raise UsageError(
                 f"{self.address} is a gateway of Raft Cache, not Redis; nothing was copied",
@@ -80,6 +84,30 @@ class RedisServer:
                 f"{self.address} is a Sentinel, which has no keys; nothing was copied",
                 hint="use the address of the master, which SENTINEL MASTERS shows",
             )
+        if facts.get("loading") == "1":  # INFO keyspace would list only the databases so far.
+            raise RedisUnavailable(
+                f"{self.address} is loading its data; nothing was copied", hint=_LOADING_HINT
+            )
+
+    def _mode_without_info(self) -> str:
+        """Return "standalone", "cluster" or "sentinel", or raise if the server does not tell."""
+        if mode := self._hello().get("mode"):
+            return mode
+        # A node of a cluster refuses any command whose keys are in different hash slots.
+        reply = self.read("EXISTS", *_KEYS_OF_TWO_SLOTS)
+        if not isinstance(reply, Refusal):
+            return "standalone"
+        if "slot" in reply.message:
+            return "cluster"
+        reply = self.read("CLUSTER", "INFO")
+        if not isinstance(reply, Refusal):
+            return "cluster"
+        if "cluster support disabled" in reply.message:
+            return "standalone"
+        raise CheckFailed(
+            f"{self.address}: could not check {Check.CLUSTER}; nothing was copied",
+            hint="use the address of a standalone server, and allow the user one of these commands",
+        )
 
     def is_replica(self) -> bool | None:
         """Return whether the server is a replica, or None if it does not say."""
@@ -161,7 +189,12 @@ class RedisServer:
 
     def refused(self, command: object, refusal: Refusal) -> CheckFailed:
         """Return the error to raise when Redis refuses a command that the copy requires."""
-        return CheckFailed(f"{self.address} has refused {command}: {refusal.message}")
+        hint = ""
+        if "maxmemory" in refusal.message:
+            hint = "raise maxmemory in Redis"
+        elif "permission" in refusal.message:
+            hint = "change the user's ACL, or select other keys with the URL or --prefix"
+        return CheckFailed(f"{self.address} has refused {command}: {refusal.message}", hint=hint)
 
     def _next_reply(self) -> Any:
         try:
@@ -180,12 +213,8 @@ class RedisServer:
                 hint=_LOGIN_HINT,
             )
         reason = str(error)
-        if isinstance(error, redis.BusyLoadingError):
-            hint = "wait until Redis has loaded its data"
-        elif "CERTIFICATE_VERIFY_FAILED" in reason:
-            hint = "for a private certificate authority, add ?ssl_ca_certs=FILE to the URL"
-        else:
-            hint = "check that Redis runs there, and whether it needs redis:// or rediss:// (TLS)"
+        is_loading = isinstance(error, redis.BusyLoadingError)
+        hint = _LOADING_HINT if is_loading else hint_for(self.address, reason)
         if self.address.password:
             reason = reason.replace(os.fsdecode(self.address.password), "***")
         return RedisUnavailable(f"the connection to {self.address} has failed: {reason}", hint=hint)

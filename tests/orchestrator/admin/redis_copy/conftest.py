@@ -1,6 +1,9 @@
 import pytest
 
 from orchestrator.admin.data.redis_copy.address import PASSWORD_VARIABLES
+from raftcache.client import Client
+from tests.support.shell import cluster_in
+from tests.support.waiting import BOUND_S
 
 from .servers import running_redis
 
@@ -21,3 +24,18 @@ def source(tmp_path_factory):
 def target(tmp_path_factory):
     with running_redis(tmp_path_factory.mktemp("target")) as server:
         yield server
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(tmp_path_factory):
+    with cluster_in(tmp_path_factory.mktemp("cluster"), "nodes: 1\nbase_port: auto") as shell:
+        yield shell
+
+
+@pytest.fixture
+def empty_cluster(shared_cluster):
+    """The shell of a cluster with one node and no keys."""
+    with Client([shared_cluster.remembered()["nodes"][0]["client"]], timeout=BOUND_S) as cache:
+        cache.session()  # Wait until the node accepts the newest command version.
+        cache.delete_range("")
+    return shared_cluster

@@ -73,8 +73,8 @@ class Server(Wire):
 
 
 @contextmanager
-def running_redis(folder, *options):
-    with redis_server(folder, *options) as port, Server(port) as server:
+def running_redis(folder, *options, file=None):
+    with redis_server(folder, *options, file=file) as port, Server(port) as server:
         yield server
 
 
