@@ -110,8 +110,8 @@ class Transfer:
         name = shorten(example.decode(errors="replace"))
         self._findings.warn(
             f"database {database} of the destination also has {counted(count, 'key')} that this "
-            f"copy did not write, such as {name!r}. Delete keys that remain from an earlier copy, "
-            "or finished jobs may run again"
+            f"copy did not write, such as {name!r}. Keep the keys that clients have written. "
+            "Delete keys that remain from an earlier copy, or finished jobs may run again"
         )
 
     def compare_source(self, reader: Reader, routes: dict[int, int]) -> None:
