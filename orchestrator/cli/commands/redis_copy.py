@@ -12,6 +12,8 @@ from raftcache.settings import LimitSettings
 from ...admin.access import leader_evictions
 from ...admin.data.client import TIMEOUT_SECONDS
 from ...admin.data.redis_copy.address import parse_url
+from ...admin.data.redis_copy.dry_run.policies import RedisPolicy, scope_of
+from ...admin.data.redis_copy.dry_run.survey import Survey
 from ...admin.data.redis_copy.findings import Findings, Subject
 from ...admin.data.redis_copy.job_guard import JOB_KEY_EXISTS
 from ...admin.data.redis_copy.procedures import RedisCopy
@@ -19,7 +21,7 @@ from ...admin.data.redis_copy.scratch import scratch_database
 from ...admin.data.redis_copy.selection import Selection
 from ...admin.data.redis_copy.server import RedisServer
 from ...admin.data.redis_copy.transfer import SOURCE_CHANGED, Transfer
-from ...display import counted, from_here
+from ...display import counted
 from ...errors import (
     EXIT_CHECK_FAILED,
     EXIT_OK,
@@ -32,6 +34,7 @@ from ...units import format_size
 from ..command import CommandCall
 from ..console import Console, as_json_value, one_line
 from ..fence import open_client
+from ..planned_cluster import complete_lines, find_planned_cluster
 
 _EXAMPLES = 10
 _JSON_SUBJECTS_MAX = 10_000
@@ -81,30 +84,20 @@ def check_redis(call: CommandCall) -> int:
     """
     console = call.console
     began = time.monotonic()
-    settings, origin = _settings(call)
+    cluster = find_planned_cluster(call)
     with _connected(call, is_import=True) as copy:
-        transfer, survey = copy.dry_run(settings)
+        transfer, (survey, policy, suggested) = copy.dry_run(cluster.spec)
         _check_job_keys(call, copy, transfer)
-        if call.remote is not None:
-            copy.findings.could_not_check("the settings of the cluster at these endpoints")
+        cluster.check(copy.findings)
+        suggested = cluster.with_gateway(suggested)
         seconds = time.monotonic() - began
         keys = counted(transfer.keys.total(), "key")
         console.say(f"checked {keys} of {copy.address}; nothing was written  ({seconds:.1f} s)")
         _say_databases(console, transfer)
-        job_systems = {number: sorted(names) for number, names in survey.job_systems.items()}
-        for database, systems in job_systems.items():
-            console.say(f"jobs: database {database} seems to be used by {', '.join(systems)}")
-        console.say(f"memory needed: about {format_size(survey.memory.total())} of cache.max_bytes")
-        console.say(f"largest value that can be copied: {format_size(survey.largest_bytes)}")
-        lines = "\n".join(survey.suggested_settings())
-        console.say(f"\nlines for cluster.yaml:\n\n{lines}")
+        _say_survey(console, survey, policy, cluster.spec)
+        console.say(f"\n{cluster.describe_changes(suggested)}")
         _say_findings(console, copy.findings)
-        if problems := len(copy.findings.problems):
-            console.say(
-                f"\nnot everything would work with {origin}: {counted(problems, 'problem')}"
-            )
-        else:
-            console.say(f"\neverything that was checked would work with {origin}")
+        console.say(f"\n{_verdict(copy.findings, cluster.origin)}")
         return _finish(
             console,
             copy,
@@ -113,8 +106,14 @@ def check_redis(call: CommandCall) -> int:
             evicted=0,
             memory_bytes=survey.memory.total(),
             largest_value_bytes=survey.largest_bytes,
-            job_databases=[{"database": n, "systems": names} for n, names in job_systems.items()],
-            cluster_yaml=f"{lines}\n",
+            job_databases=[
+                {"database": database, "systems": systems}
+                for database, systems in survey.job_systems.items()
+            ],
+            maxmemory=policy and policy.max_bytes,
+            maxmemory_policy=policy and policy.name,
+            cluster_yaml="".join(f"{line}\n" for line in complete_lines(suggested)),
+            changed_settings=cluster.changes(suggested),
             seconds=round(seconds, 3),
         )
 
@@ -131,14 +130,26 @@ def _check_job_keys(call: CommandCall, copy: RedisCopy, transfer: Transfer) -> N
         )
 
 
-def _settings(call: CommandCall) -> tuple[LimitSettings, str]:
-    """Return the settings for a dry run, and where they come from."""
-    paths = call.paths_if_any if call.remote is None else None
-    if paths is None or paths.file is None:
-        return LimitSettings(), "the default settings"
-    from ...hosting.config.cluster_file import read_spec
+def _say_survey(
+    console: Console, survey: Survey, policy: RedisPolicy | None, settings: LimitSettings
+) -> None:
+    for database, systems in survey.job_systems.items():
+        console.say(f"jobs: database {database} seems to be used by {', '.join(systems)}")
+    console.say(f"memory needed: about {format_size(survey.memory.total())} of cache.max_bytes")
+    console.say(f"largest value that can be copied: {format_size(survey.largest_bytes)}")
+    console.say_wrapped(
+        f"when full: {policy or 'the policy of Redis is unknown'}; the cluster evicts "
+        f"{scope_of(settings.eviction)} at {format_size(settings.cache_bytes)} "
+        f"({settings.eviction}), and otherwise refuses writes"
+    )
 
-    return read_spec(paths.file).spec, f"the settings of {from_here(paths.file)}"
+
+def _verdict(findings: Findings, origin: str) -> str:
+    if problems := len(findings.problems):
+        return f"not everything would work with {origin}: {counted(problems, 'problem')}"
+    warnings = len(findings.warnings)
+    exception = f"apart from {counted(warnings, 'warning')}, " if warnings else ""
+    return f"{exception}everything that was checked would work with {origin}"
 
 
 @contextmanager

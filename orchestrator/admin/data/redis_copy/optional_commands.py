@@ -37,6 +37,13 @@ class Check(Enum):
     GROUP_NAMES = "the names of consumer groups", _READING, ("XINFO GROUPS",)
     EVICTIONS = "whether the export has evicted other keys", Procedure.EXPORT, ("INFO stats",)
     COMMANDS_IN_USE = "the commands in use", Procedure.DRY_RUN, ("INFO commandstats",)
+    CALL_SIZES = (
+        "the commands per script and transaction",
+        Procedure.DRY_RUN,
+        ("INFO commandstats",),
+    )
+    EVICTION_POLICY = "the eviction policy", Procedure.DRY_RUN, ("INFO memory", "CONFIG GET")
+    PAST_EVICTIONS = "whether the site depends on eviction", Procedure.DRY_RUN, ("INFO stats",)
     NOTIFICATIONS = "keyspace notifications", Procedure.DRY_RUN, ("CONFIG GET",)
 
     def __init__(self, subject: str, procedures: Procedure, commands: tuple[str, ...]) -> None:

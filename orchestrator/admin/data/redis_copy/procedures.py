@@ -7,7 +7,6 @@ from typing import Final, NamedTuple
 
 from raftcache.common.program import PROGRAM
 from raftcache.errors import OverQuota
-from raftcache.settings import LimitSettings
 
 from ....display import counted
 from ....errors import (
@@ -22,7 +21,10 @@ from ....progress import ProgressNotes
 from ..client import OneShotClient
 from ..replaced_keys import ReplacedKeys, read_job_databases
 from .cluster_side import VALUE_BYTES_MAX, ClusterReader, ClusterWriter
-from .command_check import check_commands, check_notifications, count_calls
+from .dry_run.command_check import read_statistics
+from .dry_run.eviction_check import Settings
+from .dry_run.prediction import Prediction, predict
+from .dry_run.survey import Survey
 from .findings import Findings, Problem
 from .job_guard import JOB_KEY_CHANGED, JOB_KEY_EXISTS, JobGuard, JobKeysChangedError
 from .ledger import Ledger
@@ -33,7 +35,6 @@ from .redis_writer import RedisWriter, check_destination
 from .scratch import scratch_database
 from .selection import Selection
 from .server import RedisServer
-from .survey import Survey
 from .transfer import Transfer
 from .unsupported import UNREADABLE, UnsupportedData
 
@@ -69,26 +70,20 @@ class RedisCopy:
         self._scratch = scratch
         self._notes = notes
 
-    def dry_run(self, settings: LimitSettings) -> tuple[Transfer, Survey]:
+    def dry_run(self, settings: Settings) -> tuple[Transfer, Prediction[Settings]]:
         """Check the commands and the keys of the server against these settings."""
-        calls = count_calls(self._server)
-        survey = Survey(settings, self.findings)
+        statistics = read_statistics(self._server)
+        survey = Survey(settings, self.findings, self._scratch)
         source = RedisSource(self._server, self._selection, self.findings, survey.accepts)
 
         def admit(database: int, name: bytes, largest_bytes: int) -> bool:
             if is_admitted := source.admit(database, name, largest_bytes):
-                survey.check_size(database, name, largest_bytes)
+                survey.on_key(database, name, largest_bytes)
             return is_admitted
 
         transfer = self._transfer(source.find_routes())
         transfer.copy(self._redis_reader(self.findings, admit), survey, source.total, "checked")
-        check_commands(self._server, calls, self.findings)
-        check_notifications(self._server, self.findings)
-        survey.check_settings()
-        self.findings.could_not_check("options of commands that are newer than Redis 7.0")
-        self.findings.could_not_check("the size of transactions, scripts and future values")
-        self.findings.could_not_check("whether the cluster is fast enough for your load")
-        return transfer, survey
+        return transfer, predict(self._server, statistics, survey, settings, self.findings)
 
     def check_job_keys(
         self, client: OneShotClient, routes: dict[int, int], *, overwrite: bool

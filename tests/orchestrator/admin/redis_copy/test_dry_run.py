@@ -5,6 +5,7 @@ from contextlib import closing
 
 import pytest
 
+from orchestrator.admin.data.redis_copy.optional_commands import Check
 from orchestrator.admin.data.redis_copy.server import RedisServer
 from orchestrator.hosting.processes.ports import reserve_ports
 from tests.support.certificates import make_certificate
@@ -63,6 +64,7 @@ def test_suggested_lines_solve_the_problems(source, tmp_path):
     assert problems(report) == {
         "value_too_large": ["celery"],
         "too_little_memory": ["cache.max_bytes"],
+        "no_redis_gateway": ["gateway.redis"],
     }
     assert report["job_databases"] == [{"database": 3, "systems": ["Celery"]}]
     (tmp_path / "cluster.yaml").write_text(report["cluster_yaml"])
@@ -78,7 +80,8 @@ def test_server_without_optional_commands_is_read(tmp_path):
         server.run("SELECT 9", "SET a 1")
         report = check(server.url)
     assert report["keys"] == 15
-    assert "INFO commandstats" in report["unchecked"][0]
+    unknown = Check.COMMANDS_IN_USE, Check.CALL_SIZES, Check.EVICTION_POLICY
+    assert {*map(str, unknown)} <= {*report["unchecked"]}
 
 
 @pytest.mark.parametrize("variable", ["REDIS_PASSWORD", "REDISCLI_AUTH"])

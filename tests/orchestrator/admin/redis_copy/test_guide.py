@@ -47,7 +47,7 @@ def run_site(folder, settings, *arguments):
 
 
 def test_site_moves_and_returns_with_its_sessions_and_tasks(tmp_path, source):
-    check, up, copy, back, _ = (
+    check, up, copy, back, *_ = (
         [word.replace(SHOWN_REDIS, source.url) for word in call] for call in calls(GUIDE)
     )
     [settings] = programs(GUIDE)

@@ -8,7 +8,7 @@ import pytest
 from orchestrator.admin.data.files.reader import read_rows
 from orchestrator.admin.data.files.rows import BadLine
 from orchestrator.admin.data.redis_copy.address import parse_url
-from orchestrator.admin.data.redis_copy.command_check import is_supported
+from orchestrator.admin.data.redis_copy.dry_run.command_check import is_supported
 from orchestrator.admin.data.redis_copy.selection import Selection
 from orchestrator.errors import UsageError
 from raftcache.gateway.redis.commands.unsupported import refusal

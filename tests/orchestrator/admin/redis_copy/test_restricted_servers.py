@@ -168,7 +168,7 @@ def test_replica_is_a_complete_source_only_after_it_has_synchronized(shell, sour
     target.run(f"REPLICAOF 127.0.0.1 {source.port}")
     for procedure in (Procedure.DRY_RUN, Procedure.IMPORT):
         code, report = run(shell, procedure, target.url)
-        assert (code, problems(report)) == (1, {"unsynchronized_replica": [target.url]})
+        assert (code, problems(report)["unsynchronized_replica"]) == (1, [target.url])
     source.run("ACL SETUSER default +@all")
     wait_until(lambda: b"master_link_status:up" in target.ask("INFO", "replication"))
     report = shell.document("import", target.url)

@@ -1,13 +1,13 @@
 """Finds the commands that a Redis server has executed and that the gateway does not support."""
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftcache.gateway.redis.commands.table import COMMANDS
 
-from ....display import counted
-from .findings import Findings, Problem
-from .optional_commands import Check
-from .server import RedisServer, Refusal, counters_of
+from .....display import counted
+from ..findings import Findings, Problem
+from ..optional_commands import Check
+from ..server import RedisServer, Refusal, counters_of
 
 MISSING_COMMAND: Final = Problem("missing_command", "commands in use that Raft Cache lacks")
 NOTIFICATIONS: Final = Problem(
@@ -21,8 +21,13 @@ _ADMINISTRATION: Final = {
     *("CLIENT CAPA", "CLIENT MAINT_NOTIFICATIONS", "CLIENT PAUSE", "CLIENT UNPAUSE"),
 }
 """Operators, monitors and replicas send these commands. A program rarely depends on them."""
+_RESET: Final = "CONFIG RESETSTAT"
+"""Users send this command before they repeat a dry run, and Redis counts it."""
 _BEFORE_XINFO_STREAM: Final = ("TYPE", "XLEN", "XRANGE", "PTTL")
 """An import sends all these commands before each of its calls of ``XINFO STREAM``."""
+_BLOCKING_POPS: Final = (
+    *("BLMOVE", "BLMPOP", "BLPOP", "BRPOP", "BRPOPLPUSH", "BZMPOP", "BZPOPMAX", "BZPOPMIN"),
+)
 _OWN_SUBCOMMANDS: Final = {
     b"MEMORY": {b"USAGE"},
     b"SCRIPT": {b"EXISTS", b"FLUSH", b"HELP", b"KILL", b"LOAD"},
@@ -30,13 +35,28 @@ _OWN_SUBCOMMANDS: Final = {
 """The subcommands that a command checks itself, so that the table does not list them."""
 
 
-def count_calls(server: RedisServer) -> dict[str, int]:
-    """Return how often the server has executed each command."""
-    return {
-        name.removeprefix("cmdstat_").replace("|", " ").upper(): count
+class Statistics(NamedTuple):
+    """What a server has counted since its statistics were reset. It is empty without ``INFO``."""
+
+    calls: dict[str, int]
+    """The calls of each command that was executed."""
+    microseconds: dict[str, int]
+    totals: dict[str, int]
+    """The counters of ``INFO stats``."""
+
+
+def read_statistics(server: RedisServer) -> Statistics:
+    """Return how often and for how long the server has executed each command."""
+    commands = {
+        name.removeprefix("cmdstat_").replace("|", " ").upper(): counters_of(text)
         for name, text in sorted(server.info("commandstats").items())
-        if name.startswith("cmdstat_") and (count := counters_of(text).get("calls"))
+        if name.startswith("cmdstat_")
     }
+    return Statistics(
+        {name: counters["calls"] for name, counters in commands.items() if counters.get("calls")},
+        {name: counters.get("usec", 0) for name, counters in commands.items()},
+        {name: int(text) for name, text in server.info("stats").items() if text.isdecimal()},
+    )
 
 
 def check_commands(server: RedisServer, calls: dict[str, int], findings: Findings) -> None:
@@ -48,7 +68,7 @@ def check_commands(server: RedisServer, calls: dict[str, int], findings: Finding
         findings.unknown(Check.COMMANDS_IN_USE)
         return
     administration = []
-    for name in (name for name in calls if not is_supported(name)):
+    for name in (name for name in calls if name != _RESET and not is_supported(name)):
         if {name, name.partition(" ")[0]} & _ADMINISTRATION:
             administration.append(name)
         elif _may_be_from_import(name, calls, server.probes):
@@ -89,6 +109,16 @@ def is_supported(name: str) -> bool:
         return False
     known = _OWN_SUBCOMMANDS.get(first, set()).union(command.subcommands or ())
     return not subcommand or subcommand in known
+
+
+def check_blocking_pops(calls: dict[str, int], findings: Findings) -> None:
+    """Warn about the workers of an unknown job system, if no job database is in use."""
+    if pops := [name for name in _BLOCKING_POPS if name in calls]:
+        findings.warn(
+            f"clients wait in {' and '.join(pops)}, as workers do, but no key would be in a job "
+            "database. If a database holds jobs, add it to cache.never_evict, or move it to a job "
+            "database with --map-db"
+        )
 
 
 def check_notifications(server: RedisServer, findings: Findings) -> None:

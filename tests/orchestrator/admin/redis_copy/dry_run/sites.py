@@ -1,0 +1,69 @@
+"""The keys of sample sites, and a user who does exactly what a dry run prints."""
+
+import json
+import re
+from pathlib import Path
+
+from orchestrator.hosting.config.example import example
+from tests.support.shell import run_here
+
+PAGE = bytes(30_000)
+JOB = '{"class":"Mail","jid":"0123456789abcdef01234567"}'
+DAY = 86_400
+
+
+def limit_memory(server, policy, max_bytes="100mb"):
+    server.run(f"CONFIG SET maxmemory {max_bytes}", f"CONFIG SET maxmemory-policy {policy}")
+    server.run("CONFIG RESETSTAT")
+
+
+def pages(count, *expiry, first=0):
+    return [("SET", f"page:{number}", PAGE, *expiry) for number in range(first, first + count)]
+
+
+def write_shipped_file(**settings):
+    """Write the shipped cluster.yaml to the current folder, with other values."""
+    text = example()
+    for name, value in settings.items():
+        text = re.sub(rf"(?m)^( *{name}): .*", rf"\g<1>: {value}", text)
+    Path("cluster.yaml").write_text(text)
+
+
+def dry_run(url, *options, code=0):
+    actual, out, err = run_here("import", url, "--dry-run", "--json", *options)
+    assert actual == code, out + err
+    return json.loads(out)
+
+
+def printed(url, *options):
+    return run_here("import", url, "--dry-run", *options)[1]
+
+
+def suggested_lines(output):
+    found = re.search(r"lines for cluster.yaml:\n\n(.*?)\n\n", output, re.DOTALL)
+    return found[1].splitlines() if found else []
+
+
+def apply_suggestion(url, *options):
+    """Edit cluster.yaml as the comments of the suggested lines say, and return these lines."""
+    suggestion = suggested_lines(printed(url, *options))
+    file = Path("cluster.yaml")
+    lines = file.read_text().splitlines()
+    is_new_section = False
+    for line in suggestion:
+        setting, _, comment = line.partition("  # ")
+        if not line.startswith(" "):
+            is_new_section = comment == "add this section"
+        if is_new_section:
+            lines.append(setting)
+        elif found := re.fullmatch(r"replaces the setting in line (\d+)", comment):
+            lines[int(found[1]) - 1] = setting
+        elif found := re.fullmatch(r"add to the section in line (\d+)", comment):
+            lines[int(found[1]) - 1] += f"\n{setting}"
+    file.write_text("\n".join(lines) + "\n")
+    return suggestion
+
+
+def warning_about(report, words):
+    [warning] = [warning for warning in report["warnings"] if words in warning]
+    return warning
