@@ -31,8 +31,8 @@ class Check(Enum):
     ROLE = "whether the server is a replica", _ALL, ("INFO replication", "HELLO")
     REPLICATION = "whether the replica has the data of its master", _READING, ("INFO replication",)
     DATABASES = "which databases have keys", _READING, ("INFO keyspace", "SELECT")
-    FUNCTIONS = "functions", _READING, ("INFO memory", "FUNCTION LIST")
-    FIELD_TTLS = "expiring hash fields", _READING, ("INFO keyspace", "HPTTL")
+    FUNCTIONS = "functions", _READING, ("FUNCTION LIST",)
+    FIELD_TTLS = "expiring hash fields", _READING, ("HPTTL",)
     STREAMS = "the consumer groups and last IDs of streams", _ALL, ("XINFO STREAM",)
     GROUP_NAMES = "the names of consumer groups", _READING, ("XINFO GROUPS",)
     EVICTIONS = "whether the export has evicted other keys", Procedure.EXPORT, ("INFO stats",)
@@ -58,6 +58,12 @@ class Check(Enum):
         return f"{self.subject}, because Redis refuses {names}"
 
 
-WITHOUT_CHECK: Final = ("DBSIZE", "MEMORY USAGE", "PING")
-"""The optional commands that serve no check. They measure the progress, choose the size of a read,
-and reopen an idle connection."""
+WITHOUT_CHECK: Final = (
+    "DBSIZE",  # Measures the progress.
+    "INFO cluster",  # Confirms the mode in INFO server.
+    "INFO memory",  # Makes FUNCTION LIST unnecessary.
+    "INFO persistence",  # A server that is loading also refuses all reads.
+    "MEMORY USAGE",  # Allows larger reads.
+    "PING",  # Reopens an idle connection.
+)
+"""Other uses of optional commands, in which a refusal leaves nothing unknown."""

@@ -75,7 +75,9 @@ def test_result_says_what_is_unknown(shell, source, tmp_path, check, procedure):
         if check is not Check.REPLICATION:
             server.run("REPLICAOF NO ONE")
         assert check.subject not in str(run(shell, procedure, server.url)[1].get("unchecked"))
-        code, report = run(shell, procedure, without(server, check.commands))
+        # INFO would show that the server has neither functions nor expiring fields.
+        shortcuts = ["INFO"] if check in {Check.FUNCTIONS, Check.FIELD_TTLS} else []
+        code, report = run(shell, procedure, without(server, [*check.commands, *shortcuts]))
     if check is Check.CLUSTER:
         assert str(check) in report["message"]
     else:
@@ -105,7 +107,7 @@ def test_every_command_is_required_or_in_the_table(shell, source, target, monkey
     monkeypatch.setattr(RedisServer, "send_all", record)
     for procedure in Procedure:
         run(shell, procedure, (target if procedure is Procedure.EXPORT else source).url)
-    known = {*REQUIRED, *OPTIONAL, "INFO cluster", "INFO persistence"}
+    known = {*REQUIRED, *OPTIONAL}
     assert not {words for words in sent if not known & {words[0], " ".join(map(str, words))}}
 
 
