@@ -8,6 +8,7 @@ import pytest
 
 from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache.client import Client
+from raftcache.storage.backup import stream_of, write_backup
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.restore import load_keyspace
 from raftcache.storage.snapshot_file import SnapshotReader
@@ -149,6 +150,16 @@ def test_a_saved_snapshot_can_be_read(release, tmp_path):
     snapshot = decompress(release, "kept.snapshot", tmp_path)
 
     assert items_in(snapshot) == expected_items(release, "state")
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_backup_of_a_released_snapshot_has_all_its_keys(release, tmp_path):
+    snapshot = decompress(release, "kept.snapshot", tmp_path)
+
+    with closing(SnapshotReader(OS_FILES, str(snapshot), None)) as reader:
+        write_backup(stream_of(reader, reader.path), str(tmp_path / "backup"))
+
+    assert items_in(tmp_path / "backup") == expected_items(release, "state")
 
 
 def test_a_transaction_that_is_open_in_a_snapshot_can_be_committed(tmp_path):

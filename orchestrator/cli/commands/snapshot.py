@@ -52,10 +52,11 @@ _OPTIONS = {
 def run_snapshot(call: CommandCall) -> None:
     """Save all data to a file while the cluster runs, or create a cluster from such a file.
 
-    A saved file has every write that was acknowledged before the command. `restore` makes a new
-    cluster, with any number of nodes; all sessions have ended in it, and its revisions continue far
-    above the old cluster's revisions. The whole file is checked before anything is created or
-    deleted. `inspect` does the same check, needs no cluster, and ends with exit code 1 if it fails.
+    A saved file has every write that was acknowledged before the command, and no deleted or
+    overwritten values. `restore` makes a new cluster, with any number of nodes; all sessions have
+    ended in it, and its revisions continue far above the old cluster's revisions. The whole file is
+    checked before anything is created or deleted. `inspect` does the same check, needs no cluster,
+    and ends with exit code 1 if it fails.
 
     Examples:
         bin/cluster snapshot save monday.snapshot
