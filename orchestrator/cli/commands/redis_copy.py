@@ -15,7 +15,7 @@ from ...admin.data.redis_copy.address import parse_url
 from ...admin.data.redis_copy.dry_run.policies import RedisPolicy, scope_of
 from ...admin.data.redis_copy.dry_run.survey import Survey
 from ...admin.data.redis_copy.findings import Findings, Subject
-from ...admin.data.redis_copy.job_guard import JOB_KEY_EXISTS
+from ...admin.data.redis_copy.job_guard import JOB_KEY_CHANGED, JOB_KEY_EXISTS
 from ...admin.data.redis_copy.procedures import RedisCopy
 from ...admin.data.redis_copy.scratch import scratch_database
 from ...admin.data.redis_copy.selection import Selection
@@ -49,7 +49,7 @@ def import_from_redis(call: CommandCall) -> int:
         open_client(call, call.options.timeout) as client,
     ):
         first_leader, before = leader_evictions(call.cluster)
-        transfer, replaced, is_complete = copy.import_keys(client, overwrite=call.options.force)
+        transfer, replaced = copy.import_keys(client, overwrite=call.options.force)
         leader, after = leader_evictions(call.cluster)
         if evicted := after - before if leader == first_leader else 0:
             copy.findings.warn(f"the cache is full, and has evicted {counted(evicted, 'key')}")
@@ -58,8 +58,6 @@ def import_from_redis(call: CommandCall) -> int:
         headline = f"imported {counted(transfer.written, 'key')} from {copy.address}"
         headline += replaced.summary()
         fields = {"evicted": evicted, "replaced": replaced.total}
-        if not is_complete:
-            return _report_stop(call.console, copy, transfer, headline, began, **fields)
         return _report_copy(call.console, copy, transfer, headline, began, **fields)
 
 
@@ -178,10 +176,7 @@ def _report_copy(
     console.say(f"{headline}  ({seconds:.1f} s)")
     _say_databases(console, transfer)
     _say_findings(console, copy.findings)
-    if problems := len(copy.findings.problems):
-        console.say(f"\ncompared both sides: {counted(problems, 'problem')}; all other keys match")
-    else:
-        console.say("\ncompared both sides: all copied keys are equal")
+    console.say(f"\n{_outcome(copy.findings)}")
     return _finish(
         console,
         copy,
@@ -193,32 +188,15 @@ def _report_copy(
     )
 
 
-def _report_stop(
-    console: Console,
-    copy: RedisCopy,
-    transfer: Transfer,
-    headline: str,
-    began: float,
-    **fields: Any,
-) -> int:
-    """Report an import that has stopped in order to keep the jobs of clients."""
-    seconds = time.monotonic() - began
-    console.say(f"{headline}  ({seconds:.1f} s)")
-    _say_findings(console, copy.findings)
-    if JOB_KEY_EXISTS in copy.findings.problems:
-        console.say("\nnothing was written: drain the old server, or use --force")
-    else:
-        console.say("\nthe import has stopped: it is incomplete, and nothing was compared")
-    copy.findings.could_not_check("whether both sides are equal, because the import has stopped")
-    return _finish(
-        console,
-        copy,
-        transfer,
-        written=transfer.written,
-        source_changed=False,
-        seconds=round(seconds, 3),
-        **fields,
-    )
+def _outcome(findings: Findings) -> str:
+    """Return the last line of the report of a copy."""
+    if JOB_KEY_EXISTS in findings.problems:
+        return "nothing was written: drain the old server, or use --force"
+    if JOB_KEY_CHANGED in findings.problems:
+        return "the import has stopped: it is incomplete, and nothing was compared"
+    if problems := len(findings.problems):
+        return f"compared both sides: {counted(problems, 'problem')}; all other keys match"
+    return "compared both sides: all copied keys are equal"
 
 
 def _say_databases(console: Console, transfer: Transfer) -> None:

@@ -3,7 +3,7 @@
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from typing import Final, NamedTuple
+from typing import Final
 
 from raftcache.common.program import PROGRAM
 from raftcache.errors import OverQuota
@@ -39,15 +39,6 @@ from .transfer import Transfer
 from .unsupported import UNREADABLE, UnsupportedData
 
 BOUND_KEYS: Final = Problem("bound_keys", "keys that are bound to a session can't be copied")
-
-
-class ImportResult(NamedTuple):
-    """What an import has written."""
-
-    transfer: Transfer
-    replaced: ReplacedKeys
-    is_complete: bool
-    """False if the keys of clients have stopped the import, so that nothing was compared."""
 
 
 class RedisCopy:
@@ -116,10 +107,13 @@ class RedisCopy:
                 for name in guard.client_keys_in(self._server, source, self._selection.prefix):
                     yield destination, name
 
-    def import_keys(self, client: OneShotClient, *, overwrite: bool) -> ImportResult:
+    def import_keys(
+        self, client: OneShotClient, *, overwrite: bool
+    ) -> tuple[Transfer, ReplacedKeys]:
         """Copy the keys of the server to a cluster, and compare both sides.
 
-        Without ``overwrite``, it replaces no key that a client has written in a job database.
+        Without ``overwrite``, it replaces no key that a client has written in a job database. It
+        stops instead, with the problem ``JOB_KEY_EXISTS`` or ``JOB_KEY_CHANGED``.
         """
         guards = self._guards(client, overwrite=overwrite)
         with client.session() as session:
@@ -130,19 +124,20 @@ class RedisCopy:
             if not overwrite:
                 self._report_job_keys(guards, transfer.routes)
             if JOB_KEY_EXISTS in self.findings.problems:
-                return ImportResult(transfer, writer.replaced, is_complete=False)
+                return transfer, writer.replaced
             with _explained_stop("import", transfer):
                 try:
                     transfer.copy(reader, writer, source.total)
                 except JobKeysChangedError as error:
                     for name in error.names:
                         self.findings.add(JOB_KEY_CHANGED, error.database, name, error.detail)
-                    return ImportResult(transfer, writer.replaced, is_complete=False)
+                    self.findings.could_not_check("whether both sides are equal")
+                    return transfer, writer.replaced
                 transfer.compare_destination(ClusterReader(client, self._selection.prefix))
                 transfer.compare_source(reader, source.find_routes())
                 for database in guards.keys() & transfer.routes.values():
                     guards[database].delete_unused_receipts(session)
-        return ImportResult(transfer, writer.replaced, is_complete=True)
+        return transfer, writer.replaced
 
     def export_keys(self, client: OneShotClient, *, overwrite: bool) -> Transfer:
         """Copy the Redis databases of a cluster to the server, and compare both sides."""
