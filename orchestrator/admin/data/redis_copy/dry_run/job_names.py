@@ -4,8 +4,13 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from raftcache.common.job_systems import KEY_PATTERNS
+from raftcache.common.job_systems import KEY_PATTERNS, KeyPattern
 
+_PATTERNS: Final = (
+    *KEY_PATTERNS,
+    # A site is usually checked while its queues are empty, and Sidekiq then has only statistics.
+    KeyPattern("Sidekiq", "string", b"stat:processed:", rb"(.*:)?", rb"\d{4}-\d\d-\d\d"),
+)
 _PREFIXES: Final = {
     "Celery": (b"celery", b"_kombu.", b"unacked"),
     "RQ": (b"rq:",),
@@ -36,7 +41,7 @@ class JobNames:
     def learn(self, name: bytes, key_type: str, members: Sequence[bytes]) -> None:
         """Take note of a key if it identifies a job system."""
         element = members[0] if members else b""
-        pattern = next((one for one in KEY_PATTERNS if one.matches(name, key_type, element)), None)
+        pattern = next((one for one in _PATTERNS if one.matches(name, key_type, element)), None)
         if pattern is None:
             return
         self.systems.add(pattern.system)

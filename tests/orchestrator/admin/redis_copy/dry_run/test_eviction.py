@@ -134,6 +134,7 @@ def test_real_job_systems_cause_a_warning_only_beside_a_cache(source, system, tm
     ("keys", "prefix"),
     [
         ([("RPUSH", "shop:queue:mail", JOB)], "shop:retry"),
+        (["SET stat:processed:2026-01-01 1"], "queue:"),
         (["SET shop:mail:stalled-check 1", "HSET shop:mail:7 data 1"], "shop:mail:"),
         (["ZADD shop:__heartbeats__ 1 worker"], "shop:"),
         ([("SADD", "_kombu.binding.mail", "mail\x06\x16\x06\x16letters")], "letters"),
