@@ -11,7 +11,8 @@ class ReadinessTracker:
     index would make a healthy node switch between ready and behind all the time. A round therefore
     starts with what the leader had committed at that moment, and ends when this node has applied
     it. The node has caught up if its last round took less than an election timeout, and the present
-    one has not taken longer so far.
+    one has not taken longer so far. The same holds for a leader, which applies entries some time
+    after it has committed them.
     """
 
     def __init__(self, node: NodeContext) -> None:
@@ -35,22 +36,26 @@ class ReadinessTracker:
         if is_over:
             self._reached = self._goal if self._is_in_time else 0
         if is_over or self._goal == 0:
-            self._goal = state.leader_commit or 0
+            self._goal = self._leader_commit
             self._ticks = 0
 
     @property
     def has_caught_up(self) -> bool:
         """Whether this node has applied what its leader has committed until lately."""
         state = self._node.raft.state
-        if state.role is Role.LEADER:
-            return state.term_start_index <= state.commit_index == self._node.store.last_applied
         if state.leader_id is None:
             return False
-        if self._has_applied(state.leader_commit or 0):
+        if self._has_applied(self._leader_commit):
             return True
         # A node that installs a snapshot has lost what it had applied.
         is_of_this_term = self._term == state.current_term
         return is_of_this_term and self._is_in_time and self._has_applied(self._reached)
+
+    @property
+    def _leader_commit(self) -> Index:
+        """The leader's commit index, as far as this node knows it."""
+        state = self._node.raft.state
+        return state.commit_index if state.role is Role.LEADER else state.leader_commit or 0
 
     @property
     def _is_in_time(self) -> bool:

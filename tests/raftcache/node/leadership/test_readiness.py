@@ -87,3 +87,24 @@ def test_a_node_whose_last_round_took_too_long_has_not_caught_up() -> None:
         server.store.last_applied, state.leader_commit = applied, applied + 1
         keeping_up.on_tick()
         assert keeping_up.has_caught_up is verdict, round_ticks
+
+
+def test_a_leader_is_ready_while_it_applies_entries_in_time() -> None:
+    cluster, leader, _ = elected()
+    cluster.run_until(lambda: has_caught_up(cluster, leader))
+    cluster.run_ms(1_000)
+    server = cluster.process(leader).server
+    state = server.raft.state
+    timeout_ms = cluster.profile.election_ticks_max * cluster.profile.tick_ms
+
+    state.apply_paused = True
+    cluster.request(leader, "set", key=b"a", value=b"1")
+    cluster.run_until(lambda: server.store.last_applied < state.commit_index)
+    assert has_caught_up(cluster, leader)
+
+    cluster.run_until(lambda: not has_caught_up(cluster, leader), within_ms=timeout_ms)
+    assert cluster.leader() == leader
+
+    state.apply_paused = False
+    assert cluster.ask(leader, "set", key=b"a", value=b"2")["ok"]
+    cluster.run_until(lambda: has_caught_up(cluster, leader))
