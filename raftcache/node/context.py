@@ -91,6 +91,8 @@ class NodeContext(BaseNode):
     waiting_workers: WaitingWorkers = field(default_factory=WaitingWorkers)
     job_search: JobSearch = field(default_factory=JobSearch)
     gateway_reports: GatewayReports = field(default_factory=GatewayReports)
+    restores_with_peers: bool = False
+    """Whether this node is set to restore a cluster of several nodes, which may not vote yet."""
     _header_leader: ServerId | None = field(default=None, init=False)
 
     def __post_init__(self, metrics: NodeMetrics, on_refused: Callable[[bytes], None]) -> None:

@@ -94,6 +94,7 @@ class ServerSetup(NamedTuple):
     live: LiveTopic | None = None
     settings_file: SettingsFile | None = None
     restore_check: RestoreCheck | None = None
+    restores_with_peers: bool = False
     alarm_log: AlarmLog | None = None
 
 
@@ -156,6 +157,7 @@ class Server(NodeContext):
             faults=setup.faults,
             metrics=NodeMetrics(setup.clock, setup.sync_times),
             on_refused=self._decoder.forget,
+            restores_with_peers=setup.restores_with_peers,
         )
         self.client_role = setup.client_role
         self._settings_file = setup.settings_file
