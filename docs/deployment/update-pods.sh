@@ -1,6 +1,7 @@
 #!/bin/sh
 # Replaces the pods of a cluster that have an outdated image or outdated settings, one at a time.
-# A ready pod is only stopped while all pods are ready. Interrupt and repeat this at any time.
+# A ready node is only stopped while all nodes are ready. The gateways are started or replaced last.
+# Interrupt and repeat this at any time.
 set -eu
 name=${1:?"usage: $0 STATEFULSET [options of kubectl, such as --namespace]"}
 shift
@@ -13,8 +14,8 @@ evict() {
         kubectl "$@" create --raw "/api/v1/namespaces/$namespace/pods/$pod/eviction" -f - 2>&1
 }
 
-# Reads the pods, and prints `done`, `replace POD`, or what to wait for.
-next_step() {
+# Reads the pods of the nodes, and prints `done`, `replace POD`, or what to wait for.
+next_node_step() {
     awk -v revision="$revision" -v replicas="$replicas" '
         NF == 0 { next }
         { pods++; is_ready = $3 == "<none>" && $4 == "True" }
@@ -29,24 +30,81 @@ next_step() {
         }'
 }
 
+# Reads the running pods of the gateways, and prints `done`, `resume`, or what to wait for.
+next_gateway_step() {
+    running=$(grep -c . || :)
+    if [ "$gateway_generation" != "$gateway_observed" ]; then
+        echo "waiting until Kubernetes has seen the change"
+    elif [ "$wanted" = 0 ]; then
+        echo done
+    elif [ "$updated $existing" != "$wanted $wanted" ] && [ "$paused" = true ]; then
+        echo resume
+    elif [ "$updated $existing $available" != "$wanted $wanted $wanted" ]; then
+        echo "waiting for new gateways to be ready; \`kubectl describe pods\` shows their problems"
+    elif [ "$running" != "$wanted" ]; then
+        echo "waiting for old gateways to stop"
+    else
+        echo done
+    fi
+}
+
+# Sets the variables that describe the gateways. They are empty if the cluster has no gateways.
+read_gateways() {
+    found=$(kubectl "$@" get deployment "$name-gateway" --ignore-not-found --no-headers \
+        -o "custom-columns=$of_gateways")
+    read -r version paused gateway_generation gateway_observed wanted updated existing available <<END
+$found
+END
+}
+
+# Lets Kubernetes replace the gateways, unless a manifest was applied since `read_gateways`.
+resume() {
+    change="{\"metadata\": {\"resourceVersion\": \"$version\"}, \"spec\": {\"paused\": false}}"
+    kubectl "$@" patch deployment "$name-gateway" --type merge --patch "$change" 2>&1
+}
+
+pause() {
+    kubectl "$@" patch deployment "$name-gateway" --patch '{"spec": {"paused": true}}' >/dev/null
+}
+
+of_gateways='A:metadata.resourceVersion,B:spec.paused,C:metadata.generation'
+of_gateways="$of_gateways,D:status.observedGeneration,E:spec.replicas,F:status.updatedReplicas"
+of_gateways="$of_gateways,G:status.replicas,H:status.availableReplicas"
 of_set='A:metadata.namespace,B:spec.replicas,C:metadata.generation,D:status.observedGeneration'
 of_set="$of_set,E:status.updateRevision"
 of_pod='A:metadata.name,B:metadata.labels.controller-revision-hash,C:metadata.deletionTimestamp'
 of_pod="$of_pod"',D:status.conditions[?(@.type=="Ready")].status'
 labels="app.kubernetes.io/name=raftcache,app.kubernetes.io/instance=$name"
+gateway_labels="app.kubernetes.io/name=raftcache-gateway,app.kubernetes.io/instance=$name"
 said=
+version=
+trap '[ -z "$version" ] || pause "$@"' EXIT
+trap 'exit 1' HUP INT TERM
 while :; do
+    # In this order, because a manifest changes the nodes before it changes the gateways.
+    read_gateways "$@"
     found=$(kubectl "$@" get statefulset "$name" --no-headers -o "custom-columns=$of_set")
     read -r namespace replicas generation observed revision <<END
 $found
 END
     pods=$(kubectl "$@" get pods --selector "$labels" --no-headers -o "custom-columns=$of_pod")
-    step=$(echo "$pods" | next_step)
+    step=$(echo "$pods" | next_node_step)
     [ "$generation" = "$observed" ] || step="waiting until Kubernetes has seen the change"
+    if [ "$step" = done ] && [ -n "$version" ]; then
+        pods=$(kubectl "$@" get pods --selector "$gateway_labels" -o name \
+            --field-selector status.phase=Running)
+        step=$(echo "$pods" | next_gateway_step)
+    fi
     case $step in
     done)
-        echo "all $replicas pods are up to date and ready"
+        echo "all $replicas pods${version:+ and $wanted gateways} are up to date and ready"
         exit 0
+        ;;
+    resume)
+        answer=$(resume "$@") && step="updating the gateways" || case $answer in
+        *Conflict*) step="waiting until Kubernetes has seen the change" ;;
+        *) echo "the gateways were not updated: $answer" >&2 && exit 1 ;;
+        esac
         ;;
     replace*)
         pod=${step#replace }

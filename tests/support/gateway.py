@@ -239,10 +239,8 @@ class Running:
         self._settings = Settings(
             format=1,
             cluster="test",
-            host="127.0.0.1",
-            port=0,
             nodes=nodes,
-            **{"value_bytes": VALUE_BYTES, **settings},
+            **{"host": "127.0.0.1", "port": 0, "value_bytes": VALUE_BYTES, **settings},
         )
         self._started = threading.Event()
         self._is_stopping = False

@@ -3,6 +3,7 @@
 from typing import Any
 
 from ..config.spec import Spec
+from ..supervision.gateway import STOP_SECONDS_MAX
 from . import commands
 from .commands import (
     DEFAULT_CONTAINERS,
@@ -12,6 +13,7 @@ from .commands import (
     node_arguments,
     probes_port,
 )
+from .sizes import start_seconds
 from .yaml_files import MERGE, write_documents
 
 FILE = "compose.yaml"
@@ -103,7 +105,8 @@ def _gateway(spec: Spec, nodes: list[str], image: str) -> dict[str, Any]:
     url = f"https://127.0.0.1:{commands.https_port(spec)}/readyz"
     return {
         "command": ["gateway", f"--redis-advertise={address}", *arguments],
-        **_service(image, url, f",r.HTTPSHandler(context={trusting})"),
+        **_service(spec, image, url, f",r.HTTPSHandler(context={trusting})"),
+        "stop_grace_period": f"{round(STOP_SECONDS_MAX)}s",
         "ports": [f"127.0.0.1:{port}:{port}" for port in ports],
         "volumes": [f"keys:{_KEYS}"],
     }
@@ -113,10 +116,10 @@ def _shared(spec: Spec, nodes: list[str], image: str) -> dict[str, Any]:
     """Return what is the same for all nodes."""
     probes = f"127.0.0.1:{probes_port(spec)}"
     arguments = node_arguments(spec, nodes, data=f"{_DATA}/node", keys=_KEYS, http=probes)
-    return {"command": ["node", *arguments], **_service(image, f"http://{probes}/readyz")}
+    return {"command": ["node", *arguments], **_service(spec, image, f"http://{probes}/readyz")}
 
 
-def _service(image: str, url: str, handlers: str = "") -> dict[str, Any]:
+def _service(spec: Spec, image: str, url: str, handlers: str = "") -> dict[str, Any]:
     """Return the fields of a service that is healthy when this URL answers."""
     return {
         "image": image,
@@ -135,6 +138,6 @@ def _service(image: str, url: str, handlers: str = "") -> dict[str, Any]:
                 ),
             ],
             "interval": "2s",
-            "start_period": "30s",
+            "start_period": f"{start_seconds(spec)}s",
         },
     }

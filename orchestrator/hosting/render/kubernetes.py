@@ -4,7 +4,7 @@ from typing import Any
 
 from ..config.spec import Spec
 from ..supervision.gateway import STOP_SECONDS_MAX
-from . import commands
+from . import commands, gateway_probe
 from .commands import (
     DEFAULT_CONTAINERS,
     Containers,
@@ -22,6 +22,8 @@ USER_ID = 10_001
 _EVENTS_OFFSET = 200
 _PRE_STOP_SECONDS = 10
 """How long a gateway goes on listening while all hosts learn that its Service has dropped it."""
+_START_SECONDS = 300
+"""How long a process may take to open its ports. On a busy host, its imports take minutes."""
 _DATA = "/data"
 _KEYS = "/keys"
 _WITHOUT_PRIVILEGES = {
@@ -44,7 +46,7 @@ def render_kubernetes(spec: Spec, containers: Containers = DEFAULT_CONTAINERS) -
                 _disruption_budget(name, name, _labels(name)),
             ),
             (_SET_COMMENT, _stateful_set(name, pods, spec, containers)),
-            *(_gateways(name, pods, spec, containers.image) if spec.redis_host else ()),
+            *(_gateways(name, spec, containers.image) if spec.redis_host else ()),
         )
     }
 
@@ -193,6 +195,7 @@ def _container(name: str, pods: list[str], spec: Spec, image: str) -> dict[str, 
             {"name": "clients", "containerPort": port},
             {"name": "probes", "containerPort": probes_port(spec)},
         ],
+        "startupProbe": _startup_probe("/livez", _START_SECONDS + start_seconds(spec)),
         "readinessProbe": _probe("/readyz", seconds=2, failures=2),
         "livenessProbe": _probe("/livez", seconds=10, failures=start_seconds(spec) // 10),
         "resources": {"requests": {"cpu": "250m", **memory}, "limits": memory},
@@ -204,7 +207,7 @@ def _container(name: str, pods: list[str], spec: Spec, image: str) -> dict[str, 
     }
 
 
-def _gateways(cluster: str, pods: list[str], spec: Spec, image: str) -> list[Document]:
+def _gateways(cluster: str, spec: Spec, image: str) -> list[Document]:
     """Return two gateways, with a Service for caches and a Service for job systems."""
     name = f"{cluster}-gateway"
 
@@ -221,11 +224,12 @@ def _gateways(cluster: str, pods: list[str], spec: Spec, image: str) -> list[Doc
         "matchLabelKeys": ["pod-template-hash"],
         "labelSelector": {"matchLabels": labels()},
     }
-    pod = _running(_gateway_container(cluster, pods, spec, ports, image), name)
+    pod = _running(_gateway_container(cluster, spec, ports, image), name)
     # A gateway that is killed while it stops may deliver the elements of its pops twice.
     pod["terminationGracePeriodSeconds"] = _PRE_STOP_SECONDS + round(STOP_SECONDS_MAX)
     deployment = {
         "replicas": 2,
+        "paused": True,
         "strategy": {"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}},
         "selector": {"matchLabels": labels()},
         "template": {
@@ -235,11 +239,16 @@ def _gateways(cluster: str, pods: list[str], spec: Spec, image: str) -> list[Doc
     }
     files = [f"keys/{commands.CREDENTIAL}", commands.CERTIFICATE, commands.CERTIFICATE_KEY]
     comment = f"""
-Gateways for clients of Redis. They start when their secret exists, with a certificate for
+Gateways for clients of Redis. They need a secret with a certificate for
 {name}.NAMESPACE.svc and {cluster}-jobs.NAMESPACE.svc, and a file of tokens.
 The nodes need the new trusted.json.
   raftcache credentials add keys gateway --role write
-  kubectl create secret generic {name} --from-file={",".join([*files, commands.TOKENS])}"""
+  kubectl create secret generic {name} --from-file={",".join([*files, commands.TOKENS])}
+  docs/deployment/update-pods.sh {cluster}
+- paused: an upgrade must replace the gateways after the nodes. So applying this file neither
+  starts nor replaces a gateway; update-pods.sh does both.
+- readinessProbe: a gateway that can't serve requests is ready only if no other gateway can, so
+  that workers can connect and wait while the nodes have no majority."""
     url = f"rediss://:TOKEN@{name}.NAMESPACE.svc:{ports['redis']}"
     return [
         (f"Clients of Redis connect to {url}.", service),
@@ -253,16 +262,15 @@ def _jobs_service(cluster: str, spec: Spec, selector: dict[str, str]) -> Documen
     name = f"{cluster}-jobs"
     port = commands.redis_port(spec)
     comment = f"""
-Job systems connect to rediss://:TOKEN@{name}.NAMESPACE.svc:{port}. This Service also accepts
-connections while the nodes have no majority, so that workers wait instead of exiting."""
-    ports = {"redis": port}
-    return comment, _service(name, cluster, ports, publishNotReadyAddresses=True, selector=selector)
+Job systems connect to rediss://:TOKEN@{name}.NAMESPACE.svc:{port}."""
+    return comment, _service(name, cluster, {"redis": port}, selector=selector)
 
 
 def _gateway_container(
-    cluster: str, pods: list[str], spec: Spec, ports: dict[str, int], image: str
+    cluster: str, spec: Spec, ports: dict[str, int], image: str
 ) -> dict[str, Any]:
-    nodes = [f"{pod}.{cluster}-nodes.$(NAMESPACE).svc" for pod in pods]
+    # The Service stays the same when nodes are added or removed, and any node names all members.
+    nodes = [f"{cluster}.$(NAMESPACE).svc"]
     arguments = commands.gateway_arguments(spec, nodes, files=_KEYS, http_host="0.0.0.0")  # noqa: S104
     service = f"{cluster}-gateway.$(NAMESPACE).svc"
     https = {"port": "https", "scheme": "HTTPS"}
@@ -274,8 +282,14 @@ def _gateway_container(
         "ports": [
             {"name": port_name, "containerPort": number} for port_name, number in ports.items()
         ],
-        "readinessProbe": _probe("/readyz", seconds=2, failures=3, **https),
-        "livenessProbe": _probe("/healthz", seconds=10, failures=3, **https),
+        "startupProbe": _startup_probe("/healthz", _START_SECONDS, **https),
+        "readinessProbe": {
+            "exec": {"command": gateway_probe.probe_command(f"{cluster}-gateway", ports["https"])},
+            "periodSeconds": 5,
+            "timeoutSeconds": gateway_probe.SECONDS_MAX,
+            "failureThreshold": 2,
+        },
+        "livenessProbe": _probe("/healthz", seconds=10, failures=6, **https),
         "lifecycle": {"preStop": {"exec": {"command": ["sleep", str(_PRE_STOP_SECONDS)]}}},
         "resources": {
             "requests": {"cpu": "100m", "memory": "512Mi"},
@@ -288,6 +302,11 @@ def _gateway_container(
 
 def _from_field(variable: str, field: str) -> dict[str, Any]:
     return {"name": variable, "valueFrom": {"fieldRef": {"fieldPath": f"metadata.{field}"}}}
+
+
+def _startup_probe(path: str, seconds_max: int, **request: str) -> dict[str, Any]:
+    """Return the probe that has to succeed once before the other probes begin."""
+    return _probe(path, seconds=2, failures=seconds_max // 2, **request)
 
 
 def _probe(path: str, *, seconds: int, failures: int, **request: str) -> dict[str, Any]:

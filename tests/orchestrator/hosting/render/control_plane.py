@@ -15,6 +15,9 @@ from tests.support.waiting import wait_until
 PATH = f"{KUBERNETES}:{os.environ['PATH']}"
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl")
 _PORT = 6443
+_CONTROLLERS = "statefulset,deployment,replicaset,endpointslice,disruption,garbagecollector"
+HOST = "host"
+"""The only Node object. A Service leaves out pods whose host is unknown."""
 
 
 def skip_unless_installed():
@@ -24,7 +27,7 @@ def skip_unless_installed():
 
 
 class ControlPlane:
-    """etcd, the API server and the controllers. There is no scheduler, and no host for pods."""
+    """etcd, the API server and the controllers. There is no scheduler, and no real host."""
 
     def __init__(self, folder):
         self._folder = folder
@@ -52,9 +55,10 @@ class ControlPlane:
             "--disable-admission-plugins=ServiceAccount",
         )
         wait_until(self._is_ready, "the API server is ready", seconds=180, pause_s=0.3)
+        self.request("POST", "/api/v1/nodes", {"metadata": {"name": HOST}})
         self._run(
             "kube-controller-manager --kubeconfig=config --secure-port=0 --leader-elect=false",
-            "--controllers=statefulset,disruption,garbagecollector",
+            f"--controllers={_CONTROLLERS}",
         )
 
     def close(self):

@@ -1,17 +1,21 @@
-"""Does the work of the kubelet for one StatefulSet: its pods are real nodes on loopback."""
+"""Does the work of the kubelet for one cluster.
+
+The pods of the StatefulSet are real nodes on loopback. The pods of gateways have no process.
+"""
 
 import threading
 from contextlib import closing, suppress
 from http.client import HTTPConnection
 
-from raftcache import __version__
 from tests.support.standalone_nodes import own_network
 
+from .control_plane import HOST
 from .generated import pod_command
 from .loopback import Node
 
 PODS_MAX = 5
 POLL_S = 0.2
+GATEWAY = "raftcache-gateway"
 
 
 class Kubelet:
@@ -33,6 +37,10 @@ class Kubelet:
         """Names of the pods whose containers are about to be killed and started again."""
         self.stops = []
         """For each node that Kubernetes has stopped: its name, and the others that served then."""
+        self.gateway_starts = []
+        """For each gateway that has started: its image, and the images of the ready nodes then."""
+        self._gateways = {}
+        """The address of each gateway's pod."""
         self._nodes = {}
         self._serving = set()
         """The nodes that run, and have been ready since their start."""
@@ -40,8 +48,9 @@ class Kubelet:
         self._thread = threading.Thread(target=self._run)
         self._thread.start()
 
-    def pods(self):
-        found = self._request("GET", self._path)["items"]
+    def pods(self, program="raftcache"):
+        path = f"{self._path}?labelSelector=app.kubernetes.io/name={program}"
+        found = self._request("GET", path)["items"]
         return {pod["metadata"]["name"]: pod for pod in found}
 
     def volume(self, name):
@@ -56,13 +65,13 @@ class Kubelet:
 
     def _run(self):
         while not self._closing.wait(POLL_S):
-            for name, pod in self.pods().items():
+            for name, pod in (self.pods() | self.pods(GATEWAY)).items():
                 self._sync(name, pod)
 
     def _sync(self, name, pod):
         path = f"{self._path}/{name}"
         if "nodeName" not in pod["spec"]:
-            binding = {"metadata": {"name": name}, "target": {"name": "host"}}
+            binding = {"metadata": {"name": name}, "target": {"name": HOST}}
             self._request("POST", f"{path}/binding", binding)
         elif "deletionTimestamp" in pod["metadata"]:
             if name in self._nodes:
@@ -71,17 +80,30 @@ class Kubelet:
                 self._nodes.pop(name).stop()
             only_this = {"uid": pod["metadata"]["uid"]}
             self._request("DELETE", path, {"gracePeriodSeconds": 0, "preconditions": only_this})
+        elif pod["metadata"]["labels"]["app.kubernetes.io/name"] == GATEWAY:
+            self._start_gateway(name, pod)
         else:
-            ready = self._keep_running(name, pod)
-            if pod["status"]["phase"] != "Running" or ready != is_ready(pod):
-                conditions = [{"type": "Ready", "status": str(ready)}]
-                status = {"phase": "Running", "conditions": conditions}
-                self._request("PATCH", f"{path}/status", {"status": status})
+            self._report(pod, self._keep_running(name, pod))
+
+    def _report(self, pod, ready, **status):
+        if pod["status"]["phase"] != "Running" or ready != is_ready(pod):
+            status |= {"phase": "Running", "conditions": [{"type": "Ready", "status": str(ready)}]}
+            path = f"{self._path}/{pod['metadata']['name']}/status"
+            self._request("PATCH", path, {"status": status})
+
+    def _start_gateway(self, name, pod):
+        """Give the pod an address, which it has even if its image can't be pulled."""
+        if name not in self._gateways:
+            self._gateways[name] = f"10.1.0.{len(self._gateways) + 1}"
+            nodes = [image_of(node) for node in self.pods().values() if is_ready(node)]
+            self.gateway_starts.append((image_of(pod), nodes))
+        address = self._gateways[name]
+        self._report(pod, _can_start(pod), podIP=address, podIPs=[{"ip": address}])
 
     def _keep_running(self, name, pod):
-        """Return whether the node is ready. Any other image than that of the project fails."""
+        """Return whether the node is ready."""
         (container,) = pod["spec"]["containers"]
-        if name in self.down or container["image"] != f"raftcache:{__version__}":
+        if name in self.down or not _can_start(pod):
             self._serving.discard(name)
             if name in self._nodes:
                 self._nodes.pop(name).kill()
@@ -101,6 +123,15 @@ class Kubelet:
                 self._serving.add(name)
                 return True
         return False
+
+
+def image_of(pod):
+    return pod["spec"]["containers"][0]["image"]
+
+
+def _can_start(pod):
+    """Any other image than those of the project fails."""
+    return image_of(pod).startswith("raftcache:")
 
 
 def is_ready(pod):

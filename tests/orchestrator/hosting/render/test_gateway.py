@@ -60,9 +60,11 @@ def test_there_is_no_gateway_without_the_setting(target):
 
 
 @pytest.mark.parametrize("target", TARGETS)
-def test_a_gateway_knows_all_nodes_and_needs_tls_and_tokens(target):
+def test_a_gateway_finds_the_nodes_and_needs_tls_and_tokens(target):
     settings = settings_of(target)
     hosts = [node.host for node in COMMANDS[target](FILES[target])]
+    if target == "kubernetes":
+        hosts = ["shop.default.svc"]
 
     assert settings.seeds == [f"tcp://{host}:9000" for host in hosts]
     assert (settings.redis.port, settings.value_bytes) == (9079, 2 * 1024 * 1024)
@@ -112,6 +114,7 @@ def test_a_gateway_has_as_long_to_stop_as_on_one_host():
     _, pause = container["lifecycle"]["preStop"]["exec"]["command"]
 
     assert POD["spec"]["terminationGracePeriodSeconds"] >= int(pause) + STOP_SECONDS_MAX
+    assert int(SERVICES["gateway"]["stop_grace_period"].removesuffix("s")) >= STOP_SECONDS_MAX
 
 
 def test_only_the_services_of_the_gateways_select_their_pods():
@@ -123,12 +126,26 @@ def test_only_the_services_of_the_gateways_select_their_pods():
     assert [port["port"] for port in services["shop-gateway"]["ports"]] == [9079, 9080]
 
 
-def test_only_the_service_for_jobs_leads_to_gateways_without_a_majority():
-    jobs = OBJECTS["Service", "shop-jobs"]
+def test_no_service_leads_to_a_gateway_that_is_not_ready():
+    assert OBJECTS["Service", "shop-jobs"]["ports"] == [{"name": "redis", "port": 9079}]
+    for name in ("shop-gateway", "shop-jobs"):
+        assert "publishNotReadyAddresses" not in OBJECTS["Service", name]
 
-    assert jobs["publishNotReadyAddresses"]
-    assert jobs["ports"] == [{"name": "redis", "port": 9079}]
-    assert "publishNotReadyAddresses" not in OBJECTS["Service", "shop-gateway"]
+
+def test_a_gateway_has_minutes_to_start():
+    [container] = POD["spec"]["containers"]
+    probe = container["startupProbe"]
+
+    assert probe["httpGet"] == {"path": "/healthz", "port": "https", "scheme": "HTTPS"}
+    assert probe["periodSeconds"] * probe["failureThreshold"] >= 300
+
+
+def test_the_objects_of_the_gateways_do_not_depend_on_the_number_of_nodes():
+    def gateways(nodes):
+        spec = parse_spec(b"nodes: %d\n" % nodes + GATEWAY).spec
+        return TARGETS["kubernetes"](spec)["raftcache.yaml"].partition("# Clients of Redis")[2]
+
+    assert gateways(1) == gateways(3) == gateways(5) != ""
 
 
 @pytest.mark.parametrize(

@@ -94,9 +94,10 @@ def test_the_resources_fit_the_cache(text, memory, disk):
 
 def test_a_node_with_much_data_has_time_to_read_it():
     (node,) = pod("cache: {max_bytes: 64GiB}")["containers"]
-    probe = node["livenessProbe"]
 
-    assert probe["periodSeconds"] * probe["failureThreshold"] >= 30 * 60
+    for probe in (node["startupProbe"], node["livenessProbe"]):
+        assert probe["httpGet"]["path"] == "/livez"
+        assert probe["periodSeconds"] * probe["failureThreshold"] >= 30 * 60
 
 
 @pytest.mark.parametrize(

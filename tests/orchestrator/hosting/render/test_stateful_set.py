@@ -4,6 +4,7 @@ import json
 import re
 import shutil
 import subprocess
+import sys
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -11,29 +12,35 @@ import pytest
 
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.credentials import CredentialFolder
+from orchestrator.hosting.render.commands import DEFAULT_CONTAINERS, Containers
 from orchestrator.hosting.render.kubernetes import render_kubernetes
 from raftcache.client import Client
+from tests.released.releases import check_out
 from tests.support.pages import files
 from tests.support.paths import ROOT
 from tests.support.shell import run_here
 from tests.support.waiting import wait_until
 
 from .control_plane import ControlPlane, skip_unless_installed
-from .kubelet import PODS_MAX, POLL_S, Kubelet, is_ready
+from .kubelet import GATEWAY, PODS_MAX, POLL_S, Kubelet, image_of, is_ready
 from .recovery import Observer, steps
 
 pytestmark = pytest.mark.processes
 
 PATIENT = "raft: {heartbeat: 100ms, election_timeout: 1s-2s}\n"
 CHANGED = "cache: {eviction: allkeys-lru}"
+GATEWAYS = "gateway: {redis: auto}\n"
+NEXT = "raftcache:next"
+MANUAL = ROOT / "docs/operate/deployment.md"
 THREE = {"demo-0", "demo-1", "demo-2"}
 ROLLING_UPDATE = Path(__file__).with_name("rolling_update.yaml").read_text()
 """What the release 855975b renders for ``PATIENT``: Kubernetes replaces the pods by itself."""
 STORAGE = re.compile(r"storage: \d+Gi")
 
 
-def rendered(text=""):
-    return render_kubernetes(parse_spec((PATIENT + text).encode()).spec)["raftcache.yaml"]
+def rendered(text="", image=DEFAULT_CONTAINERS.image):
+    spec = parse_spec((PATIENT + text).encode()).spec
+    return render_kubernetes(spec, Containers(image))["raftcache.yaml"]
 
 
 def soon(condition, what):
@@ -65,16 +72,36 @@ class Deployment:
         )
 
     def apply(self, text):
-        """Apply a file, and wait until the controller has acted on it."""
+        """Apply a file, and wait until the controllers have acted on it."""
         done = self.kubectl("apply", "-f", "-", text=text)
         assert done.returncode == 0, done.stderr
-        path = f"/apis/apps/v1/namespaces/{self._namespace}/statefulsets/demo"
 
         def is_observed():
-            found = self._control_plane.request("GET", path)
-            return found["status"].get("observedGeneration") == found["metadata"]["generation"]
+            return all(
+                found["status"].get("observedGeneration") == found["metadata"]["generation"]
+                for found in map(self.workload, ("statefulset", "deployment"))
+                if found
+            )
 
-        soon(is_observed, "the controller has seen the change")
+        soon(is_observed, "the controllers have seen the change")
+
+    def workload(self, kind):
+        """Return the StatefulSet of the nodes, or the Deployment of the gateways if it exists."""
+        path = f"/apis/apps/v1/namespaces/{self._namespace}/{kind}s"
+        return next(iter(self._control_plane.request("GET", path)["items"]), None)
+
+    def endpoints(self, service):
+        """Return the pods of a Service, each with whether it gets new connections."""
+        path = f"/apis/discovery.k8s.io/v1/namespaces/{self._namespace}/endpointslices"
+        path += f"?labelSelector=kubernetes.io/service-name={service}"
+        return {
+            endpoint["targetRef"]["name"]: endpoint["conditions"]["ready"]
+            for part in self._control_plane.request("GET", path)["items"]
+            for endpoint in part["endpoints"] or ()
+        }
+
+    def routed_to(self, service):
+        return {name for name, is_used in self.endpoints(service).items() if is_used}
 
     def wait_for(self, count, down=()):
         """Wait until there are this many pods, and all but ``down`` are ready."""
@@ -88,9 +115,9 @@ class Deployment:
         self.kubelet.down.add(name)
         self.wait_for(count, down=[name])
 
-    def lasting_pods(self):
+    def lasting_pods(self, program="raftcache"):
         """Return the id of each pod that is not being deleted."""
-        found = [pod["metadata"] for pod in self.kubelet.pods().values()]
+        found = [pod["metadata"] for pod in self.kubelet.pods(program).values()]
         return {each["name"]: each["uid"] for each in found if "deletionTimestamp" not in each}
 
     def update_pods(self):
@@ -106,6 +133,12 @@ class Deployment:
         self._stack.callback(process.wait)
         self._stack.callback(process.kill)
         return process, output.read_text
+
+    def update(self):
+        """Run the script to its end, and return what it has printed."""
+        script, printed = self.update_pods()
+        assert script.wait(180) == 0, printed()
+        return printed()
 
     def type(self, line):
         """Run a line of the manual. What it runs in a pod gets the folder of that pod's volume."""
@@ -228,7 +261,7 @@ def test_the_pod_of_a_client_mounts_its_key_with_a_mode_that_clients_accept(cont
     done = subprocess.run(
         ["kubectl", "create", "--dry-run=server", "--output=json", "-f", "-"],
         env=control_plane.environment,
-        input=dict(files(ROOT / "docs/operate/deployment.md"))["admin.yaml"],
+        input=dict(files(MANUAL))["admin.yaml"],
         capture_output=True,
         text=True,
         check=True,
@@ -237,23 +270,77 @@ def test_the_pod_of_a_client_mounts_its_key_with_a_mode_that_clients_accept(cont
 
     assert [volume["secret"]["defaultMode"] for volume in pod["volumes"]] == [0o440]
     assert "fsGroup" in pod["securityContext"]
+    assert "cpu" in pod["containers"][0]["resources"]["requests"]
 
 
-def test_the_service_for_job_systems_also_leads_to_gateways_that_are_not_ready(control_plane):
-    commands = "kubectl apply -f - >&2; kubectl get service demo-jobs --output=json"
-    done = subprocess.run(
-        ["sh", "-ec", commands],
-        env=control_plane.environment,
-        input=rendered("gateway: {redis: auto}"),
-        capture_output=True,
-        text=True,
-        check=True,
-    )
-    service = json.loads(done.stdout)["spec"]
+def rendered_by_release(release, text, folder):
+    check_out(release, folder)
+    (folder / "cluster.yaml").write_text(PATIENT + text)
+    command = [sys.executable, "-m", "orchestrator.cli", "render", "kubernetes"]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout
 
-    assert service["publishNotReadyAddresses"]
-    assert service["selector"]["app.kubernetes.io/name"] == "raftcache-gateway"
-    assert [port["targetPort"] for port in service["ports"]] == [7479]
+
+def test_gateways_start_with_the_script_and_survive_scaling_in_both_directions(demo):
+    demo.apply(rendered(f"{GATEWAYS}nodes: 1"))
+    assert "1 pods and 2 gateways are up to date" in demo.update()
+    gateways = demo.lasting_pods(GATEWAY)
+
+    demo.apply(rendered(f"{GATEWAYS}nodes: 3"))
+    demo.wait_for(3)
+    demo.update()
+    soon(lambda: demo.remove("demo-1", "demo-2")[0] == 0 or len(demo.voters()) == 1, "two leave")
+    demo.apply(rendered(f"{GATEWAYS}nodes: 1"))
+    demo.wait_for(1)
+    demo.update()
+
+    assert demo.lasting_pods(GATEWAY) == gateways
+    assert len(demo.kubelet.gateway_starts) == 2
+
+
+def test_an_upgrade_of_a_released_file_replaces_the_gateways_last(demo, tmp_path):
+    demo.apply(rendered_by_release("4d0cbda4", GATEWAYS, tmp_path))
+    demo.wait_for(3)
+    soon(lambda: len(demo.routed_to("demo-gateway")) == 2, "the gateways are ready")
+    first = demo.lasting_pods() | demo.lasting_pods(GATEWAY)
+
+    demo.apply(rendered(GATEWAYS, NEXT))
+    assert demo.lasting_pods() | demo.lasting_pods(GATEWAY) == first
+    lost = min(demo.lasting_pods(GATEWAY))
+    assert demo.kubectl("delete", "pod", lost).returncode == 0
+    soon(lambda: len(demo.kubelet.gateway_starts) == 3, "the lost gateway is replaced")
+    demo.update()
+
+    *before, (one, nodes), (other, _) = demo.kubelet.gateway_starts
+    assert [image for image, _ in before] == 3 * ["raftcache:0.4.0"]
+    assert [one, other, *nodes] == 5 * [NEXT]
+    assert [image_of(pod) for pod in demo.kubelet.pods(GATEWAY).values()] == [NEXT, NEXT]
+    assert demo.workload("deployment")["spec"]["paused"]
+    assert "publishNotReady" not in demo.kubectl("get", "service/demo-jobs", "-o", "json").stdout
+
+
+def test_a_gateway_that_can_not_start_gets_no_connections_and_replaces_no_gateway(demo):
+    good = rendered(f"{GATEWAYS}nodes: 1")
+    demo.apply(good)
+    demo.update()
+    gateways = demo.lasting_pods(GATEWAY)
+
+    demo.apply("image: broken".join(good.rsplit("image: raftcache", 1)))
+    script, printed = demo.update_pods()
+    soon(lambda: len(demo.endpoints("demo-jobs")) == 3, "the new pod has an address")
+    soon(lambda: "waiting for new gateways" in printed(), "the script waits")
+    assert demo.routed_to("demo-jobs") == demo.routed_to("demo-gateway") == gateways.keys()
+    script.terminate()
+    assert script.wait(60) == 1
+    assert demo.workload("deployment")["spec"]["paused"]
+
+    demo.apply(good)
+    demo.update()
+    assert demo.lasting_pods(GATEWAY) == gateways
+
+    [restart] = re.findall(r"`(kubectl set env [^`]*)`", MANUAL.read_text())
+    demo.type(restart)
+    demo.update()
+    assert not demo.lasting_pods(GATEWAY).keys() & gateways.keys()
 
 
 class Recovery:
@@ -265,7 +352,7 @@ class Recovery:
         self.cleaning = cleaning
         self._demo = demo
         folder = demo.kubelet.volume("demo-0").parent
-        page = dict(files(ROOT / "docs/operate/deployment.md"))
+        page = dict(files(MANUAL))
         (folder / "restore.yaml").write_text(page["restore.yaml"])
         self.observer = Observer(demo.kubelet.endpoints[:3], folder)
         demo.apply(rendered())
