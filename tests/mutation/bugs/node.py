@@ -105,7 +105,7 @@ NODE_BUGS = (
         "hands on what was handed on",
         "one hop: a second could go round in circles",
         Edit(
-            f"{_REQUESTS}:RequestRouter.route",
+            f"{_REQUESTS}:RequestRouter._route_on_follower",
             "isinstance(pending.origin, PeerOrigin)",
             "leader is None and isinstance(pending.origin, PeerOrigin)",
         ),
