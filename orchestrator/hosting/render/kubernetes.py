@@ -23,7 +23,7 @@ _EVENTS_OFFSET = 200
 _PRE_STOP_SECONDS = 10
 """How long a gateway goes on listening while all hosts learn that its Service has dropped it."""
 _START_SECONDS = 300
-"""How long a process may take to open its ports. On a busy host, its imports take minutes."""
+"""How long a process may take to open its ports, with a wide margin for a busy host."""
 _DATA = "/data"
 _KEYS = "/keys"
 _WITHOUT_PRIVILEGES = {

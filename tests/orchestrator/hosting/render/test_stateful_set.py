@@ -342,6 +342,10 @@ def test_a_gateway_that_can_not_start_gets_no_connections_and_replaces_no_gatewa
     demo.update()
     assert not demo.lasting_pods(GATEWAY).keys() & gateways.keys()
 
+    assert demo.kubectl("rollout", "resume", "deployment/demo-gateway").returncode == 0
+    demo.apply(good)
+    assert demo.workload("deployment")["spec"]["paused"]
+
 
 class Recovery:
     """A cluster that needs a recovery from this source, and the manual's lines for that."""
