@@ -63,6 +63,16 @@ def test_other_numbers_are_refused(file_with, seconds, message):
         read(file_with({"ttl": seconds}))
 
 
+@pytest.mark.parametrize(
+    ("name", "advice"),
+    [("ttl", "write 3600, or 3.600s for the fraction"), ("ttl_ms", "write 3600")],
+)
+def test_ambiguous_number_is_refused_with_its_plain_forms(file_with, name, advice):
+    with pytest.raises(BadLine, match=f"',' separates thousands .*: {advice}$"):
+        read(file_with({name: "3,600"}))
+    assert read(file_with({"ttl": "3.600s"}))[0] == [(b"a", b"1", 3_600)]
+
+
 @pytest.mark.parametrize("name", ["remarks", "id", "title", "comments", "last_seen", "valid"])
 def test_additional_name_is_left_out_with_a_warning(file_with, name):
     rows, [warning] = read(file_with({name: "text", "ttl": "1"}))
@@ -71,7 +81,9 @@ def test_additional_name_is_left_out_with_a_warning(file_with, name):
     assert f"{name!r} is left out" in warning
 
 
-@pytest.mark.parametrize("name", ["tll", "tlt_ms", "Expires-At", "Time to live", "b64", "vaule"])
+@pytest.mark.parametrize(
+    "name", ["tll", "tlt_ms", "Expires-At", "Time to live", "b64", "is_base64", "vaule"]
+)
 def test_name_that_may_be_a_mistake_is_refused(file_with, name):
     with pytest.raises(BadLine, match=r"line 1: unknown .*: delete it, or name it"):
         read(file_with({name: "1"}))

@@ -234,5 +234,5 @@ def _ttl_ms(ttl_ms: str, ttl: str) -> int | None:
     text = ttl_ms or ttl
     if text.isascii() and ttl_ms.isdigit() and len(text) < 20 and not ttl:  # as exports have it
         return int(text)
-    refuse_ambiguous(text)
+    refuse_ambiguous(text, "ms" if ttl_ms else "s")
     return ttl_ms_of(ttl_ms, ttl)

@@ -15,14 +15,14 @@ _GROUPED: Final = re.compile(
 )
 
 
-def plain_number(text: str) -> str | None:
+def plain_number(text: str, unit: str) -> str | None:
     """Return a number such as ``3.6E+03`` or ``3 600,00`` as ``3600``; None: it is no number.
 
     Raises:
         ValueError: the number has different values in different locales.
     """
     text = text.translate(_TO_ASCII).strip().removeprefix("+")
-    refuse_ambiguous(text)
+    refuse_ambiguous(text, unit)
     if grouped := _GROUPED.fullmatch(text):
         text = text.replace(grouped["separator"], "")
     if not _UNGROUPED.fullmatch(text):
@@ -30,10 +30,12 @@ def plain_number(text: str) -> str | None:
     return f"{Decimal(text.replace(',', '.')):f}"
 
 
-def refuse_ambiguous(text: str) -> None:
+def refuse_ambiguous(text: str, unit: str) -> None:
     """Raise ``ValueError`` for a number such as ``3,600``, which is either 3600 or 3.6."""
     if _AMBIGUOUS.fullmatch(text):
+        whole, separator, rest = text[:-4], text[-4], text[-3:]
+        fraction = f", or {whole}.{rest}s for the fraction" if unit == "s" else ""
         raise ValueError(
-            f"the time to live {text} is ambiguous: write it without a separator of thousands, "
-            "or with a unit, as in 1.5s"
+            f"the time to live {text} is ambiguous, because {separator!r} separates thousands in "
+            f"some countries and decimals in others: write {whole}{rest}{fraction}"
         )

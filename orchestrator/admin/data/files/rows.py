@@ -16,7 +16,7 @@ from .parts import Part
 
 _NUMBER = re.compile(r"[0-9]+(\.[0-9]+)?")
 _LIKE_A_TTL = re.compile("ttl|expir|time_to_live|lifetime|timeout")
-_LIKE_AN_ENCODING = {"b64", "base64"}
+_LIKE_AN_ENCODING = re.compile("b(ase)?_?64")
 
 Warn: TypeAlias = Callable[[str], object]
 """Takes a sentence about a part of a file that is left out."""
@@ -80,7 +80,7 @@ def ttl_ms_of(ttl_ms: str, ttl: str) -> int | None:
     text, unit = (ttl_ms, "ms") if ttl_ms else (ttl, "s")
     if not text or text.lower() == "never":
         return None
-    number = text if _NUMBER.fullmatch(text) else plain_number(text)
+    number = text if _NUMBER.fullmatch(text) else plain_number(text, unit)
     try:
         return parse_duration_ms(text if number is None else number + unit)
     except ValueError as error:
@@ -99,7 +99,7 @@ def may_be_meant(name: str, known: tuple[str, ...]) -> bool:
     It must not be left out then, because keys could lose their times to live or be decoded wrongly.
     """
     name = normal_name(re.sub(r"(?<=[a-z])(?=[A-Z][a-z])", "_", name))  # as in timeToLive
-    if name in _LIKE_AN_ENCODING or _LIKE_A_TTL.search(name):
+    if _LIKE_AN_ENCODING.search(name) or _LIKE_A_TTL.search(name):
         return True
     of_similar_length = [other for other in known if abs(len(other) - len(name)) <= 1]
     return bool(get_close_matches(name, of_similar_length, cutoff=0.65))
