@@ -1,5 +1,6 @@
 """Each failure of TLS names what helps, and the copy works after following that advice."""
 
+import gc
 import json
 import re
 import subprocess
@@ -109,6 +110,8 @@ def test_tls_connection_to_a_plain_port(source):
     assert "write redis://" in check(url, 69, "--timeout", "1s")["hint"]
 
 
+# redis-py 5.0.0 leaves its socket open if it can't load a file.
+@pytest.mark.filterwarnings("ignore:unclosed <socket:ResourceWarning")
 @pytest.mark.parametrize(
     ("options", "code", "expected"),
     [
@@ -122,4 +125,5 @@ def test_tls_connection_to_a_plain_port(source):
 def test_unusable_file_is_named_by_its_option(options, code, expected):
     with tls_server() as url:
         report = check(f"{url}?{options}", code)
+    gc.collect()
     assert expected in f"{report['message']} {report.get('hint')}"
