@@ -61,7 +61,7 @@ class Check(Enum):
 WITHOUT_CHECK: Final = (
     "DBSIZE",  # Measures the progress.
     "INFO cluster",  # Confirms the mode in INFO server.
-    "INFO memory",  # Makes FUNCTION LIST unnecessary.
+    "INFO memory",  # Makes FUNCTION LIST unnecessary, and lets staging keys expire.
     "INFO persistence",  # A server that is loading also refuses all reads.
     "MEMORY USAGE",  # Allows larger reads.
     "PING",  # Reopens an idle connection.

@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 from hashlib import sha256
-from itertools import chain
+from itertools import chain, starmap
 from typing import Any, Final
 
 from raftcache.common.stream_entries import fields_of, id_text
@@ -17,7 +17,7 @@ from .redis_elements import LENGTH_COMMANDS
 from .server import RedisCommand, RedisServer, RedisUnavailable, Refusal
 
 _STAGING_MS: Final = 3_600_000
-"""A staging key lives this much longer than its collection, so it does not expire half built."""
+"""A staging key outlives its last addition, and its collection's time to live, by this time."""
 
 
 def check_destination(server: RedisServer, findings: Findings) -> None:
@@ -45,6 +45,7 @@ class RedisWriter:
     def __init__(self, server: RedisServer, *, overwrite: bool) -> None:
         self._server = server
         self._overwrite = overwrite
+        self._may_evict_expiring_keys = _may_evict_expiring_keys(server)
         self._staged: set[bytes] = set()
         """The collections that may have a staging key in the selected database."""
         self._existing: set[bytes] = set()
@@ -88,7 +89,7 @@ class RedisWriter:
     def _stage(self, parts: list[tuple[Row, Part]]) -> None:
         """Add parts to their staging keys, and check that these keys have lost no element."""
         self._staged |= {row.key for row, _ in parts}
-        self._send([command for row, part in parts for command in _staging_commands(row, part)])
+        self._send([*chain.from_iterable(starmap(self._staging_commands, parts))])
         newest = {row.key: part for row, part in parts}
         lengths = self._send(
             [(LENGTH_COMMANDS[part.type], _staging_name(name)) for name, part in newest.items()]
@@ -102,13 +103,21 @@ class RedisWriter:
                     hint="raise maxmemory in Redis",
                 )
 
+    def _staging_commands(self, row: Row, part: Part) -> list[RedisCommand]:
+        """Return the commands that add a part to the staging key of its collection.
+
+        That key expires, in case the export is killed. The exception is a lasting collection under
+        a ``volatile-`` policy, which would then evict the staging key instead of other keys.
+        """
+        name = _staging_name(row.key)
+        commands = _additions(name, part)
+        if row.ttl_ms is not None or not self._may_evict_expiring_keys:
+            commands.append(("PEXPIRE", name, (row.ttl_ms or 0) + _STAGING_MS))
+        return commands
+
     def _publish(self, rows: list[Row]) -> list[bytes]:
         """Write strings and rename complete collections; return the names that already exist."""
-        expiries: list[RedisCommand] = [
-            ("PEXPIRE", _staging_name(row.key), row.ttl_ms)
-            for row in rows
-            if row.part and row.ttl_ms is not None
-        ]
+        expiries = [_final_expiry(row) for row in rows if row.part]
         replies = self._send([*expiries, *map(self._publishing_command, rows)])[len(expiries) :]
         kept = [row for row, reply in zip(rows, replies, strict=True) if not reply]
         self._send([("DEL", _staging_name(row.key)) for row in kept if row.part])
@@ -129,6 +138,19 @@ class RedisWriter:
         return replies
 
 
+def _may_evict_expiring_keys(server: RedisServer) -> bool:
+    """Return whether Redis may evict a key because it has a time to live. True if unknown."""
+    facts = server.info("memory")
+    policy = facts.get("maxmemory_policy", "volatile-")
+    return facts.get("maxmemory") != "0" and policy.startswith("volatile-")
+
+
+def _final_expiry(row: Row) -> RedisCommand:
+    """Return the command that gives a staging key the time to live of its collection."""
+    name = _staging_name(row.key)
+    return ("PERSIST", name) if row.ttl_ms is None else ("PEXPIRE", name, row.ttl_ms)
+
+
 def _staging_name(name: bytes) -> bytes:
     """Return the temporary key in which a collection is built before it is renamed.
 
@@ -136,19 +158,6 @@ def _staging_name(name: bytes) -> bytes:
     replaces the same temporary key.
     """
     return b"%s.raftcache-export-%s" % (name, sha256(name).hexdigest()[:16].encode())
-
-
-def _staging_commands(row: Row, part: Part) -> list[RedisCommand]:
-    """Return the commands that add a part to the staging key of its collection.
-
-    That key expires only if the collection does. Otherwise the ``volatile-`` policies would evict
-    it, although Redis could make room for the collection by evicting other keys.
-    """
-    name = _staging_name(row.key)
-    commands = _additions(name, part)
-    if row.ttl_ms is not None:
-        commands.append(("PEXPIRE", name, row.ttl_ms + _STAGING_MS))
-    return commands
 
 
 def _additions(name: bytes, part: Part) -> list[RedisCommand]:

@@ -18,7 +18,8 @@ OPTIONAL = sorted({*WITHOUT_CHECK, *(command for check in Check for command in c
 REQUIRED = {
     *("SCAN", "TYPE", "PTTL", "STRLEN", "LLEN", "HLEN", "SCARD", "ZCARD", "XLEN", "GET"),
     *("LRANGE", "HGETALL", "SMEMBERS", "ZRANGE", "XRANGE", "HSCAN", "SSCAN", "ZSCAN"),
-    *("SET", "RPUSH", "HSET", "SADD", "ZADD", "XADD", "XDEL", "DEL", "PEXPIRE", "RENAMENX"),
+    *("SET", "RPUSH", "HSET", "SADD", "ZADD", "XADD", "XDEL", "DEL"),
+    *("PEXPIRE", "PERSIST", "RENAMENX"),
 }
 
 
