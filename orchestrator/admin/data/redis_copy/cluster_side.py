@@ -1,6 +1,6 @@
 """Reads and writes the Redis databases of a cluster, using the code for file export and import."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 
 from raftcache.client.requests.sessions import Session
 from raftcache.operations import REDIS_PREFIXES
@@ -17,6 +17,10 @@ from .sides import Chunk
 
 VALUE_BYTES_MAX = 32 * MIB
 """The maximum of the settings ``limits.value`` and ``limits.request``."""
+_GUARDED_KEY_MENTIONS = 6
+"""How often the transaction for one element can name its key, in a condition and in writes."""
+_GUARDED_EXTRA_BYTES = 512
+"""Room for the receipt and the other fields of that transaction."""
 
 
 class ClusterReader:
@@ -42,6 +46,39 @@ class ClusterReader:
         self.bound_keys[database] = exporter.bound_keys
 
 
+class SizeLimits:
+    """Finds out which values the running cluster accepts."""
+
+    def __init__(self, client: OneShotClient, job_databases: Container[int]) -> None:
+        self._client = client
+        self._job_databases = job_databases
+        self._accepted_bytes = 0
+        self._refused_bytes = VALUE_BYTES_MAX + 1
+
+    def accepts(self, database: int, name: bytes, size: int) -> bool:
+        """Return whether a value of this size can be written to a key.
+
+        In a job database, ``limits.request`` must also leave room for what the guard adds.
+        """
+        if database not in self._job_databases:
+            return self._accepts_size(size)
+        key = REDIS_PREFIXES[database] + name
+        padding = [key] * (_GUARDED_KEY_MENTIONS - 1) + [bytes(_GUARDED_EXTRA_BYTES)]
+        if self._accepts_size(size + len(key) + sum(map(len, padding))):
+            return True
+        return self._accepts_size(size) and accepts_value(self._client, key, bytes(size), padding)
+
+    def _accepts_size(self, size: int) -> bool:
+        """Cache the largest accepted and the smallest refused size, so few calls need a request."""
+        while self._accepted_bytes < size < self._refused_bytes:
+            tried = min(2 * size, (self._accepted_bytes + self._refused_bytes) // 2)
+            if accepts_value(self._client, REDIS_PREFIXES[0], bytes(tried)):
+                self._accepted_bytes = tried
+            else:
+                self._refused_bytes = tried
+        return size <= self._accepted_bytes
+
+
 class ClusterWriter:
     """Replaces existing keys, and applies each write once, also across a failover.
 
@@ -55,22 +92,6 @@ class ClusterWriter:
         self._guards = guards
         self._client = client
         self._session = session
-        self._accepted_bytes = 0
-        self._refused_bytes = VALUE_BYTES_MAX + 1
-
-    def accepts(self, size: int) -> bool:
-        """Return whether the cluster accepts a value of this size.
-
-        The largest accepted size and the smallest refused size are cached, so few calls need a
-        request.
-        """
-        while self._accepted_bytes < size < self._refused_bytes:
-            tried = min(2 * size, (self._accepted_bytes + self._refused_bytes) // 2)
-            if accepts_value(self._client, REDIS_PREFIXES[0], bytes(tried)):
-                self._accepted_bytes = tried
-            else:
-                self._refused_bytes = tried
-        return size <= self._accepted_bytes
 
     def write(self, database: int, rows: list[Row]) -> list[bytes]:
         """Write rows, overwriting any existing keys that no guard protects."""

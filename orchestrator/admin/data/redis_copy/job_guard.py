@@ -3,10 +3,10 @@
 Each batch of the import is a transaction that also creates an empty key, its *receipt*. All changes
 of a transaction share one revision. A key is therefore as an import has left it if, and only if, a
 receipt has the same ``mod_rev``. The receipts are in the cluster, so they are valid after an
-interruption at any point, and for an import from any host.
+interruption at any point, and for an import from any host. Only the keys that came from the same
+source may be replaced, because the keys of another source contain other jobs.
 """
 
-import secrets
 from collections.abc import Iterator
 from itertools import islice
 from typing import Final
@@ -17,13 +17,14 @@ from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.client.requests.steps import REQUESTS
 from raftcache.client.requests.wire_format import Fields
-from raftcache.common.redis_databases import RECEIPTS_PREFIX
-from raftcache.operations import PINNED_SUFFIX, REDIS_PREFIXES
+from raftcache.operations import REDIS_PREFIXES
 
+from ....display import counted, shorten
 from ....progress import ProgressNotes
 from ..client import OneShotClient
 from ..files.rows import Row
-from .findings import Problem
+from .findings import Problem, Subject
+from .receipts import ReceiptNames
 from .server import RedisServer, Refusal
 
 DRAIN_ADVICE: Final = (
@@ -41,7 +42,8 @@ JOB_KEY_CHANGED: Final = Problem(
     "that were copied until then are on both servers, and may run twice. Stop the clients of the "
     f"cluster before an import. {DRAIN_ADVICE}",
 )
-_DELETED_RECEIPTS_MAX: Final = 50
+_OTHER_SOURCE: Final = "imported from another server or database"
+_DELETED_RECEIPTS_MAX: Final = 20
 """How many receipts one request deletes. They fit into the lowest ``limits.request``."""
 
 
@@ -62,30 +64,51 @@ class JobGuard:
     """
 
     def __init__(
-        self, client: OneShotClient, database: int, notes: ProgressNotes, *, overwrite: bool
+        self,
+        client: OneShotClient,
+        database: int,
+        receipt_names: ReceiptNames,
+        notes: ProgressNotes,
+        *,
+        overwrite: bool,
     ) -> None:
         self._client = client
         self._database = database
         self._notes = notes
         self._overwrite = overwrite
         self._prefix = REDIS_PREFIXES[database]
-        self._receipts_prefix = RECEIPTS_PREFIX + b"%d/" % database
-        self._import_revisions = {*self._receipts()}
+        self._receipt_names = receipt_names
+        receipts = self._receipts()
+        self._import_revisions = {
+            revision for revision, name in receipts.items() if receipt_names.has_same_source(name)
+        }
+        self._other_import_revisions = receipts.keys() - self._import_revisions
         self._last_revision = 0
         """The revision of the previous batch, which may have ended within a collection."""
+        self._added_collections = 0
+        self._added_example = b""
 
-    def client_keys_in(self, server: RedisServer, source: int, prefix: bytes) -> Iterator[bytes]:
-        """Yield the names with a prefix that clients have written, and that the source has too."""
+    @property
+    def is_repeated_import(self) -> bool:
+        """Whether an earlier import has copied keys of the same source to this database."""
+        return bool(self._import_revisions)
+
+    def conflicts(self, server: RedisServer, source: int, prefix: bytes) -> Iterator[Subject]:
+        """Yield the keys with a prefix that the source has too, but that it may not replace."""
         if refusal := server.select(source):
             raise server.refused(f"SELECT {source}", refusal)
         for items in self._pages(prefix):
-            keys = [item.key for item in items if item.mod_rev not in self._import_revisions]
-            names = [key.removeprefix(self._prefix) for key in keys]
-            kinds = server.read_all([("TYPE", name) for name in names])
-            for name, kind in zip(names, kinds, strict=True):
+            revisions = {
+                item.key.removeprefix(self._prefix): item.mod_rev
+                for item in items
+                if item.mod_rev not in self._import_revisions
+            }
+            kinds = server.read_all([("TYPE", name) for name in revisions])
+            for (name, revision), kind in zip(revisions.items(), kinds, strict=True):
                 # A key whose type is refused is not copied, so it replaces nothing.
                 if not isinstance(kind, Refusal) and kind != b"none":
-                    yield name
+                    detail = _OTHER_SOURCE if revision in self._other_import_revisions else ""
+                    yield Subject(self._database, name, detail)
 
     def apply(self, session: Session, rows: list[Row], operations: list[Fields]) -> list[Fields]:
         """Apply the operations that write some rows, and return their results.
@@ -93,8 +116,7 @@ class JobGuard:
         Raises:
             JobKeysChangedError: they would overwrite what a client has written.
         """
-        receipt = self._receipts_prefix + secrets.token_hex(8).encode() + PINNED_SUFFIX
-        writes = [*operations, {"op": "set", "key": receipt, "value": b""}]
+        writes = [*operations, {"op": "set", "key": self._receipt_names.new_name(), "value": b""}]
         while True:  # A key may be written or may expire between the check and the transaction.
             conditions = [
                 {"key": key, "field": "mod_rev", "cmp": "=", "to": revision}
@@ -105,7 +127,26 @@ class JobGuard:
             if reply["succeeded"]:
                 results: list[Fields] = reply["results"]
                 self._last_revision = results.pop()["mod_rev"]
+                self._count_added_collections(operations, results)
                 return results
+
+    def _count_added_collections(self, operations: list[Fields], results: list[Fields]) -> None:
+        """Count the collections that did not exist. The copy of a collection first deletes it."""
+        for operation, result in zip(operations, results, strict=True):
+            if operation["op"] == "delete" and not result.get("deleted"):
+                self._added_collections += 1
+                self._added_example = self._added_example or operation["key"]
+
+    def warnings(self) -> Iterator[str]:
+        """Warn if this import may have brought back queues that workers had drained."""
+        if self.is_repeated_import and self._added_collections:
+            name = self._added_example.removeprefix(self._prefix).decode(errors="replace")
+            yield (
+                f"an earlier import has copied this source to job database {self._database}, and "
+                f"this import has added {counted(self._added_collections, 'collection')}, such as "
+                f"{shorten(name)!r}. Any job in them that workers had already finished in the "
+                "cluster will run again"
+            )
 
     def _checked_revisions(self, rows: list[Row]) -> dict[bytes, int]:
         """Return the revisions that the keys must still have when the rows are written."""
@@ -146,7 +187,7 @@ class JobGuard:
             self._client.send_once(session, REQUESTS.batch(batch))
 
     def _receipts(self) -> dict[int, bytes]:
-        pages = self._client.pages(self._receipts_prefix, keys_only=True, snapshot=False)
+        pages = self._client.pages(self._receipt_names.prefix, keys_only=True, snapshot=False)
         return {item.mod_rev: item.key for items in pages for item in items}
 
     def _pages(self, prefix: bytes) -> Iterator[tuple[Item[bytes], ...]]:

@@ -7,6 +7,7 @@ from typing import Final
 
 from raftcache.common.program import PROGRAM
 from raftcache.errors import OverQuota
+from raftcache.operations import REDIS_PREFIXES
 
 from ....display import counted
 from ....errors import (
@@ -20,15 +21,16 @@ from ....errors import (
 from ....progress import ProgressNotes
 from ..client import OneShotClient
 from ..replaced_keys import ReplacedKeys, read_job_databases
-from .cluster_side import VALUE_BYTES_MAX, ClusterReader, ClusterWriter
+from .cluster_side import VALUE_BYTES_MAX, ClusterReader, ClusterWriter, SizeLimits
 from .dry_run.command_check import read_statistics
 from .dry_run.eviction_check import Settings
 from .dry_run.prediction import Prediction, predict
 from .dry_run.survey import Survey
-from .findings import Findings, Problem
+from .findings import Findings, Problem, Subject
 from .job_guard import JOB_KEY_CHANGED, JOB_KEY_EXISTS, JobGuard, JobKeysChangedError
 from .ledger import Ledger
 from .optional_commands import Check
+from .receipts import ReceiptNames, read_server_ids
 from .redis_reader import Admit, RedisReader
 from .redis_source import NO_DATABASE, RedisSource
 from .redis_writer import RedisWriter, check_destination
@@ -65,7 +67,12 @@ class RedisCopy:
         """Check the commands and the keys of the server against these settings."""
         statistics = read_statistics(self._server)
         survey = Survey(settings, self.findings, self._scratch)
-        source = RedisSource(self._server, self._selection, self.findings, survey.accepts)
+        source = RedisSource(
+            self._server,
+            self._selection,
+            self.findings,
+            lambda _db, _name, size: survey.accepts(size),
+        )
 
         def admit(database: int, name: bytes, largest_bytes: int) -> bool:
             if is_admitted := source.admit(database, name, largest_bytes):
@@ -79,64 +86,83 @@ class RedisCopy:
     def check_job_keys(
         self, client: OneShotClient, routes: dict[int, int], *, overwrite: bool
     ) -> None:
-        """Report the keys of clients that an import would replace in job databases."""
-        guards = self._guards(client, overwrite=overwrite)
+        """Report the jobs in the cluster that an import would destroy or run again."""
+        guards = self._guards(client, read_job_databases(client), routes, overwrite=overwrite)
         if not overwrite:
-            self._report_job_keys(guards, routes)
-        elif count := sum(1 for _ in self._job_keys_to_replace(guards, routes)):
+            self._report_conflicts(guards, routes)
+        elif count := sum(1 for _ in self._conflicts(guards, routes)):
             self.findings.warn(
                 f"--force would replace {counted(count, 'key')} that clients have written in job "
                 "databases, and destroy the jobs in them"
             )
+        for database, guard in guards.items():
+            # Receipts outlast the FLUSHALL after a rehearsal.
+            if guard.is_repeated_import and client.count(REDIS_PREFIXES[database]):
+                self.findings.warn(
+                    f"an earlier import has copied this source to job database {database}. Any of "
+                    "its jobs that workers have finished only in the cluster would run again"
+                )
 
-    def _guards(self, client: OneShotClient, *, overwrite: bool) -> dict[int, JobGuard]:
-        return {
-            database: JobGuard(client, database, self._notes, overwrite=overwrite)
-            for database in read_job_databases(client)
-        }
+    def _guards(
+        self,
+        client: OneShotClient,
+        job_databases: list[int],
+        routes: dict[int, int],
+        *,
+        overwrite: bool,
+    ) -> dict[int, JobGuard]:
+        """Return a guard for each job database that is a destination."""
+        guards = {}
+        for database in job_databases:
+            if sources := [source for source in routes if routes[source] == database]:
+                names = ReceiptNames(read_server_ids(self._server), sources, database)
+                guard = JobGuard(client, database, names, self._notes, overwrite=overwrite)
+                guards[database] = guard
+        return guards
 
-    def _report_job_keys(self, guards: dict[int, JobGuard], routes: dict[int, int]) -> None:
-        for database, name in self._job_keys_to_replace(guards, routes):
-            self.findings.add(JOB_KEY_EXISTS, database, name)
+    def _report_conflicts(self, guards: dict[int, JobGuard], routes: dict[int, int]) -> None:
+        for subject in self._conflicts(guards, routes):
+            self.findings.add(JOB_KEY_EXISTS, *subject)
 
-    def _job_keys_to_replace(
-        self, guards: dict[int, JobGuard], routes: dict[int, int]
-    ) -> Iterator[tuple[int, bytes]]:
+    def _conflicts(self, guards: dict[int, JobGuard], routes: dict[int, int]) -> Iterator[Subject]:
         for source, destination in routes.items():
             if guard := guards.get(destination):
-                for name in guard.client_keys_in(self._server, source, self._selection.prefix):
-                    yield destination, name
+                yield from guard.conflicts(self._server, source, self._selection.prefix)
 
     def import_keys(
         self, client: OneShotClient, *, overwrite: bool
     ) -> tuple[Transfer, ReplacedKeys]:
         """Copy the keys of the server to a cluster, and compare both sides.
 
-        Without ``overwrite``, it replaces no key that a client has written in a job database. It
-        stops instead, with the problem ``JOB_KEY_EXISTS`` or ``JOB_KEY_CHANGED``.
+        Without ``overwrite``, it replaces a key in a job database only if that key was imported
+        from the same source. Otherwise it stops with ``JOB_KEY_EXISTS`` or ``JOB_KEY_CHANGED``.
         """
-        guards = self._guards(client, overwrite=overwrite)
-        with client.session() as session:
+        job_databases = read_job_databases(client)
+        limits = SizeLimits(client, job_databases)
+        source = RedisSource(self._server, self._selection, self.findings, limits.accepts)
+        reader = self._redis_reader(self.findings, source.admit)
+        transfer = self._transfer(source.find_routes())
+        guards = self._guards(client, job_databases, transfer.routes, overwrite=overwrite)
+        if not overwrite:
+            self._report_conflicts(guards, transfer.routes)
+        if JOB_KEY_EXISTS in self.findings.problems:
+            return transfer, ReplacedKeys()
+        with client.session() as session, _explained_stop("import", transfer):
             writer = ClusterWriter(client, session, guards)
-            source = RedisSource(self._server, self._selection, self.findings, writer.accepts)
-            reader = self._redis_reader(self.findings, source.admit)
-            transfer = self._transfer(source.find_routes())
-            if not overwrite:
-                self._report_job_keys(guards, transfer.routes)
-            if JOB_KEY_EXISTS in self.findings.problems:
-                return transfer, writer.replaced
-            with _explained_stop("import", transfer):
-                try:
-                    transfer.copy(reader, writer, source.total)
-                except JobKeysChangedError as error:
-                    for name in error.names:
-                        self.findings.add(JOB_KEY_CHANGED, error.database, name, error.detail)
-                    self.findings.could_not_check("whether both sides are equal")
-                    return transfer, writer.replaced
+            try:
+                transfer.copy(reader, writer, source.total)
+            except JobKeysChangedError as error:
+                for name in error.names:
+                    self.findings.add(JOB_KEY_CHANGED, error.database, name, error.detail)
+                self.findings.could_not_check("whether both sides are equal")
+            else:
                 transfer.compare_destination(ClusterReader(client, self._selection.prefix))
                 transfer.compare_source(reader, source.find_routes())
-                for database in guards.keys() & transfer.routes.values():
-                    guards[database].delete_unused_receipts(session)
+                for guard in guards.values():
+                    guard.delete_unused_receipts(session)
+        for guard in guards.values():
+            for warning in guard.warnings():
+                self.findings.warn(warning)
         return transfer, writer.replaced
 
     def export_keys(self, client: OneShotClient, *, overwrite: bool) -> Transfer:
@@ -165,7 +191,8 @@ class RedisCopy:
         with scratch_database() as other_scratch:
             found = Findings(other_scratch)
             transfer.compare_destination(
-                self._redis_reader(found, lambda _db, _name, size: size <= VALUE_BYTES_MAX)
+                self._redis_reader(found, lambda _db, _name, size: size <= VALUE_BYTES_MAX),
+                self._redis_has_key,
             )
         if str(Check.STREAMS) in found.unchecked:
             self.findings.unknown(Check.STREAMS)
@@ -173,6 +200,10 @@ class RedisCopy:
             self.findings.could_not_check(
                 f"{counted(unreadable, 'key')} of the destination that Redis refuses to read"
             )
+
+    def _redis_has_key(self, database: int, name: bytes) -> bool:
+        """Return False only if Redis says that the key does not exist."""
+        return bool(self._server.select(database) or self._server.read("TYPE", name) != b"none")
 
     def _redis_evictions(self) -> int:
         if (evicted := self._server.info("stats").get("evicted_keys")) is None:

@@ -36,7 +36,8 @@ _PROBED_DATABASES_MAX: Final = 1_024
 class RedisSource:
     """Decides which databases and keys are read from Redis.
 
-    ``accepts(size)`` returns whether the cluster can store a value of that many bytes.
+    ``accepts(database, name, size)`` returns whether the cluster can store a value of that many
+    bytes in that key.
     """
 
     def __init__(
@@ -44,7 +45,7 @@ class RedisSource:
         server: RedisServer,
         selection: Selection,
         findings: Findings,
-        accepts: Callable[[int], bool],
+        accepts: Callable[[int, bytes, int], bool],
     ) -> None:
         self.total = 0
         """How many keys the selected databases have."""
@@ -76,7 +77,7 @@ class RedisSource:
         if len(name) > name_bytes_max:
             self._findings.add(LONG_NAME, database, name, f"the limit is {name_bytes_max:,} bytes")
             return False
-        if not self._accepts(largest_bytes):
+        if not self._accepts(self._routes[database], name, largest_bytes):
             self._findings.add(LARGE_VALUE, database, name, f"{largest_bytes:,} bytes")
             return False
         return True

@@ -2,7 +2,7 @@
 
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from raftcache.limits import TTL_MS_MAX
@@ -83,8 +83,13 @@ class Transfer:
                 rows.append(row)
         return chunk._replace(rows=rows)
 
-    def compare_destination(self, reader: Reader) -> None:
-        """Find the keys that the destination lacks, or has with other contents."""
+    def compare_destination(
+        self, reader: Reader, has_key: Callable[[int, bytes], bool] | None = None
+    ) -> None:
+        """Find the keys that the destination lacks, or has with other contents.
+
+        ``has_key`` finds the kept keys that ``reader`` skips, such as the types of modules.
+        """
         self._ledger.begin_pass()
         for database in sorted({self.routes[source] for source in self.keys}):
             other_keys = 0
@@ -101,7 +106,7 @@ class Transfer:
             if other_keys:
                 self._warn_of_other_keys(database, other_keys, example)
         for _, database, name, was_kept in self._ledger.unseen(time.monotonic() + self._tolerance):
-            if was_kept:
+            if was_kept and has_key and has_key(database, name):
                 self._findings.add(EXISTS, database, name)
             else:
                 self._findings.add(DESTINATION_DIFFERS, database, name, "missing")

@@ -6,10 +6,11 @@ import pytest
 
 from orchestrator.admin.data.files import parts
 from orchestrator.admin.data.redis_copy.cluster_side import ClusterReader
+from orchestrator.admin.data.redis_copy.redis_writer import RedisWriter
 from orchestrator.admin.data.redis_copy.server import RedisServer
 from orchestrator.errors import TryAgain
 
-from .servers import DAY_MS, LONG
+from .servers import DAY_MS, LONG, problems
 
 pytestmark = pytest.mark.processes
 
@@ -137,3 +138,43 @@ def test_export_that_stops_removes_its_staging_key(shell, source, target, monkey
     monkeypatch.setattr(ClusterReader, "chunks", stop)
     shell.document("export", target.url, code=2)
     assert target.contents(3) == {}
+
+
+@pytest.mark.parametrize(
+    ("policy", "max_bytes"), [("noeviction", 2**30), ("allkeys-lru", 2**30), ("volatile-lru", 0)]
+)
+def test_staging_key_of_a_killed_export_expires(
+    shell, source, target, monkeypatch, policy, max_bytes
+):
+    source.run(("RPUSH", "list", *range(LONG)))
+    shell.document("import", source.url)
+    target.run(f"CONFIG SET maxmemory-policy {policy}", f"CONFIG SET maxmemory {max_bytes}")
+    write = RedisWriter.write
+
+    def die(writer, database, rows):
+        write(writer, database, rows[:1])
+        raise TryAgain("no node answered")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(RedisWriter, "write", die)
+        patch.setattr(RedisWriter, "close", lambda _: None)
+        shell.document("export", target.url, code=2)
+
+    (staging_name,) = target.strings("KEYS", "*")
+    assert int(target.ask("TTL", staging_name)[1:]) > 0
+    shell.document("export", target.url)
+    assert target.contents() == source.contents()
+    assert target.ask("TTL", "list") == b":-1\r\n"
+
+
+def test_existing_key_that_is_evicted_during_the_export_is_missing(
+    shell, source, target, monkeypatch
+):
+    source.run("SET string 1", "RPUSH list 1", "SET unreadable 1")
+    shell.document("import", source.url)
+    target.run("SET string 1", "RPUSH list 1", "XGROUP CREATE unreadable group $ MKSTREAM")
+    monkeypatch.setattr(RedisWriter, "close", lambda _: target.run("DEL string list"))
+
+    report = shell.document("export", target.url, code=1)
+
+    assert problems(report) == {"destination_differs": ["list", "string"], "exists": ["unreadable"]}

@@ -7,18 +7,20 @@ from orchestrator.errors import TryAgain
 from raftcache.client import Client
 from raftcache.common.redis_databases import RECEIPTS_PREFIX
 from tests.support.shell import cluster_in, run_here
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
-from .servers import DAY_MS, LONG, Server, problems
+from .servers import DAY_MS, LONG, Server, problems, running_redis
 
 pytestmark = pytest.mark.processes
 
 CLUSTER = """
 nodes: 1
 base_port: auto
+limits: {value: 256KiB, request: 256KiB}
 cache: {never_evict: [14, 15]}
 gateway: {redis: auto}
 """
+REQUEST_BYTES = 256 * 1024
 TO_JOBS = "--map-db", "0:15"
 WRITES = {
     "string": "APPEND string {}",
@@ -182,6 +184,83 @@ def test_keys_that_clients_have_changed_since_an_import_stop_the_next(shell, sou
     report = shell.document("import", source.url, *TO_JOBS, code=1)
 
     assert problems(report) == {"job_key_exists": sorted([*WRITES, "popped"])}
+
+
+@pytest.mark.parametrize("options", [(), ("--dry-run",)])
+@pytest.mark.parametrize("other", ["server", "database"])
+def test_keys_from_another_source_stop_the_import(shell, source, target, site, other, options):
+    source.run("RPUSH queue first", "SELECT 1", "RPUSH queue second")
+    target.run("RPUSH queue second")
+    shell.document("import", f"{source.url}/0", *TO_JOBS)
+    second = (target.url, *TO_JOBS) if other == "server" else (f"{source.url}/1", "--map-db=1:15")
+
+    report = shell.document("import", *second, *options, code=1)
+
+    assert problems(report) == {"job_key_exists": ["queue"]}
+    assert "another server or database" in report["problems"][0]["subjects"][0]["detail"]
+    assert site.strings("LRANGE", "queue", 0, -1) == [b"first"]
+    assert shell.document("import", *second, "--force")["replaced"] == 1
+
+
+def test_sources_with_different_names_share_a_job_database(shell, source, target):
+    source.run("RPUSH mail job", "SELECT 1", "RPUSH reports job")
+    target.run("RPUSH images job")
+    imports = (source.url, *TO_JOBS, "--map-db", "1:15"), (target.url, *TO_JOBS)
+
+    replaced = [shell.document("import", *one)["replaced"] for one in 2 * imports]
+
+    assert replaced == [0, 0, 2, 1]
+
+
+def test_source_is_recognized_by_its_address_without_info(shell, source):
+    source.run("RPUSH queue job")
+    shell.document("import", source.url, *TO_JOBS)
+    source.run("ACL SETUSER default -info")
+
+    report = shell.document("import", source.url.replace("127.0.0.1", "localhost"), *TO_JOBS)
+
+    assert report["replaced"] == 1
+
+
+def test_replica_is_the_same_source_as_its_master(shell, source, tmp_path):
+    source.run("RPUSH queue job", "CONFIG SET repl-diskless-sync-delay 0")
+    with running_redis(tmp_path, "--replicaof", "127.0.0.1", str(source.port)) as replica:
+        wait_until(lambda: b"master_link_status:up" in replica.ask("INFO", "replication"))
+        shell.document("import", replica.url, *TO_JOBS)
+
+    assert shell.document("import", source.url, *TO_JOBS)["replaced"] == 1
+
+
+def test_repeated_import_warns_that_finished_jobs_run_again(shell, source, site):
+    def warnings(*options):
+        report = shell.document("import", source.url, *TO_JOBS, *options)
+        return [text for text in report["warnings"] if "an earlier import" in text]
+
+    source.run("RPUSH drained job", "RPUSH waiting job")
+    assert warnings("--dry-run") == warnings() == warnings() == []
+    site.run("LPOP drained")
+
+    (predicted,), (reported,) = warnings("--dry-run"), warnings()
+
+    assert "run again" in predicted
+    assert "1 collection, such as 'drained'" in reported
+    site.run("FLUSHALL")
+    assert warnings("--dry-run") == []
+
+
+@pytest.mark.parametrize("name_bytes", [4, 2_000])
+@pytest.mark.parametrize("command", ["SET", "RPUSH"])
+def test_value_near_the_request_limit_is_copied_or_named(shell, source, site, command, name_bytes):
+    margins = *range(0, 1_200, 50), *range(2_000, 16_000, 1_000)
+    names = [str(margin).zfill(name_bytes) for margin in margins]
+    for name in names:
+        source.run((command, name, bytes(REQUEST_BYTES - int(name))), ("PEXPIRE", name, DAY_MS))
+
+    report = shell.document("import", source.url, *TO_JOBS, code=1)
+
+    copied = {name.decode() for name in site.strings("KEYS", "*")}
+    assert problems(report) == {"value_too_large": sorted({*names} - copied)}
+    assert names[-1] in copied
 
 
 @pytest.mark.parametrize("number", range(2, 8))
