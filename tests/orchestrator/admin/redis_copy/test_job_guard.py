@@ -330,6 +330,22 @@ def test_key_that_expires_during_a_repeated_import_is_copied(shell, source, site
     assert (report["written"], report["replaced"]) == (1, 0)
 
 
+def test_transaction_whose_reply_is_lost_is_applied_once(shell, source, site, monkeypatch):
+    source.run(("MSET", *range(5_000)), ("RPUSH", "list", *range(LONG)))
+    send = OneShotClient.send
+
+    def send_twice(client, spec, timeout=None):
+        if spec.op == "txn":
+            send(client, spec, timeout)
+        return send(client, spec, timeout)
+
+    monkeypatch.setattr(OneShotClient, "send", send_twice)
+    reports = [shell.document("import", source.url, *TO_JOBS) for _ in range(2)]
+
+    assert [report["replaced"] for report in reports] == [0, 2_501]
+    assert site.ask("LLEN", "list") == b":%d\r\n" % LONG
+
+
 def test_more_keys_than_fit_into_one_transaction_are_guarded(shell, source, site):
     source.run(("MSET", *range(5_000)))
     shell.document("import", source.url, *TO_JOBS)
