@@ -19,8 +19,8 @@ from ..findings import Findings
 from ..redis_source import LARGE_VALUE
 from .job_names import JobNames
 
-_REQUEST_EXTRA_BYTES: Final = 256
-"""The size of a request without its value."""
+_REQUEST_EXTRA_BYTES: Final = 2_048
+"""The size of a request without its value, also for a key of 200 bytes in a job database."""
 
 
 class KeyKind(NamedTuple):
