@@ -24,6 +24,11 @@ def is_standard_output(name: str) -> bool:
     return name in {"-", "/dev/stdout"}
 
 
+def is_stream(name: str) -> bool:
+    """Return whether an output is standard output, a pipe or a device, which can't be replaced."""
+    return is_standard_output(name) or Path(name).is_fifo() or Path(name).is_char_device()
+
+
 def standard_output(console: Console) -> IO[bytes]:
     """Return standard output for data; raise :class:`UsageError` if it can't be used."""
     if console.as_json:
@@ -47,7 +52,7 @@ def open_output(name: str, console: Console, *, force: bool) -> Iterator[IO[byte
         return
     path = Path(name)
     try:
-        if path.is_fifo() or path.is_char_device():
+        if is_stream(name):
             with path.open("wb") as file:
                 yield file
         else:

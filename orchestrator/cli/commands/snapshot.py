@@ -27,7 +27,7 @@ _OPTIONS = {
 
 @command(
     argument("what", choices=[*_OPTIONS], metavar="save|inspect|restore"),
-    argument("path", metavar="FILE", help="save: also a folder, or - for standard output"),
+    argument("path", metavar="FILE", help="save: also a folder, a pipe, or - for standard output"),
     argument(
         "--keep",
         type=number(1, 100_000),
@@ -76,18 +76,21 @@ def run_snapshot(call: CommandCall) -> None:
 
 def _save(call: CommandCall) -> None:
     from ...hosting.folder.backups import BackupFolder
-    from ..streams import is_standard_output
+    from ..streams import is_standard_output, is_stream
 
     options = call.options
     target = Path(call.options.path)
     if is_standard_output(options.path):
-        _save_to_standard_output(call)
+        call.console.note(_summary(_save_to_stream(call), "standard output"))
         return
     folder = None
-    if options.keep or target.is_dir() or options.path.endswith("/"):
-        folder = BackupFolder(target, call.cluster.load().cluster)
-        target = folder.new_file()
-    saved = _save_file(call, target)
+    if is_stream(options.path):
+        saved = _save_to_stream(call)
+    else:
+        if options.keep or target.is_dir() or options.path.endswith("/"):
+            folder = BackupFolder(target, call.cluster.load().cluster)
+            target = folder.new_file()
+        saved = _save_file(call, target)
     held = saved.contents
     call.console.say(_summary(saved, target))
     call.console.say(
@@ -111,23 +114,22 @@ def _save(call: CommandCall) -> None:
     )
 
 
-def _save_to_standard_output(call: CommandCall) -> None:
+def _save_to_stream(call: CommandCall) -> "Saved":
     """Save to a temporary file first, so that only a verified snapshot is written."""
     from ...files import temporary_folder
-    from ..streams import standard_output
+    from ..streams import open_output
 
     if call.options.keep:
-        raise UsageError("--keep is for a folder, not for standard output")
-    output = standard_output(call.console)
-    if output.isatty():
-        raise UsageError("a snapshot is binary: send it to a file or a pipe, not to a terminal")
-    with temporary_folder() as scratch:
-        target = scratch / "saved.snapshot"
-        saved = _save_file(call, target)
-        with target.open("rb") as file:
-            shutil.copyfileobj(file, output)
-    output.flush()
-    call.console.note(_summary(saved, "standard output"))
+        raise UsageError("--keep is for a folder, not for standard output or a pipe")
+    with open_output(call.options.path, call.console, force=False) as output:
+        if output.isatty():
+            raise UsageError("a snapshot is binary: send it to a file or a pipe, not to a terminal")
+        with temporary_folder() as scratch:
+            target = scratch / "saved.snapshot"
+            saved = _save_file(call, target)
+            with target.open("rb") as file:
+                shutil.copyfileobj(file, output)
+    return saved
 
 
 def _summary(saved: "Saved", target: object) -> str:

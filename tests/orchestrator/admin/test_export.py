@@ -2,6 +2,7 @@
 
 import json
 import os
+import socket
 import subprocess
 import sys
 from contextlib import chdir
@@ -194,6 +195,34 @@ def test_a_snapshot_from_standard_output_is_inspected_without_a_cluster(cache, l
     for damaged in (b"", data[:-1], data[:middle] + bytes([data[middle] ^ 1]) + data[middle + 1 :]):
         (tmp_path / "damaged").write_bytes(damaged)
         assert run_here("snapshot", "inspect", "damaged")[0] == 1
+
+
+@pytest.mark.parametrize("options", [[], ["--force"], ["--json"]])
+def test_a_snapshot_is_written_into_a_named_pipe(cache, local, tmp_path, options):
+    cache.set("a", "")
+    pipe = tmp_path / "pipe"
+    os.mkfifo(pipe)
+
+    with os.fdopen(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK), "rb") as reader:
+        code, out, _ = run_here(*local, "snapshot", "save", "pipe", *options)
+        assert (code, pipe.is_fifo()) == (0, True)
+        (tmp_path / "received").write_bytes(reader.read())
+
+    found = json.loads(run_here("snapshot", "inspect", "received", "--json")[1])
+    assert found["keys"] == 1
+    if "--json" in options:
+        assert (json.loads(out)["file"], json.loads(out)["bytes"]) == (str(pipe), found["bytes"])
+
+
+@pytest.mark.parametrize("command", [["export"], ["snapshot", "save"]])
+def test_force_replaces_only_a_regular_file(local, tmp_path, command):
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind("socket")
+
+        code, _, err = run_here(*local, *command, "socket", "--force")
+
+    assert (code, (tmp_path / "socket").is_socket()) == (64, True)
+    assert "socket is not a regular file" in err
 
 
 def test_a_folder_keeps_the_last_snapshots_and_all_other_files(local, tmp_path):
