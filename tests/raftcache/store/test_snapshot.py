@@ -1,6 +1,8 @@
 """A snapshot holds the state of one moment, whatever is written while it is taken."""
 
+from heapq import heappop
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
@@ -270,6 +272,25 @@ def test_records_scanned_per_slice_are_bounded(monkeypatch: pytest.MonkeyPatch) 
 
     monkeypatch.undo()
     assert_same(restored(slices), machine_of(before))
+
+
+@pytest.mark.parametrize("end", [None, b"k00900"])
+def test_a_slice_reads_only_its_part_of_the_keys_that_were_deleted_meanwhile(monkeypatch, end):
+    before = [[RaiseVersion(3)], *numbered(1000, 20)]
+    machine = machine_of(before)
+    run = machine.begin_snapshot()
+    apply(machine, DeleteRange(b"k00100", end))
+    apply(machine, *(Set(b"k%05d-new" % number, b"") for number in range(0, 1000, 99)))
+    popped = Mock(wraps=heappop)
+    monkeypatch.setattr(record_scan, "heappop", popped)
+
+    slices = []
+    while (data := run.next_slice(1000)) is not None:
+        slices.append(data)
+        assert popped.call_count <= 1000 // 30
+        popped.reset_mock()
+
+    assert slices == slices_of(machine_of(before), 1000)
 
 
 def test_one_snapshot_is_taken_at_a_time() -> None:
