@@ -4,7 +4,7 @@ Key names in this module are as Redis clients see them, without the database pre
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -66,12 +66,82 @@ DRAMATIQ_MESSAGES_SUFFIX: Final = b".msgs"
 """Each Dramatiq list has a hash with this suffix. Dramatiq's workers poll instead of blocking."""
 REPORTED_BYTES_MAX: Final = 64 << 10
 """The maximum total size of the key names in a gateway's report of waiting workers."""
-_CELERY_PRIORITY: Final = b"\x06\x16"
+_CELERY_SEPARATOR: Final = b"\x06\x16"
 _BOOKKEEPING_LISTS: Final = re.compile(
     rb":(active|paused|logs|intermediate|rtt|metrics:\w+:data)\Z"
     rb"|\.pidbox|celery-taskset-meta-|\Ahuey\.notify\.|\Adramatiq-results:|\A[0-9a-f]{32}\Z"
 )
 """The lists with running or paused jobs, logs, statistics, replies and results."""
+
+_IDENTIFYING_KEYS: Final = (
+    *KEY_PATTERNS,
+    # A site is usually checked while its queues are empty, and Sidekiq then has only statistics.
+    KeyPattern("Sidekiq", "string", b"stat:processed:", rb"(.*:)?", rb"\d{4}-\d\d-\d\d"),
+)
+_NAME_PREFIXES: Final = {
+    "Celery": (b"celery", b"_kombu.", b"unacked"),
+    "RQ": (b"rq:",),
+    "Huey": (b"huey.",),
+    "Sidekiq": (b"queue:", b"queues", b"schedule", b"retry", b"dead", b"processes"),
+}
+"""How the names begin after the namespace. All names of Dramatiq and of a BullMQ queue share
+one prefix."""
+_CELERY_BINDING: Final = b"_kombu.binding."
+_CELERY_CONTROL: Final = (b"pidbox", b"celeryev")
+"""The exchanges whose queues belong to one worker or monitor, and hold no tasks."""
+_SIDEKIQ_BOOKKEEPING: Final = re.compile(
+    rb"(\A|:)(stat:(processed|failed)(:[-\d]+)?\Z|[jh]\|)"
+    rb"|:\d+:[0-9a-f]{12}(:work|:workers|-signals)?\Z"
+)
+"""Sidekiq's statistics and processes, which remain when its queues are empty."""
+_CACHE_KEYS_MIN: Final = 10
+_CACHE_BYTES_MIN: Final = 16 * 1024
+CACHE_TYPES: Final = ("string", "hash")
+"""The types that cached values have, and queues do not."""
+
+
+class JobNames:
+    """The job systems of one database, and the prefixes of their keys."""
+
+    def __init__(self) -> None:
+        self.systems: set[str] = set()
+        self.prefixes: tuple[bytes, ...] = ()
+        """The prefixes in their order. No prefix begins with another prefix."""
+
+    def learn(self, name: bytes, key_type: str, members: Sequence[bytes]) -> None:
+        """Take note of a key if it identifies a job system."""
+        element = members[0] if members else b""
+        pattern = next(
+            (one for one in _IDENTIFYING_KEYS if one.matches(name, key_type, element)), None
+        )
+        if pattern is None:
+            return
+        self.systems.add(pattern.system)
+        namespace = name.partition(pattern.marker)[0]
+        if pattern.system not in _NAME_PREFIXES:
+            self._add(namespace + b":" if pattern.before else pattern.marker)
+        for prefix in _NAME_PREFIXES.get(pattern.system, ()):
+            self._add(namespace + prefix)
+        if pattern.marker == _CELERY_BINDING and not name.endswith(_CELERY_CONTROL):
+            for binding in members:
+                if queue := binding.rpartition(_CELERY_SEPARATOR)[2]:
+                    self._add(namespace + queue)
+
+    def owns(self, name: bytes, key_type: str) -> bool:
+        """Return whether a key belongs to a job system. Call :meth:`learn` for all keys first."""
+        if key_type == "list" and "Dramatiq" in self.systems:
+            return True  # Its results are lists whose names are digests.
+        return name.startswith(self.prefixes) or _SIDEKIQ_BOOKKEEPING.search(name) is not None
+
+    def _add(self, prefix: bytes) -> None:
+        if not prefix.startswith(self.prefixes):
+            others = [other for other in self.prefixes if not other.startswith(prefix)]
+            self.prefixes = tuple(sorted([*others, prefix]))
+
+
+def seems_to_be_cache(keys: int, size_bytes: int) -> bool:
+    """Return whether the other keys beside jobs are more than their locks and counters."""
+    return keys >= _CACHE_KEYS_MIN or size_bytes >= _CACHE_BYTES_MIN
 
 
 def job_system_of(name: bytes, key_type: str, element: bytes = b"") -> str | None:
@@ -107,7 +177,7 @@ def queue_of_waiter(name: bytes, key_type: str) -> tuple[bytes, str]:
     """
     if key_type == "zset" and name.endswith(b":marker"):
         return name.removesuffix(b":marker") + b":wait", "list"
-    return name.partition(_CELERY_PRIORITY)[0], key_type
+    return name.partition(_CELERY_SEPARATOR)[0], key_type
 
 
 def limit_report(waiting: Iterable[WaitingCount]) -> list[WaitingCount]:

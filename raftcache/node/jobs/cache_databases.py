@@ -2,20 +2,20 @@
 
 The search adds no cost to writes. Each search looks up the default key names of the job systems. To
 find names with a custom prefix, it also scans a bounded number of keys, starting where the previous
-search stopped.
+search stopped. Where it finds jobs, it samples the other keys to see whether they are a cache.
 """
 
 from collections.abc import Container, Iterator
 from itertools import islice
 from typing import Final
 
-from ...common.job_systems import MARKERS, job_system_of
+from ...common.job_systems import CACHE_TYPES, MARKERS, JobNames, job_system_of, seems_to_be_cache
 from ...operations import REDIS_PREFIXES
 from ...status import UnprotectedJobs
 from ...store.collections.pages import items_of
 from ...store.collections.tree import page_at_rank
 from ...store.collections.values import Collection
-from ...store.model.records import Span, prefix_end
+from ...store.model.records import Record, Span, prefix_end
 from ...store.state.keyspace import Keyspace
 
 SCANNED_KEYS: Final = 2_000
@@ -24,6 +24,8 @@ EXAMINED_KEYS: Final = 50
 """The scan of a database pauses after this many names that contain a marker."""
 _PROBED_KEYS: Final = 4
 """How many keys are examined at each end of the range of names that begin with a marker."""
+_SAMPLED_KEYS: Final = 20
+"""How many keys are examined at each end of a range of names that no job system uses."""
 _ELEMENT_BYTES: Final = 2_048
 """How much of each end of an element is examined."""
 
@@ -48,7 +50,7 @@ class JobSearch:
         for number, database in in_use.items():
             systems = database.systems(keyspace, SCANNED_KEYS // len(in_use))
             if systems or number in with_workers:
-                found.append(UnprotectedJobs(number, systems))
+                found.append(UnprotectedJobs(number, systems, database.has_cache(keyspace)))
         return found
 
 
@@ -61,21 +63,52 @@ class _DatabaseSearch:
         self._cursor = prefix
         self._found: dict[str, bytes] = {}
         """One key for each job system that the last search found. The next search rechecks it."""
+        self._names = JobNames()
 
     def systems(self, keyspace: Keyspace, scanned_keys: int) -> list[str]:
         """Continue the search, and return the job systems that have keys in this database."""
         keys = [*self._probe(keyspace), *self._scan(keyspace, scanned_keys), *self._found.values()]
-        self._found = {
-            system: key for key in dict.fromkeys(keys) if (system := self._system_of(keyspace, key))
-        }
+        self._found, self._names = {}, JobNames()
+        for key in dict.fromkeys(keys):
+            if (record := keyspace.get(key)) is None:
+                continue
+            name, key_type, element = (
+                key.removeprefix(self.prefix),
+                _type_of(record),
+                _element_of(record),
+            )
+            if system := job_system_of(name, key_type, element):
+                self._found[system] = key
+                self._names.learn(name, key_type, [element])
         return sorted(self._found)
+
+    def has_cache(self, keyspace: Keyspace) -> bool:
+        """Return whether a cache shares the database with the jobs that the last search found."""
+        keys = size_bytes = 0
+        for key in self._sample_beside_jobs(keyspace):
+            if (record := keyspace.get(key)) is None:
+                continue
+            key_type = _type_of(record)
+            is_cached = record.deadline_ms or key_type in CACHE_TYPES
+            if is_cached and not self._names.owns(key.removeprefix(self.prefix), key_type):
+                keys += 1
+                size_bytes += len(record.value)
+                if seems_to_be_cache(keys, size_bytes):
+                    return True
+        return False
+
+    def _sample_beside_jobs(self, keyspace: Keyspace) -> Iterator[bytes]:
+        """Yield keys from the ranges before, between and after the prefixes of the jobs."""
+        prefixes = [self.prefix + prefix for prefix in self._names.prefixes]
+        # The end of a prefix in a database is never open.
+        starts = [self.prefix, *(prefix_end(prefix) or prefix for prefix in prefixes)]
+        for span in map(Span, starts, [*prefixes, self.span.end]):
+            yield from _keys_at_ends(keyspace, span, _SAMPLED_KEYS)
 
     def _probe(self, keyspace: Keyspace) -> Iterator[bytes]:
         for marker in MARKERS:
             span = Span(self.prefix + marker, prefix_end(self.prefix + marker))
-            if first_keys := [*islice(keyspace.keys_in(span), _PROBED_KEYS)]:
-                yield from first_keys
-                yield from islice(keyspace.keys_in(span, reverse=True), _PROBED_KEYS)
+            yield from _keys_at_ends(keyspace, span, _PROBED_KEYS)
 
     def _scan(self, keyspace: Keyspace, count: int) -> list[bytes]:
         """Scan the next ``count`` keys, and return the keys that may belong to a job system.
@@ -92,17 +125,30 @@ class _DatabaseSearch:
             self._cursor = keys[-1] + b"\0" if len(keys) == count else self.prefix
         return marked[:EXAMINED_KEYS]
 
-    def _system_of(self, keyspace: Keyspace, key: bytes) -> str | None:
-        record = keyspace.get(key)
-        if record is None:
-            return None
-        name = key.removeprefix(self.prefix)
-        if not isinstance(record.value, Collection):
-            return job_system_of(name, "string")
-        element = b""
-        if record.value.type in ("list", "zset") and record.value.root is not None:
-            _, page, _ = page_at_rank(record.value.root, 0)
-            element = items_of(page.data)[0]
-        if len(element) > 2 * _ELEMENT_BYTES:
-            element = element[:_ELEMENT_BYTES] + element[-_ELEMENT_BYTES:]
-        return job_system_of(name, record.value.type, element)
+
+def _keys_at_ends(keyspace: Keyspace, span: Span, count: int) -> list[bytes]:
+    """Return the first and the last ``count`` keys of a span, without duplicates."""
+    keys = [*islice(keyspace.keys_in(span), count)]
+    if len(keys) == count:
+        keys += islice(keyspace.keys_in(span, reverse=True), count)
+    return [*dict.fromkeys(keys)]
+
+
+def _type_of(record: Record) -> str:
+    return record.value.type if isinstance(record.value, Collection) else "string"
+
+
+def _element_of(record: Record) -> bytes:
+    """Return the ends of the first element of a list or sorted set, or else nothing."""
+    value = record.value
+    if (
+        not isinstance(value, Collection)
+        or value.type not in ("list", "zset")
+        or value.root is None
+    ):
+        return b""
+    _, page, _ = page_at_rank(value.root, 0)
+    element = items_of(page.data)[0]
+    if len(element) > 2 * _ELEMENT_BYTES:
+        return element[:_ELEMENT_BYTES] + element[-_ELEMENT_BYTES:]
+    return element

@@ -97,6 +97,13 @@ class SubscriptionRelay:
             if gateway.send:
                 self._confirm_if_fetched(gateway, is_late=now_ms >= gateway.send.until_ms)
 
+    def count_gateways(self, elected_ms: int) -> int | None:
+        """Return the number of gateways, or None unless this node has led long enough to know."""
+        node = self._node
+        if not node.raft.is_leader or (not self._gateways and node.now_ms < elected_ms + SETTLE_MS):
+            return None
+        return len(self._gateways)
+
     def end_all(self) -> None:
         """Forget all gateways, because this node no longer leads."""
         for gateway in self._gateways.values():

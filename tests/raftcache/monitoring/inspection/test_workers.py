@@ -7,11 +7,12 @@ from raftcache.gateway.api.prometheus import exposition
 from raftcache.monitoring.inspection import topics
 from raftcache.node.jobs import cache_databases
 from raftcache.node.jobs.waiting_workers import GATEWAYS_MAX, VALID_MS, WaitingWorkers
+from raftcache.node.requests.subscription_relay import SETTLE_MS, SILENCE_MS
 from raftcache.status import CollectionLength, UnprotectedJobs
 from raftcache.store.collections.actions import Put
 from raftcache.store.state.served_times import KEYS_MAX, ServedTimes
 from tests.raftcache.store.elements import Store, add_scores, pop, push, write
-from tests.support.job_keys import CACHE_KEYS, JOB_KEYS
+from tests.support.job_keys import CACHE_KEYS, JOB_KEYS, SIDEKIQ_JOB
 from tests.support.simulated_nodes import SNAPPY, fill, ready
 
 from .simulated import collect
@@ -175,6 +176,42 @@ def test_the_warning_has_the_line_that_ends_it(jobs):
     assert jobs.queues().warnings == []
 
 
+def test_the_warning_never_makes_a_cache_a_job_database(jobs):
+    jobs.write(push(b"redis/0/celery", b"job"))
+    jobs.write({"op": "set", "key": b"redis/0/page", "value": bytes(20_000)})
+    [warning] = jobs.queues().warnings
+    assert "Move the jobs to database 15" in warning
+    assert "never_evict: " not in warning
+
+    jobs.write(push(b"redis/2/celery", b"job"))
+    assert jobs.queues().warnings[0].endswith("\n  never_evict: [2, 15]")
+
+    jobs.protect()
+    jobs.write({"op": "set", "key": b"redis/15/page", "value": b"", "ttl_ms": 600_000})
+    [warning] = jobs.queues().warnings
+    assert "Move the jobs to database 14" in warning
+    assert warning.endswith("\n  never_evict: [2, 14]")
+
+
+@pytest.mark.parametrize("page", [b":1:page:%d", b"page:%d", b"views/%d"])
+@pytest.mark.parametrize(
+    ("job", "result"),
+    [
+        (push(b"redis/0/celery", b"job"), b"celery-task-meta-%d"),
+        (push(b"redis/0/queue:mail", SIDEKIQ_JOB), b"stat:processed:%d"),
+    ],
+)
+def test_the_first_search_tells_a_cache_from_many_keys_of_the_jobs(page, job, result):
+    store = Store()
+    store(job)
+    for number in range(3_000):
+        store(op="set", key=b"redis/0/" + result % number, value=b"1", ttl_ms=600_000)
+    for number in range(10):
+        assert not cache_databases.JobSearch().search(store.machine.keyspace, (), ())[0].has_cache
+        store(op="set", key=b"redis/0/" + page % number, value=b"1", ttl_ms=600_000)
+    assert cache_databases.JobSearch().search(store.machine.keyspace, (), ())[0].has_cache
+
+
 @pytest.mark.parametrize(("system", "name", "key_type", "element"), JOB_KEYS)
 @pytest.mark.parametrize("limit", ["SCANNED_KEYS", "EXAMINED_KEYS"])
 def test_a_key_is_found_among_others_until_it_is_deleted(
@@ -195,3 +232,17 @@ def test_a_key_is_found_among_others_until_it_is_deleted(
     assert all(found == [UnprotectedJobs(1, [system])] for found in searches()[needed:])
     store(op="delete", key=b"redis/1/" + name)
     assert not any(searches())
+
+
+def test_the_leader_counts_the_gateways_once_all_had_time_to_poll(jobs):
+    def count(node=jobs.leader):
+        return jobs.cluster.ask(node, "status")["redis_gateways"]
+
+    assert count() is None
+    jobs.cluster.run_ms(SETTLE_MS)
+    assert count() == 0
+    for gateway in ("first", "second"):
+        assert jobs.cluster.ask(jobs.leader, "redis_subscriptions", gateway=gateway)["ok"]
+    assert sorted(map(count, jobs.cluster.names), key=bool) == [None, None, 2]
+    jobs.cluster.run_ms(SILENCE_MS + 1_000)
+    assert count() == 0

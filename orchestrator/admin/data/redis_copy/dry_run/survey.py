@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from raftcache.common.job_systems import CACHE_TYPES, JobNames
 from raftcache.operations import PINNED_SUFFIX, REDIS_PREFIXES
 from raftcache.settings import LimitSettings
 from raftcache.sizing import DEADLINE_BYTES, RECORD_BYTES
@@ -17,7 +18,6 @@ from ...files.rows import Row
 from ..cluster_side import VALUE_BYTES_MAX
 from ..findings import Findings
 from ..redis_source import LARGE_VALUE
-from .job_names import JobNames
 
 _REQUEST_EXTRA_BYTES: Final = 2_048
 """The size of a request without its value, also for a key of 200 bytes in a job database."""
@@ -141,7 +141,7 @@ class Survey:
                 source,
                 database,
                 expires=bool(expires),
-                is_value=key_type in {"string", "hash"},
+                is_value=key_type in CACHE_TYPES,
                 belongs_to_jobs=self.job_names[database].owns(name, key_type),
                 is_protected=is_pinned or (REDIS_PREFIXES[database] + name).startswith(protected),
             )
