@@ -34,7 +34,7 @@ from ...units import format_size
 from ..command import CommandCall
 from ..console import Console, as_json_value, one_line
 from ..fence import open_client
-from ..planned_cluster import complete_lines, find_planned_cluster
+from ..planned_cluster import find_planned_cluster
 
 _EXAMPLES = 10
 _JSON_SUBJECTS_MAX = 10_000
@@ -110,7 +110,7 @@ def check_redis(call: CommandCall) -> int:
             ],
             maxmemory=policy and policy.max_bytes,
             maxmemory_policy=policy and policy.name,
-            cluster_yaml="".join(f"{line}\n" for line in complete_lines(suggested)),
+            cluster_yaml=cluster.cluster_yaml(suggested),
             changed_settings=cluster.changes(suggested),
             seconds=round(seconds, 3),
         )

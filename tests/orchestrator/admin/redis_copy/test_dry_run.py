@@ -51,6 +51,22 @@ def test_scans_and_earlier_dry_runs_hide_no_call_of_a_program(source, command):
         assert found == {"missing_command": [command.removesuffix(" s")]}
 
 
+def test_commands_of_a_dry_run_without_info_are_no_problem(source, monkeypatch):
+    source.run("HSET h f 1", "ACL SETUSER reader on >secret ~* +@all -info", "CONFIG RESETSTAT")
+    check(source.url.replace("//", "//reader:secret@"))
+    check(source.url)
+    info = RedisServer.info
+
+    def with_calls_of_valkey_9(server, section):
+        added = {"cmdstat_hpttl": "calls=1,usec=1"} if section == "commandstats" else {}
+        return info(server, section) | added
+
+    monkeypatch.setattr(RedisServer, "info", with_calls_of_valkey_9)
+    check(source.url)
+    source.run(*["FUNCTION LIST"] * 100)
+    assert problems(check(source.url, code=1)) == {"missing_command": ["FUNCTION LIST"]}
+
+
 def test_second_dry_run_finds_the_same_problems(source):
     library = "#!lua name=library\nredis.register_function('f', function() end)"
     source.run("XADD s * f 1", "XGROUP CREATE s g 0", ("FUNCTION", "LOAD", library))

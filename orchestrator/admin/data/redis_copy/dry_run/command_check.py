@@ -43,6 +43,8 @@ class Statistics(NamedTuple):
     microseconds: dict[str, int]
     totals: dict[str, int]
     """The counters of ``INFO stats``."""
+    refused_infos: int = 0
+    """How often an ACL has refused ``INFO``."""
 
 
 def read_statistics(server: RedisServer) -> Statistics:
@@ -56,14 +58,16 @@ def read_statistics(server: RedisServer) -> Statistics:
         {name: counters["calls"] for name, counters in commands.items() if counters.get("calls")},
         {name: counters.get("usec", 0) for name, counters in commands.items()},
         {name: int(text) for name, text in server.info("stats").items() if text.isdecimal()},
+        commands.get("INFO", {}).get("rejected_calls", 0),
     )
 
 
-def check_commands(server: RedisServer, calls: dict[str, int], findings: Findings) -> None:
+def check_commands(server: RedisServer, statistics: Statistics, findings: Findings) -> None:
     """Report the commands in use that the gateway lacks.
 
-    Count ``calls`` before reading any key, and call this function after reading all keys.
+    Read ``statistics`` before the first key, and call this function after the last key.
     """
+    calls = statistics.calls
     if not calls:
         findings.unknown(Check.COMMANDS_IN_USE)
         return
@@ -71,7 +75,7 @@ def check_commands(server: RedisServer, calls: dict[str, int], findings: Finding
     for name in (name for name in calls if name != _RESET and not is_supported(name)):
         if {name, name.partition(" ")[0]} & _ADMINISTRATION:
             administration.append(name)
-        elif _may_be_from_import(name, calls, server.probes):
+        elif _may_be_from_import(name, statistics, server.probes):
             findings.could_not_check(
                 f"whether your program needs {name}: Raft Cache lacks it, but the calls may be "
                 "from an earlier import or dry run"
@@ -88,11 +92,18 @@ def check_commands(server: RedisServer, calls: dict[str, int], findings: Finding
         findings.could_not_check("the commands that the master gets, because this is a replica")
 
 
-def _may_be_from_import(name: str, calls: dict[str, int], probes: set[str]) -> bool:
+def _may_be_from_import(name: str, statistics: Statistics, probes: set[str]) -> bool:
     """Return whether an earlier import or dry run may have sent all calls of a command.
 
     Redis' statistics also count the commands that the import itself sends, such as ``XINFO``.
     """
+    calls = statistics.calls
+    # Without INFO, a copy asks for the functions, and for the times to live of each part of a hash.
+    if name == "FUNCTION LIST" and calls[name] <= statistics.refused_infos:
+        return True
+    hashes_read = calls.get("HGETALL", 0) + calls.get("HSCAN", 0)
+    if name == "HPTTL" and statistics.refused_infos and calls[name] <= hashes_read:
+        return True
     if "SCAN" not in calls:
         return False
     if name in probes:

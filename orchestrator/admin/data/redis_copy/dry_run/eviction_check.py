@@ -6,6 +6,7 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
+from raftcache.common.job_systems import seems_to_be_cache
 from raftcache.common.redis_databases import job_databases_of
 from raftcache.limits import NEVER_EVICT_PATTERN, NEVER_EVICT_PREFIXES_MAX
 from raftcache.operations import REDIS_PREFIXES
@@ -22,9 +23,7 @@ CANNOT_EVICT: Final = Problem(
     "Redis has had to evict keys, and the cluster could not evict most of the same data, so it "
     "would refuse writes",
 )
-_CACHE_KEYS_MIN: Final = 10
-_CACHE_BYTES_MIN: Final = 16 * 1024
-"""Fewer and smaller keys beside jobs are taken for the locks and counters of the jobs."""
+_MOVE_CACHE: Final = "move the cache and its keys to another database of Redis"
 
 
 class EvictionCheck:
@@ -82,7 +81,10 @@ class EvictionCheck:
 
     def _report_policy(self) -> None:
         policy, present = self._policy, self._settings.eviction
-        if policy is None or scope_of(present) > policy.scope:
+        if policy is None:
+            self._report_newly_evictable()
+            self._report_perhaps_no_longer_evictable()
+        elif scope_of(present) > policy.scope:
             self._report_newly_evictable()
         elif scope_of(present) < policy.scope:
             self._report_no_longer_evictable(policy)
@@ -114,25 +116,39 @@ class EvictionCheck:
         self._findings.warn(
             f"{policy or 'the policy of Redis is unknown'}, but the cluster evicts {scope} "
             f"({present}). A full cache could lose {_with_future_keys(exposed)}, including any "
-            f"sessions, locks and jobs. To keep them, set cache.eviction to {closest}; writes are "
-            "then refused if nothing can be evicted. "
-            f"If some of them are a cache, keep {present}, and add the databases or prefixes of "
-            f"the other keys to cache.never_evict, in the form {self._example_prefix}"
+            f"sessions, locks and jobs. To keep them, set cache.eviction to {closest}; a full "
+            "cache may then refuse all new data, including jobs. If some of them are a cache, "
+            f"keep {present}, and add the other keys to cache.never_evict: {self._example_prefix} "
+            "protects the names that begin with NAME in that database"
         )
 
     @property
     def _example_prefix(self) -> str:
-        return f"{REDIS_PREFIXES[min(self._cache_databases, default=0)].decode()}session:"
+        return f"{REDIS_PREFIXES[min(self._cache_databases, default=0)].decode()}NAME"
 
-    def _report_no_longer_evictable(self, policy: RedisPolicy) -> None:
-        present = self._settings.eviction
-        kept = self._total(
+    def _cache_outside_policy(self) -> Amount:
+        """Return the unprotected cache that the present policy does not evict."""
+        scope = scope_of(self._settings.eviction)
+        return self._total(
             lambda kind: (
                 self._is_cache(kind)
                 and not kind.is_protected
-                and not scope_of(present).includes(expires=kind.expires)
+                and not scope.includes(expires=kind.expires)
             )
         )
+
+    def _report_perhaps_no_longer_evictable(self) -> None:
+        kept = self._cache_outside_policy()
+        if seems_to_be_cache(kept.keys, kept.size_bytes):
+            self._findings.warn(
+                f"the cluster would keep {kept} until it is full, and then refuse writes. Find out "
+                "the maxmemory-policy of Redis. If it is allkeys-lru or another policy that evicts "
+                "these keys, use the same policy as cache.eviction"
+            )
+
+    def _report_no_longer_evictable(self, policy: RedisPolicy) -> None:
+        present = self._settings.eviction
+        kept = self._cache_outside_policy()
         self._findings.warn(
             f"{policy}, but the cluster evicts {scope_of(present)} ({present}). It would keep "
             f"{_with_future_keys(kept)} until it is full, and then refuse writes. Set "
@@ -159,32 +175,42 @@ class EvictionCheck:
             need = "" if database in self._job_databases else ". The jobs need cache.never_evict"
             self._findings.warn(f"{found}{need}. {consequence}. To prevent that, {split}")
             return
-        self._findings.warn(
-            f"{found}. {consequence}. To prevent that, {split}. Or keep both in a cache database: "
-            f"repeat the dry run with {self._advice_to_map(database)}"
-        )
+        advice = f"To prevent that, {split}"
+        if self._shares_source(database):
+            advice += f". Or keep both in a cache database: {self._advice_to_map(database)}"
+        self._findings.warn(f"{found}. {consequence}. {advice}")
         self._fail_if_needed_for_eviction(cache, b"database %d" % database)
 
-    def _advice_to_split(self, database: int) -> str:
-        """Return how to get the jobs and the cache into different databases."""
-        cache_sources = self._cache_sources(database)
-        job_sources = {
+    def _shares_source(self, database: int) -> bool:
+        """Return whether the jobs and the cache are in the same database of Redis."""
+        return not self._cache_sources(database).isdisjoint(
             kind.source
             for kind in self._amounts
             if kind.destination == database and kind.belongs_to_jobs
-        }
-        if cache_sources.isdisjoint(job_sources):
-            return "give their databases different destinations with --map-db"
-        return "move the cache and its keys to another database of Redis, and repeat the dry run"
+        )
+
+    def _advice_to_split(self, database: int) -> str:
+        """Return how to get the jobs and the cache into different databases."""
+        if self._shares_source(database):
+            return f"{_MOVE_CACHE}, and repeat the dry run"
+        if self._free_databases:
+            return self._advice_to_map(database)
+        return "give their databases different destinations with --map-db"
+
+    @property
+    def _free_databases(self) -> list[int]:
+        taken = self._job_databases | self._survey.memory.keys()
+        return [number for number in range(len(REDIS_PREFIXES)) if number not in taken]
 
     def _advice_to_map(self, database: int) -> str:
-        """Return the options that put the cache of a database into a cache database."""
-        taken = self._job_databases | self._survey.memory.keys()
-        if not (free := [number for number in range(len(REDIS_PREFIXES)) if number not in taken]):
-            return f"database {database} removed from cache.never_evict"
-        return " ".join(
-            f"--map-db {source}:{source if source in free else free[0]}"
-            for source in sorted(self._cache_sources(database))
+        """Return how to put the cache of a database into a cache database."""
+        if not (free := self._free_databases):
+            return f"repeat the dry run with database {database} removed from cache.never_evict"
+        sources = sorted(self._cache_sources(database))
+        options = " ".join(f"--map-db {one}:{one if one in free else free[0]}" for one in sources)
+        replaced = " ".join(f"--map-db {one}:{database}" for one in sources if one != database)
+        return f"repeat the dry run with {options}" + (
+            f" instead of {replaced}" if replaced else ""
         )
 
     def _describe_protection(self, database: int) -> str:
@@ -210,21 +236,25 @@ class EvictionCheck:
         return [one for one in prefixes if not one.startswith(self._settings.protected_prefixes)]
 
     def _report_protected_cache(self) -> None:
-        """Warn about the other keys that Redis may evict, and that no policy evicts here."""
-        if self._policy is not None and self._policy.scope is Scope.NONE:
-            return
+        """Warn about the other keys that may be a cache, and that no policy evicts here."""
+        evicts_nothing = self._policy is not None and self._policy.scope is Scope.NONE
         for database in sorted(self._survey.memory.keys() - (self._mixed - self._cache_databases)):
+            is_job_database = database in self._job_databases
+            # Keys that Redis keeps too still matter if they take the memory of the jobs.
+            if evicts_nothing and not (is_job_database and self._has_cache(database)):
+                continue
             kept = self._cache_of(database, only_protected=True)
             if not kept.keys:
                 continue
-            if database in self._job_databases:
-                remedy = f"repeat the dry run with {self._advice_to_map(database)}"
+            if is_job_database:
+                remedy = (
+                    f"{self._advice_to_map(database)} (or, if they are beside jobs, {_MOVE_CACHE})"
+                )
             else:
                 remedy = "remove their prefix from cache.never_evict, or ~pinned from their names"
             self._findings.warn(
-                f"database {database} has {kept} that Redis may evict, but the cluster never "
-                f"evicts, so it refuses writes when they fill its memory. If they are a cache, "
-                f"{remedy}"
+                f"database {database} has {kept} that the cluster never evicts, so it refuses "
+                f"writes when they fill its memory. If they are a cache, {remedy}"
             )
 
     def _fail_if_needed_for_eviction(self, kept: Amount, subject: bytes) -> None:
@@ -235,7 +265,7 @@ class EvictionCheck:
 
     def _has_cache(self, database: int) -> bool:
         cache = self._cache_of(database)
-        return cache.keys >= _CACHE_KEYS_MIN or cache.size_bytes >= _CACHE_BYTES_MIN
+        return seems_to_be_cache(cache.keys, cache.size_bytes)
 
     def _cache_of(self, database: int, *, only_protected: bool = False) -> Amount:
         return self._total(
@@ -252,7 +282,7 @@ class EvictionCheck:
 
     def _is_cache(self, kind: KeyKind) -> bool:
         """Return whether a key is no job, and expires or is a value that Redis may evict."""
-        evicts_all = self._policy is not None and self._policy.scope is Scope.ALL_KEYS
+        evicts_all = self._policy is None or self._policy.scope is Scope.ALL_KEYS
         return not kind.belongs_to_jobs and (kind.expires or (evicts_all and kind.is_value))
 
     def _total(self, is_counted: Callable[[KeyKind], bool]) -> Amount:

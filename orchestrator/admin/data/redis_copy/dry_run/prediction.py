@@ -34,7 +34,7 @@ def predict(
 
     Read ``statistics`` before the first key, and call this function after the last key.
     """
-    check_commands(server, statistics.calls, findings)
+    check_commands(server, statistics, findings)
     check_notifications(server, findings)
     check_memory(settings, survey, findings)
     policy = read_policy(server, findings)

@@ -49,17 +49,20 @@ def apply_suggestion(url, *options):
     suggestion = suggested_lines(printed(url, *options))
     file = Path("cluster.yaml")
     lines = file.read_text().splitlines()
-    is_new_section = False
-    for line in suggestion:
-        setting, _, comment = line.partition("  # ")
-        if not line.startswith(" "):
-            is_new_section = comment == "add this section"
-        if is_new_section:
-            lines.append(setting)
-        elif found := re.fullmatch(r"replaces the setting in line (\d+)", comment):
-            lines[int(found[1]) - 1] = setting
-        elif found := re.fullmatch(r"add to the section in line (\d+)", comment):
-            lines[int(found[1]) - 1] += f"\n{setting}"
+    # A line without a comment belongs to the previous line, unless it only names a section.
+    for edit in re.finditer(
+        r"(.*)  # (.*)((?:\n(?!.*(?:  # |:$)).*)*)", "\n".join(suggestion), re.MULTILINE
+    ):
+        text, place = edit[1] + edit[3], edit[2]
+        numbers = [*map(int, re.findall(r"\d+", place))]
+        if place == "add this section":
+            lines.append(text)
+        elif place == "replaces the whole file":
+            lines = suggestion
+        elif place.startswith("replaces"):
+            lines[numbers[0] - 1 : numbers[-1]] = [text] + [""] * (numbers[-1] - numbers[0])
+        else:
+            lines[numbers[0] - 1] += f"\n{text}"
     file.write_text("\n".join(lines) + "\n")
     return suggestion
 

@@ -8,7 +8,7 @@ import pytest
 from orchestrator.hosting.config.spec import REDIS_OFFSET
 from raftcache.client import Client
 from tests.support.shell import SMALL_LOG, cluster_in
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
 from ..servers import Server
 from .sites import (
@@ -59,6 +59,12 @@ class Site:
     def protect(self, entry):
         file = self.shell.folder / "cluster.yaml"
         file.write_text(file.read_text().replace("[15]", f'[15, "{entry}"]'))
+
+    def await_gateways(self, count):
+        def reported():
+            return self.shell.document("status")["nodes"][0]["status"]["redis_gateways"]
+
+        wait_until(lambda: reported() == count)
 
     @contextmanager
     def moved(self, *options):
@@ -172,6 +178,64 @@ def test_a_cache_is_moved_out_of_a_job_database(site, source):
         assert fill(gateway, options[1].partition(":")[2], *EXPIRY) == 0
 
 
+@pytest.mark.parametrize("policy", ["volatile-lru", "noeviction"])
+def test_databases_that_only_the_mapping_mixes_are_separated(site, source, policy):
+    limit_memory(source, policy)
+    source.run(SEND_JOB, "SELECT 1", *pages(3, *EXPIRY))
+    jobs = "--map-db", "0:15"
+    warning = warning_about(dry_run(source.url, *jobs, "--map-db", "1:15"), "both jobs and")
+    assert "keep both" not in warning
+    options = *jobs, *advised_options(warning)
+    assert "both jobs and" not in printed(source.url, *options)
+    with site.moved(*options) as gateway:
+        assert fill(gateway, 1, *EXPIRY) == 0
+        assert_jobs_work(gateway, 15)
+
+
+def test_a_cache_is_evicted_after_its_prefix_has_lost_its_protection(site, source):
+    limit_memory(source, "volatile-lru")
+    source.run(*pages(3, *EXPIRY))
+    site.protect("redis/0/page:")
+    site.shell.document("up")
+    warning = warning_about(dry_run(source.url), "never evicts")
+    assert "remove their prefix from cache.never_evict" in warning
+    site.reset()
+    assert dry_run(source.url)["warnings"] == []
+    with site.moved() as gateway:
+        assert fill(gateway, 0, *EXPIRY) == 0
+
+
+@pytest.mark.parametrize("has_jobs", [False, True])
+def test_a_job_database_becomes_a_cache_if_no_database_is_free(site, source, has_jobs):
+    limit_memory(source, "volatile-lru")
+    for database in range(15):
+        source.run(("SELECT", database), "SET counter 1")
+    source.run("SELECT 15", *pages(3, *EXPIRY), *[SEND_JOB] * has_jobs)
+    site.shell.document("up")
+    assert warning_about(dry_run(source.url), "database 15 removed from cache.never_evict")
+    (site.shell.folder / "cluster.yaml").write_text(CLUSTER.replace("[15]", "[]"))
+    apply_suggestion(source.url)
+    with site.moved() as gateway:
+        assert fill(gateway, 15, *EXPIRY) == 0
+        if has_jobs:
+            assert_jobs_work(gateway, 15)
+
+
+def test_jobs_are_accepted_after_the_advice_of_status_for_a_shared_database(site, source):
+    def warnings():
+        return site.shell.document("status")["assessment"]["warnings"]
+
+    source.run(SEND_JOB, *pages(3, *EXPIRY))
+    with site.moved() as gateway:
+        [warning] = warnings()
+        assert "never_evict: " not in warning
+        database = re.search(r"Move the jobs to database (\d+)", warning)[1]
+        gateway.run("LPOP queue:mail", ("SELECT", database), SEND_JOB)
+        assert warnings() == []
+        assert fill(gateway, 0, *EXPIRY) == 0
+        assert_jobs_work(gateway, database)
+
+
 def test_the_jobs_of_an_unknown_system_stay_in_a_job_database(site, source):
     limit_memory(source, "allkeys-lru")
     source.run("RPUSH work a b", "BLPOP work 1", "SELECT 1", *pages(3))
@@ -206,11 +270,28 @@ def test_endpoints_are_compared_with_the_settings_of_the_running_nodes(site, sou
     limit_memory(source, "allkeys-lru")
     source.run(*pages(40))
     options = "--endpoints", site.endpoint
+    site.await_gateways(1)
     report = dry_run(source.url, *options, code=1)
     assert report["changed_settings"] == ["cache.max_bytes", "cache.eviction"]
-    assert "whether a Redis gateway runs for these endpoints" in report["unchecked"]
+    assert "gateway" not in str(report["unchecked"])
     lines = suggested_lines(printed(source.url, *options))
     assert lines == ["cache:", "  max_bytes: 3MiB", "  eviction: allkeys-lru"]
     apply_suggestion(source.url)
     site.shell.document("up")
     assert dry_run(source.url, *options)["warnings"] == []
+
+
+def test_a_running_gateway_counts_even_if_the_file_has_none(site, source):
+    (site.shell.folder / "cluster.yaml").write_text(CLUSTER.replace("redis: auto", ""))
+    site.await_gateways(1)
+    limit_memory(source, "volatile-lru")
+    assert dry_run(source.url)["changed_settings"] == []
+
+
+def test_nodes_without_a_gateway_cause_a_warning(source, tmp_path):
+    limit_memory(source, "volatile-lru")
+    with cluster_in(tmp_path, CLUSTER.replace("redis: auto", "")) as shell:
+        site = Site(shell, source)
+        site.await_gateways(0)
+        report = dry_run(source.url, "--endpoints", site.endpoint)
+    assert "gateway --redis" in warning_about(report, "no Redis gateway")

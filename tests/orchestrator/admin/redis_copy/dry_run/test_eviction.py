@@ -157,7 +157,17 @@ def test_prefixes_that_the_setting_refuses_are_not_suggested(source, queues):
     assert "Jobs can be evicted" in warning_about(dry_run(source.url), "both jobs and")
 
 
-def test_databases_that_only_the_mapping_mixes_need_other_destinations(source):
-    source.run(("RPUSH", "queue:mail", JOB), "SELECT 1", *pages(3, "EX", DAY))
-    report = dry_run(source.url, "--map-db", "0:15", "--map-db", "1:15")
-    assert "different destinations" in warning_about(report, "both jobs and")
+def test_an_unknown_policy_may_evict_keys_without_a_time_to_live(source):
+    source.run(*pages(3), "ACL SETUSER reader reset on >pw ~* +@read +select")
+    url = source.url.replace("//", "//reader:pw@")
+    assert "3 keys" in warning_about(dry_run(url), "allkeys-lru")
+    source.run(("RPUSH", "queue:mail", JOB))
+    assert "3 keys" in warning_about(dry_run(url, "--map-db", "0:15"), "both jobs and")
+
+
+@pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
+def test_a_cache_beside_an_unknown_job_system_is_noticed(source, policy):
+    limit_memory(source, policy)
+    source.run("ZADD arq:queue 1 job", *pages(3, "EX", DAY))
+    warning = warning_about(dry_run(source.url, "--map-db", "0:15"), "never evicts")
+    assert "are beside jobs, move the cache and its keys to another database" in warning

@@ -22,6 +22,13 @@ FILES = {
     "empty sections": "cache:\ngateway:\n",
     "other indentation": "gateway:\n    http: auto\ncache:\n    max_bytes: 1MiB\nnodes: 1\n",
     "other prefixes": "cache:\n  never_evict: [3, 'user:']\n  max_job_percent: 1\n",
+    "braces": "cache: {max_bytes: 1MiB, never_evict: ['a:']}\ngateway: {http: auto}\nlimits: {}\n",
+    "long braces": "cache:\n  {\n  max_bytes: 1MiB,\n  never_evict: [3]\n  }\n\n# Size\nnodes: 1\n",
+    "json": '{\n  "nodes": 1,\n  "gateway": {"http": "auto"},\n  "cache": {"never_evict": [3]}\n}',
+    "long list": "cache:\n  never_evict:\n  - 3\n  #\n  - 'a:'\n\n  eviction:\n    allkeys-lru\n",
+    "long brackets": "---\ncache:\n  never_evict: [\n    3,\n  ]\nnodes: 1\n",
+    "indented file": "  nodes: 1\n  cache:\n    max_bytes: 1MiB\n",
+    "windows": "\ufeffcache: {never_evict: [3]}\r\nnodes: 1\r\n",
 }
 
 
@@ -55,7 +62,7 @@ def test_only_changes_are_printed(source):
 
 
 def test_a_gateway_without_redis_is_a_problem(source):
-    Path("cluster.yaml").write_text("gateway: {http: auto}\ncache: {eviction: none}")
+    Path("cluster.yaml").write_text("gateway:\n  http: auto\ncache: {eviction: none}")
     assert problems(dry_run(source.url, code=1)) == {"no_redis_gateway": ["gateway.redis"]}
     assert suggested_lines(printed(source.url)) == [
         "gateway:",
@@ -77,3 +84,13 @@ def test_silent_endpoints_leave_the_settings_unchecked(source, tmp_path):
     with closing(reserve_ports("127.0.0.1", [1], start=hash(tmp_path))) as reserved:
         report = dry_run(source.url, "--endpoints", f"127.0.0.1:{reserved.base + 1}")
     assert "the settings of the cluster at these endpoints" in report["unchecked"]
+
+
+def test_cluster_yaml_can_be_appended_to_a_file_without_a_cache_section(source):
+    file = Path("cluster.yaml")
+    file.write_text("gateway:\n  redis: auto\nlimits:\n  clients: 100\n")
+    source.run(("RPUSH", "queue:mail", JOB))
+    file.write_text(file.read_text() + dry_run(source.url)["cluster_yaml"])
+    report = dry_run(source.url)
+    assert (report["changed_settings"], report["warnings"]) == ([], [])
+    assert report["cluster_yaml"].startswith("cache:\n  max_bytes: 512MiB\n")
