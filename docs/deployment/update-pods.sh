@@ -1,7 +1,7 @@
 #!/bin/sh
 # Replaces the pods of a cluster that have an outdated image or outdated settings, one at a time.
-# A ready node is only stopped while all nodes are ready. The gateways are started or replaced last.
-# Interrupt and repeat this at any time.
+# A ready node is only stopped while all nodes are ready. Kubernetes then replaces the gateways,
+# and the script waits for that. Interrupt and repeat this at any time.
 set -eu
 name=${1:?"usage: $0 STATEFULSET [options of kubectl, such as --namespace]"}
 shift
@@ -30,15 +30,13 @@ next_node_step() {
         }'
 }
 
-# Reads the running pods of the gateways, and prints `done`, `resume`, or what to wait for.
+# Reads the running pods of the gateways, and prints `done`, or what to wait for.
 next_gateway_step() {
     running=$(grep -c . || :)
     if [ "$gateway_generation" != "$gateway_observed" ]; then
         echo "waiting until Kubernetes has seen the change"
     elif [ "$wanted" = 0 ]; then
         echo done
-    elif [ "$updated $existing" != "$wanted $wanted" ] && [ "$paused" = true ]; then
-        echo resume
     elif [ "$updated $existing $available" != "$wanted $wanted $wanted" ]; then
         echo "waiting for new gateways to be ready; \`kubectl describe pods\` shows their problems"
     elif [ "$running" != "$wanted" ]; then
@@ -48,28 +46,8 @@ next_gateway_step() {
     fi
 }
 
-# Sets the variables that describe the gateways. They are empty if the cluster has no gateways.
-read_gateways() {
-    found=$(kubectl "$@" get deployment "$name-gateway" --ignore-not-found --no-headers \
-        -o "custom-columns=$of_gateways")
-    read -r version paused gateway_generation gateway_observed wanted updated existing available <<END
-$found
-END
-}
-
-# Lets Kubernetes replace the gateways, unless a manifest was applied since `read_gateways`.
-resume() {
-    change="{\"metadata\": {\"resourceVersion\": \"$version\"}, \"spec\": {\"paused\": false}}"
-    kubectl "$@" patch deployment "$name-gateway" --type merge --patch "$change" 2>&1
-}
-
-pause() {
-    kubectl "$@" patch deployment "$name-gateway" --patch '{"spec": {"paused": true}}' >/dev/null
-}
-
-of_gateways='A:metadata.resourceVersion,B:spec.paused,C:metadata.generation'
-of_gateways="$of_gateways,D:status.observedGeneration,E:spec.replicas,F:status.updatedReplicas"
-of_gateways="$of_gateways,G:status.replicas,H:status.availableReplicas"
+of_gateways='A:metadata.generation,B:status.observedGeneration,C:spec.replicas'
+of_gateways="$of_gateways,D:status.updatedReplicas,E:status.replicas,F:status.availableReplicas"
 of_set='A:metadata.namespace,B:spec.replicas,C:metadata.generation,D:status.observedGeneration'
 of_set="$of_set,E:status.updateRevision"
 of_pod='A:metadata.name,B:metadata.labels.controller-revision-hash,C:metadata.deletionTimestamp'
@@ -77,12 +55,12 @@ of_pod="$of_pod"',D:status.conditions[?(@.type=="Ready")].status'
 labels="app.kubernetes.io/name=raftcache,app.kubernetes.io/instance=$name"
 gateway_labels="app.kubernetes.io/name=raftcache-gateway,app.kubernetes.io/instance=$name"
 said=
-version=
-trap '[ -z "$version" ] || pause "$@"' EXIT
-trap 'exit 1' HUP INT TERM
 while :; do
-    # In this order, because a manifest changes the nodes before it changes the gateways.
-    read_gateways "$@"
+    found=$(kubectl "$@" get deployment "$name-gateway" --ignore-not-found --no-headers \
+        -o "custom-columns=$of_gateways")
+    read -r gateway_generation gateway_observed wanted updated existing available <<END
+$found
+END
     found=$(kubectl "$@" get statefulset "$name" --no-headers -o "custom-columns=$of_set")
     read -r namespace replicas generation observed revision <<END
 $found
@@ -90,21 +68,15 @@ END
     pods=$(kubectl "$@" get pods --selector "$labels" --no-headers -o "custom-columns=$of_pod")
     step=$(echo "$pods" | next_node_step)
     [ "$generation" = "$observed" ] || step="waiting until Kubernetes has seen the change"
-    if [ "$step" = done ] && [ -n "$version" ]; then
+    if [ "$step" = done ] && [ -n "$wanted" ]; then
         pods=$(kubectl "$@" get pods --selector "$gateway_labels" -o name \
             --field-selector status.phase=Running)
         step=$(echo "$pods" | next_gateway_step)
     fi
     case $step in
     done)
-        echo "all $replicas pods${version:+ and $wanted gateways} are up to date and ready"
+        echo "all $replicas pods${wanted:+ and $wanted gateways} are up to date and ready"
         exit 0
-        ;;
-    resume)
-        answer=$(resume "$@") && step="updating the gateways" || case $answer in
-        *Conflict*) step="waiting until Kubernetes has seen the change" ;;
-        *) echo "the gateways were not updated: $answer" >&2 && exit 1 ;;
-        esac
         ;;
     replace*)
         pod=${step#replace }

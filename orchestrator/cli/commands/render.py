@@ -12,7 +12,7 @@ from ...hosting.config.spec import Spec
 from ...hosting.config.syntax import parse_hosts
 from ...hosting.folder.paths import NoClusterFile
 from ...hosting.lifecycle.new_cluster import require_file
-from ...hosting.render.commands import DEFAULT_CONTAINERS, Containers, kubernetes_name
+from ...hosting.render.commands import DEFAULT_CONTAINERS, Containers
 from ...hosting.render.compose import render_compose
 from ...hosting.render.kubernetes import render_kubernetes
 from ...hosting.render.systemd import render_systemd
@@ -100,11 +100,6 @@ def run_render(call: CommandCall) -> None:
     else:
         for path in write_files(Path(options.output), files, force=options.force):
             console.say(f"wrote {path}")
-    if options.target == "kubernetes" and spec.redis_host:
-        console.note(
-            "applying the manifest neither starts nor updates the gateways: afterwards, run "
-            f"docs/deployment/update-pods.sh {kubernetes_name(spec.cluster)}"
-        )
     console.document(files=files)
 
 

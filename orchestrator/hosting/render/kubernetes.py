@@ -1,10 +1,11 @@
 """Generates the objects that run a cluster on Kubernetes."""
 
+from copy import deepcopy
 from typing import Any
 
 from ..config.spec import Spec
 from ..supervision.gateway import STOP_SECONDS_MAX
-from . import commands, gateway_probe
+from . import commands, gateway_probe, gateway_wait
 from .commands import (
     DEFAULT_CONTAINERS,
     Containers,
@@ -224,12 +225,14 @@ def _gateways(cluster: str, spec: Spec, image: str) -> list[Document]:
         "matchLabelKeys": ["pod-template-hash"],
         "labelSelector": {"matchLabels": labels()},
     }
-    pod = _running(_gateway_container(cluster, spec, ports, image), name)
+    container = _gateway_container(cluster, spec, ports, image)
+    pod = {"initContainers": [_wait_for_nodes(cluster, spec, container)]} | _running(
+        container, name
+    )
     # A gateway that is killed while it stops may deliver the elements of its pops twice.
     pod["terminationGracePeriodSeconds"] = _PRE_STOP_SECONDS + round(STOP_SECONDS_MAX)
     deployment = {
         "replicas": 2,
-        "paused": True,
         "strategy": {"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}},
         "selector": {"matchLabels": labels()},
         "template": {
@@ -239,14 +242,13 @@ def _gateways(cluster: str, spec: Spec, image: str) -> list[Document]:
     }
     files = [f"keys/{commands.CREDENTIAL}", commands.CERTIFICATE, commands.CERTIFICATE_KEY]
     comment = f"""
-Gateways for clients of Redis. They need a secret with a certificate for
+Gateways for clients of Redis. They start when their secret exists, with a certificate for
 {name}.NAMESPACE.svc and {cluster}-jobs.NAMESPACE.svc, and a file of tokens.
 The nodes need the new trusted.json.
   raftcache credentials add keys gateway --role write
   kubectl create secret generic {name} --from-file={",".join([*files, commands.TOKENS])}
-  docs/deployment/update-pods.sh {cluster}
-- paused: an upgrade must replace the gateways after the nodes. So applying this file neither
-  starts nor replaces a gateway; update-pods.sh does both.
+- initContainers: an upgrade must replace the gateways after the nodes. So a new gateway waits
+  while a node runs an older build, and the old gateways keep serving.
 - readinessProbe: a gateway that can't serve requests is ready only if no other gateway can, so
   that workers can connect and wait while the nodes have no majority."""
     url = f"rediss://:TOKEN@{name}.NAMESPACE.svc:{ports['redis']}"
@@ -297,6 +299,17 @@ def _gateway_container(
         },
         "securityContext": _WITHOUT_PRIVILEGES,
         "volumeMounts": [{"name": "keys", "mountPath": _KEYS, "readOnly": True}],
+    }
+
+
+def _wait_for_nodes(cluster: str, spec: Spec, gateway: dict[str, Any]) -> dict[str, Any]:
+    shared = ("image", "env", "resources", "securityContext", "volumeMounts")
+    nodes = f"{cluster}-nodes.$(NAMESPACE).svc"
+    return {
+        "name": "wait-for-nodes",
+        "command": gateway_wait.COMMAND,
+        "args": [nodes, str(client_port(spec)), f"{_KEYS}/{commands.CREDENTIAL}"],
+        **{field: deepcopy(gateway[field]) for field in shared},
     }
 
 

@@ -1,17 +1,19 @@
 """Does the work of the kubelet for one cluster.
 
-The pods of the StatefulSet are real nodes on loopback. The pods of gateways have no process.
+The pods of the StatefulSet are real nodes on loopback. Of the pods of gateways, only the init
+containers run.
 """
 
 import threading
 from contextlib import closing, suppress
 from http.client import HTTPConnection
 
+from tests.support.paths import ROOT
 from tests.support.standalone_nodes import own_network
 
 from .control_plane import HOST
 from .generated import pod_command
-from .loopback import Node
+from .loopback import Node, start_init_container
 
 PODS_MAX = 5
 POLL_S = 0.2
@@ -39,8 +41,12 @@ class Kubelet:
         """For each node that Kubernetes has stopped: its name, and the others that served then."""
         self.gateway_starts = []
         """For each gateway that has started: its image, and the images of the ready nodes then."""
+        self.sources = {}
+        """The folder with the code of each image that is not built from this clone."""
         self._gateways = {}
         """The address of each gateway's pod."""
+        self._init_containers = {}
+        self._started_gateways = set()
         self._nodes = {}
         self._serving = set()
         """The nodes that run, and have been ready since their start."""
@@ -57,11 +63,18 @@ class Kubelet:
         """Return the folder that is /data in a pod."""
         return self._folder / [*self._addresses.values()][int(name.removeprefix("demo-"))]
 
+    def init_log(self, name):
+        """Return the file with the output of a gateway's init container."""
+        return self._folder / f"{name}.log"
+
     def close(self):
         self._closing.set()
         self._thread.join()
         for node in self._nodes.values():
             node.kill()
+        for process in self._init_containers.values():
+            process.kill()
+            process.wait()
 
     def _run(self):
         while not self._closing.wait(POLL_S):
@@ -93,12 +106,27 @@ class Kubelet:
 
     def _start_gateway(self, name, pod):
         """Give the pod an address, which it has even if its image can't be pulled."""
-        if name not in self._gateways:
-            self._gateways[name] = f"10.1.0.{len(self._gateways) + 1}"
+        address = self._gateways.setdefault(name, f"10.1.0.{len(self._gateways) + 1}")
+        runs = _can_start(pod) and self._is_initialized(name, pod)
+        if runs and name not in self._started_gateways:
+            self._started_gateways.add(name)
             nodes = [image_of(node) for node in self.pods().values() if is_ready(node)]
             self.gateway_starts.append((image_of(pod), nodes))
-        address = self._gateways[name]
-        self._report(pod, _can_start(pod), podIP=address, podIPs=[{"ip": address}])
+        self._report(pod, runs, podIP=address, podIPs=[{"ip": address}])
+
+    def _is_initialized(self, name, pod):
+        if "initContainers" not in pod["spec"]:
+            return True
+        if name not in self._init_containers:
+            (container,) = pod["spec"]["initContainers"]
+            addresses = [*self._addresses.values()][: len(self.pods())]
+            self._init_containers[name] = start_init_container(
+                container, addresses, self._folder / "keys", self.init_log(name), self._source(pod)
+            )
+        return self._init_containers[name].poll() == 0
+
+    def _source(self, pod):
+        return self.sources.get(image_of(pod), ROOT)
 
     def _keep_running(self, name, pod):
         """Return whether the node is ready."""
@@ -114,7 +142,9 @@ class Kubelet:
         self.restarts.discard(name)
         if name not in self._nodes:
             program = container.get("command")
-            self._nodes[name] = Node(command, self._addresses, self._folder, program)
+            self._nodes[name] = Node(
+                command, self._addresses, self._folder, program, self._source(pod)
+            )
             self._nodes[name].start()
         address = self._addresses[command.host]
         with suppress(OSError), closing(HTTPConnection(address, 7490, timeout=10)) as probe:

@@ -15,8 +15,9 @@ RAFTCACHE = [sys.executable, "-m", "orchestrator.cli"]
 class Node:
     """A node of a generated file, on a loopback address of its own."""
 
-    def __init__(self, command, addresses, folder, program=None):
+    def __init__(self, command, addresses, folder, program=None, source=ROOT):
         """``program`` replaces the command `raftcache`, as `command` does in a container."""
+        self._source = source
         own = addresses[command.host]
         self.endpoint = f"tcp://{own}:7400"
         self.name = command.environment.get("RAFTCACHE_NODE_NAME", command.host.partition(".")[0])
@@ -47,7 +48,7 @@ class Node:
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
                 [*self._program, *self._arguments],
-                cwd=ROOT,
+                cwd=self._source,
                 env=self._environment,
                 stdout=log,
                 stderr=subprocess.STDOUT,
@@ -60,3 +61,14 @@ class Node:
     def stop(self):
         self._process.terminate()
         self._process.wait(60)
+
+
+def start_init_container(container, addresses, keys, log, source=ROOT):
+    """Start the init container of a gateway. The nodes' Service resolves to ``addresses``."""
+    *python, program = container["command"]
+    answers = [(0, 0, 0, "", (address, 0)) for address in addresses]
+    resolver = f"import socket; socket.getaddrinfo = lambda *_, **__: {answers}\n"
+    arguments = [word.replace("/keys", str(keys)) for word in container["args"]]
+    with log.open("wb") as file:
+        command = [sys.executable, *python[1:], resolver + program, *arguments]
+        return subprocess.Popen(command, cwd=source, stdout=file, stderr=file)

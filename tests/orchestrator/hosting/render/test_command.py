@@ -25,16 +25,6 @@ def test_one_file_is_printed_as_it_is(here, capsys):
     assert "name: orders" in printed
 
 
-def test_a_note_says_how_to_start_the_gateways_in_kubernetes(here, capsys):
-    assert main(["render", "kubernetes"]) == 0
-    assert capsys.readouterr().err == ""
-    (here / "cluster.yaml").write_text("cluster: orders\ngateway: {redis: auto}\n")
-
-    assert main(["render", "kubernetes"]) == 0
-
-    assert "update-pods.sh orders\n" in capsys.readouterr().err
-
-
 def test_several_files_are_printed_with_their_names(capsys):
     assert main(["render", "systemd", *HOSTS]) == 0
 

@@ -58,6 +58,7 @@ class Deployment:
         metadata = {"name": self._namespace, "labels": labels}
         control_plane.request("POST", "/api/v1/namespaces", {"metadata": metadata})
         CredentialFolder.create(folder / "keys", [f"demo-{place}" for place in range(PODS_MAX)])
+        run_here("credentials", "add", str(folder / "keys"), "gateway", "--role", "write")
         self._key = str(folder / "keys/client-admin.json")
         self.kubelet = stack.enter_context(closing(Kubelet(control_plane, self._namespace, folder)))
 
@@ -280,8 +281,10 @@ def rendered_by_release(release, text, folder):
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout
 
 
-def test_gateways_start_with_the_script_and_survive_scaling_in_both_directions(demo):
+def test_gateways_start_with_the_first_apply_and_survive_scaling_in_both_directions(demo):
     demo.apply(rendered(f"{GATEWAYS}nodes: 1"))
+    done = demo.kubectl("rollout", "status", "deployment/demo-gateway", "--timeout=3m")
+    assert done.returncode == 0, done.stderr
     assert "1 pods and 2 gateways are up to date" in demo.update()
     gateways = demo.lasting_pods(GATEWAY)
 
@@ -298,23 +301,29 @@ def test_gateways_start_with_the_script_and_survive_scaling_in_both_directions(d
 
 
 def test_an_upgrade_of_a_released_file_replaces_the_gateways_last(demo, tmp_path):
-    demo.apply(rendered_by_release("4d0cbda4", GATEWAYS, tmp_path))
+    released = rendered_by_release("4d0cbda4", GATEWAYS, tmp_path)
+    demo.kubelet.sources["raftcache:0.4.0"] = tmp_path
+    demo.apply(released)
     demo.wait_for(3)
     soon(lambda: len(demo.routed_to("demo-gateway")) == 2, "the gateways are ready")
     first = demo.lasting_pods() | demo.lasting_pods(GATEWAY)
 
     demo.apply(rendered(GATEWAYS, NEXT))
-    assert demo.lasting_pods() | demo.lasting_pods(GATEWAY) == first
-    lost = min(demo.lasting_pods(GATEWAY))
+    [new] = soon(lambda: demo.lasting_pods(GATEWAY).keys() - first.keys(), "a pod is added")
+    log = demo.kubelet.init_log(new)
+    soon(lambda: log.exists() and "demo-0, demo-1, demo-2" in log.read_text(), "the pod waits")
+    assert first.items() < (demo.lasting_pods() | demo.lasting_pods(GATEWAY)).items()
+    assert new not in demo.routed_to("demo-jobs")
+    lost = min(demo.routed_to("demo-jobs"))
     assert demo.kubectl("delete", "pod", lost).returncode == 0
     soon(lambda: len(demo.kubelet.gateway_starts) == 3, "the lost gateway is replaced")
     demo.update()
 
     *before, (one, nodes), (other, _) = demo.kubelet.gateway_starts
     assert [image for image, _ in before] == 3 * ["raftcache:0.4.0"]
-    assert [one, other, *nodes] == 5 * [NEXT]
+    assert {one, other, *nodes} == {NEXT}
+    assert len(nodes) >= 2  # The last node reports its readiness a moment after it has caught up.
     assert [image_of(pod) for pod in demo.kubelet.pods(GATEWAY).values()] == [NEXT, NEXT]
-    assert demo.workload("deployment")["spec"]["paused"]
     assert "publishNotReady" not in demo.kubectl("get", "service/demo-jobs", "-o", "json").stdout
 
 
@@ -324,27 +333,22 @@ def test_a_gateway_that_can_not_start_gets_no_connections_and_replaces_no_gatewa
     demo.update()
     gateways = demo.lasting_pods(GATEWAY)
 
-    demo.apply("image: broken".join(good.rsplit("image: raftcache", 1)))
+    nodes, title, rest = good.partition("kind: Deployment")
+    demo.apply(nodes + title + rest.replace("image: raftcache", "image: broken"))
     script, printed = demo.update_pods()
     soon(lambda: len(demo.endpoints("demo-jobs")) == 3, "the new pod has an address")
     soon(lambda: "waiting for new gateways" in printed(), "the script waits")
     assert demo.routed_to("demo-jobs") == demo.routed_to("demo-gateway") == gateways.keys()
     script.terminate()
-    assert script.wait(60) == 1
-    assert demo.workload("deployment")["spec"]["paused"]
 
     demo.apply(good)
     demo.update()
     assert demo.lasting_pods(GATEWAY) == gateways
 
-    [restart] = re.findall(r"`(kubectl set env [^`]*)`", MANUAL.read_text())
+    [restart] = re.findall(r"`(kubectl rollout restart deployment[^`]*)`", MANUAL.read_text())
     demo.type(restart)
     demo.update()
     assert not demo.lasting_pods(GATEWAY).keys() & gateways.keys()
-
-    assert demo.kubectl("rollout", "resume", "deployment/demo-gateway").returncode == 0
-    demo.apply(good)
-    assert demo.workload("deployment")["spec"]["paused"]
 
 
 class Recovery:

@@ -1,0 +1,123 @@
+"""The init container by which a gateway in Kubernetes waits for the upgrade of the nodes."""
+
+from contextlib import ExitStack
+
+import pytest
+import yaml
+
+from orchestrator.hosting.config.cluster_file import parse_spec
+from orchestrator.hosting.render.gateway_wait import (
+    FIRST_ANSWER_SECONDS,
+    REQUEST_SECONDS,
+    RESTART_SECONDS,
+)
+from orchestrator.hosting.render.kubernetes import render_kubernetes
+from raftcache import __version__
+from raftcache.common.build import running_build
+from tests.released.releases import RELEASES, SUPPORTED_RELEASES, check_out
+from tests.support.fake_node import FakeNode
+from tests.support.paths import ROOT
+from tests.support.standalone_nodes import own_network
+from tests.support.waiting import BOUND_S, wait_until
+
+from .loopback import start_init_container
+
+pytestmark = pytest.mark.processes
+
+OWN = running_build()
+EARLIER, LATER = "0.2.10+00000000", "10.0.0+00000000"
+DEAD = None
+
+
+class Pod:
+    """The rendered init container with shorter timeouts, and a node for each of ``builds``."""
+
+    def __init__(self, stack, folder, builds, *, restart_seconds=RESTART_SECONDS, source=ROOT):
+        network = own_network()
+        hosts = [f"{network}.{place + 1}" for place in range(len(builds))]
+        self.statuses = [
+            {"node": f"demo-{place}", "build": build, "caught_up": True}
+            for place, build in enumerate(builds)
+        ]
+        self._nodes = [
+            stack.enter_context(FakeNode(_reporting(status), f"tcp://{host}:7400"))
+            for host, status in zip(hosts, self.statuses, strict=True)
+            if status["build"] is not DEAD
+        ]
+        rendered = render_kubernetes(parse_spec(b"gateway: {redis: auto}").spec)["raftcache.yaml"]
+        *_, deployment = yaml.safe_load_all(rendered)
+        [container] = deployment["spec"]["template"]["spec"]["initContainers"]
+        container["args"][-1] = ""  # These nodes need no credential.
+        container["command"][-1] = (
+            container["command"][-1]
+            .replace(f"timeout={REQUEST_SECONDS}", "timeout=1")
+            .replace(f"+ {FIRST_ANSWER_SECONDS}\n", "+ 3\n")
+            .replace(f"+ {RESTART_SECONDS}\n", f"+ {restart_seconds}\n")
+            .replace("time.sleep(2)", "time.sleep(0.05)")
+        )
+        self._log = folder / "init.log"
+        self.process = start_init_container(container, hosts, folder, self._log, source)
+        stack.callback(self.process.wait)
+        stack.callback(self.process.kill)
+
+    def wait_until_it_names(self, nodes):
+        wait_until(lambda: f": {nodes}\n" in self._log.read_text(), "the pod waits")
+
+    def keeps_waiting(self):
+        """Return whether the container still runs after it has asked the first node again."""
+        requests = self._nodes[0].requests
+        wanted = len(requests) + 3
+        wait_until(lambda: len(requests) >= wanted or self.process.poll() is not None, "it asks")
+        return self.process.poll() is None
+
+    def starts(self):
+        return self.process.wait(BOUND_S) == 0
+
+
+def _reporting(status):
+    return lambda _node, _request: None if status["build"] is DEAD else dict(status)
+
+
+@pytest.fixture
+def pod_beside(tmp_path):
+    with ExitStack() as stack:
+        yield lambda *builds, **options: Pod(stack, tmp_path, builds, **options)
+
+
+@pytest.mark.parametrize("builds", [(OWN, OWN), (OWN, LATER), (OWN, DEAD), (DEAD, DEAD)])
+def test_a_gateway_starts_if_no_node_that_answers_is_outdated(pod_beside, builds):
+    assert pod_beside(*builds).starts()
+
+
+@pytest.mark.parametrize("outdated", [EARLIER, f"{__version__}+00000000"])
+def test_a_gateway_waits_until_the_last_node_has_restarted_and_caught_up(pod_beside, outdated):
+    pod = pod_beside(OWN, outdated)
+    pod.wait_until_it_names("demo-1")
+
+    for change in ({"build": DEAD}, {"build": OWN, "caught_up": False}):
+        pod.statuses[1].update(change)
+        assert pod.keeps_waiting()
+
+    pod.statuses[1]["caught_up"] = True
+    assert pod.starts()
+
+
+def test_an_outdated_node_that_dies_is_not_awaited_for_ever(pod_beside):
+    pod = pod_beside(OWN, EARLIER, restart_seconds=2)
+    pod.wait_until_it_names("demo-1")
+
+    pod.statuses[1]["build"] = DEAD
+
+    assert pod.starts()
+
+
+@pytest.mark.parametrize("release", RELEASES[-3:])
+def test_the_image_of_a_release_waits_too_if_it_can_ask_the_nodes(pod_beside, tmp_path, release):
+    check_out(release, tmp_path)
+
+    pod = pod_beside(EARLIER, source=tmp_path)
+
+    if release in SUPPORTED_RELEASES:
+        pod.wait_until_it_names("demo-0")
+        pod.statuses[0]["build"] = LATER
+    assert pod.starts()
