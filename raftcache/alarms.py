@@ -29,6 +29,7 @@ class Alarm(StrEnum):
     REMOVED = "removed"
     SLOW_DISK = "slow_disk"
     SNAPSHOT_LOST = "snapshot_lost"
+    SOLE_VOTER = "sole_voter"
     TRUSTED_KEYS_DIFFER = "trusted_keys_differ"
     """No node reports this alarm. It is derived by comparing the statuses of the nodes."""
 
@@ -71,6 +72,11 @@ DISK_FULL: Final = _alarm(Alarm.NO_SPACE, "the disk is full, or file descriptors
 DISK_SHORT: Final = _alarm(Alarm.NO_SPACE, "the disk has no room for the next snapshot")
 SNAPSHOT_STALLED: Final = _alarm(
     Alarm.SLOW_DISK, "writes wait for a snapshot that does not advance: see the log"
+)
+SOLE_VOTER: Final = _alarm(
+    Alarm.SOLE_VOTER,
+    "reads and writes wait until a second node votes in the restored cluster. Start the other "
+    "nodes, and let them load the data",
 )
 
 

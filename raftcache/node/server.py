@@ -253,6 +253,7 @@ class Server(NodeContext):
             *self.maintenance.state_checker.alarms,
             *self._quota.alarms(),
             *self._check_restore(),
+            *self.router.alarms(),
         ]
         if self._alarm_log is not None:
             self._alarm_log.update(alarms)

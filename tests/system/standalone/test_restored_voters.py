@@ -24,7 +24,11 @@ def test_requests_wait_for_a_second_voter_only_if_more_nodes_are_expected(hosts,
     with hosts.client([first]) as client:
         with pytest.raises(RequestError, match="waits until a second node votes"):
             client.get("counter", timeout=2)
+        code, printed, *_ = run_here("status", "--endpoints", first.address)
+        assert code != 0
+        assert "sole_voter: " in printed
         second.start("--join", hosts.addresses(both))
 
         assert client.incr("counter") == 2
         assert first.status()["voters"][1:]
+        assert first.status()["alarms"] == []
