@@ -5,6 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from raftcache.node.memory.evictor import Evictor
+from raftcache.node.memory.kept_keys import KeptKeys
 from raftcache.node.memory.key_usage import KeyUsage
 from raftcache.node.scheduler import Scheduler
 from raftcache.settings import Eviction, LimitSettings
@@ -57,7 +58,7 @@ class LocalCache:
         evictor = self._evictor
         while (excess := store.data_bytes + command.growth(store) - self._limits.cache_bytes) > 0:
             evictor.begin_turn()
-            evictions, _ = evictor.choose(excess, set())
+            evictions, _ = evictor.choose(excess, KeptKeys())
             self._apply(evictions)
             evictor.forget(evictions)
         self._apply([command])

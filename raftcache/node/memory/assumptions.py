@@ -14,6 +14,12 @@ from ...store.model.commands import RESERVING, IdempotentCommand, TransactionCom
 from ...store.model.records import Record
 
 
+def transaction_of(command: Any, steps: Collection[type] = RESERVING) -> int | None:
+    """Return the number of a command's large transaction, if the command is one of ``steps``."""
+    step: Any = command.op if type(command) is IdempotentCommand else command
+    return step.number if type(step) in steps else None
+
+
 class Assumptions:
     """Reads the store for the memory estimate of one log entry, and records the sizes it reads.
 
@@ -33,23 +39,13 @@ class Assumptions:
     @cached_property
     def keys(self) -> set[bytes]:
         """The keys that the writes use. They must not be evicted until the entry is applied."""
-        keys = keys_of(self.commands)
-        if self._store.keyspace.transactions:
-            for command in self.commands:
-                keys.update(self.staged_keys(command, {TransactionCommit}))
-        return keys
+        return keys_of(self.commands)
 
-    def staged_keys(self, command: Any, steps: Collection[type] = RESERVING) -> Collection[bytes]:
-        """Return the keys that a command's large transaction has staged.
-
-        Return no keys unless the type of the command is in ``steps``.
-        """
-        step: Any = command.op if type(command) is IdempotentCommand else command
-        return self._staged_by(step.number) if type(step) in steps else ()
-
-    def _staged_by(self, number: int) -> Collection[bytes]:
-        transaction = self._store.keyspace.transactions.get(number)
-        return () if transaction is None else transaction.staged
+    @cached_property
+    def commits(self) -> list[int]:
+        """The large transactions that the writes commit. Their staged keys are in use too."""
+        numbers = [transaction_of(command, {TransactionCommit}) for command in self.commands]
+        return [number for number in numbers if number is not None]
 
     def find(self, key: bytes) -> Record | None:
         """Return a key's record, or None if the key does not exist or is about to be evicted."""
@@ -65,7 +61,8 @@ class Assumptions:
 
         It can't reuse the memory of a staged key that is about to be evicted.
         """
-        staged = self._staged_by(number)
+        transaction = self._store.keyspace.transactions.get(number)
+        staged = () if transaction is None else transaction.staged
         evicted = sum([size for key, size in self._chosen.items() if key in staged])
         return self._store.unreserved_bytes(number) + evicted
 

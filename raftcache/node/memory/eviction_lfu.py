@@ -18,6 +18,7 @@ from sys import byteorder
 from typing import Final
 from zlib import crc32
 
+from ...common.progress import with_progress
 from ...store.model.records import KeySummary
 
 EPOCHS: Final = 16
@@ -193,7 +194,7 @@ class LfuEstimate:
         repeated = 0
         unknown = 0
         first_count = 2 if are_reads else 1  # A key that is read was written before.
-        for code in map(crc32, keys):
+        for code in map(crc32, with_progress(keys)):
             start = code % buckets * _BUCKET_BYTES
             slot = (find(code.to_bytes(4, byteorder), start, start + _TAG_BYTES) >> 2) + _WAYS
             is_known = slot >= _WAYS

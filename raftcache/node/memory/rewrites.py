@@ -8,12 +8,13 @@ The copy of a collection shares its pages, so it rewrites nothing, but counts wi
 """
 
 import re
+from collections import Counter
 from collections.abc import Iterator
 from typing import Any, Final
 
 import msgspec
 
-from ...common.progress import report_progress, with_progress
+from ...common.progress import with_progress
 from ...limits import INT64_MIN
 from ...store.collections.actions import Put
 from ...store.collections.execute import growth
@@ -40,11 +41,14 @@ class Lengths(msgspec.Struct):
     """The keys whose new value or fields may stand for a long number, as ``1e4900`` does."""
     grown: dict[bytes, int] = {}
     """The most that is added to the collection of each key."""
+    newly_grown: set[bytes] = set()
+    """The keys that have grown since :class:`Rewrites` last added up the sources of moves."""
     moves: list[CollectionMove] = []
 
     def grow(self, key: bytes, size: int) -> None:
         """Record that the collection of a key may grow by this much."""
         self.grown[key] = self.grown.get(key, 0) + size
+        self.newly_grown.add(key)
 
     def write(self, key: bytes, length: int) -> None:
         """Record that a key may get a value of this length."""
@@ -101,6 +105,11 @@ class Rewrites:
         self._before: dict[bytes, int] = {}
         self._sums: dict[bytes, int] = {}
         """The most length of the last sum of each key."""
+        self._counted_moves = [0] * len(self._all)
+        """For each of the :class:`Lengths`, how many of its moves the next three totals cover."""
+        self._target_growth: Counter[bytes] = Counter()
+        self._source_sizes: dict[bytes, int] = {}
+        self._source_bytes = 0
         for op in _operations(command):
             if type(op) is Append:
                 self._append(op)
@@ -164,13 +173,24 @@ class Rewrites:
 
     def _moved_to(self, key: bytes) -> int:
         """Return the most size of the elements that are moved to a key, also by way of others."""
-        moves = [move for lengths in self._all for move in lengths.moves]
-        report_progress()
-        size = sum([move.growth(self._store) for move in moves if move.target == key])
-        for source in {move.key for move in moves} if size else ():
+        self._count_new_moves()
+        size = self._target_growth[key]
+        return size + self._source_bytes if size else 0
+
+    def _count_new_moves(self) -> None:
+        """Update the totals by the operations since the last copy."""
+        sources = {*filter(self._source_sizes.__contains__, self.lengths.newly_grown)}
+        self.lengths.newly_grown.clear()
+        for position, lengths in enumerate(self._all):
+            for move in with_progress(lengths.moves[self._counted_moves[position] :]):
+                self._target_growth[move.target] += move.growth(self._store)
+                sources.add(move.key)
+            self._counted_moves[position] = len(lengths.moves)
+        for source in with_progress([*sources]):
             record = self._store.find(source)
-            size += self._grown(source) + (0 if record is None else len(record.value))
-        return size
+            size = self._grown(source) + (0 if record is None else len(record.value))
+            self._source_bytes += size - self._source_sizes.get(source, 0)
+            self._source_sizes[source] = size
 
     @property
     def _all(self) -> list[Lengths]:

@@ -111,7 +111,9 @@ class TransactionView(StagedChanges):
         """Iterate over ``span`` in order. Nothing may change meanwhile."""
         if not self.count(span, {}):
             return
-        stored = self._keyspace.keys_in(span, reverse=reverse)
+        stored = self._keyspace.table.ordered.keys_around(
+            span, self._transaction.hidden, reverse=reverse
+        )
         added = self._transaction.added.keys_in(span, reverse=reverse)
         for key in merge(stored, added, reverse=reverse):
             if (record := self.get(key)) is not None:

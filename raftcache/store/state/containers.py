@@ -27,6 +27,8 @@ _BUCKETS: Final = 1024
 BUCKET_MASK: Final = _BUCKETS - 1
 SHARED: Final = slice(-2)
 """The part of a key whose ``crc32``, with this mask, selects the dict."""
+_SKIPPED_MAX: Final = 32
+"""To pass over this many keys one by one is as fast as to search for the end of their run."""
 
 
 class ShardedDict(Generic[_T]):
@@ -151,6 +153,22 @@ class OrderedKeys(SortedList):  # type: ignore[misc]  # sortedcontainers has no 
             return iter(())
         keys: Iterator[bytes] = self.irange(span.start, span.end, (True, False), reverse)
         return keys
+
+    def keys_around(self, span: Span, skipped: "OrderedKeys", *, reverse: bool) -> Iterator[bytes]:
+        """Like :meth:`keys_in`, but leave out long runs of ``skipped``, a subset of the keys."""
+        start = self.bisect_left(span.start)
+        ranges = [(start, start + self.count_in(span))]
+        while ranges:
+            start, stop = ranges.pop()
+            if start == stop:
+                continue
+            count = skipped.bisect_right(self[stop - 1]) - skipped.bisect_left(self[start])
+            if count <= _SKIPPED_MAX:
+                yield from self.islice(start, stop, reverse)
+            elif count < stop - start:
+                middle = (start + stop) // 2
+                halves = [(start, middle), (middle, stop)]
+                ranges += halves if reverse else reversed(halves)
 
     def parts(self) -> list[list[bytes]]:
         """Return all keys, in several lists that must not be changed."""

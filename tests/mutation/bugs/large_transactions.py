@@ -4,6 +4,7 @@ from ..bug import Edit, bug, in_gateway
 
 _OPEN = "raftcache.store.state.open_transactions"
 _APPLY = "raftcache.store.apply"
+_MEMORY = "raftcache.node.memory"
 _MACHINE = "raftcache.store.machine:StateMachine"
 
 LARGE_TRANSACTION_BUGS = (
@@ -44,8 +45,27 @@ LARGE_TRANSACTION_BUGS = (
     bug(
         "evicts staged keys to make room for their own transaction",
         "a commit stays within `cache.max_bytes`",
+        Edit(f"{_MEMORY}.evictor:Evictor.staged_by", "number is None", "True"),
+    ),
+    bug(
+        "examines all staged keys at each step of a transaction",
+        "the work of a step does not grow with the steps before it",
+        Edit(f"{_MEMORY}.staged_keys:StagedKeys.update", "len(staged) - self._examined", "None"),
+    ),
+    bug(
+        "keeps the size of a staged key that has expired",
+        "a transaction may evict all keys that it has not staged",
         Edit(
-            "raftcache.node.memory.assumptions:Assumptions._staged_by", "transaction.staged", "()"
+            f"{_MEMORY}.evictable_keys:EvictableKeys._on_changed", "staged.on_changed(keys)", "None"
+        ),
+    ),
+    bug(
+        "passes over each deleted key in the range of a transaction",
+        "the work of a step does not grow with the steps before it",
+        Edit(
+            "raftcache.store.state.containers:OrderedKeys.keys_around",
+            "count <= _SKIPPED_MAX",
+            "True",
         ),
     ),
     bug(

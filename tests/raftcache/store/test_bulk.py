@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftcache.store.model.records import Span
 from raftcache.store.snapshots.reader import Restorer
 from raftcache.store.state.containers import OrderedKeys
 
@@ -84,3 +85,15 @@ def test_new_keys_are_added_as_if_one_by_one(portions: list[set[int]], *, has_in
             assert keys[len(keys) // 2] == b"%04d" % sorted(expected)[len(expected) // 2]
 
     assert list(keys) == [b"%04d" % number for number in sorted(expected)]
+
+
+@given(st.sets(st.integers(0, 499)), st.integers(0, 500), st.integers(0, 500), st.booleans())
+def test_only_skipped_keys_are_left_out(kept: set[int], start: int, end: int, reverse) -> None:
+    keys = OrderedKeys(b"%03d" % number for number in range(500))
+    skipped = OrderedKeys(key for key in keys if int(key) not in kept)
+    span = Span(b"%03d" % start, b"%03d" % end)
+
+    found = keys.keys_around(span, skipped, reverse=reverse)
+
+    expected = [key for key in keys.keys_in(span, reverse=reverse) if int(key) in kept]
+    assert [key for key in found if int(key) in kept] == expected

@@ -41,8 +41,9 @@ class Leader:
         self.store = StateMachine()
         raft = SimpleNamespace(current_term=0)
         node = SimpleNamespace(store=self.store, limits=LIMITS, raft=raft)
+        evictor = SimpleNamespace(forget=lambda _: None, staged_by=lambda _: None, chosen={})
         self._quotas = {
-            growth_max: quota.Quota(node, SimpleNamespace(forget=lambda _: None, chosen={}))
+            growth_max: quota.Quota(node, evictor)
             for growth_max in (quota.GROWTH_MAX, LIMITS.cache_bytes)
         }
         self._apply(RaiseVersion(COMMAND_VERSION))

@@ -8,6 +8,7 @@ import pytest
 
 from raftcache.node.memory import evictable_keys
 from raftcache.node.memory.evictor import Evictor
+from raftcache.node.memory.kept_keys import KeptKeys
 from raftcache.node.memory.key_usage import KeyUsage
 from raftcache.node.scheduler import Scheduler
 from raftcache.settings import LimitSettings
@@ -57,7 +58,7 @@ def test_eviction_examines_no_protected_keys(policy, kind, count, monkeypatch):
 
     for number in range(50):
         evictor.begin_turn()
-        [eviction], _ = evictor.choose(1, set())
+        [eviction], _ = evictor.choose(1, KeptKeys())
         apply(node.store, eviction, c.SetExpiring(b"new%d/" % number, b"", HOUR_MS))
         evictor.forget([eviction])
 
@@ -69,7 +70,7 @@ def test_oldest_key_is_evicted_although_the_index_is_not_built_yet():
     node = filled("allkeys-lru", "pinned", 3_000)
     apply(node.store, *[c.Set(b"%05d/" % number, b"") for number in range(0, 2_850, 150)])
 
-    [eviction], _ = Evictor(node, KeyUsage(node)).choose(1, set())
+    [eviction], _ = Evictor(node, KeyUsage(node)).choose(1, KeptKeys())
 
     assert eviction.key == b"02850/"
 
