@@ -1,16 +1,23 @@
 """Sends the most expensive requests to three nodes, and counts the elections. There must be none.
 
-    benchmarks/run worst_case [--size 10000] [--only TEXT]
+    benchmarks/run worst_case [--size 10000] [--only TEXT] [--cache STATE...]
 
 Each operation is sent with its worst arguments: alone, and repeated in batches, transactions and
 groups. Another process keeps a processor busy meanwhile.
 
 Then Redis transactions and scripts run at each of their limits, beside other clients at two
-gateways. ``--only Redis`` runs only this part. The table has the longest wait of these clients, the
-most processor time of one server during a wait, and the peak memory of the largest process of each
-kind. A lower --size shrinks the transactions in proportion.
+gateways. ``--only Redis`` runs only this part, and ``--only request`` only the first part. The
+table has the longest wait of these clients, the most processor time of one server during a wait,
+and the peak memory of the largest process of each kind. A lower --size shrinks the transactions in
+proportion.
 
-The exit code is 1 after an election, or after an error of a client.
+``--cache`` repeats everything in each of these states: ``empty``, a full cache of 256 MiB with an
+eviction policy (``volatile-lru``, ``allkeys-lru``, ``volatile-lfu``, ``allkeys-lfu``, ``none``), or
+a full job database of that size (``jobs``). ``all`` stands for all of them. The last table has the
+longest turn of any node in each state, in processor time. Turns below 20 ms count as 0.
+
+The exit code is 1 after an election, or after an error of a client. A refusal for lack of memory is
+no error if nothing may be evicted.
 """
 
 import argparse
@@ -18,60 +25,30 @@ import multiprocessing
 import sys
 import time
 from collections.abc import Mapping
+from contextlib import closing
 from typing import Final
-
-import msgspec
-import zmq
 
 from raftcache.limits import GROUP_OPS_MAX
 
 from ..options import UsageError
-from ..peers.cluster import running_cluster
-from ..worst_requests import Case, Fields, worst_cases
+from ..worst_requests import Case, Measurement, worst_cases
+from ..worst_requests.cache_states import (
+    CASE_PREFIX,
+    EMPTY,
+    STATES,
+    CacheState,
+    shipped_cluster,
+    under_prefix,
+)
+from ..worst_requests.nodes import Nodes
 from ..worst_requests.transaction_runs import HEADER, measure_transaction
 from ..worst_requests.transactions import Transaction, large_transactions
 
-TIMEOUT_MS: Final = 60_000
-RETRY_SECONDS: Final = 0.05
 SLOWEST_SHOWN: Final = 10
-
-
-class Nodes:
-    """Sends requests as JSON, the slower encoding, to the sockets for administrators."""
-
-    def __init__(
-        self, context: zmq.Context[zmq.Socket[bytes]], endpoints: Mapping[str, str]
-    ) -> None:
-        self._sockets = {name: context.socket(zmq.REQ) for name in endpoints}
-        for name, socket in self._sockets.items():
-            socket.setsockopt(zmq.RCVTIMEO, 2 * TIMEOUT_MS)
-            socket.connect(endpoints[name])
-        self._leader = next(iter(endpoints))
-
-    def ask(self, request: Fields, node: str = "") -> Fields:
-        """Return the reply of a node, by default the last known leader."""
-        socket = self._sockets[node or self._leader]
-        socket.send_multipart([msgspec.json.encode({**request, "timeout_ms": TIMEOUT_MS})])
-        reply: Fields = msgspec.json.decode(socket.recv())
-        self._leader = reply["leader"]["id"] if reply["leader"] else self._leader
-        return reply
-
-    def send(self, request: Fields) -> Fields:
-        """Return the reply to a request that must succeed, if necessary after an election."""
-        for _ in range(100):
-            reply = self.ask(request)
-            if reply["ok"]:
-                return reply
-            time.sleep(RETRY_SECONDS)
-        sys.exit(f"`{request['op']}` failed: {reply['message']}")
-
-    def statuses(self) -> list[Fields]:
-        """Return the status of each node."""
-        return [self.ask({"op": "status"}, name) for name in self._sockets]
-
-    def elections(self) -> int:
-        """Return how many elections the nodes have started."""
-        return sum(status["metrics"]["elections"] for status in self.statuses())
+SUMMARY_HEADER: Final = (
+    "| cache | cases | elections | errors | longest turn | during |\n"
+    "| --- | ---: | ---: | ---: | ---: | --- |"
+)
 
 
 def keep_busy() -> None:
@@ -81,74 +58,104 @@ def keep_busy() -> None:
         sum(range(1_000_000))
 
 
-def measure(nodes: Nodes, case: Case) -> float:
-    """Return the seconds until the reply to a case, and empty the cache."""
-    request = case.prepare(nodes.send)
+def measure(nodes: Nodes, cache: CacheState, case: Case) -> Measurement:
+    """Send a case to a cache in its state, and remove the keys of the case."""
+    cache.add_small_keys()
+    elections = nodes.elections()
+    request = under_prefix(case.prepare(lambda fields: nodes.send(under_prefix(fields))))
+    cache.add_ballast()
     began = time.perf_counter()
     nodes.ask(request)
     seconds = time.perf_counter() - began
-    nodes.send({"op": "delete_range", "prefix": ""})
-    return seconds
+    if case.op == "redis_transaction":
+        nodes.send({"op": case.op, "step": "abort"})
+    cache.remove_ballast()
+    nodes.send({"op": "delete_range", "prefix": CASE_PREFIX})
+    return Measurement(seconds, nodes.take_longest_turn_ms(), nodes.elections() - elections)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options."""
     parser.add_argument("--size", type=int, default=GROUP_OPS_MAX, help="operations in a request")
     parser.add_argument("--only", default="", help="only requests with this text in their title")
+    parser.add_argument(
+        "--cache",
+        nargs="+",
+        choices=[*STATES, "all"],
+        default=[EMPTY],
+        metavar="STATE",
+        help="the states of the cache",
+    )
 
 
 def main(given: argparse.Namespace) -> None:
     """Measure, and print the results."""
     if not 1 < given.size <= GROUP_OPS_MAX:
         raise UsageError(f"--size must be from 2 to {GROUP_OPS_MAX}")
+    share = given.size / GROUP_OPS_MAX
     cases = {f"{case.op}: {case.title}": case for case in worst_cases(given.size)}
-    cases = {title: case for title, case in cases.items() if given.only in title}
-    transactions = {
-        title: transaction
-        for title, transaction in large_transactions(given.size / GROUP_OPS_MAX).items()
-        if given.only in f"Redis {title}"
-    }
-    elections = report_requests(cases) if cases else 0
-    errors, more_elections = report_transactions(transactions) if transactions else (0, 0)
-    print(f"elections: {elections + more_elections}")
-    sys.exit(elections + more_elections + errors > 0)
+    cases = {title: case for title, case in cases.items() if given.only in f"request {title}"}
+    titles = [title for title in large_transactions(share) if given.only in f"Redis {title}"]
+    if not cases and not titles:
+        raise UsageError(f"no title contains {given.only!r}")
+    results: dict[str, dict[str, Measurement]] = {}
+    for state in STATES if "all" in given.cache else given.cache:
+        print(f"cache: {state}", flush=True)
+        results[state] = report_requests(cases, state, share) if cases else {}
+        if titles:
+            transactions = large_transactions(share)  # Their commands can be read only once.
+            chosen = {title: transactions[title] for title in titles}
+            results[state] |= report_transactions(chosen, state, share)
+    report_states(results)
+    measured = [each for by_title in results.values() for each in by_title.values()]
+    print(f"elections: {sum(each.elections for each in measured)}")
+    sys.exit(any(each.elections or each.errors for each in measured))
 
 
-def report_transactions(transactions: Mapping[str, Transaction]) -> tuple[int, int]:
-    """Print a row for each transaction, and return the numbers of errors and elections."""
+def report_states(results: Mapping[str, Mapping[str, Measurement]]) -> None:
+    """Print a row for each state of the cache."""
+    print(SUMMARY_HEADER)
+    for state, by_title in results.items():
+        elections = sum(each.elections for each in by_title.values())
+        errors = sum(len(each.errors) for each in by_title.values())
+        turn_ms, title = max((each.turn_ms, title) for title, each in by_title.items())
+        counts = f"{len(by_title)} | {elections} | {errors}"
+        print(f"| {state} | {counts} | {turn_ms:.0f} ms | {title} |")
+
+
+def report_transactions(
+    transactions: Mapping[str, Transaction], state: str, share: float
+) -> dict[str, Measurement]:
+    """Print a row for each transaction, and return the measurements."""
+    results = {}
     errors: list[str] = []
-    elections = 0
     print(HEADER)
     for title, transaction in transactions.items():
-        measured = measure_transaction(transaction)
-        print(f"| {title} | {' | '.join(measured.cells)} |", flush=True)
-        errors += [f"error during {title}: {error}" for error in measured.errors]
-        elections += measured.elections
-        if measured.elections:
+        results[title], cells = measure_transaction(transaction, state, share)
+        print(f"| {title} | {' | '.join(cells)} |", flush=True)
+        errors += [f"error during {title}: {error}" for error in results[title].errors]
+        if results[title].elections:
             print(f"election during {title}", flush=True)
     print(*dict.fromkeys(errors), f"errors: {len(errors)}", sep="\n")
-    return len(errors), elections
+    return results
 
 
-def report_requests(cases: Mapping[str, Case]) -> int:
-    """Print the slowest requests, and return the number of elections."""
-    seconds = {}
-    with running_cluster() as temporary, zmq.Context() as context:
-        paths = temporary.cluster.paths
-        nodes = Nodes(context, {name: paths.admin_endpoint(name) for name in temporary.endpoints})
-        nodes.send({"op": "mark", "key": "0"})  # It waits for the newest version of commands.
-        first = elections = nodes.elections()
+def report_requests(cases: Mapping[str, Case], state: str, share: float) -> dict[str, Measurement]:
+    """Print the requests with the longest turns, and return the measurements."""
+    results = {}
+    with shipped_cluster(state) as site, closing(Nodes(site)) as nodes:
+        cache = CacheState(state, nodes, share)
         busy = multiprocessing.get_context("spawn").Process(target=keep_busy, daemon=True)
         busy.start()
         for title, case in cases.items():
-            seconds[title] = measure(nodes, case)
-            before, elections = elections, nodes.elections()
-            if elections > before:
+            results[title] = measure(nodes, cache, case)
+            if results[title].elections:
                 print(f"election during {title}", flush=True)
         busy.kill()
         longest_ms = max(status["longest_turn_ms"] for status in nodes.statuses())
-        context.destroy(linger=0)
-    for title in sorted(seconds, key=seconds.__getitem__, reverse=True)[:SLOWEST_SHOWN]:
-        print(f"{seconds[title] * 1_000:6.0f} ms  {title}")
-    print(f"requests: {len(seconds)}\nlongest iteration: {longest_ms:.0f} ms")
-    return elections - first
+    print("    reply  longest turn")
+    for title in sorted(results, key=lambda title: -results[title].turn_ms)[:SLOWEST_SHOWN]:
+        measured = results[title]
+        print(f"{measured.seconds * 1_000:6.0f} ms {measured.turn_ms:10.0f} ms  {title}")
+    print(f"requests: {len(results)}\nlongest iteration: {longest_ms:.0f} ms", flush=True)
+    return results

@@ -53,6 +53,16 @@ class Case(NamedTuple):
     prepare: Callable[[Send], Fields]
 
 
+class Measurement(NamedTuple):
+    """The result of a request or a transaction. Any election or error counts as a failure."""
+
+    seconds: float
+    turn_ms: float
+    """The most processor time of one turn of a node."""
+    elections: int
+    errors: tuple[str, ...] = ()
+
+
 class _Step(NamedTuple):
     """An operation of batches. ``{}`` in its fields stands for the number of a key."""
 
@@ -166,14 +176,6 @@ def _on_all_keys(size: int) -> Iterator[Case]:
         _store(send, "1", size, bind=True, **session)
         return {"op": "session_close", **session}
 
-    def staged(send: Send) -> Fields:
-        step = {"op": "redis_transaction"}
-        send(step | {"step": "begin", "databases": [0]})
-        ops = [{"op": "set", "key": f"redis/0/{key}", "value": "1"} for key in range(size)]
-        for start in range(0, size, BATCH_OPS_MAX):
-            send(step | {"step": "execute", "do": ops[start : start + BATCH_OPS_MAX]})
-        return step | {"step": "commit"}
-
     keys = [*map(str, range(min(size, BATCH_OPS_MAX)))]
     everything = {"op": "delete_range", "prefix": ""}
     page = {"op": "range", "prefix": "", "limit": RANGE_LIMIT_MAX, "reverse": True}
@@ -184,12 +186,40 @@ def _on_all_keys(size: int) -> Iterator[Case]:
     yield Case("get_many", "the most keys", partial(stored, {"op": "get_many", "keys": keys}))
     yield Case("range", "before a large revision, batch", past_ranges)
     yield Case("watch", "a large revision", lambda send: {**watch, "from_rev": deleted(send) + 1})
-    yield Case("redis_transaction", "the commit of many keys", staged)
     yield Case("session_close", "all its keys", bound)
     yield Case("compact", "the whole history", partial(stored, {"op": "compact"}))
     yield Case("inspect", "a page of keys", partial(stored, {"op": "inspect", "topic": "memory"}))
     for op in ("hash", "snapshot", "snapshot_read"):
         yield Case(op, "many keys", partial(stored, {"op": op}))
+
+
+def _on_transactions(size: int) -> Iterator[Case]:
+    """Yield the steps of a large transaction whose cost depends on the steps before them."""
+    step, prefix = {"op": "redis_transaction"}, "redis/0/"
+
+    def parts(fields: Fields, count: int) -> Iterator[list[Fields]]:
+        ops = [{**fields, "key": f"{prefix}{key}"} for key in range(count)]
+        return (ops[start : start + BATCH_OPS_MAX] for start in range(0, count, BATCH_OPS_MAX))
+
+    def stage(send: Send, fields: Fields, count: int) -> None:
+        send(step | {"step": "begin", "databases": [0]})
+        for ops in parts(fields, count):
+            send(step | {"step": "execute", "do": ops})
+
+    def commit(send: Send) -> Fields:
+        stage(send, {"op": "set", "value": "1"}, size)
+        return step | {"step": "commit"}
+
+    def ranges(send: Send) -> Fields:
+        send({"op": "set", "key": f"{prefix}last", "value": "1"})
+        for ops in parts({"op": "set", "value": "1"}, size - 1):
+            send({"op": "batch", "ops": ops})
+        stage(send, {"op": "delete"}, size - 1)
+        first = {"op": "range", "prefix": prefix, "limit": 1}
+        return step | {"step": "execute", "do": [first] * min(size, BATCH_OPS_MAX)}
+
+    yield Case("redis_transaction", "the commit of many keys", commit)
+    yield Case("redis_transaction", "ranges after many deletions", ranges)
 
 
 def _on_jobs(size: int) -> Iterator[Case]:
@@ -233,7 +263,12 @@ def _on_collections(size: int) -> Iterator[Case]:
     search = write("list", actions.RemoveEqual(b"0"))
     scattered = actions.PutScores(members(0, length, 100), [*map(float, range(size))])
     everything = {"op": "collection_read", "key": "0", "action": actions.Slice(actions.Ranks())}
+    moves = [
+        write("list", actions.Pop(1)) | {"key": str(key), "target": "moved"} for key in range(size)
+    ]
+    copies = [{"op": "copy", "key": "moved", "target": "copy"}] * (size // 2)
     requests: dict[tuple[str, str], Fields] = {
+        ("list", "copies after moves"): {"op": "group", "do": moves[: size // 2] + copies},
         ("list", "searches"): {"op": "batch", "ops": [search] * min(size, BATCH_OPS_MAX)},
         ("list", "all elements"): everything,
         ("list", "its copy"): {"op": "copy", "key": "0", "target": "1"},
@@ -296,5 +331,5 @@ def _constant(request: Fields, _send: Send) -> Fields:
 def worst_cases(size: int = min(GROUP_OPS_MAX, DELETED_MAX)) -> list[Case]:
     """Return all cases, with at most ``size`` operations in a request, and as many keys."""
     steps = [case for step in _STEPS for case in _cases_of(step, size)]
-    others = (_on_all_keys, _on_jobs, _on_collections, _without_keys)
+    others = (_on_all_keys, _on_transactions, _on_jobs, _on_collections, _without_keys)
     return steps + [case for cases in others for case in cases(size)]

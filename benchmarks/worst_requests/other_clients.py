@@ -11,6 +11,7 @@ import psutil
 
 from orchestrator.verification.chaos.load.redis_connection import RedisConnection
 from raftcache.client import Client, RequestError
+from raftcache.errors import OverQuota
 
 from ..peers.cluster import JOB_DATABASE
 from ..peers.system import cpu_seconds
@@ -22,15 +23,21 @@ _LAST_MESSAGE: Final = b"end"
 
 
 class OtherClients(ExitStack):
-    """Runs clients in threads until the end of its block, and records their waits and errors."""
+    """Runs clients in threads until the end of its block, and records their waits and errors.
 
-    def __init__(self, servers: Sequence[psutil.Process]) -> None:
+    With ``may_refuse``, a refusal for lack of memory is no error.
+    """
+
+    def __init__(self, servers: Sequence[psutil.Process], *, may_refuse: bool) -> None:
         super().__init__()
         self.waits = [0.0]
         self.busy_seconds = [0.0]
         """For each wait, the most processor time that one of the ``servers`` has used in it."""
         self.errors: list[str] = []
+        self.messages = 0
+        """How many messages the subscriber has received."""
         self._servers = servers
+        self._may_refuse = may_refuse
         self._is_over = threading.Event()
 
     def add_native(self, endpoints: Sequence[str]) -> None:
@@ -49,25 +56,26 @@ class OtherClients(ExitStack):
         push = partial(self._connect(address, JOB_DATABASE).send, ("RPUSH", "queue", "job"))
         self._repeat(push, may_wait=True)
 
-    def add_subscriber(self, address: str, expected: int) -> None:
-        """Add a subscriber that must get this many messages."""
+    def add_subscriber(self, address: str) -> None:
+        """Add a subscriber, which counts its messages."""
         subscriber, publisher = self._connect(address, 0), self._connect(address, 0)
         subscriber.send(("SUBSCRIBE", CHANNEL))
 
         def receive() -> None:
-            count = sum(1 for _ in iter(lambda: subscriber.read()[2], _LAST_MESSAGE))
-            if count != expected:
-                self.errors.append(f"a subscriber got {count} of {expected} messages")
+            self.messages = sum(1 for _ in iter(lambda: subscriber.read()[2], _LAST_MESSAGE))
 
         self._start(receive)
         self.callback(publisher.send, ("PUBLISH", CHANNEL, _LAST_MESSAGE))
 
-    def record_error(self, call: Callable[[], object]) -> None:
-        """Make a call, and record its error if it fails."""
+    def record_error(self, call: Callable[[], object]) -> bool:
+        """Make a call, and record its error if it fails; return whether it has succeeded."""
         try:
             call()
         except RequestError as error:
-            self.errors.append(str(error))
+            if not (self._may_refuse and isinstance(error, OverQuota)):
+                self.errors.append(str(error))
+            return False
+        return True
 
     def _connect(self, address: str, database: int) -> RedisConnection:
         return self.enter_context(closing(RedisConnection(address, TIMEOUT_SECONDS, database)))
@@ -83,7 +91,7 @@ class OtherClients(ExitStack):
             while not self._is_over.wait(PAUSE_SECONDS):
                 self.record_error(call) if may_wait else self._time(call)
 
-        call()  # It opens the connection and the session.
+        self.record_error(call)  # It opens the connection and the session.
         self._start(repeat)
 
     def _time(self, call: Callable[[], object]) -> None:

@@ -5,81 +5,74 @@ import time
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
-import msgspec
 import psutil
 
-from orchestrator.hosting.config import FILE_NAME
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.verification.chaos.jobs.gateways import Gateways
 from orchestrator.verification.chaos.load.redis_connection import RedisConnection
-from raftcache.client import Client
 
 from ..peers.cluster import JOB_DATABASE, redis_port
-from ..peers.system import ROOT, listening_processes
+from ..peers.system import listening_processes
+from . import Measurement
+from .cache_states import CacheState, shipped_cluster
+from .nodes import Nodes
 from .other_clients import TIMEOUT_SECONDS, OtherClients
 from .transactions import Transaction
 
 HEADER: Final = (
-    "| transaction | duration | longest wait | in processor time | node | gateway | Lua |\n"
-    "| --- | ---: | ---: | ---: | ---: | ---: | ---: |"
+    "| transaction | duration | longest wait | in processor time | longest turn "
+    "| node | gateway | Lua |\n"
+    "| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |"
 )
 
 
-class Measurement(NamedTuple):
-    """A table row with the columns of :data:`HEADER`. Any error or election counts as a failure."""
+def measure_transaction(
+    transaction: Transaction, state: str, share: float
+) -> tuple[Measurement, list[str]]:
+    """Execute a transaction at the first gateway, while other clients use the cluster.
 
-    cells: list[str]
-    errors: list[str]
-    elections: int
-
-
-def measure_transaction(transaction: Transaction) -> Measurement:
-    """Execute a transaction at the first gateway, while other clients use the cluster."""
-    with _shipped_cluster() as (endpoints, addresses), ExitStack() as stack:
+    Also return the cells of a row below :data:`HEADER`.
+    """
+    with shipped_cluster(state) as site, _gateways(site) as addresses, ExitStack() as stack:
+        endpoints, admin = [*site.endpoints.values()], stack.enter_context(closing(Nodes(site)))
         nodes, gateways = [*map(_process_at, endpoints)], [*map(_process_at, addresses)]
+        cache = CacheState(state, admin, share)
+        cache.add_small_keys()
         connection = RedisConnection(addresses[0], TIMEOUT_SECONDS, JOB_DATABASE)
         stack.enter_context(closing(connection)).send(("PING",), *transaction.preparation)
-        earlier_elections = _elections(endpoints)
-        with OtherClients([*nodes, *gateways]) as others:
+        cache.add_ballast()
+        earlier_elections = admin.elections()
+        with OtherClients([*nodes, *gateways], may_refuse=cache.may_refuse) as others:
             others.add_native(endpoints)
-            others.add_subscriber(addresses[1], transaction.messages)
+            others.add_subscriber(addresses[1])
             for address in addresses:
                 others.add_redis(address)
             began = time.perf_counter()
-            others.record_error(lambda: connection.send(*transaction.commands))
+            is_done = others.record_error(lambda: connection.send(*transaction.commands))
             seconds = time.perf_counter() - began
-        times = seconds, max(others.waits), max(others.busy_seconds)
+            cache.remove_ballast()
+        if others.messages != (expected := transaction.messages if is_done else 0):
+            others.errors.append(f"a subscriber got {others.messages} of {expected} messages")
+        turn_ms, elections = admin.take_longest_turn_ms(), admin.elections() - earlier_elections
+        times = seconds, max(others.waits), max(others.busy_seconds), turn_ms / 1_000
         peaks = map(_peak_mib, (nodes, gateways, gateways[0].children(recursive=True)))
         cells = [*(f"{each:.2f} s" for each in times), *(f"{each} MiB" for each in peaks)]
-        return Measurement(cells, others.errors, _elections(endpoints) - earlier_elections)
+        return Measurement(seconds, turn_ms, elections, (*others.errors,)), cells
 
 
 @contextmanager
-def _shipped_cluster() -> Iterator[tuple[list[str], list[str]]]:
-    """Yield the endpoints of the nodes, and the addresses of the gateways."""
-    shipped = msgspec.yaml.decode((ROOT / FILE_NAME).read_bytes())
-    with TemporaryCluster() as site:
-        file = site.folder / FILE_NAME
-        settings = msgspec.yaml.decode(file.read_bytes())
-        for section in ("limits", "cache", "storage"):
-            settings[section] = shipped[section] | settings.get(section, {})
-        file.write_bytes(msgspec.yaml.encode(settings))
-        site.up()
-        first = f"127.0.0.1:{redis_port(site)}"
-        with closing(Gateways(site.endpoints, site.cluster.paths.logs, ["second"])) as second:
-            second.start()
-            yield [*site.endpoints.values()], [first, *second.addresses.values()]
+def _gateways(site: TemporaryCluster) -> Iterator[list[str]]:
+    """Start two gateways, and yield their addresses."""
+    first = f"127.0.0.1:{redis_port(site)}"
+    with closing(Gateways(site.endpoints, site.cluster.paths.logs, ["second"])) as second:
+        second.start()
+        yield [first, *second.addresses.values()]
 
 
 def _process_at(address: str) -> psutil.Process:
     return listening_processes(int(address.rpartition(":")[2]))[0]
-
-
-def _elections(endpoints: list[str]) -> int:
-    with Client(endpoints, timeout=TIMEOUT_SECONDS) as client:
-        return sum(client.status(endpoint)["metrics"]["elections"] for endpoint in endpoints)
 
 
 def _peak_mib(processes: Iterable[psutil.Process]) -> int:

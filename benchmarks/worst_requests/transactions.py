@@ -48,6 +48,10 @@ def large_transactions(share: float) -> dict[str, Transaction]:
         "MULTI: 100,000 keys": Transaction(
             _multi(chain(_each(keys, "HSET", "data", 1), _each(keys, "EXPIRE", 3_600)))
         ),
+        "MULTI: 100,000 larger values": Transaction(
+            _multi(_each(keys, "SET", _VALUE[:500], "EX", 3_600)),
+            _each(keys, "SET", 1, "EX", 3_600),
+        ),
         "MULTI: 64 MiB": Transaction(_multi(_each(values, "SET", _VALUE))),
         "MULTI: reply of 64 MiB": Transaction(
             _multi(_each(replies, "GET")), _each(replies, "SET", _VALUE)

@@ -19,19 +19,18 @@ import argparse
 import asyncio
 import multiprocessing
 import sys
-import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from multiprocessing.connection import Connection
 from typing import Final
 
-from orchestrator.admin.observe.events import subscribe
 from orchestrator.hosting.cluster import Cluster
 from raftcache.client import AsyncClient, Client, Set
 
 from ...options import add_shared_options
 from ...peers.cluster import running_cluster
+from ...peers.events import EventCounter
 from .large_cluster import PAUSE_SECONDS, TIMEOUT_SECONDS, VALUE, Nodes, batches
 
 TASKS: Final = 256
@@ -59,31 +58,6 @@ def use_a_cpu() -> None:
     """Be busy until killed."""
     while True:
         pass
-
-
-class EventCounter:
-    """Counts the elections and slow turns that the nodes report."""
-
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
-        self._elections = 0
-        self._longest_ms = 0.0
-        threading.Thread(target=self._run, daemon=True).start()
-
-    def take(self) -> tuple[int, float]:
-        """Return the elections since the last call, and the longest CPU time of a turn."""
-        taken = self._elections, self._longest_ms
-        self._elections = 0
-        self._longest_ms = 0.0
-        return taken
-
-    def _run(self) -> None:
-        endpoints = [node.events for node in self._cluster.state.nodes]
-        for event in filter(None, subscribe(endpoints, poll_ms=200)):
-            if event.get("kind") == "election_started":
-                self._elections += 1
-            elif event.get("kind") == "slow_turn":
-                self._longest_ms = max(self._longest_ms, event["cpu_ms"])
 
 
 def fill_by_batches(endpoints: Sequence[str], portions: Iterator[list[str]]) -> float:
