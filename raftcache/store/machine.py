@@ -44,6 +44,7 @@ from .model.commands import (
     Query,
     RaiseVersion,
     RejectedOperation,
+    ReservingStep,
     ResizeHistory,
     UnknownCommands,
     decode_entry,
@@ -208,9 +209,9 @@ class StateMachine:
         """See :meth:`Keyspace.record_bytes`."""
         return self.keyspace.record_bytes(key, value_bytes, timed=timed)
 
-    def unreserved_bytes(self, number: int) -> int:
-        """Return the growth of a large transaction for which no memory is reserved yet."""
-        return self.keyspace.transactions.unreserved_bytes(number)
+    def unreserved_bytes(self, number: int, step: ReservingStep) -> int:
+        """Return how much more memory a step of a large transaction takes."""
+        return self.keyspace.transactions.unreserved_bytes(number, step)
 
     def find(self, key: bytes) -> Record | None:
         """Return the record of ``key``, without counting a read."""

@@ -10,7 +10,13 @@ from functools import cached_property
 from typing import Any
 
 from ...store.machine import StateMachine
-from ...store.model.commands import RESERVING, IdempotentCommand, TransactionCommit, keys_of
+from ...store.model.commands import (
+    RESERVING,
+    IdempotentCommand,
+    ReservingStep,
+    TransactionCommit,
+    keys_of,
+)
 from ...store.model.records import Record
 
 
@@ -56,15 +62,15 @@ class Assumptions:
             self._replaced[key] = self._store.keyspace.size_of(key, record)
         return record
 
-    def unreserved_bytes(self, number: int) -> int:
-        """Return the growth of a large transaction for which no memory is reserved yet.
+    def unreserved_bytes(self, number: int, step: ReservingStep) -> int:
+        """Return how much more memory a step of a large transaction takes.
 
         It can't reuse the memory of a staged key that is about to be evicted.
         """
         transaction = self._store.keyspace.transactions.get(number)
         staged = () if transaction is None else transaction.staged
         evicted = sum([size for key, size in self._chosen.items() if key in staged])
-        return self._store.unreserved_bytes(number) + evicted
+        return self._store.unreserved_bytes(number, step) + evicted
 
     def sizes_to_check(self, evicted: Iterable[bytes]) -> Iterator[tuple[bytes, int]]:
         """Yield (key, assumed size) for the keys that the entry overwrites or evicts.

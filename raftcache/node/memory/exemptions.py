@@ -48,7 +48,8 @@ def needs_disk_space(command: Any, store: StateMachine) -> bool:
     if not command.stores_values() or takes_lock(command, store):
         return False
     if contains([command], RESERVING):
-        return bool(command.growth(store))
+        # Unlike the memory, the disk has no extra room for data that is not reserved yet.
+        return any(store.unreserved_bytes(step.number, "commit") for step in storing_parts(command))
     if (
         not is_overestimated(command, store)
         or Rewrites(command, store, []).size_bytes > REWRITTEN_BYTES_MAX

@@ -89,7 +89,7 @@ class JobShare:
         writes_jobs = False
         for op in storing_parts(command):
             if type(op) in RESERVING:
-                return store.keyspace.transactions.unreserved_bytes(op.number, prefixes)
+                return store.keyspace.transactions.unreserved_bytes(op.number, op.step, prefixes)
             source = getattr(op, "key", b"")
             if getattr(op, "target", source).startswith(prefixes):
                 writes_jobs = True

@@ -14,6 +14,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from ...common.progress import with_progress
+from ..collections.values import Collection, replaced_bytes
 from ..model.records import (
     DELETE,
     LARGE_VALUE_BYTES,
@@ -27,6 +28,7 @@ from ..model.records import (
 from ..model.results import Failure
 from ..state.containers import OrderedKeys
 from ..state.keyspace import Keyspace
+from ..state.open_transactions import ALL_PAGES
 from ..state.pinned_snapshots import PinnedSnapshots
 from ..state.served_times import ServedTimes
 
@@ -91,6 +93,8 @@ class StagedChanges:
         self._sorted: tuple[OrderedKeys, OrderedKeys] | None = None
         self._unsorted: list[bytes] = []
         """The keys that have changed since the last range."""
+        self._replaced_bytes: dict[bytes, int] = {}
+        """The size of the replaced pages of each collection, while large transactions are open."""
 
     @property
     def store_rev(self) -> int:
@@ -125,6 +129,15 @@ class StagedChanges:
         self._kinds[key] = SET
         self._unsorted.append(key)
         return record
+
+    def count_edit(self, key: bytes, before: Collection, after: Collection) -> None:
+        """Stage the effect of :meth:`Keyspace.count_edit`."""
+        if self._keyspace.transactions and self._replaced_bytes.get(key) != ALL_PAGES:
+            self.count_replaced(key, replaced_bytes(before, after))
+
+    def count_replaced(self, key: bytes, size: int) -> None:
+        """Stage the effect of :meth:`Keyspace.count_replaced`."""
+        self._replaced_bytes[key] = min(ALL_PAGES, self._replaced_bytes.get(key, 0) + size)
 
     def remove(self, key: bytes, _before: Record, kind: int = DELETE) -> None:
         """Stage the effect of :meth:`Keyspace.remove`."""
@@ -195,6 +208,8 @@ class StagedChanges:
                 assert record is not None, "a key that only gets a deadline is not removed"
                 assert before is not None, "a key that gets a deadline exists"
                 keyspace.touch(key, before, record.deadline_ms, record.ttl_ms)
+        for key, size in self._replaced_bytes.items():
+            keyspace.count_replaced(key, size)
 
     def _commit_values(self) -> None:
         """Apply the changes that are more than a new deadline, at one revision.

@@ -285,7 +285,10 @@ def _store(
         return 0
     if before is not None and after is before.value:
         return before.mod_rev
-    return replace_value(context, key, after, before).mod_rev
+    record = replace_value(context, key, after, before)
+    if before is not None and context.keyspace.transactions and type(before.value) is Collection:
+        context.view.count_edit(key, before.value, after)
+    return record.mod_rev
 
 
 def _is_served(before: Record, after: Collection | None) -> bool:

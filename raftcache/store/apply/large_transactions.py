@@ -27,10 +27,15 @@ from ..model.commands import (
     TransactionLocks,
     TransactionRead,
     TransactionRenewal,
+    TransactionReservation,
 )
 from ..model.records import Span
 from ..model.results import ChunkResult, Failure, LocksResult, SingleResult
-from ..state.open_transactions import READ_ONLY_TRANSACTIONS_MAX, OpenTransaction
+from ..state.open_transactions import (
+    COUNTED_PAGES_VERSION,
+    READ_ONLY_TRANSACTIONS_MAX,
+    OpenTransaction,
+)
 from .context import ExecutionContext, Handler
 from .group_limits import can_all_be_staged
 from .transaction_commit import publish
@@ -66,7 +71,14 @@ def _begin(context: ExecutionContext, command: TransactionBegin) -> SingleResult
         return _BUSY
     growth = {REDIS_PREFIXES[database]: 0 for database in command.databases}
     transactions[command.number] = OpenTransaction(
-        command.number, command.databases, command.is_read_only, time_ms, time_ms, growth, {}
+        command.number,
+        command.databases,
+        command.is_read_only,
+        time_ms,
+        time_ms,
+        growth,
+        {},
+        counts_pages=context.keyspace.command_version >= COUNTED_PAGES_VERSION,
     )
     return _DONE
 
@@ -76,6 +88,15 @@ def _renew(context: ExecutionContext, command: TransactionRenewal) -> SingleResu
         return _NOT_OPEN
     transaction.renewed_ms = context.keyspace.time_ms
     return _DONE
+
+
+def _reserve(context: ExecutionContext, command: TransactionReservation) -> SingleResult:
+    """Reserve more memory. The step succeeds once the commit needs no other memory."""
+    if (transaction := context.keyspace.transactions.get(command.number)) is None:
+        return _NOT_OPEN
+    transaction.renewed_ms = context.keyspace.time_ms
+    transaction.reserved = transaction.reserved_after(command.step)
+    return ChunkResult(transaction.reserved == transaction.growth, [])
 
 
 def _abort(context: ExecutionContext, command: TransactionAbort) -> SingleResult:
@@ -109,7 +130,7 @@ def _execute_chunk(context: ExecutionContext, command: TransactionChunk) -> Sing
     if (transaction := keyspace.transactions.get(command.number)) is None:
         return _NOT_OPEN
     transaction.renewed_ms = keyspace.time_ms
-    transaction.reserved = transaction.growth.copy()
+    transaction.reserved = transaction.reserved_after(command.step)
     try:
         _check_writes(transaction, command.ops)
         return ChunkResult(True, _execute_some(context, transaction, command.ops))
@@ -197,6 +218,7 @@ HANDLERS: Final[Mapping[type, Handler]] = {
     TransactionBegin: _begin,
     TransactionChunk: _execute_chunk,
     TransactionRenewal: _renew,
+    TransactionReservation: _reserve,
     TransactionCommit: _commit,
     TransactionAbort: _abort,
     TransactionRead: _read,

@@ -14,7 +14,7 @@ from ...operations import HELD_PREFIX
 from ..model.records import COPIED_BYTES_MAX, EXPIRE, Record, RecordColumns, make_record
 from ..state.expiry import RUN_ENTRIES
 from ..state.keyspace import Keyspace
-from ..state.open_transactions import STAGED_REV, OpenTransaction
+from ..state.open_transactions import ALL_PAGES, STAGED_REV, OpenTransaction
 from .message_batches import publish_in_batches, publish_message
 
 HISTORY_CHANGES_MAX: Final = 10_000
@@ -29,6 +29,11 @@ def publish(keyspace: Keyspace, transaction: OpenTransaction) -> None:
     keys = sorted(transaction.staged)
     changes = len(keys) + 2 * len(transaction.messages)
     is_bulk = changes > HISTORY_CHANGES_MAX or transaction.written_bytes > HISTORY_BYTES_MAX
+    replaced = transaction.replaced_bytes if transaction.staged else {}
+    if not transaction.counts_pages and any(
+        other.counts_pages for other in keyspace.transactions.values()
+    ):
+        replaced = dict.fromkeys(keys, ALL_PAGES)
     keyspace.watch_tokens.remove(keys)
     keyspace.open_revision()
     if is_bulk:
@@ -38,6 +43,9 @@ def publish(keyspace: Keyspace, transaction: OpenTransaction) -> None:
     for key in with_progress(keys):
         _publish_record(keyspace, key, transaction.staged[key], rev)
     keyspace.close_revision()
+    if keyspace.transactions:
+        for key in with_progress([*replaced]):
+            keyspace.count_replaced(key, replaced[key])
     if is_bulk:
         publish_in_batches(keyspace, transaction.messages)
     else:

@@ -2,23 +2,17 @@
 
 from collections.abc import Iterator
 from heapq import merge
-from typing import Final
 
 from ...common.progress import with_progress
 from ...common.redis_databases import CHANNELS_PREFIX
 from ...limits import TRANSACTION_KEYS_MAX
 from ...operations import HELD_PREFIX
+from ..collections.values import Collection
 from ..model.records import DELETE, Record, Span, Value, make_record, with_lifetime
 from ..model.results import Failure
 from ..state.keyspace import Keyspace
-from ..state.open_transactions import STAGED_REV, OpenTransaction
+from ..state.open_transactions import ALL_PAGES, STAGED_REV, WRITTEN_BYTES_MAX, OpenTransaction
 from .context import StagedChanges
-
-WRITTEN_BYTES_MAX: Final = 128 * 1024 * 1024
-"""The maximum total size of the strings and messages that a transaction writes.
-
-Copies and writes at an offset can make this total much larger than the transaction's requests.
-"""
 
 
 class AbortError(Exception):
@@ -36,6 +30,8 @@ class TransactionView(StagedChanges):
         self.time_ms = transaction.time_ms
         self.records = transaction.staged
         self._transaction = transaction
+        if transaction.counts_pages:
+            self._replaced_bytes = transaction.replaced_bytes
 
     def get(self, key: bytes) -> Record | None:
         """Return the record of ``key``, or None."""
@@ -86,10 +82,17 @@ class TransactionView(StagedChanges):
         # Flushing a database also drops its unacknowledged pops.
         if not transaction.grow(key, growth) and (record or not key.startswith(HELD_PREFIX)):
             raise AbortError("bad_request", "a key is in none of the `databases` of its `begin`")
+        if transaction.counts_pages:
+            self._count_elements(key, _collection_bytes(record), _collection_bytes(before))
         replaced = self.records.get(key)
         self.records[key] = record
         transaction.unindexed.add(key)
         self._check_limits(_written_bytes(record) - _written_bytes(replaced))
+
+    def _count_elements(self, key: bytes, size: int, size_before: int) -> None:
+        self._transaction.element_growth += size - size_before
+        if size_before and not size:
+            self.count_replaced(key, ALL_PAGES)
 
     def _check_limits(self, written_bytes: int) -> None:
         self._transaction.written_bytes += written_bytes
@@ -128,6 +131,10 @@ class TransactionView(StagedChanges):
             if exists != self._keyspace.has(key):
                 (transaction.added if exists else transaction.hidden).add(key)
         transaction.unindexed.clear()
+
+
+def _collection_bytes(record: Record | None) -> int:
+    return len(record.value) if record is not None and type(record.value) is Collection else 0
 
 
 def _written_bytes(record: Record | None) -> int:

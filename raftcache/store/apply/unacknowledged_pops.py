@@ -76,6 +76,8 @@ def requeue(view: Keyspace | StagedChanges, popped: Record) -> int:
     if after is not None and after is not present:
         lifetime = before or origin
         view.put(origin.key, after, before, lifetime.deadline_ms, ttl_ms=lifetime.ttl_ms)
+        if present is not None:
+            view.count_edit(origin.key, present, after)
     report_progress()
     return len(elements)
 

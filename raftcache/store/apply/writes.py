@@ -44,6 +44,7 @@ from ..model.results import (
     SingleResult,
     wrong_type,
 )
+from ..state.open_transactions import ALL_PAGES
 from .context import REWRITTEN_BYTES_MAX, ExecutionContext, Handler
 
 _INTEGERS: Final = range(INT64_MIN, INT64_MAX + 1)
@@ -262,6 +263,8 @@ def copy(context: ExecutionContext, command: Copy) -> SingleResult:
         if not is_shared and not context.charge_rewrite(len(source.value)):
             return _REWRITE_TOO_LARGE
         view.put(target, source.value, before, source.deadline_ms, ttl_ms=source.ttl_ms)
+        if not isinstance(source.value, bytes):
+            view.count_replaced(target, ALL_PAGES)
         if command.move:
             view.remove(key, source)
         report_progress()

@@ -7,13 +7,14 @@ from its pages is equivalent to the original.
 """
 
 from bisect import bisect_right
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import accumulate
 from typing import TypeAlias
 
 import msgspec
 
-from ...common.progress import report_progress
+from ...common.progress import report_progress, with_progress
 from .actions import Wanted
 from .pages import Gap, Page, Width, items_of, pages_with
 
@@ -163,6 +164,48 @@ def leaves_of(node: Node | None, *, reverse: bool = False) -> Iterator[Page | Ga
                 yield child
     elif node is not None:
         yield node
+
+
+def unshared_bytes(before: Node | None, after: Node | None) -> int:
+    """Return the size of the pages of ``before`` that are not pages of ``after`` too.
+
+    An equal copy of a page is another page. Shared subtrees are not visited.
+    """
+    if before is None or after is None:
+        return 0 if before is None else before.size
+    old, new = [before], [after]
+    old_height, new_height = _height(before), _height(after)
+    while old and new:
+        if old_height == new_height:
+            old, new = _except(old, new), _except(new, old)
+        if not (height := max(old_height, new_height)):
+            break
+        if old_height == height:
+            old, old_height = _children(old), height - 1
+        if new_height == height:
+            new, new_height = _children(new), height - 1
+    return sum([node.size for node in old])
+
+
+def _height(node: Node) -> int:
+    return 1 + _height(node.children[0]) if isinstance(node, Branch) else 0
+
+
+def _children(nodes: list[Node]) -> list[Node]:
+    report_progress()
+    return [child for node in nodes if isinstance(node, Branch) for child in node.children]
+
+
+def _except(nodes: list[Node], others: list[Node]) -> list[Node]:
+    """Remove one node for each of ``others``. A loaded tree may have the same page twice."""
+    counts = Counter(map(id, others))
+    rest = []
+    for node in with_progress(nodes):
+        if counts.get(identity := id(node)):
+            counts[identity] -= 1
+        else:
+            rest.append(node)
+    return rest
 
 
 def items_between(

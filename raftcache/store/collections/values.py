@@ -14,7 +14,7 @@ import msgspec
 from .actions import COLLECTION_TYPES, CollectionType
 from .outcome import Outcome
 from .pages import Page, Width
-from .tree import Node, leaves_of, tree_of
+from .tree import Node, leaves_of, tree_of, unshared_bytes
 
 COLLECTION_BYTES: Final = 48
 """The memory of a collection besides its pages."""
@@ -91,6 +91,15 @@ def width_of(collection_type: CollectionType) -> Width:
 def pages_of(collection: Collection) -> list[Iterator[Page]]:
     """Return the pages of each tree of a complete collection, in order."""
     return [cast("Iterator[Page]", leaves_of(root)) for root in collection.trees]
+
+
+def replaced_bytes(before: Collection, after: Collection) -> int:
+    """Return the size of the pages that an action has rewritten or removed.
+
+    ``after`` must be the result of one action on ``before``. Only then is the size the same on all
+    nodes: other collections share pages on one node, but not on a node that has loaded a snapshot.
+    """
+    return unshared_bytes(before.root, after.root) + unshared_bytes(before.by_score, after.by_score)
 
 
 def from_pages(

@@ -67,7 +67,8 @@ COMMAND_VERSION: Final = 9
 7. Flushes, conditions on ranges, and collections.
 8. Evictions that check the policy when they are applied, nested groups that change nothing if they
    exceed a limit, and transactions that span several entries.
-9. (Not released yet.)
+9. (Not released yet.) Large transactions count the replaced pages of collections, and reserve their
+   memory after their last chunk.
 """
 
 LONG_KEYS_VERSION: Final = 6
@@ -82,6 +83,10 @@ _NUMBER_BYTES: Final = 20
 _SEARCH_WORK: Final = 10
 
 
+ReservingStep: TypeAlias = Literal["execute", "reserve", "commit"]
+"""The steps of a large transaction that can take memory."""
+
+
 class Memory(Protocol):
     """What a command needs to know about the store to estimate its growth."""
 
@@ -91,8 +96,8 @@ class Memory(Protocol):
     def record_bytes(self, key: bytes, value_bytes: int, *, timed: bool) -> int:
         """Return the memory of a record with a value of this length; ``timed``: with a deadline."""
 
-    def unreserved_bytes(self, number: int) -> int:
-        """Return the growth of a large transaction for which no memory is reserved yet."""
+    def unreserved_bytes(self, number: int, step: ReservingStep) -> int:
+        """Return how much more memory a step of a large transaction takes."""
 
 
 class _Command(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
@@ -979,15 +984,16 @@ class TransactionBegin(_NotStoring, frozen=True, tag=48):
 
 
 class _Reserving(_Storing, frozen=True):
-    """A step of a large transaction that takes the memory for what the earlier steps staged.
+    """A step of a large transaction that takes memory for what the earlier steps staged.
 
     So the growth is exact, and what a transaction frees counts against what it adds.
     """
 
+    step: ClassVar[ReservingStep]
     number: int
 
     def growth(self, store: Memory) -> int:
-        return store.unreserved_bytes(self.number)
+        return store.unreserved_bytes(self.number, self.step)
 
     def work(self) -> int:
         return CHUNK_WORK
@@ -997,13 +1003,22 @@ class TransactionChunk(_Reserving, frozen=True, tag=49):
     """Stage the first of these operations. They are no ``parts``, because they change no key."""
 
     since = 8
+    step = "execute"
     ops: tuple[BranchOperation | RejectedOperation | Group, ...]
+
+
+class TransactionReservation(_Reserving, frozen=True, tag=54):
+    """Reserve the next part of the memory that the commit needs, to spread its evictions."""
+
+    since = 9
+    step = "reserve"
 
 
 class TransactionCommit(_Reserving, frozen=True, tag=51):
     """Publish the staged changes of a large transaction at one revision."""
 
     since = 8
+    step = "commit"
 
 
 class TransactionRenewal(_NotStoring, frozen=True, tag=52):
@@ -1032,7 +1047,12 @@ class TransactionLocks(msgspec.Struct, frozen=True, gc=False):
 
 
 TransactionStep: TypeAlias = (
-    TransactionBegin | TransactionChunk | TransactionCommit | TransactionRenewal | TransactionAbort
+    TransactionBegin
+    | TransactionChunk
+    | TransactionReservation
+    | TransactionCommit
+    | TransactionRenewal
+    | TransactionAbort
 )
 
 Fencible: TypeAlias = Single | Batch | Txn | Group
@@ -1063,7 +1083,7 @@ Query: TypeAlias = Read | _OnlyQuery | Batch | Group
 MAY_CHANGE: Final = frozenset({Batch, Group})
 """These are commands or queries, depending on their operations."""
 READS: Final = frozenset(get_args(Read | _OnlyQuery))
-RESERVING: Final = frozenset({TransactionChunk, TransactionCommit})
+RESERVING: Final = frozenset({TransactionChunk, TransactionReservation, TransactionCommit})
 ON_COLLECTIONS: Final = frozenset(
     {CollectionRead, CollectionWrite, CollectionMove, CollectionPop, CollectionReturn}
 )

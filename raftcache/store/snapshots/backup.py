@@ -33,6 +33,7 @@ from ..state.watch_tokens import WatchTokens
 from .format import (
     AnyChanges,
     AnyRecords,
+    BaseKeys,
     Changes,
     Clock,
     CorruptSnapshot,
@@ -47,6 +48,7 @@ from .format import (
     Records,
     RecordsWithCollections,
     RecordsWithDigests,
+    ReplacedPages,
     SessionNames,
     SessionRecords,
     SessionRow,
@@ -70,7 +72,9 @@ _StateSlice: TypeAlias = (
     | AnyChanges
     | MarkedKeys
     | Times
+    | BaseKeys
     | TransactionRow
+    | ReplacedPages
     | Digests
     | End
 )
@@ -188,7 +192,7 @@ class BackupFilter:
                 self._in_transaction = True
             case End():
                 kept = [replace(made, checksum=_LONGEST)]
-            case Changes() | DatedChanges() | Digests():
+            case Changes() | DatedChanges() | BaseKeys() | ReplacedPages() | Digests():
                 pass
             case _:
                 assert_never(made)

@@ -2,15 +2,38 @@
 
 from collections.abc import Iterator
 from itertools import chain
+from typing import NamedTuple
 
 from ...operations import REDIS_PREFIXES
+from ..collections.values import Collection
 from ..model.records import Record
 from ..state.open_transactions import OpenTransaction
-from .format import ABSENT, TransactionRow
+from .format import ABSENT, ReplacedPages, TransactionRow
 
 
-def copy_of(transaction: OpenTransaction) -> tuple[TransactionRow, Iterator[tuple[bytes, Record]]]:
-    """Return the row and the records of a transaction as they are now."""
+class TransactionCopy(NamedTuple):
+    """A transaction at the start of a snapshot. In version 8, ``element_growth`` is None."""
+
+    row: TransactionRow
+    element_growth: int | None
+    replaced_bytes: dict[bytes, int]
+    staged: dict[bytes, Record | None]
+    pre_images: dict[bytes, Record | None]
+    messages: list[tuple[bytes, Record]]
+
+    def items(self) -> Iterator[tuple[bytes, Record]]:
+        """Return its keys and records, in the order in which they are stored."""
+        items = chain(self.staged.items(), self.pre_images.items(), self.messages)
+        return ((key, record or ABSENT) for key, record in items)
+
+    def collections(self) -> list[Collection]:
+        """Return its staged collections, and those among its pre-images."""
+        records = filter(None, chain(self.staged.values(), self.pre_images.values()))
+        return [record.value for record in records if type(record.value) is Collection]
+
+
+def copy_of(transaction: OpenTransaction) -> TransactionCopy:
+    """Return a transaction as it is now."""
     row = TransactionRow(
         0,
         transaction.number,
@@ -28,9 +51,14 @@ def copy_of(transaction: OpenTransaction) -> tuple[TransactionRow, Iterator[tupl
         len(transaction.staged),
         len(transaction.pre_images),
     )
-    staged, pre_images = transaction.staged.copy(), transaction.pre_images.copy()
-    items = chain(staged.items(), pre_images.items(), transaction.messages.copy())
-    return row, ((key, record or ABSENT) for key, record in items)
+    return TransactionCopy(
+        row,
+        transaction.element_growth if transaction.counts_pages else None,
+        transaction.replaced_bytes.copy(),
+        transaction.staged.copy(),
+        transaction.pre_images.copy(),
+        transaction.messages.copy(),
+    )
 
 
 class TransactionLoader:
@@ -51,6 +79,12 @@ class TransactionLoader:
             row.pre_image_bytes,
             row.has_waiters,
         )
+
+    def add_replaced(self, made: ReplacedPages) -> None:
+        """Load the next sizes of replaced pages."""
+        self.transaction.counts_pages = True
+        self.transaction.element_growth = made.element_growth
+        self.transaction.replaced_bytes.update(made.sizes)
 
     def add(self, keys: list[bytes], records: list[Record]) -> None:
         """Load the next records. Staged records come first, then pre-images, then messages."""

@@ -21,7 +21,7 @@ from itertools import accumulate, filterfalse, islice
 from typing import Any, Final, Protocol, TypeGuard
 
 from ...common.progress import report_progress, with_progress
-from ..collections.values import Collection
+from ..collections.values import Collection, replaced_bytes
 from ..model.commands import Set, SetExpiring
 from ..model.records import (
     COPIED_BYTES_MAX,
@@ -225,6 +225,16 @@ class Keyspace:
         self.place(key, record, before)
         return record
 
+    def count_edit(self, key: bytes, before: Collection, after: Collection) -> None:
+        """Count the pages that an action has replaced. Call this after :meth:`put`."""
+        if self.transactions and self.transactions.shares_pages(key):
+            self.count_replaced(key, replaced_bytes(before, after))
+
+    def count_replaced(self, key: bytes, size: int) -> None:
+        """Count ``size`` bytes of a collection's pages, which only its pre-images still have."""
+        if self.transactions:
+            self.transactions.on_replaced(key, size)
+
     def put_all(self, commands: Sequence[Set | SetExpiring]) -> list[SingleResult]:
         """Store the values of sets without conditions, each at a revision of its own.
 
@@ -407,7 +417,16 @@ class Keyspace:
         return has_large
 
     def _tell_transactions(self, key: bytes, before: Record | None, kind: int) -> None:
-        self.transactions.on_change(key, before, self.size_of(key, before), kind)
+        keeps_pages = False
+        if kind == SET and before is not None and type(before.value) is not bytes:
+            after = self.get(key)
+            keeps_pages = (
+                after is not None
+                and type(after.value) is Collection
+                and after.create_rev == before.create_rev
+            )
+        size = self.size_of(key, before)
+        self.transactions.on_change(key, before, size, kind, keeps_pages=keeps_pages)
 
     def _record_changes(self, keys: Sequence[bytes], replaced: Replaced, kind: int) -> None:
         assert not self._open_rev, "each of these changes takes a revision"

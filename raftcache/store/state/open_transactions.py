@@ -4,6 +4,14 @@ A large transaction spans several log entries, and sees its Redis databases as t
 began. For each key that changes in the meantime, it keeps the old record, called the *pre-image*. A
 transaction that writes also locks its databases. Keys in a locked database can still expire or be
 evicted, but any other change aborts the transaction.
+
+A transaction keeps the rules for memory of the command version at which it began. Since version 9:
+
+- The pre-image of a collection shares pages with the live collection. Each action on the collection
+  adds the pages that it replaces to the size of the pre-image, up to the size of the whole
+  pre-image. Any other change of the value makes the whole pre-image count.
+- A chunk reserves memory only for staged data beyond ``WRITTEN_BYTES_MAX``, because a later chunk
+  may free what the earlier chunks add.
 """
 
 from collections.abc import Iterable
@@ -12,6 +20,8 @@ from typing import Final
 
 from ...limits import TRANSACTION_IDLE_MS, TRANSACTION_MS_MAX
 from ...operations import REDIS_PREFIXES
+from ..collections.values import Collection
+from ..model.commands import ReservingStep
 from ..model.records import EVICT, EXPIRE, NEVER, SET, Record, Span, prefix_end
 from .containers import OrderedKeys
 from .reply_cache import mixed
@@ -20,12 +30,19 @@ STAGED_REV: Final = 2**53 - 1
 """In a staged record, this stands for the revision of the commit."""
 READ_ONLY_TRANSACTIONS_MAX: Final = 8
 PRE_IMAGE_BYTES_MAX: Final = 256 * 1024 * 1024
-"""The size limit for all pre-images. Above it, the transaction with the most is aborted.
-
-A collection's elements count only once its key is removed. Until then, the pre-image usually
-shares most of its pages with the live collection.
-"""
+"""The size limit for all pre-images. Above it, the transaction with the most is aborted."""
 PRE_IMAGE_OVERHEAD_BYTES: Final = 256
+WRITTEN_BYTES_MAX: Final = 128 * 1024 * 1024
+"""The maximum total size of the strings and messages that a transaction writes.
+
+Copies and writes at an offset can make this total much larger than the transaction's requests. A
+node has this memory besides ``cache.max_bytes``. New elements may use what the strings leave of it.
+"""
+RESERVATION_BYTES: Final = 1024 * 1024
+"""The memory that one ``reserve`` step takes."""
+COUNTED_PAGES_VERSION: Final = 9
+ALL_PAGES: Final = 2**53
+"""As a number of replaced bytes, this means that a collection was replaced as a whole."""
 
 
 @dataclass(slots=True, eq=False)
@@ -41,12 +58,22 @@ class OpenTransaction:
     growth: dict[bytes, int]
     """How much memory a commit would add, by the prefix of each database."""
     reserved: dict[bytes, int]
-    """The value of ``growth`` when the last chunk started. It counts as used memory."""
+    """The part of ``growth`` that earlier steps have reserved. It counts as used memory."""
     written_bytes: int = 0
     """The size of the strings and messages that it has staged."""
     pre_image_bytes: int = 0
     has_waiters: bool = False
     """Whether a database lock has blocked any request since this transaction began."""
+    counts_pages: bool = False
+    """Whether it follows the rules of version 9, which use the next two fields."""
+    element_growth: int = 0
+    """How much memory the staged collections add, less the collections that they replace."""
+    replaced_bytes: dict[bytes, int] = field(default_factory=dict)
+    """The size of the replaced pages of each collection.
+
+    For a read-only transaction, this is the counted part of the pre-image. For any other
+    transaction, it is what the commit will replace.
+    """
     staged: dict[bytes, Record | None] = field(default_factory=dict)
     pre_images: dict[bytes, Record | None] = field(default_factory=dict)
     messages: list[tuple[bytes, Record]] = field(default_factory=list)
@@ -81,6 +108,24 @@ class OpenTransaction:
         self.growth[prefix] += size
         return True
 
+    def reserved_after(self, step: ReservingStep) -> dict[bytes, int]:
+        """Return the memory that is reserved for each database once a step has started."""
+        if step == "commit" or not self.counts_pages:
+            return self.growth.copy()
+        reserved = {
+            prefix: min(growth, max(0, self.reserved.get(prefix, 0)))
+            for prefix, growth in self.growth.items()
+        }
+        missing = RESERVATION_BYTES
+        if step == "execute":
+            excess = self.written_bytes + self.element_growth - WRITTEN_BYTES_MAX
+            missing = max(0, excess - _total(reserved, reserved))
+        for prefix, growth in self.growth.items():
+            added = min(missing, growth - reserved[prefix])
+            reserved[prefix] += added
+            missing -= added
+        return reserved
+
 
 class OpenTransactions(dict[int, OpenTransaction]):
     """The open transactions by their numbers, the oldest first."""
@@ -105,11 +150,14 @@ class OpenTransactions(dict[int, OpenTransaction]):
         """Return the memory that is reserved for commits in the databases with these prefixes."""
         return sum([_total(transaction.reserved, prefixes) for transaction in self.values()])
 
-    def unreserved_bytes(self, number: int, prefixes: Iterable[bytes] = REDIS_PREFIXES) -> int:
-        """Return how much more memory the next chunk or the commit of a transaction takes."""
+    def unreserved_bytes(
+        self, number: int, step: ReservingStep, prefixes: Iterable[bytes] = REDIS_PREFIXES
+    ) -> int:
+        """Return how much more memory a step of a transaction takes."""
         if (transaction := self.get(number)) is None:
             return 0
-        return max(0, _total(transaction.growth, prefixes) - _total(transaction.reserved, prefixes))
+        reserved = transaction.reserved_after(step)
+        return max(0, _total(reserved, prefixes) - _total(transaction.reserved, prefixes))
 
     def digest(self) -> int:
         """Return a digest of counts and sizes. Staged values are digested only at the commit."""
@@ -136,8 +184,13 @@ class OpenTransactions(dict[int, OpenTransaction]):
             if transaction.deadline_ms <= time_ms:
                 del self[transaction.number]
 
-    def on_change(self, key: bytes, before: Record | None, size: int, kind: int) -> None:
-        """Save the pre-image of a changing key, or abort a transaction on a conflict."""
+    def on_change(
+        self, key: bytes, before: Record | None, size: int, kind: int, *, keeps_pages: bool
+    ) -> None:
+        """Save the pre-image of a changing key, or abort a transaction on a conflict.
+
+        ``keeps_pages``: the key is still a collection. The writer then calls :meth:`on_replaced`.
+        """
         for transaction in [*self.values()]:
             if key in transaction.staged:
                 transaction.unindexed.add(key)
@@ -147,10 +200,28 @@ class OpenTransactions(dict[int, OpenTransaction]):
                 del self[transaction.number]
             elif key in transaction.staged:
                 transaction.grow(key, size)
+                transaction.pre_image_bytes += _kept_by_staged(transaction, key, before)
+            elif transaction.counts_pages:
+                _keep_pre_image(transaction, key, before, keeps_pages=keeps_pages)
             else:
-                _keep_pre_image(transaction, key, before, kind)
-        if sum([each.pre_image_bytes for each in self.values()]) > PRE_IMAGE_BYTES_MAX:
+                _keep_pre_image_of_version_8(transaction, key, before, kind)
+        self._limit_pre_images()
+
+    def shares_pages(self, key: bytes) -> bool:
+        """Return whether a pre-image of ``key`` has pages that are not counted yet."""
+        return any(_uncounted_bytes(transaction, key) for transaction in self.values())
+
+    def on_replaced(self, key: bytes, size: int) -> None:
+        """Count the pages that a collection no longer shares with its pre-images."""
+        for transaction in self.values():
+            _count_pages(transaction, key, size)
+        self._limit_pre_images()
+
+    def _limit_pre_images(self) -> None:
+        while sum([each.pre_image_bytes for each in self.values()]) > PRE_IMAGE_BYTES_MAX:
             del self[max(self.values(), key=lambda each: each.pre_image_bytes).number]
+            if not any(each.counts_pages for each in self.values()):
+                break  # Version 8 aborts one transaction for each change.
 
     def on_flush(self, span: Span) -> None:
         """Abort the transactions that overlap a large flush, which bypasses :meth:`on_change`."""
@@ -160,6 +231,47 @@ class OpenTransactions(dict[int, OpenTransaction]):
 
 
 def _keep_pre_image(
+    transaction: OpenTransaction, key: bytes, before: Record | None, *, keeps_pages: bool
+) -> None:
+    transaction.unindexed.add(key)
+    if key not in transaction.pre_images:
+        transaction.pre_images[key] = before
+        transaction.pre_image_bytes += PRE_IMAGE_OVERHEAD_BYTES + len(key)
+        if before is not None and transaction.is_read_only and type(before.value) is Collection:
+            transaction.replaced_bytes[key] = 0
+        elif before is not None:
+            transaction.pre_image_bytes += len(before.value)
+    if not keeps_pages:
+        _count_pages(transaction, key, ALL_PAGES)
+
+
+def _uncounted_bytes(transaction: OpenTransaction, key: bytes) -> int:
+    """Return the size of the pages that a pre-image may still share with the live collection."""
+    pre_image = transaction.pre_images.get(key)
+    if pre_image is None or not transaction.is_read_only or key not in transaction.replaced_bytes:
+        return 0
+    return len(pre_image.value) - transaction.replaced_bytes[key]
+
+
+def _count_pages(transaction: OpenTransaction, key: bytes, size: int) -> None:
+    if counted := min(size, _uncounted_bytes(transaction, key)):
+        transaction.replaced_bytes[key] += counted
+        transaction.pre_image_bytes += counted
+
+
+def _kept_by_staged(transaction: OpenTransaction, key: bytes, removed: Record | None) -> int:
+    """Return how much of an expired or evicted value the staged records may keep in memory.
+
+    Any staged collection may have the pages of a collection, because of copies and renames.
+    """
+    if removed is None or not transaction.counts_pages:
+        return 0
+    staged = transaction.staged[key]
+    has_same_value = staged is not None and staged.mod_rev != STAGED_REV
+    return len(removed.value) if has_same_value or type(removed.value) is Collection else 0
+
+
+def _keep_pre_image_of_version_8(
     transaction: OpenTransaction, key: bytes, before: Record | None, kind: int
 ) -> None:
     transaction.unindexed.add(key)

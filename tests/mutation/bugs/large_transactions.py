@@ -26,7 +26,7 @@ LARGE_TRANSACTION_BUGS = (
     bug(
         "replaces a pre-image at the second change of its key",
         "a transaction sees its databases as of its begin",
-        Edit(f"{_OPEN}:_keep_pre_image", "key in transaction.pre_images", "False"),
+        Edit(f"{_OPEN}:_keep_pre_image", "key not in transaction.pre_images", "True"),
     ),
     bug(
         "hides a key from a transaction when it expires",
@@ -41,6 +41,39 @@ LARGE_TRANSACTION_BUGS = (
         "counts on the memory of a staged key that has expired",
         "a transaction reserves all memory that its commit adds",
         Edit(f"{_OPEN}:OpenTransactions.on_change", "transaction.grow(key, size)", "None"),
+    ),
+    bug(
+        "does not count the pages that an action replaces",
+        "the pre-images of all transactions stay within their limit",
+        Edit(
+            "raftcache.store.state.keyspace:Keyspace.count_edit",
+            "replaced_bytes(before, after)",
+            "0",
+        ),
+    ),
+    bug(
+        "does not count the pages that a commit replaces",
+        "the pre-images of all transactions stay within their limit",
+        Edit(f"{_APPLY}.context:StagedChanges.count_edit", "replaced_bytes(before, after)", "0"),
+    ),
+    bug(
+        "does not count the pre-image of a deleted collection",
+        "the pre-images of all transactions stay within their limit",
+        Edit(f"{_OPEN}:_keep_pre_image", "not keeps_pages", "False"),
+    ),
+    bug(
+        "reserves memory for every chunk",
+        "a transaction that frees as much as it adds works in a full cache, in any order",
+        Edit(f"{_OPEN}:OpenTransaction.reserved_after", 'step == "commit"', 'step != "reserve"'),
+    ),
+    bug(
+        "loads a transaction without the pages that it has counted",
+        "§7: a node that installs a snapshot aborts the same transactions",
+        Edit(
+            "raftcache.store.snapshots.transactions:TransactionLoader.add_replaced",
+            "made.sizes",
+            "()",
+        ),
     ),
     bug(
         "evicts staged keys to make room for their own transaction",

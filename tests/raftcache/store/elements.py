@@ -42,12 +42,12 @@ def add_scores(key, scores):
 class Store:
     """Applies each write as a separate log entry, at the time ``now_ms``."""
 
-    def __init__(self, machine=None, limits=LIMITS):
+    def __init__(self, machine=None, limits=LIMITS, version=COMMAND_VERSION):
         self.machine = machine or StateMachine()
         self.limits = limits
         self.now_ms = max(1, self.machine.time_ms)
         if machine is None:
-            at(self.machine, 1, RaiseVersion(COMMAND_VERSION))
+            at(self.machine, 1, RaiseVersion(version))
 
     def __call__(self, request=None, **fields):
         try:

@@ -75,7 +75,7 @@ def test_discarded_transaction_frees_its_memory_and_its_lock(store, ending):
     before = store.machine.data_bytes
     begin(store)
     execute(store, put(B, bytes(1_000)))
-    execute(store, put(C))
+    step(store, "reserve")
     store.wait(TRANSACTION_IDLE_MS - 1)
     assert store.machine.data_bytes > before + 1_000
     assert store.machine.next_deadline_ms == store.now_ms + 1
@@ -183,7 +183,8 @@ def test_read_only_transaction_sees_its_begin_and_delays_no_write(store):
     assert (found["ttl_ms"], keys_in(listed)) == (100, [A, LIST])
 
 
-def test_pre_image_of_a_changed_collection_counts_once_when_its_key_is_removed(store):
+def test_in_version_8_a_changed_collection_counts_once_when_its_key_is_removed():
+    store = Store(version=8)
     store(push(LIST, bytes(1_000)))
     begin(store, read_only=True)
     sizes = []

@@ -1,5 +1,7 @@
 """A snapshot stores the pages that a transaction shares with a committed key as references."""
 
+from functools import partial
+
 import msgspec
 import pytest
 
@@ -8,7 +10,12 @@ from raftcache.store.apply import flushes
 from raftcache.store.collections import pages
 from raftcache.store.collections.actions import COLLECTION_TYPES, AddEntry, Put
 from raftcache.store.model.commands import Flush
-from raftcache.store.snapshots.collections import CollectionLoader, encode_value, page_data
+from raftcache.store.snapshots.collections import (
+    CollectionLoader,
+    SharedPages,
+    encode_value,
+    page_data,
+)
 from raftcache.store.snapshots.format import CorruptSnapshot, Pages, decode_slice
 
 from .elements import Store, add_members, add_scores, push, read, write
@@ -118,13 +125,13 @@ def test_each_pass_over_the_pages_of_a_base_reports_progress():
     count = reports_per_pass * ITEMS_PER_REPORT * pages.PAGE_ITEMS_MAX
     store = apply(Store(), [push(KEY, *[b"%d" % number for number in range(count)])])
     base = store.machine.keyspace.get(KEY).value
-    encoded = encode_value(base, base)
+    encoded = encode_value(base, SharedPages.of(base, "list"))
     reports = []
 
     with listen_to_progress(lambda: reports.append("writer")):
-        next(page_data(base, base))
+        next(page_data(base, SharedPages.of(base, "list")))
     with listen_to_progress(lambda: reports.append("loader")):
-        CollectionLoader().finish(encoded, base)
+        CollectionLoader().finish(encoded, partial(SharedPages.of, base))
 
     assert reports.count("writer") >= 2 * reports_per_pass
     assert reports.count("loader") >= 2 * reports_per_pass

@@ -5,7 +5,7 @@ pre-images and indexes with which a node avoids that copy. The chunks of the wor
 all their operations are executed.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 from raftcache import limits
@@ -13,8 +13,10 @@ from raftcache.common.redis_databases import CHANNELS_PREFIX
 from raftcache.operations import HELD_PREFIX, REDIS_PREFIXES
 from raftcache.raft.types import Entry, EntryKind
 from raftcache.store.apply import transaction_commit
+from raftcache.store.collections.values import Collection, pages_of
 from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands as c
+from raftcache.store.model.records import Record
 
 from .model_collections import Fields
 from .model_store import ModelStore, ModelValue, RefusedError, Value
@@ -83,6 +85,7 @@ class ModelWithTransactions(ModelStore):
             c.TransactionBegin: self._begin,
             c.TransactionChunk: self._execute_chunk,
             c.TransactionRenewal: self._renew,
+            c.TransactionReservation: self._renew,
             c.TransactionCommit: self._commit,
             c.TransactionAbort: self._close_transaction,
         }
@@ -100,6 +103,7 @@ class ModelWithTransactions(ModelStore):
         assert expected == found, f"the open transactions are {expected}, and {name} has {found}"
         for number, transaction in self.open.items():
             _check_growth(store, number, len(transaction.retimed))
+            check_pre_images(store, number)
 
     def apply(self, entry: Entry) -> None:
         """Apply the next committed entry. A new leader renews all transactions."""
@@ -174,7 +178,7 @@ class ModelWithTransactions(ModelStore):
             raise RefusedError
         self.transactions[command.number] = self.open[command.number] = transaction
 
-    def _renew(self, command: c.TransactionRenewal | c.TransactionChunk) -> None:
+    def _renew(self, command: c.TransactionStep) -> None:
         if command.number not in self.open:
             raise RefusedError
         self.open[command.number].renewed_ms = self.time_ms
@@ -239,3 +243,25 @@ def _check_growth(store: StateMachine, number: int, deadlines: int) -> None:
     )
     is_right = abs(actual - counted) <= deadlines * keyspace.table.costs.deadline_bytes
     assert is_right, f"a commit would add {actual} bytes, and its transaction counts {counted}"
+    if transaction.counts_pages:  # The workload stages far less than `WRITTEN_BYTES_MAX`.
+        needed = store.unreserved_bytes(number, "execute")
+        assert not needed, f"a chunk needs {needed} bytes that a later chunk might free"
+
+
+def check_pre_images(store: StateMachine, number: int) -> None:
+    """Check that a transaction counts all pages that only its pre-images keep in memory."""
+    transaction = store.keyspace.transactions[number]
+    if not transaction.counts_pages:
+        return
+    kept = _page_sizes(transaction.pre_images.values())
+    live = _page_sizes(map(store.find, transaction.pre_images))
+    actual = sum(size for identity, size in kept.items() if identity not in live)
+    counted = transaction.pre_image_bytes
+    assert actual <= counted, f"pre-images keep {actual} bytes of pages, and {counted} are counted"
+
+
+def _page_sizes(records: Iterable[Record | None]) -> dict[int, int]:
+    """Return the size of each page of the collections, by the identity of the page."""
+    values = [record.value for record in records if record is not None]
+    trees = [tree for value in values if isinstance(value, Collection) for tree in pages_of(value)]
+    return {id(page): page.size for tree in trees for page in tree}

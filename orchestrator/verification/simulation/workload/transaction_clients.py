@@ -103,10 +103,11 @@ class TransactionClient(SimulatedClient):
     def _work(
         self, attempt: Attempt, databases: list[int], *, writes: bool
     ) -> Generator[Fields, Fields, Fields]:
-        """Renew the transaction, stage a chunk, or read; return the reply."""
+        """Renew the transaction, reserve memory, stage a chunk, or read; return the reply."""
         choice = self.random.random()
-        if choice < 0.1:
-            return (yield from self._retried(self._numbered(self._step("renew"))))
+        if choice < 0.15:
+            step = "renew" if choice < 0.07 else "reserve"
+            return (yield from self._retried(self._numbered(self._step(step))))
         if writes and choice < 0.7:
             chunk = self._numbered(self._step("execute") | {"do": self._requests.chunk(databases)})
             if (reply := (yield from self._retried(chunk)))["ok"]:

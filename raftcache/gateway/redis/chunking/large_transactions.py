@@ -69,6 +69,10 @@ _NEEDS_UPGRADE: Final = (
     "this is too large for one request, and a large transaction needs command version 8 on every"
     " node: nothing was changed; start or upgrade all nodes"
 )
+_FREE_FIRST: Final = (
+    "The transaction needed memory before its end: put the commands that free memory first, or add"
+    " less at once"
+)
 _OMITTED: Final = {"ok": False, "error": TooLarge.code, "message": "reply is full", "applied": "no"}
 _encode: Final = msgspec.msgpack.Encoder().encode
 _T = TypeVar("_T")
@@ -143,6 +147,7 @@ class LargeTransaction:
             try:
                 result = await self._within_time_limit(body)
                 if self._writes:
+                    await self._reserve_memory()
                     await self._commit()
                     abort.pop_all()
             except OverQuota:  # The next write of the client needs the reserved memory.
@@ -175,6 +180,13 @@ class LargeTransaction:
                 reason = f"a transaction may take {TRANSACTION_MS_MAX // 1_000} s"
                 raise TooLarge(f"{reason}: nothing was changed; do less at once") from None
             raise
+
+    async def _reserve_memory(self) -> None:
+        """Reserve the commit's memory in steps, so that other writes are served in between."""
+        # Compatibility with 0.4.0: its nodes lack this step, and reserve memory for each chunk.
+        with contextlib.suppress(Unsupported, BadRequest):
+            while not (await self._step("reserve"))["succeeded"]:
+                pass
 
     async def _commit(self) -> None:
         callers = self._deadline.callers
@@ -261,7 +273,11 @@ class LargeTransaction:
 
     async def _execute_chunk(self, chunk: list[Fields]) -> Results:
         operations = [counted_from(self.unix_ms, operation) for operation in chunk]
-        reply = await self._step("execute", writes=has_writes(chunk), do=operations)
+        try:
+            reply = await self._step("execute", writes=has_writes(chunk), do=operations)
+        except OverQuota as error:
+            error.extra["advice"] = _FREE_FIRST
+            raise
         results: Results = reply["results"]
         if not reply["succeeded"]:
             raise error_of(results[0])

@@ -38,6 +38,8 @@ def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
     if isinstance(error, errors.WrongType) and error.extra.get("type"):
         return ReplyError(WRONG_TYPE)
     if isinstance(error, errors.OverQuota):
+        if advice := error.extra.get("advice"):
+            return ReplyError(f"{_OUT_OF_MEMORY} Nothing was changed ({error}). {advice}")
         if error.extra.get("setting") == JOB_SHARE_SETTING:
             return ReplyError(f"{_OUT_OF_MEMORY} Nothing was changed ({error})")
         return ReplyError(_OUT_OF_MEMORY)

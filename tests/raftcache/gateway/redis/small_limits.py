@@ -35,7 +35,7 @@ SIZES = {
     ("gateway/redis/limits.py", "TRANSACTION_BYTES_MAX"): DATA_BYTES_MAX,
     ("gateway/redis/limits.py", "TRANSACTION_REPLY_BYTES_MAX"): DATA_BYTES_MAX,
     ("gateway/redis/limits.py", "ELEMENT_REPLY_BYTES_MAX"): 128 * KIB,
-    ("store/apply/transaction_view.py", "WRITTEN_BYTES_MAX"): 128 * KIB,
+    ("store/state/open_transactions.py", "WRITTEN_BYTES_MAX"): 128 * KIB,
 }
 _TRANSACTION_COUNTS = {
     ("limits.py", "TRANSACTION_KEYS_MAX"): KEYS_MAX,

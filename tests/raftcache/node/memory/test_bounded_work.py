@@ -47,9 +47,14 @@ def step(store, name, **fields):
 
 def work_of_steps(store, ops):
     """Execute the operations in a transaction, and return the work of each step."""
+
+    def execute(part):
+        step(store, "execute", do=part)
+        step(store, "reserve")
+
     step(store, "begin", databases=[15])
     parts = [ops[start : start + STEP_KEYS] for start in range(0, len(ops), STEP_KEYS)]
-    return [count_calls(partial(step, store, "execute", do=part)) for part in parts]
+    return [count_calls(partial(execute, part)) for part in parts]
 
 
 def assert_level(work):
@@ -194,6 +199,7 @@ def test_new_leader_examines_the_staged_keys_once(policy):
     def execute(first, count):
         ops = sets(b"redis/15/", range(first, first + count), 10)
         assert cluster.ask(leader, "redis_transaction", step="execute", do=ops)["ok"]
+        assert cluster.ask(leader, "redis_transaction", step="reserve")["ok"]
 
     cluster.ask(leader, "redis_transaction", step="begin", databases=[15])
     execute(0, 1_000)

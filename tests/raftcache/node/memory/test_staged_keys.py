@@ -12,7 +12,7 @@ from tests.support.memory_store import MemoryStore
 CACHE_BYTES = 1_000_000
 
 
-@pytest.mark.parametrize("last_steps", [["commit"], ["execute", "commit"]])
+@pytest.mark.parametrize("last_steps", [["commit"], ["reserve", "commit"]])
 @pytest.mark.parametrize(("replaced", "error"), [(6, None), (9, "over_quota")])
 def test_transaction_that_enlarges_evictable_keys_stays_within_the_cache(
     last_steps, replaced, error
@@ -28,8 +28,7 @@ def test_transaction_that_enlarges_evictable_keys_stays_within_the_cache(
     store.ask("redis_transaction", step="execute", do=writes)
 
     for step in last_steps:
-        fields = {"do": writes[:1]} if step == "execute" else {}
-        assert store.ask("redis_transaction", step=step, **fields).get("error") == error
+        assert store.ask("redis_transaction", step=step).get("error") == error
         assert store.keyspace.data_bytes <= CACHE_BYTES
 
     assert sorted(store.values) == keys[:replaced]

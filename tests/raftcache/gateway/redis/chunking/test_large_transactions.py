@@ -215,3 +215,35 @@ def test_too_many_existing_keys_are_refused_without_a_lock(cluster, all_large, w
 
     assert reply.startswith(b"*101\r\n" if existing == 100 else b"-ERR at most 100 keys")
     assert any(map(is_step("begin"), cluster.writes)) == (existing == 100)
+
+
+def test_memory_is_reserved_before_the_commit(cluster, monkeypatch):
+    monkeypatch.setattr("raftcache.store.state.open_transactions.RESERVATION_BYTES", 10_000)
+    cluster.delay(is_step("commit"))
+    send_large(cluster.wire)
+    cluster.await_delayed()
+
+    [transaction] = open_transactions(cluster).values()
+    assert transaction.reserved == transaction.growth
+    cluster.recover()
+    assert cluster.wire.read() == b"*1\r\n:3000\r\n"
+
+
+@pytest.mark.parametrize("error", ["unsupported", "bad_request"])
+def test_transaction_commits_on_nodes_that_lack_the_step_reserve(cluster, error):
+    refusal = {"ok": False, "error": error, "message": "unknown step", "applied": "no"}
+    cluster.store.refuse = lambda request: refusal if is_step("reserve")(request) else None
+    send_large(cluster.wire)
+
+    assert cluster.wire.read() == b"*1\r\n:3000\r\n"
+
+
+def test_refusal_of_a_chunk_says_what_to_do(cluster):
+    refusal = {"ok": False, "error": "over_quota", "message": "the cache is full", "applied": "no"}
+    cluster.store.refuse = lambda request: refusal if is_step("execute")(request) else None
+    send_large(cluster.wire)
+
+    reply = cluster.wire.read()
+
+    assert reply.startswith(b"-OOM ")
+    assert b"put the commands that free memory first" in reply
