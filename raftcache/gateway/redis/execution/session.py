@@ -1,16 +1,35 @@
 """The selected database, the watched keys and the queued transaction of one connection."""
 
-from typing import TypeAlias
+import contextlib
+from dataclasses import dataclass
+from typing import Final, NamedTuple, TypeAlias
 
 from ..commands.call_counts import counted_name
 from ..commands.command import Command
 from ..commands.databases import Database
-from ..commands.plans import Arguments, Plan
+from ..commands.plans import Arguments, Plan, numbered
 from ..limits import QUEUED_BYTES_MAX
 from ..resp.replies import ReplyError
 from .running_memory import command_bytes
 
 QueuedSteps: TypeAlias = list[tuple[Command, Arguments] | Plan]
+
+_POINTER_BYTES: Final = 8
+
+
+@dataclass(slots=True)
+class QueueTotals:
+    """The commands that a transaction has accepted, as Redis counts them for ``CLIENT LIST``."""
+
+    commands: int = 0
+    memory_bytes: int = 0
+
+
+class QueuePosition(NamedTuple):
+    """The transaction of a queued command, and the database that is selected when it runs."""
+
+    totals: QueueTotals
+    database: Database
 
 
 class Session:
@@ -22,12 +41,21 @@ class Session:
     def __init__(self, first_database: Database, *, may_split: bool) -> None:
         self._first_database = first_database
         self.may_split = may_split
+        self.queue_end: QueuePosition | None = None
+        """The position of the next command, or None outside a transaction."""
+        self.running: QueuePosition | None = None
+        """Set while ``EXEC`` runs a command about the connection or the server."""
         self.reset()
 
     def reset(self) -> None:
         """Return to the state of a new connection."""
         self.database = self._first_database
         self.end_transaction()
+
+    def begin_transaction(self) -> None:
+        """Queue the following commands."""
+        self.in_multi = True
+        self.queue_end = QueuePosition(QueueTotals(), self.database)
 
     def end_transaction(self) -> None:
         """Forget the queued commands and the watched keys."""
@@ -36,6 +64,7 @@ class Session:
         self.queue: QueuedSteps = []
         self.queued_names: list[str] = []
         self.queue_bytes = 0
+        self.queue_end = None
         self.unwatch()
 
     def unwatch(self) -> None:
@@ -71,7 +100,7 @@ class Session:
         if self.is_aborted:
             return
         self.queue.append(step if isinstance(step, Plan) else (step, arguments))
-        self.queued_names.append(counted_name(arguments))
+        self._count(arguments)
         further_keys = 0
         if isinstance(step, Command) and step.last_key < 0:
             further_keys = (len(arguments) - 2) // step.step
@@ -81,6 +110,16 @@ class Session:
             raise ReplyError(
                 f"ERR {transaction_exceeds(f'{QUEUED_BYTES_MAX >> 20} MiB of memory')}"
             )
+
+    def _count(self, arguments: Arguments) -> None:
+        assert self.queue_end is not None, "commands are queued only in a transaction"
+        totals, database = self.queue_end
+        totals.commands += 1
+        totals.memory_bytes += sum(map(len, arguments)) + _POINTER_BYTES * len(arguments)
+        self.queued_names.append(name := counted_name(arguments))
+        if name == "select":
+            with contextlib.suppress(ReplyError):
+                self.queue_end = QueuePosition(totals, numbered(database, arguments[1]))
 
 
 def discarded(error: ReplyError) -> ReplyError:

@@ -33,7 +33,7 @@ def change_session(client: ClientState, name: str, arguments: Arguments) -> Plan
             had_failed, session.has_failed_watch = session.has_failed_watch, True
             return _watch(client, arguments[1:], had_failed=had_failed)
         case "multi":
-            session.in_multi = True
+            session.begin_transaction()
         case "discard":
             session.end_transaction()
         case "unwatch":

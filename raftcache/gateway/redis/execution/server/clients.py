@@ -15,8 +15,9 @@ from .information import REDIS_VERSION
 LABEL_BYTES_MAX: Final = 1_024
 
 _NOT_ACCEPTED: Final = "WRONGPASS invalid username-password pair or user is disabled."
-_NOT_MEASURED: Final = ("qbuf", "qbuf-free", "argv-mem", "obl", "oll", "omem", "tot-mem")
-"""Fields of ``CLIENT INFO`` that redis-py requires before 6.3."""
+_INPUT_BUFFERS: Final = ("qbuf", "qbuf-free", "argv-mem")
+_OUTPUT_BUFFERS: Final = ("obl", "oll", "omem", "tot-mem")
+"""Fields of ``CLIENT INFO`` that are not measured, but that redis-py requires before 6.3."""
 
 _log = logging.getLogger("raftcache.gateway")
 
@@ -196,7 +197,7 @@ def _label(client: ClientState, label: bytes, value: bytes) -> Reply:
 def _flags(client: ClientState) -> str:
     flags = {
         "P": client.subscriber.count,
-        "x": client.session.in_multi,
+        "x": client.session.running or client.session.in_multi,
         "b": client.link in client.gateway.waiters.roles,
     }
     return "".join(flag for flag, is_set in flags.items() if is_set) or "N"
@@ -206,6 +207,8 @@ def _describe(clients: Iterable[ClientState]) -> Verbatim:
     lines = []
     for client in clients:
         active_at = max(client.meter.answered_at, client.deadline.started_at)
+        session = client.session
+        transaction = session.running or session.queue_end
         fields = {
             "id": client.id,
             "addr": address_text(client.address),
@@ -214,11 +217,14 @@ def _describe(clients: Iterable[ClientState]) -> Verbatim:
             "age": int(time.monotonic() - client.started),
             "idle": int(time.monotonic() - active_at),
             "flags": _flags(client),
-            "db": client.session.database.number,
+            "db": (session.running or session).database.number,
             "sub": len(client.subscriber.channels),
             "psub": len(client.subscriber.patterns),
-            "multi": 0 if client.session.in_multi else -1,
-            **dict.fromkeys(_NOT_MEASURED, 0),
+            "ssub": 0,
+            "multi": transaction.totals.commands if transaction else -1,
+            **dict.fromkeys(_INPUT_BUFFERS, 0),
+            "multi-mem": transaction.totals.memory_bytes if transaction else 0,
+            **dict.fromkeys(_OUTPUT_BUFFERS, 0),
             "cmd": client.meter.last_command,
             "user": "default",
             "resp": client.protocol,

@@ -76,12 +76,17 @@ def server_plan(client: ClientState, command: Command, arguments: Arguments) -> 
 
     The plan has no operations. The command's handler runs when the reply is built.
     """
+    session = client.session
+    position = session.queue_end if command.is_queued else None
 
     def reply(_results: object) -> Reply:
+        session.running = position
         try:
             return REPLIES[command.name](client, arguments)
         except ReplyError as error:
             return error.detached()
+        finally:
+            session.running = None
 
     return ServerPlan([], reply)
 
