@@ -85,4 +85,14 @@ GATEWAY_TRANSACTION_BUGS = (
             "False",
         ),
     ),
+    bug(
+        "lists keys without a snapshot after a bulk commit",
+        "KEYS never shows half of a transaction",
+        in_gateway("chunking.key_listing:run", "range(ATTEMPTS_MAX)", "()"),
+    ),
+    bug(
+        "reads the streams of a large XREAD one after the other",
+        "XREAD never shows half of a transaction",
+        in_gateway("chunking.key_reads:read_collections", "len(plan.operations) > 1", "False"),
+    ),
 )

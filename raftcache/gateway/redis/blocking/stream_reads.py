@@ -1,7 +1,7 @@
 """Reads the streams of a blocking ``XREAD``, at its start and after each write to them."""
 
 from ....errors import WrongType
-from ..chunking import element_reads
+from ..chunking import element_reads, key_reads
 from ..cluster.backend import OPERATIONS_MAX, Backend
 from ..cluster.deadline import Deadline
 from ..commands.effects import is_truncated
@@ -24,6 +24,8 @@ class StreamRead:
         if self._plans:
             return await self._first_with_entries()
         first = Plan(self._command.first.operations, self._first_reply)
+        if len(first.operations) > 1:
+            return await key_reads.read_collections(self._backend, first, self._deadline)
         return await element_reads.at_once_if_possible(self._backend, first, self._deadline)
 
     def _first_reply(self, results: Results) -> Reply:

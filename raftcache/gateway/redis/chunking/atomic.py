@@ -92,7 +92,7 @@ async def execute_large(
 
     async def body(transaction: LargeTransaction) -> Results:
         transaction.recipient = caller if returns_data else None
-        if is_pop(operations[0]):
+        if is_pop(operations[0]) or operations[0]["op"] == "collection_read":
             transaction.reply_bytes_max = ELEMENT_REPLY_BYTES_MAX
         return await transaction.execute(operations)
 

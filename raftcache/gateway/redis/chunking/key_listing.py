@@ -1,10 +1,16 @@
-"""Executes ``KEYS``, which lists its keys in as many pages as it needs."""
+"""Executes ``KEYS``, which lists its keys in as many pages as it needs.
+
+The pages must show one revision. The history serves that revision without a log entry, but bulk
+commits, large flushes and many small writes compact it. The listing then begins again in a
+read-only transaction, for which the nodes keep the changed keys.
+"""
 
 import contextlib
+from collections.abc import Awaitable, Callable
 from functools import partial
 
-from ....client.raw import Fields
-from ....errors import Compacted
+from ....client.raw import Fields, error_of
+from ....errors import Compacted, Conflict
 from ..cluster.backend import Backend
 from ..cluster.deadline import Deadline
 from ..commands.databases import Database
@@ -14,6 +20,8 @@ from ..commands.patterns import Pattern
 from ..commands.plans import Plan
 from ..limits import ELEMENT_OVERHEAD_BYTES, TRANSACTION_REPLY_BYTES_MAX
 from ..resp.replies import Reply
+from .atomic import NO_TRANSACTIONS
+from .large_transactions import ATTEMPTS_MAX, LargeTransaction
 
 
 async def run(
@@ -24,45 +32,80 @@ async def run(
     if not page["more"]:
         return plan.answer([page])
     del page
+    listing = _Listing(backend, plan.operations[0], database, pattern, deadline)
     async with backend.large_read(deadline):
-        list_all = partial(_all_keys, backend, plan.operations[0], database, pattern, deadline)
-        with contextlib.suppress(Compacted):  # A flush may have removed the keys listed so far.
-            return await list_all(at_one_revision=True)
-        return await list_all(at_one_revision=False)
+        with contextlib.suppress(Compacted):
+            return await listing.from_history()
+        with contextlib.suppress(*NO_TRANSACTIONS):
+            for _ in range(ATTEMPTS_MAX):
+                with contextlib.suppress(Conflict):
+                    return await listing.in_transaction()
+        return await listing.without_snapshot()
 
 
-async def _all_keys(
-    backend: Backend,
-    first: Fields,
-    database: Database,
-    pattern: Pattern,
-    deadline: Deadline,
-    *,
-    at_one_revision: bool,
-) -> Reply:
-    """Return the names that match ``pattern``, reading all pages at the first page's revision.
+class _Listing:
+    """The ways to list the names that match ``pattern``. ``first`` reads the first page."""
 
-    If that revision is compacted meanwhile, the listing continues at the current revision.
+    def __init__(
+        self,
+        backend: Backend,
+        first: Fields,
+        database: Database,
+        pattern: Pattern,
+        deadline: Deadline,
+    ) -> None:
+        self._backend = backend
+        self._first = first
+        self._database = database
+        self._pattern = pattern
+        self._deadline = deadline
 
-    Raises:
-        Compacted: The revision was compacted, and ``at_one_revision`` forbids continuing.
-    """
-    operation = dict(first)
-    found: list[bytes] = []
-    size = 0
-    while True:
-        try:
-            result = await backend.request(operation, deadline)
-        except Compacted:
-            if at_one_revision:
-                raise
-            del operation["at_rev"]
-            continue
-        names = [*filter(pattern.matches, names_in(database, result))]
-        found += names
-        size += sum(map(len, names)) + ELEMENT_OVERHEAD_BYTES * len(names)
-        check_reply_size(size, TRANSACTION_REPLY_BYTES_MAX, "use SCAN")
-        if not result["more"]:
-            return found
-        operation["after"] = result["items"][-1]["key"]
-        operation["at_rev"] = result["at_rev"]
+    async def from_history(self) -> Reply:
+        """Read all pages at the revision of the first page.
+
+        Raises:
+            Compacted: The history no longer has that revision.
+        """
+        revision: Fields = {}
+
+        async def read(operation: Fields) -> Fields:
+            page = await self._backend.request(operation | revision, self._deadline)
+            revision["at_rev"] = page["at_rev"]
+            return page
+
+        return await self._names(read)
+
+    async def in_transaction(self) -> Reply:
+        """Read all pages in a read-only transaction.
+
+        Raises:
+            Conflict: A large flush, or too many changes, have aborted the transaction.
+        """
+        databases = [self._database.number]
+        transaction = LargeTransaction(self._backend, databases, self._deadline, writes=False)
+
+        async def read(operation: Fields) -> Fields:
+            [page] = await transaction.read([operation])
+            if not page["ok"]:
+                raise error_of(page)
+            return page
+
+        return await transaction.run(lambda _: self._names(read))
+
+    async def without_snapshot(self) -> Reply:
+        """Read each page at the current revision. This always ends, like a ``SCAN``."""
+        return await self._names(partial(self._backend.request, deadline=self._deadline))
+
+    async def _names(self, read: Callable[[Fields], Awaitable[Fields]]) -> Reply:
+        operation = self._first
+        found: list[bytes] = []
+        size = 0
+        while True:
+            page = await read(operation)
+            names = [*filter(self._pattern.matches, names_in(self._database, page))]
+            found += names
+            size += sum(map(len, names)) + ELEMENT_OVERHEAD_BYTES * len(names)
+            check_reply_size(size, TRANSACTION_REPLY_BYTES_MAX, "use SCAN")
+            if not page["more"]:
+                return found
+            operation = self._first | {"after": page["items"][-1]["key"]}

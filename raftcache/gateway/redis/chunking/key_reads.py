@@ -1,4 +1,4 @@
-"""Reads many keys: ``MGET``, ``TOUCH``, ``EXISTS`` and split transactions."""
+"""Reads many keys: ``MGET``, ``TOUCH``, ``EXISTS``, ``XREAD`` and split transactions."""
 
 import asyncio
 import contextlib
@@ -18,7 +18,7 @@ from ..commands.error_replies import check_reply_size
 from ..commands.plans import Plan
 from ..limits import TRANSACTION_REPLY_BYTES_MAX
 from ..resp.replies import Reply
-from . import atomic
+from . import atomic, element_reads
 from .element_reads import elements_bytes, result_of
 from .key_chunks import KeyChunks
 
@@ -50,6 +50,17 @@ async def read_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
     await reads.add(plan)
     [reply] = await reads.run(backend, deadline)
     return reply
+
+
+async def read_collections(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+    """Execute a large read of collections, at one revision if possible.
+
+    A pinned snapshot covers only one collection, so ``XREAD`` of several streams needs more.
+    """
+    if len(plan.operations) > 1:
+        with contextlib.suppress(*atomic.NO_TRANSACTIONS):
+            return plan.answer(await atomic.execute(backend, plan.operations, deadline))
+    return await element_reads.run(backend, plan, deadline)
 
 
 class SplitReads:

@@ -32,7 +32,7 @@ _CHUNKED: Final[Mapping[Execution, Callable[[Backend, Plan, Deadline], Waiting]]
     Execution.KEY_WRITE: key_writes.write_keys,
     Execution.KEY_READ: key_reads.read_keys,
     Execution.VALUE_READ: key_reads.read_keys,
-    Execution.ELEMENT_READ: element_reads.run,
+    Execution.ELEMENT_READ: key_reads.read_collections,
 }
 
 
