@@ -76,7 +76,7 @@ class SubscriptionRelay:
         elif name in self._gateways:
             self._add_update(name, waiting)
         else:  # Its next poll begins an epoch.
-            self._node.replies.result(pending, {})
+            self._node.replies.result(pending, {"epoch": None})
         if arguments["leave"] and name in self._gateways:
             self._forget(name)
         self.answer_due()
@@ -108,7 +108,7 @@ class SubscriptionRelay:
         """Forget all gateways, because this node no longer leads."""
         for gateway in self._gateways.values():
             self._answer_poll(gateway)
-            self._answer_send(gateway)
+            self._answer_send(gateway, None)
         self._gateways.clear()
 
     def _add_poll(self, name: str, waiting: _Waiting) -> None:
@@ -136,7 +136,7 @@ class SubscriptionRelay:
 
     def _add_update(self, name: str, waiting: _Waiting) -> None:
         sender = self._gateways[name]
-        self._answer_send(sender)
+        self._answer_send(sender, self._epoch)
         self._last_number += 1
         sender.send, sender.sent_number = waiting, self._last_number
         update = _Update(self._last_number, name, waiting.pending.request.arguments["update"])
@@ -149,13 +149,13 @@ class SubscriptionRelay:
         behind = [other for other in self._gateways.values() if other.lacks(sender.sent_number)]
         awaited = [other for other in behind if other.is_awaited and other is not sender]
         if is_late or not awaited:
-            self._answer_send(sender)
+            self._answer_send(sender, self._epoch)
             for gateway in awaited:
                 gateway.is_awaited = False
 
     def _forget(self, name: str) -> None:
         self._answer_poll(self._gateways[name])
-        self._answer_send(self._gateways.pop(name))
+        self._answer_send(self._gateways.pop(name), None)
 
     def _answer_poll(self, gateway: _Gateway) -> None:
         waiting, gateway.poll = gateway.poll, None
@@ -168,7 +168,8 @@ class SubscriptionRelay:
             }
             self._node.replies.result(waiting.pending, fields)
 
-    def _answer_send(self, gateway: _Gateway) -> None:
+    def _answer_send(self, gateway: _Gateway, epoch: str | None) -> None:
+        """Tell a sender in which epoch its update was relayed. None means that it may be lost."""
         waiting, gateway.send = gateway.send, None
         if waiting is not None:
-            self._node.replies.result(waiting.pending, {})
+            self._node.replies.result(waiting.pending, {"epoch": epoch})

@@ -76,4 +76,18 @@ GATEWAY_DELIVERY_BUGS = (
             "pubsub.channels:Channels._closing_after_gap", "subscriber.link.hang_up()", "pass"
         ),
     ),
+    bug(
+        "confirms a subscription without the gateways that a new leader does not know",
+        "every gateway counts a confirmed subscriber",
+        in_gateway(
+            "pubsub.exchange:SubscriberExchange._begin_epoch", "self._peers - listed", "set()"
+        ),
+    ),
+    bug(
+        "confirms a subscription that a new leader has not relayed",
+        "every gateway counts a confirmed subscriber",
+        in_gateway(
+            "pubsub.exchange:SubscriberExchange._relay", 'reply.get("epoch", epoch)', "epoch"
+        ),
+    ),
 )

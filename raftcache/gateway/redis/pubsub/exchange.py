@@ -2,6 +2,9 @@
 
 Each gateway knows all numbers, so ``PUBLISH`` needs no request for them. A gateway that is alone
 sends no updates: its long poll tells it when another gateway has started.
+
+A change is confirmed once an update has reached all gateways in the current epoch. A new leader
+knows only the gateways that have polled it, so the sender itself waits for the missing gateways.
 """
 
 import asyncio
@@ -47,10 +50,14 @@ class SubscriberExchange:
         self._has_work = asyncio.Event()
         self._shared: asyncio.Future[None] | None = None
         """A future that completes when the other gateways have received the unsent counts."""
+        self._unconfirmed: list[asyncio.Future[None]] = []
+        """The futures of the counts that were sent, but may not have reached every gateway."""
         self._sequence = 0
         self._epoch = ""
         self._fetched = 0
         self._peers: set[str] = set()
+        self._missing: set[str] = set()
+        """The peers that a new leader does not know yet, and that are still awaited."""
         self._tasks: list[asyncio.Task[None]] = []
 
     def start(self) -> None:
@@ -79,11 +86,12 @@ class SubscriberExchange:
     def when_shared(self) -> asyncio.Future[None] | None:
         """Return a future that completes when all gateways know the latest subscriber counts.
 
-        Return None if there is nothing to wait for.
+        Without a leader, it completes after the timeout of a request. Return None if there is
+        nothing to wait for.
         """
         if self._unsent and (self._shared is None or self._shared.done()):
             self._shared = self._loop.create_future()
-            self._loop.call_later(self._wait_seconds, _finish, self._shared)
+            self._loop.call_later(self._nodes.backend.seconds, _finish, self._shared)
         return self._shared
 
     @property
@@ -98,7 +106,7 @@ class SubscriberExchange:
             except RequestError as error:
                 # Compatibility with 0.3.0: its leader has no relay, so only own subscribers count.
                 if isinstance(error, BadRequest | Unsupported):
-                    self._epoch, self._peers = "", set()
+                    self._epoch, self._peers, self._missing = "", set(), set()
                     self.counts.keep_only(())
                 self.has_started.set()
                 await asyncio.sleep(RETRY_SECONDS)
@@ -106,40 +114,68 @@ class SubscriberExchange:
                 self._learn(reply)
 
     def _learn(self, reply: Fields) -> None:
-        self._peers = {*reply["gateways"]} - {self._nodes.gateway_id}
+        listed = {*reply["gateways"]} - {self._nodes.gateway_id}
         if reply["epoch"] != self._epoch:
-            self._epoch, self._fetched = reply["epoch"], 0
-            self._send_all()
+            self._begin_epoch(reply["epoch"], listed, is_complete=reply["complete"])
+        self._peers = listed | self._missing
         for number, sender, data in reply["updates"]:
             self._fetched = number
             with contextlib.suppress(msgspec.DecodeError, RecursionError):  # Any reader can send.
                 self.counts.apply(sender, _decode(data))
         if reply["complete"]:
-            self.counts.keep_only(self._peers)
+            self.counts.keep_only(listed)
         if all(map(self.counts.knows, self._peers)):
             self.has_started.set()
+
+    def _begin_epoch(self, epoch: str, listed: set[str], *, is_complete: bool) -> None:
+        self._epoch, self._fetched = epoch, 0
+        self._missing = set() if is_complete else self._peers - listed
+        self._peers = listed | self._missing
+        if self._missing:
+            self._loop.call_later(self._wait_seconds, self._stop_awaiting_missing, epoch)
+        self._send_all()
+
+    def _stop_awaiting_missing(self, epoch: str) -> None:
+        """Give up on missing gateways. If they are alive, their next poll begins an epoch."""
+        if epoch == self._epoch:
+            self._missing = set()
+            self._has_work.set()
 
     def _send_all(self) -> None:
         self._unsent = OrderedDict.fromkeys(self._own if self._peers else ())
         self._sends_all = True
-        if self._peers:
+        if self._peers or self._unconfirmed:
             self._has_work.set()
 
     async def _send_updates(self) -> None:
         while True:
             await self._has_work.wait()
             update = self._next_update()
-            shared = None
             if update.is_last:
                 self._has_work.clear()
-                shared, self._shared = self._shared, None
-            try:
-                await self._send(update)
-            except RequestError:
-                self._send_all()
-                await asyncio.sleep(RETRY_SECONDS)
-            _finish(shared)
+                futures, self._shared = [*self._unconfirmed, self._shared], None
+                self._unconfirmed = [each for each in futures if each and not each.done()]
+            has_reached_all = await self._relay(update)
+            if (update.is_last and has_reached_all) or not self._peers:
+                while self._unconfirmed:
+                    _finish(self._unconfirmed.pop(0))
             await asyncio.sleep(PAUSE_SECONDS if update.is_last else 0)
+
+    async def _relay(self, update: Update) -> bool:
+        """Send an update, and return whether it has reached all gateways that are awaited.
+
+        If it has not, another update follows: after an error, in the next epoch, or when the
+        missing gateways are no longer awaited.
+        """
+        epoch, are_all_known = self._epoch, not self._missing
+        try:
+            reply = await self._send(update)
+        except RequestError:
+            self._send_all()
+            await asyncio.sleep(RETRY_SECONDS)
+            return False
+        # Compatibility with 0.4.0: its leader does not say in which epoch it has relayed an update.
+        return are_all_known and reply.get("epoch", epoch) == epoch
 
     def _next_update(self) -> Update:
         """Build the next update from as many unsent subscriber counts as fit into a message.
@@ -161,11 +197,12 @@ class SubscriberExchange:
         is_first, self._sends_all = self._sends_all, False
         return Update(self._sequence, counts, is_first, not self._unsent)
 
-    async def _send(self, update: Update, *, leave: bool = False) -> None:
+    async def _send(self, update: Update, *, leave: bool = False) -> Fields:
         fields = {"update": msgspec.msgpack.encode(update), "leave": leave}
-        await self._nodes.ask_leader(SUBSCRIPTIONS_OP, fields, round(self._wait_seconds * 1_000))
+        wait_ms = round(self._wait_seconds * 1_000)
+        return await self._nodes.ask_leader(SUBSCRIPTIONS_OP, fields, wait_ms)
 
 
-def _finish(future: asyncio.Future[None] | None) -> None:
-    if future is not None and not future.done():
+def _finish(future: asyncio.Future[None]) -> None:
+    if not future.done():
         future.set_result(None)

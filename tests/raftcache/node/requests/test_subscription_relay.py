@@ -26,7 +26,18 @@ def test_an_update_is_confirmed_when_the_other_gateways_have_acknowledged_it():
 
     assert cluster.ask(followers[0], OP, gateway="b", epoch=epoch, after=1)["updates"] == []
     cluster.scheduler.run_us(10_000)
-    assert sent.reply["ok"]
+    assert sent.reply["epoch"] == epoch
+
+
+def test_an_update_is_not_confirmed_by_a_leader_that_steps_down():
+    cluster, leader, followers, _ = with_two_gateways()
+    sent = cluster.request(leader, OP, gateway="a", update=b"1", wait_ms=1_000)
+
+    assert cluster.ask(leader, "leader_transfer", admin=True, to=followers[0])["ok"]
+
+    cluster.run_until(lambda: sent.done)
+    assert sent.reply["epoch"] is None
+    assert cluster.ask(followers[0], OP, gateway="a", update=b"2")["epoch"] is None
 
 
 def test_a_silent_gateway_delays_one_update_and_is_then_forgotten():

@@ -203,6 +203,37 @@ def test_a_full_cache_delivers_messages_and_evicts_nothing_for_them(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.processes
+def test_a_new_subscriber_is_counted_and_served_after_any_change_of_leader(tmp_path):
+    with Nodes(tmp_path) as nodes, ExitStack() as stack:
+        nodes.start()
+        gateways = [stack.enter_context(RedisGateway(nodes.endpoints)) for _ in range(2)]
+        publishers = [stack.enter_context(gateway.wire()) for gateway in gateways]
+        wait_until(lambda: all(wire.ask("PUBLISH", "a", 1) == b":0\r\n" for wire in publishers))
+
+        def subscribe_at_each_gateway(name):
+            for number in range(10):
+                channel = b"%b-%d" % (name, number)
+                with subscribed(gateways[number % 2], channel) as subscriber:
+                    assert publishers[1 - number % 2].ask("PUBLISH", channel, 1) == b":1\r\n"
+                    assert subscriber.read() == message(channel, b"1")
+
+        def transfer():
+            admin_endpoint = nodes[nodes.leader()].values["admin_endpoint"]
+            return nodes.ask_at(admin_endpoint, "leader_transfer")["ok"]
+
+        subscribe_at_each_gateway(b"start")
+        wait_until(transfer)
+        subscribe_at_each_gateway(b"transfer")
+        (paused := nodes[nodes.leader()]).pause()
+        subscribe_at_each_gateway(b"pause")
+        paused.resume()
+        subscribe_at_each_gateway(b"resume")
+        nodes[nodes.leader()].kill()
+        subscribe_at_each_gateway(b"kill")
+
+
+@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("fault", ["kill", "pause"])
 def test_messages_arrive_once_and_in_order_through_a_failover(tmp_path, fault):
     with Nodes(tmp_path) as nodes, ExitStack() as stack:

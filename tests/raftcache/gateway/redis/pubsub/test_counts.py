@@ -114,3 +114,69 @@ def test_the_topics_of_other_gateways_take_bounded_memory(monkeypatch):
     known.keep_only(["other"])
     known.apply("other", Update(1, [(B, 1)], is_first=True, is_last=True))
     assert known.by_channel == {b"b": 1}
+
+
+def change_leader_without(cluster, gateway):
+    """Make the node forget all gateways, as a new leader does, and delay the polls of one."""
+    cluster.delay(lambda request: request.get("gateway") == gateway)
+    cluster.node.in_thread(cluster.store.server.router.subscriptions.end_all)
+    cluster.await_delayed()
+
+
+def start_peer(cluster, start_gateway):
+    """Return a connection to a second gateway that the first gateway knows, and its name."""
+    relay = cluster.store.server.router.subscriptions
+    run(cluster.wire, "PUBSUB NUMPAT")
+    other = start_gateway()
+    run(other, "PUBSUB NUMPAT")
+    _, name = relay._gateways
+    return other, name
+
+
+def await_relayed(cluster, channel):
+    """Wait until the node has received an update about a channel, and has answered if it can."""
+    cluster.await_answered(lambda request: channel in request.get("update", b""))
+    cluster.settle()
+
+
+def test_a_confirmation_waits_for_a_gateway_that_the_new_leader_does_not_know(
+    cluster, start_gateway
+):
+    other, name = start_peer(cluster, start_gateway)
+    change_leader_without(cluster, name)
+
+    send(cluster.wire, "SUBSCRIBE news")
+    await_relayed(cluster, b"news")
+    assert not has_reply(cluster.wire)
+    cluster.recover()
+
+    cluster.wire.read()
+    assert other.ask("PUBLISH", "news", 1) == b":1\r\n"
+
+
+def test_a_confirmation_waits_until_the_new_leader_knows_the_sender(cluster, start_gateway):
+    other, _ = start_peer(cluster, start_gateway)
+    cluster.delay(lambda request: request["op"] == "redis_subscriptions" and not is_update(request))
+    cluster.node.in_thread(cluster.store.server.router.subscriptions.end_all)
+
+    send(cluster.wire, "SUBSCRIBE news")
+    await_relayed(cluster, b"news")
+    assert not has_reply(cluster.wire)
+    cluster.recover()
+
+    cluster.wire.read()
+    assert other.ask("PUBLISH", "news", 1) == b":1\r\n"
+
+
+def test_a_gateway_that_dies_with_the_leader_delays_no_publisher_and_subscribers_only_once(
+    cluster, start_gateway
+):
+    _, name = start_peer(cluster, start_gateway)
+    change_leader_without(cluster, name)
+    send(cluster.wire, "SUBSCRIBE news")
+    await_relayed(cluster, b"news")
+
+    assert cluster.connect().ask("PUBLISH", "other", 1) == b":0\r\n"
+    cluster.advance(exchange.WAIT_SECONDS_MAX)
+    wait_until(lambda: has_reply(cluster.wire))
+    assert b"sport" in cluster.connect().ask("SUBSCRIBE", "sport")
