@@ -437,7 +437,7 @@ def test_a_command_in_parts_says_what_it_has_done(
 def test_keys_of_a_large_database_handles_errors_between_parts(r, native, fail):
     native.set_many(numbered(10_001, b"redis/0/"))
 
-    compacted = errors.Compacted("compacted")
-    for outcomes in ([None, None, compacted], [None, None, compacted, None, compacted]):
+    compacted, aborted = errors.Compacted("compacted"), errors.Conflict("aborted")
+    for outcomes in ([None, None, compacted], [None, None, compacted, None, aborted]):
         fail(outcomes)
         assert r.keys() == [*numbered(10_001, b"")]
