@@ -227,7 +227,9 @@ def test_open_transaction_ends_with_its_lock_and_its_memory(restored, keep_ttl):
     """Its gateway could otherwise commit it without the chunks that followed the snapshot."""
     write = c.Set(b"redis/0/key", b"staged")
     chunk = c.TransactionChunk(1, (write,))
-    old = cluster(c.TransactionBegin(1, (0,), is_read_only=False), chunk, chunk)
+    old = cluster(
+        c.TransactionBegin(1, (0,), is_read_only=False), chunk, c.TransactionReservation(1)
+    )
 
     new, _ = restored(old, keep_ttl=keep_ttl)
 

@@ -298,3 +298,17 @@ def test_a_backup_is_written_while_the_snapshot_is_read():
 def test_a_damaged_snapshot_does_not_become_an_intact_backup(damage, message):
     with pytest.raises(CorruptSnapshot, match=message):
         backup_of(damage(slices_of(machine_of(numbered(3, 3)))))
+
+
+def test_backup_leaves_out_the_keys_of_a_staged_rename():
+    store = Store()
+    store(push(b"redis/0/list", b"x"))
+    transaction(store, "begin", databases=[0])
+    rename = {"op": "copy", "key": b"redis/0/list", "target": SECRET_KEY, "move": True}
+    transaction(store, "execute", do=[rename])
+
+    backup = backup_of(slices_of(store.machine))
+
+    assert SECRET_KEY not in b"".join(backup)
+    assert b"".join(backup).count(b"redis/0/list") == 1
+    assert data_of(restored(backup)) == data_of(store.machine)
