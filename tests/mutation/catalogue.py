@@ -32,6 +32,7 @@ from .bugs.simulator import SIMULATOR_BUGS
 from .bugs.storage import STORAGE_BUGS
 from .bugs.store import STORE_BUGS
 from .bugs.time import TIME_BUGS
+from .bugs.waiting import WAITING_BUGS
 from .bugs.watches import WATCH_BUGS
 
 
@@ -67,6 +68,7 @@ BUGS: Sequence[Bug] = (
     *GATEWAY_RETRY_BUGS,
     *GATEWAY_DELIVERY_BUGS,
     *GATEWAY_TRANSACTION_BUGS,
+    *WAITING_BUGS,
     *SIMULATOR_BUGS,
 )
 

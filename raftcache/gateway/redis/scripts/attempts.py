@@ -86,7 +86,7 @@ class Attempts:
             first, *others = transactions = make()
             first.pipelined, first.refusal, first.has_waited = others, refusal, waits > 0
             if len(first.steps) > SMALL_CALLS and refusal is None:
-                first.leave_scheduler(Escalated([], first.rights.may_write))
+                first.leave_scheduler(Escalated([], writes=False))
             else:
                 await self.scheduler.run(first)
             if (detour := first.detour) is None:

@@ -39,10 +39,11 @@ async def commit_group(
     if not changes.writes and not first.conditions and read_count <= 1:
         return OK
     restore_actions(changes.writes)
-    if first.refusal is None and not fits_one_request(changes.writes):
-        raise TooLarge("the writes are too much work for one request", applied="no")
     for transaction, has_written in zip(group, finished.have_written, strict=True):
         transaction.has_written = has_written
+    if first.refusal is None and not fits_one_request(changes.writes):
+        raise TooLarge("the writes are too much work for one request", applied="no")
+    for transaction in group:
         transaction.is_committing = bool(changes.writes)
     writers = [
         caller for member in group if member.has_written for caller in member.deadline.callers

@@ -345,7 +345,7 @@ def _fail(group: list[Transaction], error: RequestError) -> None:
     first = group[0]
     if len(group) == 1 and isinstance(error, TooLarge) and error.applied == "no":
         if first.refusal is None:
-            first.leave_scheduler(Escalated([], first.rights.may_write))
+            first.leave_scheduler(Escalated([], first.has_written))
         else:
             error = TooLarge(f"{error}; {first.refusal}", applied="no")
     is_uncertain = group[0].is_committing and error.applied != "no"

@@ -419,6 +419,20 @@ def test_failed_reads_only_the_values_that_it_returns(start, node):
 
 
 @plain
+@pytest.mark.parametrize("op", ["next_job", "claim_job"])
+@pytest.mark.parametrize("code", ["overloaded", "no_leader"])
+def test_get_that_has_to_wait_does_not_report_an_empty_queue(start, node, op, code):
+    worker = start()
+    worker.queue.put("job")
+    codes = [code] * 3
+    node.store.refuse = lambda request: (
+        refusal(codes.pop()) if codes and request["op"] == op else None
+    )
+
+    assert (worker.queue.get(timeout=0).value, codes) == ("job", [])
+
+
+@plain
 def test_loop_continues_through_an_outage_and_logs_it_once(start, node, caplog, monkeypatch):
     monkeypatch.setattr(queues, "OUTAGE_PAUSE_S", 0)
     worker = start()

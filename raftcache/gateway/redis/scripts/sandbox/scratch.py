@@ -53,7 +53,7 @@ from .listings import Bounds, Listings, Reader
 from .many_elements import execute_in_chunks
 from .partial_copies import PartialCopies, collection_in, members_at_end
 from .store_commands import StoreCommands
-from .writes import as_removal_by_rank, merged, without_decisions
+from .writes import as_removal_by_rank, merged, with_absolute_expiries_last, without_decisions
 
 _STORE_LIMITS: Final = StoreLimits()
 _NO_KEYS: Final = empty_keyspace(_STORE_LIMITS)
@@ -105,6 +105,7 @@ class Scratch:
         self._partial = PartialCopies(read, self._measure, run.value_bytes // 2, self.templates)
         handlers = _HANDLERS | dict(self._partial.handlers())
         self._context = ExecutionContext(_NO_KEYS, self._copy, _STORE_LIMITS, handlers)
+        # The clock stands still during a run, and absolute expiry times count from it.
         self._copy.time_ms = self._context.now_ms = run.unix_ms or unix_ms()
 
     def run(self, operations: list[Fields]) -> Results:
@@ -125,6 +126,7 @@ class Scratch:
             raise LimitError("ERR a database can't be flushed by a script, or in its transaction")
         if name == "range":
             return [*map(self._range, operations)]
+        operations = [counted_from(self._copy.time_ms, operation) for operation in operations]
         uses = first_uses(operations)
         self._prepare(operations, uses)
         record_of = self._copy.records.get
@@ -155,6 +157,8 @@ class Scratch:
         if type(operation.get("action")) is RemoveEqual:
             operation = as_removal_by_rank(operation, _list_length(before), self._execute)
             operations, before = [operation], records.get(key)  # The search may have added pages.
+        elif name == "set_deadline":
+            operations = [operation := counted_from(self._copy.time_ms, operation)]
         result = self._execute_any_size(operation)
         if members := result.get("members"):
             self._note_members(operation, members)
@@ -197,6 +201,8 @@ class Scratch:
         if not self.listings.revisions.keys().isdisjoint(self._absent):
             raise OutdatedError
         final = merged([*self._combined], self._string_of, self._absent)
+        if not self._is_large:
+            final = with_absolute_expiries_last(final, self._unix_ms_of)
         revisions = (
             [self._revision_of(write["key"]) for write in final] if self._may_split else None
         )
@@ -232,6 +238,10 @@ class Scratch:
     def _string_of(self, key: bytes) -> bytes | None:
         record = self._copy.records.get(key)
         return record.value if record is not None and type(record.value) is bytes else None
+
+    def _unix_ms_of(self, key: bytes) -> int | None:
+        record = self._copy.records.get(key)
+        return None if record is None else record.unix_ms
 
     def _revision_of(self, key: bytes) -> int | None:
         """Return the ``mod_rev`` at which a key was fetched or listed, or None if unknown."""
@@ -310,8 +320,6 @@ class Scratch:
 
     def _execute_any_size(self, operation: Fields) -> Fields:
         if "action" not in operation:
-            if self._is_large:  # The clock is frozen at the start of the transaction.
-                operation = counted_from(self._copy.time_ms, operation)
             return self._execute(operation)
         before = self._copy.records.get(operation["key"])
         try:

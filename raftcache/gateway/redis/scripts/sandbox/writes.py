@@ -74,6 +74,33 @@ def merged(
     return result
 
 
+def with_absolute_expiries_last(
+    writes: list[Fields], unix_ms_of: Callable[[bytes], int | None]
+) -> list[Fields]:
+    """Return the writes, with each future absolute expiry time after all other uses of its key.
+
+    If such a time passes before the commit, the leader deletes the key instead. A later write of
+    the script must not find the key missing, or create it again without an expiry time. Until the
+    end of the commit, the key therefore has only a relative time to live.
+    """
+    if not any("unix_ms" in write for write in writes):
+        return writes
+    last_uses = {key: write for write in writes for key in keys_of([write])}
+    result: list[Fields] = []
+    postponed: dict[bytes, Fields] = {}
+    for write in writes:
+        key = write["key"]
+        if "unix_ms" in write and write["ttl_ms"] > 0 and last_uses[key] is not write:
+            postponed[key] = {name: item for name, item in write.items() if name != "if_ttl"}
+            result.append({name: item for name, item in write.items() if name != "unix_ms"})
+            continue
+        if write["op"] == "copy" and key in postponed:
+            postponed[write["target"]] = postponed[key] | {"key": write["target"]}
+        result.append(write)
+    final = [write for key, write in postponed.items() if unix_ms_of(key) == write["unix_ms"]]
+    return result + final
+
+
 def _final_writes(key: bytes, value: bytes, writes: list[Fields], *, is_new: bool) -> list[Fields]:
     """Replace the writes to a string with operations that set its final value and expiry time."""
     lifetime: Fields = {} if is_new else {"keep_ttl": True}
