@@ -11,6 +11,7 @@ from typing import Final, Self
 from .common.program import PROGRAM
 
 CACHE_IS_FULL: Final = "the cache is full"
+_WORKERS_WAIT: Final = "workers wait for memory"
 _SEPARATOR: Final = ": "
 
 
@@ -32,6 +33,7 @@ class Alarm(StrEnum):
     SOLE_VOTER = "sole_voter"
     TRUSTED_KEYS_DIFFER = "trusted_keys_differ"
     """No node reports this alarm. It is derived by comparing the statuses of the nodes."""
+    WORKERS_WAIT = "workers_wait"
 
     @classmethod
     def of(cls, alarm: str) -> Self | None:
@@ -60,6 +62,8 @@ def memory_problem_of(alarm: str) -> str | None:
             return CACHE_IS_FULL if CACHE_IS_FULL in alarm else "the memory for jobs is full"
         case Alarm.JOBS_ALMOST_FULL:
             return "the memory for jobs is almost full"
+        case Alarm.WORKERS_WAIT:
+            return _WORKERS_WAIT
         case _:
             return None
 
@@ -164,6 +168,15 @@ def jobs_almost_full(percent: int, reason: str) -> str:
         Alarm.JOBS_ALMOST_FULL,
         f"more than {percent}% of the memory for jobs is used. New jobs are refused at 100%, "
         f"because {reason}",
+    )
+
+
+def workers_wait(settings: str) -> str:
+    """Return the alarm for workers that have used up their reserve. ``settings`` limit them."""
+    return _alarm(
+        Alarm.WORKERS_WAIT,
+        f"{_WORKERS_WAIT}, because their reserve is used up. Remove finished jobs and results, or "
+        f"raise {settings}",
     )
 
 

@@ -14,6 +14,7 @@ from .bugs.elections import ELECTION_BUGS
 from .bugs.gateway_delivery import GATEWAY_DELIVERY_BUGS
 from .bugs.gateway_retries import GATEWAY_RETRY_BUGS
 from .bugs.gateway_transactions import GATEWAY_TRANSACTION_BUGS
+from .bugs.gateway_workers import GATEWAY_WORKER_BUGS
 from .bugs.identity import IDENTITY_BUGS
 from .bugs.jobs import JOB_BUGS
 from .bugs.large_transactions import LARGE_TRANSACTION_BUGS
@@ -69,6 +70,7 @@ BUGS: Sequence[Bug] = (
     *GATEWAY_DELIVERY_BUGS,
     *GATEWAY_TRANSACTION_BUGS,
     *WAITING_BUGS,
+    *GATEWAY_WORKER_BUGS,
     *SIMULATOR_BUGS,
 )
 

@@ -21,7 +21,7 @@ from prometheus_client.core import (
 from prometheus_client.registry import Collector
 
 from ...alarms import Alarm
-from ...common.job_systems import needs_workers
+from ...common.job_systems.queues import needs_workers
 from ...metrics import BOUNDS_SECONDS, CommandCounts, Durations, counter_descriptions
 from ...monitoring.health.observations import Observation, alarms_of, state_of
 from ...operations import WRITE_OPS

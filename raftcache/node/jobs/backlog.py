@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from ...common.job_systems import DRAMATIQ_MESSAGES_SUFFIX, marker_of, queue_of_waiter
+from ...common.job_systems.queues import POLLED_SUFFIXES, marker_of, queue_of_waiter
 from ...operations import REDIS_PREFIXES
 from ...status import CollectionLength
 from ...store.machine import StateMachine
@@ -70,7 +70,7 @@ class BacklogReport:
         count = self._workers[item.database, item.key, item.type]
         if marker := marker_of(item.key):
             count += self._workers[item.database, marker, "zset"]
-        is_polled = not count and self._keyspace.has(key + DRAMATIQ_MESSAGES_SUFFIX)
+        is_polled = not count and any(self._keyspace.has(key + end) for end in POLLED_SUFFIXES)
         return None if is_polled else count
 
     def _unserved_since(self, key: bytes, record: Record) -> int:

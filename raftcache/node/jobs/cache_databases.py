@@ -9,7 +9,13 @@ from collections.abc import Container, Iterator
 from itertools import islice
 from typing import Final
 
-from ...common.job_systems import CACHE_TYPES, MARKERS, JobNames, job_system_of, seems_to_be_cache
+from ...common.job_systems.names import (
+    CACHE_TYPES,
+    MARKERS,
+    JobNames,
+    job_system_of,
+    seems_to_be_cache,
+)
 from ...operations import REDIS_PREFIXES
 from ...status import UnprotectedJobs
 from ...store.collections.pages import items_of

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from ...common.job_systems import limit_report
+from ...common.job_systems.queues import limit_report
 from ...operations import WaitingCount
 
 VALID_MS: Final = 5_000

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from ...alarms import jobs_almost_full
+from ...alarms import jobs_almost_full, workers_wait
 from ...common.sizes import format_size
 from ...operations import JobWrite
 from ...settings import JOB_SHARE_SETTING
@@ -16,6 +16,8 @@ WARNING_PERCENT: Final = 80
 """There is an alarm when the job databases use more than this part of their share."""
 KEPT_FREE_PERCENT: Final = 10
 """Workers may exceed their reserve as long as this percentage of the cache stays free."""
+WAITING_MS: Final = 5_000
+"""How long a worker counts as waiting after a refusal. Its gateway retries sooner than that."""
 
 
 class JobShare:
@@ -25,6 +27,7 @@ class JobShare:
         self._dry_runs = dry_runs
         self._node = node
         self._reserve = JobReserve(node.limits.job_bytes_max)
+        self._workers_wait_until_ms = 0
 
     @property
     def is_limited(self) -> bool:
@@ -53,8 +56,19 @@ class JobShare:
             "finished jobs and results, or raise that setting or cache.max_bytes"
         )
 
+    def note_refusal(self, kind: JobWrite | None) -> None:
+        """Record that a write of this kind was refused, at either limit."""
+        if kind == "worker":
+            self._workers_wait_until_ms = self._node.now_ms + WAITING_MS
+
     def warnings(self) -> list[str]:
-        """Return the alarm for a share that is almost used up."""
+        """Return the alarm for workers that wait for memory, or for an almost full share."""
+        if self._node.now_ms < self._workers_wait_until_ms:
+            share = f" or {JOB_SHARE_SETTING}" if self.is_limited else ""
+            return [workers_wait(f"cache.max_bytes{share}"), *self._share_warnings()]
+        return self._share_warnings()
+
+    def _share_warnings(self) -> list[str]:
         limits = self._node.limits
         used = self._node.store.keyspace.table.job_bytes
         if self.is_limited and used * 100 > limits.job_bytes_max * WARNING_PERCENT:

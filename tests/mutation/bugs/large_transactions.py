@@ -141,6 +141,6 @@ LARGE_TRANSACTION_BUGS = (
     bug(
         "does not run an aborted transaction again",
         "every transaction within the limits commits",
-        in_gateway("chunking.large_transactions:run", "range(ATTEMPTS_MAX)", "range(1)"),
+        in_gateway("chunking.large_transactions:run", "aborts < ATTEMPTS_MAX", "aborts < 1"),
     ),
 )

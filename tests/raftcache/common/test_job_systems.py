@@ -2,9 +2,9 @@
 
 import pytest
 
-from raftcache.common.job_systems import (
+from raftcache.common.job_systems.names import job_system_of
+from raftcache.common.job_systems.queues import (
     REPORTED_BYTES_MAX,
-    job_system_of,
     limit_report,
     needs_workers,
 )

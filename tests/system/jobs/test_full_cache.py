@@ -155,7 +155,7 @@ def test_celery_keeps_a_popped_task_until_memory_is_freed(
 
 
 @pytest.mark.parametrize("jobs", ["celery", "dramatiq", "sidekiq"], indirect=True)
-def test_a_delayed_job_is_retried_although_follow_up_jobs_have_no_room(
+def test_a_delayed_job_is_retried_although_producers_are_refused(
     nodes, url, other_worker, jobs, monkeypatch
 ):
     monkeypatch.setenv("FAILS_ONCE", "1")

@@ -64,6 +64,10 @@ RENEWAL_SECONDS: Final = TRANSACTION_IDLE_MS / 5_000
 ATTEMPTS_MAX: Final = 5
 COMMIT_TIMEOUTS: Final = 4
 """A commit of many keys takes seconds, so it has this many times the timeout of a command."""
+MEMORY_PAUSE_FACTOR: Final = 4
+"""A transaction that waits for memory pauses for this many times the duration of its attempt. The
+attempt has locked out the workers that could free memory."""
+MEMORY_PAUSE_SECONDS_MAX: Final = 3.0
 
 _NEEDS_UPGRADE: Final = (
     "this is too large for one request, and a large transaction needs command version 8 on every"
@@ -102,10 +106,21 @@ async def run(
         raise Unreachable("it was not sent, because its client has left")
     prefixes = tuple([PREFIXES[database] for database in databases]) if writes else ()
     with backend.reservations.reserve({}, deadline, prefixes):
-        await backend.wait_for_databases(prefixes, deadline)
-        for _ in range(ATTEMPTS_MAX):
-            with contextlib.suppress(Conflict):
-                return await LargeTransaction(backend, databases, deadline, writes=writes).run(body)
+        aborts = 0
+        while aborts < ATTEMPTS_MAX:
+            await backend.wait_for_databases(prefixes, deadline)
+            transaction = LargeTransaction(backend, databases, deadline, writes=writes)
+            began = monotonic()
+            try:
+                return await transaction.run(body)
+            except Conflict:
+                aborts += 1
+            except OverQuota as error:
+                if not transaction.is_of_worker:
+                    raise
+                pause = min(MEMORY_PAUSE_SECONDS_MAX, MEMORY_PAUSE_FACTOR * (monotonic() - began))
+                if not await backend.await_memory(deadline, pause):
+                    raise Overloaded(str(error), applied="no") from None
     raise Overloaded(f"the transaction was aborted {ATTEMPTS_MAX} times", applied="no")
 
 
@@ -136,6 +151,11 @@ class LargeTransaction:
         self._count_max = BATCH_OPS_MAX
         """The maximum number of operations in the next chunk. The store may execute fewer."""
         self._reply_bytes = self._reply_memory = 0
+
+    @property
+    def is_of_worker(self) -> bool:
+        """Whether the latest writes came from a worker."""
+        return self._fields.get("job_write") == "worker"
 
     async def run(self, body: Callable[["LargeTransaction"], Awaitable[_T]]) -> _T:
         """Begin, await ``body``, and commit."""

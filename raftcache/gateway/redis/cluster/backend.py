@@ -58,6 +58,8 @@ RESULTS_PAUSE_SECONDS: Final = 0.002
 """The pause before retrying a write that was rejected because the reply cache was full."""
 FULL_SECONDS: Final = 60.0
 """How long writes to job databases carry ``job_write`` after an out-of-memory error."""
+MEMORY_RETRY_SECONDS: Final = 0.2
+"""The pause before each retry of a write that waits for memory."""
 TRANSACTION_OP: Final = "redis_transaction"
 CHECKED_PREFIX: Final = b"\0ready"
 """The quorum probe counts the keys with this prefix. A `get` would count as a cache miss."""
@@ -127,7 +129,7 @@ class Backend:
         self.locks = DatabaseLocks(self._list_locks, self.start)
         self.job_writes = JobWrites()
         self._loop = asyncio.get_running_loop()
-        self.quorum = Quorum(self._probe, self.start)
+        self.quorum = Quorum(self._probe, self.start, self.await_memory)
         self._full_until = 0.0
         self._batching_delay = BatchingDelay()
         queue = partial(CommandQueue, self, self._batching_delay)
@@ -384,7 +386,7 @@ class Backend:
         callers = deadline.callers
         extend = partial(self.quorum.extend, deadline) if writes and callers else None
         kind = _MUTATION if writes else _READ
-        # A large transaction must not wait for memory, because its lock keeps the workers out.
+        # A large transaction first gives up its lock, which would keep other workers out.
         is_job_write = writes and callers and op != TRANSACTION_OP
         job_operations = (fields.get("do") or fields.get("ops")) if is_job_write else None
         while (seconds := deadline.seconds_left) > 0:
@@ -400,7 +402,7 @@ class Backend:
                 if not (job_operations and self.note_job_reserve(error)):
                     raise
                 if "job_write" in fields:
-                    raise self.job_writes.on_refused(callers, job_operations, error) from None
+                    raise self.job_writes.on_refused(deadline, job_operations, error) from None
             except RequestError as error:
                 self.quorum.report(error)
                 raise
@@ -437,6 +439,22 @@ class Backend:
             return False
         self._full_until = monotonic() + FULL_SECONDS
         return True
+
+    async def await_memory(self, deadline: Deadline, seconds: float = 0.0) -> bool:
+        """Pause before retrying a worker's write. Return False if it must not be retried here.
+
+        The pause lasts at least ``seconds``. Meanwhile, the keys that the command has reserved are
+        open to other commands, which may free memory.
+        """
+        if deadline.is_shared:  # Other scripts queue behind this commit, so the script retries.
+            return False
+        deadline.callers[0].lacks_memory = False
+        if deadline.holds_up_others:  # A pop on a busy key. It reads its keys, and then waits.
+            return False
+        reservation = self.reservations.get(deadline)
+        with reservation.suspended() if reservation else contextlib.nullcontext():
+            await asyncio.sleep(max(seconds, MEMORY_RETRY_SECONDS))
+        return deadline.extend(timed_out=False, had_outage=False)
 
     async def _probe(self) -> None:
         # An outage is over when the cluster answers in the time that a command has.

@@ -24,10 +24,10 @@ class Caller:
         connection."""
         self.is_worker = False
         """Whether the client has ever taken a job, or waited for a job (``job_writes``)."""
-        self.has_due_job = False
-        """Whether the client's next push may be a job that its script took from a sorted set."""
-        self.memory_retries = 0
-        """How many times the current write was refused and waited for memory (``job_writes``)."""
+        self.removed_from: bytes | None = None
+        """The sorted set from which the client has removed a job that it may still requeue."""
+        self.refused_since: float | None = None
+        """Since when the client's current write has been waiting for memory."""
         self.lacks_memory = False
         """Whether the client's next retry waits for memory, and not for a quorum."""
 
@@ -56,6 +56,7 @@ class Deadline:
         "expires_at",
         "extensions",
         "idle_seconds",
+        "is_divisible",
         "is_shared",
         "seconds",
         "sender",
@@ -74,6 +75,8 @@ class Deadline:
         self.extensions = 0
         self.idle_seconds = 0.0
         """How long a blocking command has waited for data. Its reported duration excludes this."""
+        self.is_divisible = False
+        """Whether the request has several commands, which are sent singly if it is refused."""
         self.is_shared = False
         self.waits_for_locks_until: float | None = None
         """After this time, a write that a lock or a reservation delays gets ``MustWaitError``."""
@@ -86,6 +89,7 @@ class Deadline:
         callers = tuple([caller for deadline in deadlines for caller in deadline.callers])
         shared = cls(deadlines[0].seconds, callers)
         shared.expires_at = deadlines[0].expires_at
+        shared.is_divisible = len(deadlines) > 1 or deadlines[0].is_divisible
         shared.is_shared = True
         return shared
 

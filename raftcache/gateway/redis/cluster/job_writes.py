@@ -1,4 +1,4 @@
-"""Classifies writes as coming from workers or from producers, which matters when memory is full.
+"""Tells workers from producers, which matters when memory is full.
 
 The nodes refuse producers first, and keep a reserve for workers (``node.memory.job_reserve``). They
 can't tell the two apart, for two reasons. A request merges the commands of many connections. And a
@@ -6,111 +6,87 @@ scheduler that has just removed a due job pushes it with the same command as a p
 
 Once the nodes have refused a write, the gateway therefore labels each write to a job database with
 its kind. A merged request may not use the reserve. If it is refused, it is split and retried, as
-after any refusal.
-
-When the reserve is used up, a worker's write that records a popped job waits for memory, because an
-error would lose the job. Such a write adds a failed job for a retry, pushes a due job, or changes a
-known key of a job system. Any other write is refused: an application that pops and writes on one
-connection could otherwise wait for itself.
+after any refusal. A worker's write is never refused: when the reserve is used up, the write waits.
 """
 
-import re
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Iterable
+from time import monotonic
+from typing import Final, NamedTuple
 
 from ....client.raw import Fields
+from ....common.job_systems.queues import has_replies
+from ....common.job_systems.workers import (
+    RETRIES,
+    SCHEDULES,
+    SHARED_KEYS,
+    WORKER_KEYS,
+    KeyWrite,
+    WorkerIds,
+)
 from ....errors import Overloaded, OverQuota, RequestError
 from ....operations import JobWrite
 from ....store.collections import actions
 from ..commands.effects import SMALL_OPERATIONS, flattened
-from .deadline import Caller, Callers
+from .deadline import Caller, Callers, Deadline
+
+YIELD_SECONDS: Final = 2.0
+"""How long a worker that moves a job into a schedule leaves most of the reserve to the scheduler.
+
+The scheduler must be able to move due jobs back. Otherwise, both would wait forever.
+"""
+REFUSED_WRITES_MAX: Final = 1_000
 
 _QUEUE_TYPES: Final = ("list", "zset")
 _REMOVALS: Final = (actions.Pop, actions.Remove, actions.RemoveEqual, actions.RemoveRange)
 _PUSHES: Final = (actions.Push, actions.Insert)
+_STRING_WRITES: Final = ("set", "incr")
+_ELEMENT_BYTES: Final = 8_192
+"""How much of each end of an element is examined."""
 
-_WORKER_KEYS: Final = re.compile(rb"unacked_index$|/rq:worker:|/huey\.schedule\.")
-"""Only the workers of Celery, RQ and Huey write these keys, also on connections that never pop."""
-_POPPED_JOB_KEYS: Final = re.compile(rb"/rq:|/huey\.|/bull:|:(active|stalled)$|:__acks__\.|\.msgs$")
-"""Where RQ, Huey, BullMQ and Dramatiq record popped jobs. BullMQ and Dramatiq allow any prefix."""
-_REGISTRATION_KEYS: Final = re.compile(rb"_kombu\.binding|unacked_mutex$|:__heartbeats__$")
-"""A new worker of Celery or Dramatiq must write these keys before it can take its first job."""
 
-# Huey's workers move delayed tasks into a sorted set, where they need up to four times the memory.
-# Its scheduler moves them back. Each must leave room for the other, or both would wait forever.
-_HUEY_TASKS: Final = re.compile(rb"/huey\.(schedule|redis)\.")
-_DRAMATIQ_MESSAGES: Final = re.compile(rb"\.msgs$")
-"""Dramatiq's workers write due jobs, failed jobs and new jobs to this hash in the same way."""
-MOVE_RETRIES: Final = 10
-"""After this many retries, a write that may move a job may use the whole reserve."""
-
-_FAILED_JOB: Final = re.compile(
-    rb'"failed_at":[\d.]+,"retry_count":|"retries": [1-9]\d*, "timelimit": '
-)
-"""Matches a failed job that Sidekiq or Celery sends again, on any connection of a pool."""
-
-_CELERY_PARENT: Final = b'"parent_id": "'
-"""Marks a Celery task that another task has sent, such as a retry or a step of a chain."""
-
-# Dramatiq uses any connection of a pool, but each of its scripts names the process.
-_DRAMATIQ_HEARTBEATS: Final = b":__heartbeats__"
-"""The suffix of the sorted set to which each Dramatiq script adds its process ID."""
-_DRAMATIQ_ACKS: Final = re.compile(rb":__acks__\.([^.]{1,64})\.")
-"""Matches the key of the jobs that a Dramatiq process has taken, and captures its ID."""
-WORKER_IDS_MAX: Final = 10_000
+class _Write(NamedTuple):
+    key: KeyWrite
+    action: object
+    """None for a write to a string."""
 
 
 class JobWrites:
     """Recognizes the workers at one gateway, and classifies writes."""
 
     def __init__(self) -> None:
-        self._worker_ids: dict[bytes, None] = {}
-        """The IDs of Dramatiq's workers, the oldest first."""
+        self._worker_ids = WorkerIds()
+        self._refused: dict[int, Caller] = {}
+        """The callers whose writes have waited for memory most recently, by the write's hash."""
 
     def note_workers(self, callers: Callers, operations: list[Fields]) -> None:
-        """Mark the callers as workers if the operations take a job from a list or a sorted set."""
+        """Record what the operations show about their callers."""
+        writes = _writes_of(operations)
+        for write in writes:
+            self._worker_ids.learn(write.key)
         if all(caller.is_worker for caller in callers):
             return
-        writes = [*_collection_writes(operations)]
-        # A later script may lack the heartbeat: within one millisecond, it changes nothing.
-        if len(callers) == 1 and any(map(self._names_worker, writes)):
+        removals = _job_removals(writes)
+        is_alone = len({*callers}) == 1
+        if is_alone and self._refused:
+            self._note_reconnect(callers[0], writes)
+        if is_alone and (any(map(_pops, removals)) or any(map(self._shows_worker, writes))):
             callers[0].is_worker = True
-        taken = {write["key"] for write in writes if _takes_jobs(write)}
-        if not taken:
-            return
-        self._note_worker_ids(writes)
-        added = {write["key"] for write in writes if _pushes(write) or _schedules(write)}
-        may_include_producer = bool(added) and len({*callers}) > 1
-        # A producer may remove an older copy of its job from the same key.
-        if taken - added and not may_include_producer:
-            for caller in callers:
-                caller.is_worker = True
-
-    def note_scripts(self, callers: Callers, operations: list[Fields]) -> None:
-        """Like :meth:`note_workers`, for the writes of scripts, with which schedulers take jobs."""
-        self.note_workers(callers, operations)
-        workers = [caller for caller in callers if caller.is_worker and not caller.has_due_job]
-        if workers and any(map(_takes_due_jobs, _collection_writes(operations))):
-            for worker in workers:
-                worker.has_due_job = True
+        may_include_producer = not is_alone and any(map(_adds_job, writes))
+        for removal in removals:
+            if removal.key.type == "zset" and not may_include_producer:
+                for caller in callers:
+                    caller.removed_from = removal.key.name
 
     def kind_of(self, callers: Callers, operations: list[Fields]) -> JobWrite:
         """Return the kind of a write, after :meth:`note_workers` has seen it."""
         if len({*callers}) > 1:
             return "merged"
-        writes = [*_collection_writes(operations)]
-        is_worker = callers[0].is_worker or any(map(self._names_worker, writes))
-        if _may_move_job(callers[0], writes):
-            return _kind_of_move(callers[0], writes)
-        if _requeues_job(callers[0], writes):
-            return "worker"
-        if pushes := [*filter(_pushes, writes)]:
-            if is_worker and any(map(_takes_jobs, writes)):
-                return "worker"
-            return "follow_up" if is_worker or all(map(_has_parent, pushes)) else "new_job"
-        if is_worker or _has_key(writes, _WORKER_KEYS) or _registers_worker(operations):
-            return "worker"
-        return "delayed_job" if any(map(_schedules, writes)) else "other"
+        caller, writes = callers[0], _writes_of(operations)
+        if _is_of_worker(caller, writes):
+            return "delayed_job" if _yields_to_scheduler(caller, writes) else "worker"
+        if any(isinstance(write.action, _PUSHES) for write in writes):
+            return "new_job"
+        return "delayed_job" if any(map(_adds_job, writes)) else "other"
 
     def kind_of_many(self, callers: Callers, operations: list[Fields]) -> JobWrite:
         """Classify a large transaction by its first and last operations.
@@ -124,114 +100,129 @@ class JobWrites:
         return self.kind_of(callers, sample)
 
     def on_refused(
-        self, callers: Callers, operations: list[Fields], error: OverQuota
+        self, deadline: Deadline, operations: list[Fields], error: OverQuota
     ) -> RequestError:
         """Return the error for a write that the nodes have refused because memory is full.
 
-        If a worker could lose a job that it has taken, the result is ``Overloaded``, which causes a
-        retry. Otherwise the result is ``error`` itself.
+        For a single command of a worker, the result is ``Overloaded``, which causes a retry.
+        Several commands are split first, because an early command may free memory for the rest.
         """
-        caller, writes = callers[0], [*_collection_writes(operations)]
-        kind = self.kind_of(callers, operations)
-        may_wait = kind == "worker" or (kind != "merged" and _may_move_job(caller, writes))
-        if not (may_wait and _has_taken_job(caller, writes)):
+        caller, writes = deadline.callers[0], _writes_of(operations)
+        # The worker may have taken the job at another gateway. An error would lose the job.
+        may_be_retry = any(RETRIES.includes(write.key) for write in writes)
+        if deadline.is_divisible or not (_is_of_worker(caller, writes) or may_be_retry):
             return error
         caller.lacks_memory = True
-        caller.memory_retries += 1
+        caller.refused_since = caller.refused_since or monotonic()
+        self._refused[_hash_of(writes)] = caller
+        if len(self._refused) > REFUSED_WRITES_MAX:
+            del self._refused[next(iter(self._refused))]
         return Overloaded(str(error), applied="no")
 
     def on_accepted(self, callers: Callers, operations: list[Fields]) -> None:
         """Record that the writes of these callers no longer wait for memory."""
         for caller in callers:
-            caller.memory_retries = 0
-        if len({*callers}) == 1 and any(map(_pushes, _collection_writes(operations))):
-            callers[0].has_due_job = False
+            caller.refused_since = None
+        if len({*callers}) == 1 and any(map(_adds_job, _writes_of(operations))):
+            callers[0].removed_from = None
 
-    def _note_worker_ids(self, writes: list[Fields]) -> None:
-        for write in writes:
-            if match := _DRAMATIQ_ACKS.search(write["key"]):
-                self._worker_ids[match[1]] = None
-        while len(self._worker_ids) > WORKER_IDS_MAX:
-            del self._worker_ids[next(iter(self._worker_ids))]
+    def _note_reconnect(self, caller: Caller, writes: list[_Write]) -> None:
+        """Recognize a worker that has timed out, and sends its write again on a new connection."""
+        earlier = self._refused.get(_hash_of(writes))
+        if earlier and earlier.refused_since is not None and earlier.departure.done():
+            caller.is_worker, caller.removed_from = earlier.is_worker, earlier.removed_from
+            earlier.refused_since = None
 
-    def _names_worker(self, write: Fields) -> bool:
-        action = write["action"]
-        return (
-            write["key"].endswith(_DRAMATIQ_HEARTBEATS)
-            and isinstance(action, actions.PutScores)
-            and action.members[0] in self._worker_ids
-        )
+    def _shows_worker(self, write: _Write) -> bool:
+        return WORKER_KEYS.includes(write.key) or self._worker_ids.is_named_in(write.key)
 
 
-def _collection_writes(operations: list[Fields]) -> Iterator[Fields]:
-    return (operation for operation in flattened(operations) if operation["op"] == "collection")
+def note_blocking_pop(callers: Callers, keys: Iterable[bytes]) -> None:
+    """Record that the callers wait for the elements of these keys."""
+    for caller in callers:
+        caller.is_worker = caller.is_worker or not all(map(has_replies, map(_name_of, keys)))
 
 
-def _has_key(writes: list[Fields], pattern: re.Pattern[bytes]) -> bool:
-    return any(pattern.search(write["key"]) for write in writes)
+def _is_of_worker(caller: Caller, writes: list[_Write]) -> bool:
+    if caller.is_worker or _job_removals(writes):
+        return True
+    # A client that adds to the key from which it has removed is replacing its own job.
+    if caller.removed_from is not None and caller.removed_from not in _keys_with_new_jobs(writes):
+        return True
+    stored = [write.key for write in writes if not _only_removes(write)]
+    return bool(stored) and all(map(SHARED_KEYS.includes, stored))
 
 
-def _has_taken_job(caller: Caller, writes: list[Fields]) -> bool:
-    return (
-        _has_key(writes, _WORKER_KEYS)
-        or (caller.is_worker and _has_key(writes, _POPPED_JOB_KEYS))
-        or _requeues_job(caller, writes)
-    )
-
-
-def _registers_worker(operations: list[Fields]) -> bool:
-    writes = [operation for operation in flattened(operations) if "key" in operation]
-    return _has_key(writes, _REGISTRATION_KEYS)
-
-
-def _requeues_job(caller: Caller, writes: list[Fields]) -> bool:
-    """Return whether the writes put back an accepted job, which is due or has failed."""
-    pushes_due_job = caller.has_due_job and any(map(_pushes, writes))
-    return pushes_due_job or any(map(_adds_failed_job, writes))
-
-
-def _may_move_job(caller: Caller, writes: list[Fields]) -> bool:
-    """Return whether a Huey or Dramatiq worker adds a job, which may be requeued or new."""
-    is_of_dramatiq = _has_key(writes, _DRAMATIQ_MESSAGES) and any(map(_pushes, writes))
-    return (is_of_dramatiq or _has_key(writes, _HUEY_TASKS)) and _has_taken_job(caller, writes)
-
-
-def _kind_of_move(caller: Caller, writes: list[Fields]) -> JobWrite:
-    if caller.memory_retries >= MOVE_RETRIES:
-        return "worker"
-    is_into_schedule = _has_key(writes, _WORKER_KEYS)
-    return "delayed_job" if is_into_schedule else "follow_up"
-
-
-def _takes_jobs(write: Fields) -> bool:
-    if write["key"].endswith(_DRAMATIQ_HEARTBEATS):  # Producers also remove dead workers there.
+def _yields_to_scheduler(caller: Caller, writes: list[_Write]) -> bool:
+    if caller.refused_since is not None and monotonic() - caller.refused_since > YIELD_SECONDS:
         return False
-    return write["type"] in _QUEUE_TYPES and isinstance(write["action"], _REMOVALS)
+    return any(_adds_job(write) and SCHEDULES.includes(write.key) for write in writes)
 
 
-def _takes_due_jobs(write: Fields) -> bool:
-    return write["type"] == "zset" and _takes_jobs(write)
+def _job_removals(writes: list[_Write]) -> list[_Write]:
+    """Return the writes that take jobs out of a list or a sorted set."""
+    removals = [
+        write
+        for write in writes
+        if write.key.type in _QUEUE_TYPES
+        and _only_removes(write)
+        and not (SHARED_KEYS.includes(write.key) or has_replies(write.key.name))
+    ]
+    # A producer may remove an older copy of its job from the same key.
+    added = _keys_with_new_jobs(writes) if removals else ()
+    return [removal for removal in removals if removal.key.name not in added]
 
 
-def _adds_failed_job(write: Fields) -> bool:
-    action = write["action"]
-    if isinstance(action, actions.PutScores):
-        return bool(_FAILED_JOB.search(action.members[0]))
-    return isinstance(action, actions.Push) and bool(_FAILED_JOB.search(action.elements[0]))
+def _keys_with_new_jobs(writes: list[_Write]) -> set[bytes]:
+    return {write.key.name for write in writes if _adds_job(write)}
 
 
-def _pushes(write: Fields) -> bool:
-    return isinstance(write["action"], _PUSHES)
+def _pops(write: _Write) -> bool:
+    return isinstance(write.action, actions.Pop)
 
 
-def _schedules(write: Fields) -> bool:
-    """Return whether a write may add an element to a sorted set or a stream."""
-    action = write["action"]
-    if isinstance(action, actions.PutScores):
-        return action.only != "existing"
-    return isinstance(action, actions.AddEntry)
+def _only_removes(write: _Write) -> bool:
+    return isinstance(write.action, _REMOVALS)
 
 
-def _has_parent(push: Fields) -> bool:
-    action = push["action"]
-    return isinstance(action, actions.Push) and _CELERY_PARENT in action.elements[0]
+def _adds_job(write: _Write) -> bool:
+    """Return whether a write may add an element to a list, a sorted set or a stream."""
+    if isinstance(write.action, actions.PutScores):
+        return write.action.only != "existing"
+    return isinstance(write.action, (*_PUSHES, actions.AddEntry))
+
+
+def _writes_of(operations: list[Fields]) -> list[_Write]:
+    writes = []
+    for operation in flattened(operations):
+        if operation["op"] == "collection":
+            action = operation["action"]
+            key = KeyWrite(_name_of(operation["key"]), operation["type"], _ends_of_element(action))
+            writes.append(_Write(key, action))
+        elif operation["op"] in _STRING_WRITES:
+            writes.append(_Write(KeyWrite(_name_of(operation["key"]), "string", b""), None))
+    return writes
+
+
+def _hash_of(writes: list[_Write]) -> int:
+    return hash(tuple([write.key for write in writes]))
+
+
+def _name_of(key: bytes) -> bytes:
+    """Remove the prefix of the database, such as ``redis/15/``."""
+    return key.split(b"/", 2)[-1]
+
+
+def _ends_of_element(action: object) -> bytes:
+    """Return the first element that an action stores. The middle of a long element is left out."""
+    match action:
+        case (
+            actions.Push(elements=[element, *_])
+            | actions.PutScores(members=[element, *_])
+            | actions.Put(values=[element, *_])
+            | actions.AddEntry(value=element)
+        ):
+            is_long = len(element) > 2 * _ELEMENT_BYTES
+            return element[:_ELEMENT_BYTES] + element[-_ELEMENT_BYTES:] if is_long else element
+        case _:
+            return b""

@@ -20,37 +20,27 @@ FRESH_SECONDS: Final = 0.5
 """How long the result of a successful probe stays valid."""
 RETRY_SECONDS: Final = 0.05
 """The pause before a probe after a failure, so that immediate failures cause no busy loop."""
-MEMORY_RETRY_SECONDS: Final = 0.2
-"""The pause before each retry of a write that waits for memory."""
 
 _NOT_SENT: Final = "it was not sent, because earlier commands are unanswered"
 _T = TypeVar("_T")
-
-
-async def _await_memory(deadline: Deadline) -> bool:
-    """Pause before retrying a worker's write. Return False if it must not be retried here."""
-    if deadline.is_shared:  # Other scripts queue behind this commit, so the script itself retries.
-        return False
-    deadline.callers[0].lacks_memory = False
-    if deadline.holds_up_others:  # A pop on a busy key. It reads its keys, and then waits.
-        return False
-    await asyncio.sleep(MEMORY_RETRY_SECONDS)
-    return deadline.extend(timed_out=False, had_outage=False)
 
 
 class Quorum:
     """Tracks whether the gateway can reach a majority of the nodes.
 
     ``probe`` tests that with a linearizable read. ``start`` runs a coroutine as a background task.
+    ``await_memory`` pauses a write that waits for memory, and returns whether to retry it.
     """
 
     def __init__(
         self,
         probe: Callable[[], Awaitable[object]],
         start: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
+        await_memory: Callable[[Deadline], Awaitable[bool]],
     ) -> None:
         self._probe = probe
         self._start = start
+        self._await_memory = await_memory
         self._probing: asyncio.Task[None] | None = None
         self._recovering: asyncio.Task[None] | None = None
         self._probe_error: RequestError | None = None
@@ -163,7 +153,7 @@ class Quorum:
     async def _await_recovery(self, deadline: Deadline, *, timed_out: bool) -> bool:
         """Wait for a quorum, or until the clients disconnect. Return whether to continue."""
         if deadline.callers and deadline.callers[0].lacks_memory:
-            return await _await_memory(deadline)
+            return await self._await_memory(deadline)
         began = monotonic()
         if self._recovering is None:
             self._recovering = self._start(self._probe_until_answered())

@@ -27,6 +27,7 @@ class Reservation:
         """The unwritten keys in write order, each with the data that the command needs for it."""
         self.is_in_order = True
         """Whether no key was moved ahead."""
+        self._is_suspended = False
         self._urgent: dict[bytes, None] = {}
         self._has_changed = asyncio.Event()
 
@@ -49,8 +50,20 @@ class Reservation:
         self._has_changed.set()
         self._has_changed = asyncio.Event()
 
+    @contextlib.contextmanager
+    def suspended(self) -> Iterator[None]:
+        """Let all later writes proceed within the block."""
+        self._is_suspended = True
+        self.release([])
+        try:
+            yield
+        finally:
+            self._is_suspended = False
+
     def covers(self, keys: set[bytes], prefixes: tuple[bytes, ...]) -> bool:
         """Return whether this reservation includes any of ``keys``, or a key under ``prefixes``."""
+        if self._is_suspended:
+            return False
         if self.prefixes and any(name.startswith(self.prefixes) for name in (*keys, *prefixes)):
             return True
         if not self.pending.keys().isdisjoint(keys):

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from ....common.job_systems import limit_report
+from ....common.job_systems.queues import limit_report
 from ....operations import WaitingCount
 from .nodes import Nodes
 

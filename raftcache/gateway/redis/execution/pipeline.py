@@ -160,6 +160,7 @@ class Pipeline:
                 return
             self._mixed_max = min(OPERATIONS_MAX, 2 * self._mixed_max)  # It may have been too low.
         size = len(_encode(operations))
+        self._client.deadline.is_divisible = len(self._sent) > 1
         self._backend.submit(operations, lane, size, self._on_outcome, self._client.deadline)
 
     def _of_lane(self, lane: Lane) -> tuple[list[Plan], list[Fields]]:
@@ -188,6 +189,7 @@ class Pipeline:
         return plans, operations
 
     async def _send_mixed(self, plans: list[Plan]) -> None:
+        self._client.deadline.is_divisible = True
         try:
             count, outcome = await mixed.execute(
                 self._backend, plans, len(self._sent), self._client.deadline
@@ -234,6 +236,7 @@ class Pipeline:
         if isinstance(outcome, PARTIAL_REFUSALS) and len(plans) > 1:
             self._singly = len(plans)
         elif first.fallback and _may_fall_back(plans) and _exceeded_size_limit(first, outcome):
+            self._client.deadline.is_divisible = False
             self._backend.start(self._await(first.fallback()))
             return
         elif isinstance(outcome, RequestError):

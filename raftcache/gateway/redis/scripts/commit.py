@@ -48,7 +48,7 @@ async def commit_group(
     writers = [
         caller for member in group if member.has_written for caller in member.deadline.callers
     ]
-    backend.job_writes.note_scripts((*dict.fromkeys(writers),), changes.writes)
+    backend.job_writes.note_workers((*dict.fromkeys(writers),), changes.writes)
     deadline = backend.new_deadline()
     if changes.writes:
         deadline = Deadline.shared([member.deadline for member in group])

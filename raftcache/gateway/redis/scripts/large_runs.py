@@ -163,7 +163,7 @@ class LargeRun:
         check_changes(changes, may_write=self._writes)
         check_written_keys(changes, self._writable)
         restore_actions(writes)
-        self._backend.job_writes.note_scripts(self._script.deadline.callers, writes)
+        self._backend.job_writes.note_workers(self._script.deadline.callers, writes)
         transaction.recipient = self._script.caller  # The script may return what it removes.
         await _execute(transaction, writes)
 

@@ -18,6 +18,7 @@ SPAWN = "INFO spawned: 'n1' with pid 7"
 MEMORY_PROBLEMS = {
     Alarm.OVER_QUOTA: "the memory for jobs is full",
     Alarm.JOBS_ALMOST_FULL: "the memory for jobs is almost full",
+    Alarm.WORKERS_WAIT: "workers wait for memory",
 }
 
 

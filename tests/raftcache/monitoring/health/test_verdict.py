@@ -137,6 +137,7 @@ def test_a_fault_on_the_path_of_clients_is_no_link_between_nodes(directions, tex
         ),
         ({"alarms": ["slow_disk: a sync took 2 s"]}, "n2 reports slow_disk"),
         ({"alarms": ["over_quota: because the cache is full"]}, "the cache is full"),
+        ({"alarms": ["over_quota: the share", "workers_wait: now"]}, "workers wait for memory"),
         ({"alarms": ["jobs_almost_full: 80%"]}, "the memory for jobs is almost full"),
         (
             {"alarms": ["jobs_almost_full: 80%", "over_quota: the share", "slow_disk: 2 s"]},

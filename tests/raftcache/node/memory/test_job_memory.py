@@ -5,6 +5,7 @@ import pytest
 
 from raftcache.alarms import code_of
 from raftcache.node.memory.job_reserve import cache_reserve_bytes
+from raftcache.node.memory.job_share import WAITING_MS
 from raftcache.settings import GIB, KIB, MIB, Limits
 from tests.support.simulated_nodes import ready
 
@@ -131,6 +132,21 @@ def test_other_keys_stay_and_do_not_count_for_the_share():
     assert keys(cache.cluster, cache.leader) == [*others, JOB]
     sizes = cache.ask("status")["sizes"]
     assert sizes["job_bytes"] == sizes["job_bytes_max"] == SHARE_BYTES
+
+
+@AT_BOTH_LIMITS
+def test_an_alarm_lasts_as_long_as_workers_wait(percent, limit):
+    cache = Cache(percent)
+    assert cache.fill_to(limit)
+    assert not cache.fill_to(limit + 1, "new_job")
+    assert "workers_wait" not in cache.alarms()
+
+    assert cache.fill_to(limit * 5 // 4, "worker")
+    assert not cache.fill_to(2 * CACHE_BYTES, "worker")
+    assert "workers_wait" in cache.alarms()
+
+    cache.cluster.run_ms(WAITING_MS)
+    assert "workers_wait" not in cache.alarms()
 
 
 def test_an_alarm_warns_before_producers_are_refused():

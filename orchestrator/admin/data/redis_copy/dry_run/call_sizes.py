@@ -8,6 +8,8 @@ that fit into the time of the calls. The estimate is the smaller of these bounds
 from collections.abc import Collection
 from typing import Final, NamedTuple
 
+from raftcache.common.job_systems.libraries import LIBRARIES
+
 from ..findings import Findings
 from ..optional_commands import Check
 from .command_check import Statistics
@@ -34,7 +36,7 @@ _CONTAINERS: Final = (
         slow_from=100,
         redis_us=1.0,
         advice="Pass all keys in KEYS, raise the timeout of the client, and measure the scripts",
-        job_systems=frozenset({"BullMQ", "Dramatiq"}),
+        job_systems=frozenset(library.name for library in LIBRARIES if library.has_slow_scripts),
     ),
     _Container(
         "transaction",

@@ -6,7 +6,7 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from raftcache.common.job_systems import seems_to_be_cache
+from raftcache.common.job_systems.names import seems_to_be_cache
 from raftcache.common.redis_databases import job_databases_of
 from raftcache.limits import NEVER_EVICT_PATTERN, NEVER_EVICT_PREFIXES_MAX
 from raftcache.operations import REDIS_PREFIXES

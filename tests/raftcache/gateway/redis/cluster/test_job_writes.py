@@ -71,12 +71,11 @@ def test_no_producer_uses_up_what_workers_need(connect, producer):
 
         assert scheduler.lpush("queue", JOB)
         assert worker.lpush("queue", JOB)
-        assert other.lpush("queue", f'{{"parent_id": "1", "body": "{JOB}"}}')
         assert other.set("result", JOB)
         assert worker.zadd("retries", {JOB: 1})
         assert worker.brpoplpush("queue", "active")
         with pytest.raises(redis.OutOfMemoryError):
-            other.lpush("queue", JOB)
+            other.lpush("queue", f'{{"parent_id": "1", "body": "{JOB}"}}')
 
 
 def test_results_leave_room_for_the_record_of_a_popped_celery_task(connect):

@@ -1,16 +1,32 @@
-"""When the workers' reserve is used up, a write that stores an accepted job waits for memory."""
+"""When the workers' reserve is used up, every write of a worker waits for memory."""
+
+import socket
 
 import pytest
 
 from tests.support.fake_node import refusal
-from tests.support.redis_cluster import JOBS, has_reply, is_write, run, send
+from tests.support.redis_cluster import JOBS, has_reply, is_write, read, run, send
 from tests.support.waiting import wait_until
 
 ONE = b":1\r\n"
 TAKE_DUE_JOB = """ZADD later 1 job; EVAL "return redis.call('ZREM', KEYS[1], 'job')" 1 later"""
+RECORD_TASK = """MULTI; ZADD unacked_index 1 tag; HSET unacked tag '{"id": "taken"}'; EXEC"""
+DELETE_SCRIPT = """EVAL "return redis.call('DEL', KEYS[1])" 1 old"""
+PUSH_SCRIPT = """EVAL "for i = 1, ARGV[1] do redis.call('RPUSH', KEYS[1], 'line') end" 1 log"""
+WRITES = {
+    "command": ("RPUSH log line", 1),
+    "long command": ("RPUSH log" + " line" * 2_000, 2_000),
+    "pipeline": ("RPUSH log line; LLEN log; RPUSH log line", 2),
+    "transaction": ("MULTI; RPUSH log line; EXEC", 1),
+    "long transaction": ("MULTI; " + "RPUSH log line; " * 300 + "EXEC", 300),
+    "large transaction": ("MULTI; " + "RPUSH log line; " * 10_100 + "EXEC", 10_100),
+    "script": (f"{PUSH_SCRIPT} 1", 1),
+    "large script": (f"{PUSH_SCRIPT} 3000", 3_000),
+}
+"""Each form of a write, and how many elements it adds."""
 INCREMENTS = {
-    "command": "HINCRBY unacked_index count 1",
-    "script": """EVAL "return redis.call('HINCRBY', KEYS[1], 'count', 1)" 1 unacked_index""",
+    "command": "HINCRBY counts count 1",
+    "script": """EVAL "return redis.call('HINCRBY', KEYS[1], 'count', 1)" 1 counts""",
 }
 
 
@@ -23,6 +39,13 @@ def use_up_reserve(cluster):
     cluster.answer(is_write, refusal("over_quota", "no", has_job_reserve=True))
 
 
+def refuse_lines(cluster):
+    def adds_line(request):
+        return is_write(request) and "b'line'" in repr(request)
+
+    cluster.answer(adds_line, refusal("over_quota", "no", has_job_reserve=True))
+
+
 def start_waiting(cluster, wire, write):
     def attempts():
         return sum(request.get("job_write") == "worker" for request in cluster.writes)
@@ -33,18 +56,91 @@ def start_waiting(cluster, wire, write):
     assert not has_reply(wire)
 
 
+def kinds(cluster):
+    return [request["job_write"] for request in cluster.writes if "job_write" in request]
+
+
+@pytest.mark.parametrize("form", WRITES)
+def test_every_form_of_a_workers_write_waits(cluster, wire, form):
+    run(wire, "LPOP queue")
+    write, count = WRITES[form]
+    refuse_lines(cluster)
+    send(wire, write)
+    wait_until(lambda: kinds(cluster).count("worker") > 2, "the write is retried")
+
+    cluster.recover()
+
+    assert not [reply for reply in read(wire, write.count(";") + 1) if b"-OOM" in reply]
+    assert wire.ask("LLEN", "log") == b":%d\r\n" % count
+
+
+@pytest.mark.parametrize("form", WRITES)
+def test_every_form_of_a_producers_write_is_refused(cluster, wire, form):
+    refuse_lines(cluster)
+
+    assert run(wire, WRITES[form][0])[-1].startswith(b"-OOM")
+    assert "worker" not in kinds(cluster)
+
+
+@pytest.mark.parametrize("form", WRITES)
+def test_a_waiting_write_does_not_keep_others_from_freeing_memory(cluster, wire, form):
+    run(wire, "LPOP queue; RPUSH log old")
+    refuse_lines(cluster)
+    send(wire, WRITES[form][0])
+    wait_until(lambda: "worker" in kinds(cluster), "the write is refused")
+
+    assert cluster.connect(JOBS).ask("DEL", "log") == ONE
+
+
+@pytest.mark.parametrize(
+    "pipeline", ["DEL old; RPUSH log line", f"{DELETE_SCRIPT}; {PUSH_SCRIPT} 1"]
+)
+def test_the_commands_before_a_waiting_write_are_executed(cluster, wire, pipeline):
+    run(wire, "LPOP queue; SET old 1")
+    refuse_lines(cluster)
+    send(wire, pipeline)
+
+    other = cluster.connect(JOBS)
+    wait_until(lambda: other.ask("EXISTS", "old") != ONE, "the pipeline has freed memory")
+
+
 @pytest.mark.parametrize(
     ("earlier", "write"),
     [
-        ("PING", "HSET shop:unacked_index tag job"),
-        ("PING", """ZADD retry 1 '{"failed_at":1.5,"retry_count":0}'"""),
-        ("PING", """LPUSH celery '{"retries": 1, "timelimit": null}'"""),
-        ("LPOP queue", "SADD shop:__acks__.worker.default job"),
+        ("BLPOP queue 0.01", "SADD any job"),
+        ("BZPOPMIN queue 0.01", "SADD any job"),
+        ("LMOVE queue running LEFT LEFT", "SADD any job"),
+        ("ZPOPMIN queue", "SADD any job"),
         (TAKE_DUE_JOB, "LPUSH queue job"),
+        ("ZREM queue job", "HSET results job 1"),
+        ("PING", "HSET rq:worker:first state busy"),
+        ("SET celery-task-meta-1 result", "ZADD celery-taskset-meta-2.j 1 result"),
+        ("SET {shop}:mail:stalled-check 1", "SADD any job"),
+        ("XADD {shop}:mail:events * event progress", "SADD any job"),
+        ("HSET host:12:0123456789ab busy 1", "LPUSH queue job"),
+        ("ZREMRANGEBYSCORE huey.schedule.shop 0 1; LPUSH queue job", "SADD any job"),
+        ("PING", "RPUSH {shop}:mail:7:logs line"),
+        ("PING", """ZADD retry 1 '{"retry_count":0,"jid":"1"}'"""),
     ],
 )
-def test_a_write_with_an_accepted_job_waits(cluster, wire, earlier, write):
+def test_a_worker_is_recognized(cluster, wire, earlier, write):
     run(wire, earlier)
+    start_waiting(cluster, wire, write)
+
+    cluster.recover()
+
+    assert wire.read() == ONE
+
+
+@pytest.mark.parametrize(
+    "write",
+    [
+        """LPUSH celery '{"parent_id": "taken"}'""",
+        """LPUSH celery '{"id": "taken", "retries": 1, "delivery_tag": "2"}'""",
+    ],
+)
+def test_a_job_that_a_running_job_sends_on_another_connection_waits(cluster, wire, write):
+    run(cluster.connect(JOBS), RECORD_TASK)
     start_waiting(cluster, wire, write)
 
     cluster.recover()
@@ -56,18 +152,60 @@ def test_a_write_with_an_accepted_job_waits(cluster, wire, earlier, write):
     ("earlier", "write"),
     [
         ("PING", "SADD shop:jobs:stalled job"),
-        ("PING", "HSET orders:unacked order 1"),
-        ("PING", """ZADD retry 1 '{"retry_count":0}'"""),
-        ("PING", """LPUSH celery '{"retries": 0, "timelimit": null}'"""),
-        ("LPOP queue", "LPUSH queue job"),
-        (TAKE_DUE_JOB, "HSET results job 1"),
+        ("PING", "RPUSH shop:logs line"),
+        ("PING", """ZADD later 1 '{"failed_at":1.5,"retry_count":0,"jid":"1"}'"""),
+        ("PING", """LPUSH celery '{"parent_id": "7"}'"""),
+        ("PING", """LPUSH celery '{"retries": 1, "timelimit": null}'"""),
+        ("PING", """LPUSH celery '{"id": "taken", "retries": 0, "delivery_tag": "2"}'"""),
+        ("SADD _kombu.binding.celery queue", "LPUSH celery job"),
+        ("BRPOP 1.reply.celery.pidbox 0.01", "LPUSH celery job"),
+        ("RPOPLPUSH dramatiq-results:1 dramatiq-results:1", "LPUSH queue job"),
+        ("LREM queue 1 job", "LPUSH other job"),
+        ("ZREM later job", "ZADD later 2 job"),
     ],
 )
-def test_other_writes_are_refused(cluster, wire, earlier, write):
+def test_a_producer_beside_a_worker_is_refused(cluster, wire, earlier, write):
+    run(cluster.connect(JOBS), RECORD_TASK)
     run(wire, earlier)
     use_up_reserve(cluster)
 
     assert run(wire, write)[0].startswith(b"-OOM")
+    assert "worker" not in kinds(cluster)
+
+
+def test_a_worker_that_repeats_its_waiting_write_on_a_new_connection_waits_again(cluster, wire):
+    run(wire, "LPOP queue")
+    start_waiting(cluster, wire, "LPUSH queue job")
+    again = cluster.connect(JOBS)
+    assert again.ask("LPUSH", "queue", "job").startswith(b"-OOM")
+
+    wire.socket.shutdown(socket.SHUT_WR)
+    assert wire.read().startswith(b"-UNAVAILABLE")
+    cluster.forget_requests()
+    start_waiting(cluster, again, "LPUSH queue job")
+    cluster.recover()
+
+    assert again.read() == ONE
+
+
+def test_the_retry_of_a_job_from_another_gateway_waits_without_the_reserve(cluster, wire):
+    use_up_reserve(cluster)
+    send(wire, """LPUSH celery '{"id": "unknown", "retries": 1, "delivery_tag": "2"}'""")
+    wait_until(lambda: len(kinds(cluster)) > 1, "the write is retried")
+
+    cluster.recover()
+
+    assert wire.read() == ONE
+    assert {*kinds(cluster)} == {"new_job"}
+
+
+def test_a_move_into_a_schedule_leaves_the_reserve_to_the_scheduler_at_first(cluster, wire):
+    use_up_reserve(cluster)
+    send(wire, "ZADD huey.schedule.shop 1 task")
+
+    wait_until(lambda: "worker" in kinds(cluster), "the move may use the whole reserve")
+
+    assert kinds(cluster)[0] == "delayed_job"
 
 
 def test_only_the_first_push_after_taking_a_due_job_waits(cluster, wire):
@@ -105,10 +243,11 @@ def lose_reply_and_majority(cluster):
 @pytest.mark.parametrize("form", INCREMENTS)
 @pytest.mark.parametrize("fault", [lose_request, lose_majority, lose_reply_and_majority])
 def test_a_waiting_write_is_applied_once_after_a_fault(cluster, wire, form, fault):
+    run(wire, "LPOP queue")
     start_waiting(cluster, wire, INCREMENTS[form])
 
     fault(cluster)
     cluster.recover()
 
     assert cluster.advance_until_reply(wire) == ONE
-    assert wire.ask("HINCRBY", "unacked_index", "count", 0) == ONE
+    assert wire.ask("HINCRBY", "counts", "count", 0) == ONE

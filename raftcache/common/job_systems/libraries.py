@@ -1,0 +1,249 @@
+"""The table of job libraries, with one record for each library."""
+
+import re
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+
+class KeyPattern(NamedTuple):
+    """A kind of key that a library writes."""
+
+    type: str
+    marker: bytes
+    """A substring of every matching key name, used as a fast filter."""
+    before: bytes = b""
+    """A regular expression for the text before the marker."""
+    after: bytes = b""
+    """A regular expression for the text after the marker."""
+    element: bytes = b""
+    """A regular expression that elements must match, for key names that are too generic."""
+
+    def matches(self, name: bytes, key_type: str, element: bytes) -> bool:
+        """Return whether a key is of this kind."""
+        if key_type != self.type or self.marker not in name:
+            return False
+        whole_name = self.before + re.escape(self.marker) + self.after
+        return bool(re.fullmatch(whole_name, name, re.DOTALL) and re.search(self.element, element))
+
+
+class IdPattern(NamedTuple):
+    """The place of an ID in a write."""
+
+    key: KeyPattern
+    id: bytes
+    """A regular expression that captures the ID in the element, or in the name of a set."""
+
+
+class Bindings(NamedTuple):
+    """The sets in which a library lists its queues. Each member ends with the name of a queue."""
+
+    marker: bytes
+    separator: bytes
+    ignored: tuple[bytes, ...]
+    """How the names of the sets end whose queues hold no jobs."""
+
+
+class Library(NamedTuple):
+    """What is known about a job library. An empty regular expression matches nothing."""
+
+    name: str
+    tested_version: str
+
+    # Job databases
+    keys: tuple[KeyPattern, ...]
+    """The keys that only this library writes."""
+    idle_keys: tuple[KeyPattern, ...] = ()
+    """The keys that identify the library while its queues are empty, but that hold no jobs."""
+    prefixes: tuple[bytes, ...] = ()
+    """How its names begin after the namespace. By default, all names share one prefix."""
+    other_names: bytes = b""
+    """A regular expression for its names that have none of these prefixes."""
+    bindings: Bindings | None = None
+    has_arbitrary_lists: bool = False
+    """Whether it names lists with digests, so that any list may be its own."""
+    has_slow_scripts: bool = False
+    """Whether its short scripts take as long in Redis as long scripts of other programs."""
+
+    # Queues
+    queue_lists: bytes = b""
+    """A regular expression for the lists that are queues, whatever else their names resemble."""
+    queue_zsets: bytes = b""
+    """A regular expression for the sorted sets whose jobs could run now."""
+    reply_lists: bytes = b""
+    """A regular expression for the lists on which clients wait for replies and results."""
+    other_lists: bytes = b""
+    """A regular expression for the lists with running or paused jobs, logs and statistics."""
+    priority_separator: bytes = b""
+    """The text between the name of a queue and a priority, in the name of a priority list."""
+    awaited_suffix: bytes = b""
+    """Workers block on a sorted set with this suffix, instead of on the keys with the jobs."""
+    awaiting_suffixes: tuple[bytes, ...] = ()
+    """The suffixes of those keys with the jobs, beginning with the main list."""
+    polled_suffix: bytes = b""
+    """Workers poll instead of blocking. Each of their lists has a key with this suffix."""
+
+    # Workers that never pop
+    worker_keys: tuple[KeyPattern, ...] = ()
+    """Only workers write these keys."""
+    shared_keys: tuple[KeyPattern, ...] = ()
+    """Workers write these keys on connections that producers also use. No new job is put there."""
+    taken_ids: IdPattern | None = None
+    """Where a worker records its own ID, or the ID of a job that it has taken."""
+    sender_ids: tuple[IdPattern, ...] = ()
+    """Where other connections of that worker repeat the ID."""
+    retries: KeyPattern | None = None
+    """A failed job that is sent again on a connection that writes nothing else."""
+    schedule: KeyPattern | None = None
+    """Workers move jobs that are not due into this key, where the jobs need much more memory."""
+
+
+_ANY: Final = rb".*"
+_NAMESPACE: Final = rb"(.*:)?"
+_UUID: Final = rb"[0-9a-f-]{36}"
+_ID: Final = rb'"([^"]{1,128})"'
+_CELERY_BINDING: Final = b"_kombu.binding."
+_CELERY_SEPARATOR: Final = b"\x06\x16"
+_CELERY_RETRY: Final = KeyPattern(
+    "list", b"", _ANY, element=rb'"retries": ?[1-9](?s:(?!"retries").)*?"delivery_tag": ?"'
+)
+_DRAMATIQ_HEARTBEATS: Final = KeyPattern("zset", b":__heartbeats__", _ANY)
+_HUEY_SCHEDULE: Final = KeyPattern("zset", b"huey.schedule.", after=_ANY)
+_SIDEKIQ_JOB: Final = rb'"jid": ?"'
+_SIDEKIQ_PROCESS: Final = rb":\d+:[0-9a-f]{12}"
+_SIDEKIQ_RETRIES: Final = KeyPattern("zset", b"retry", _NAMESPACE, element=_SIDEKIQ_JOB)
+
+LIBRARIES: Final = (
+    Library(
+        "Celery",
+        "5.7",
+        keys=(
+            KeyPattern("list", b"celery"),
+            KeyPattern("set", _CELERY_BINDING, _ANY, _ANY),
+            KeyPattern("string", b"celery-task-meta-", after=_ANY),
+            KeyPattern("string", b"celery-task-meta-", _ANY, _UUID),
+        ),
+        prefixes=(b"celery", b"_kombu.", b"unacked"),
+        bindings=Bindings(_CELERY_BINDING, _CELERY_SEPARATOR, (b"pidbox", b"celeryev")),
+        reply_lists=rb"\.pidbox",
+        other_lists=rb"celery-taskset-meta-",
+        priority_separator=_CELERY_SEPARATOR,
+        worker_keys=(
+            KeyPattern("zset", b"unacked_index", _ANY),
+            KeyPattern("string", b"unacked_mutex", _ANY),
+            KeyPattern("string", b"celery-task-meta-", _ANY, _ANY),
+        ),
+        shared_keys=(
+            KeyPattern("set", b"_kombu.binding", _ANY, _ANY),
+            KeyPattern("zset", b"_kombu.binding", _ANY, _ANY),
+            KeyPattern("list", b".pidbox", _ANY, _ANY),
+        ),
+        taken_ids=IdPattern(KeyPattern("hash", b"unacked", _ANY), rb'"id": ?' + _ID),
+        sender_ids=(
+            IdPattern(KeyPattern("list", b"", _ANY), rb'"parent_id": ?' + _ID),
+            IdPattern(_CELERY_RETRY, rb'"id": ?' + _ID),
+        ),
+        retries=_CELERY_RETRY,
+    ),
+    Library(
+        "RQ",
+        "3.1",
+        keys=(
+            KeyPattern("list", b"rq:queue:", after=_ANY),
+            KeyPattern("hash", b"rq:job:", after=_ANY),
+            KeyPattern("set", b"rq:workers"),
+        ),
+        prefixes=(b"rq:",),
+        queue_lists=rb"\Arq:queue:[^:]*\Z",
+        other_lists=rb":intermediate\Z",
+        worker_keys=(
+            KeyPattern("hash", b"rq:worker:", after=_ANY),
+            KeyPattern("string", b"rq:scheduler-lock:", after=_ANY),
+        ),
+    ),
+    Library(
+        "Dramatiq",
+        "2.2",
+        keys=(KeyPattern("list", b"dramatiq:", after=_ANY), _DRAMATIQ_HEARTBEATS),
+        has_arbitrary_lists=True,
+        has_slow_scripts=True,
+        queue_lists=rb"\Adramatiq:[^:]*\Z",
+        reply_lists=rb"\Adramatiq-results:|\A[0-9a-f]{32}\Z",
+        polled_suffix=b".msgs",
+        shared_keys=(
+            _DRAMATIQ_HEARTBEATS,
+            KeyPattern("list", b"dramatiq-results:", after=_ANY),
+            KeyPattern("list", b"", rb"[0-9a-f]{32}"),
+        ),
+        taken_ids=IdPattern(
+            KeyPattern("set", b":__acks__.", _ANY, _ANY), rb":__acks__\.([^.]{1,128})\."
+        ),
+        sender_ids=(IdPattern(_DRAMATIQ_HEARTBEATS, rb"(.+)"),),
+    ),
+    Library(
+        "Huey",
+        "3.5",
+        keys=(
+            KeyPattern("list", b"huey.redis.", after=_ANY),
+            KeyPattern("zset", b"huey.", after=rb"(redis|schedule)\..*"),
+            KeyPattern("hash", b"huey.results.", after=_ANY),
+        ),
+        prefixes=(b"huey.",),
+        queue_lists=rb"\Ahuey\.redis\.",
+        queue_zsets=rb"\Ahuey\.redis\.",
+        reply_lists=rb"\Ahuey\.notify\.",
+        worker_keys=(_HUEY_SCHEDULE,),
+        shared_keys=(KeyPattern("hash", b"huey.results.", after=_ANY),),
+        schedule=_HUEY_SCHEDULE,
+    ),
+    Library(
+        "BullMQ",
+        "6.9",
+        keys=(
+            KeyPattern("hash", b"bull:", after=rb".+:meta"),
+            KeyPattern("list", b"bull:", after=rb".+:wait"),
+            KeyPattern("string", b":stalled-check", _ANY),
+            KeyPattern("zset", b":marker", rb"[^:]*:.+", element=rb"\A[01]\Z"),
+        ),
+        has_slow_scripts=True,
+        queue_zsets=rb":prioritized\Z",
+        other_lists=rb":(active|paused|logs|metrics:\w+:data)\Z",
+        awaited_suffix=b":marker",
+        awaiting_suffixes=(b":wait", b":prioritized"),
+        worker_keys=(
+            KeyPattern("string", b":stalled-check", _ANY),
+            KeyPattern("stream", b":events", rb"[^:]*:.+", element=rb"(?s)event.{0,8}progress"),
+        ),
+        shared_keys=(KeyPattern("list", b":logs", rb"[^:]*:[^:]*:.+"),),
+    ),
+    Library(
+        "Sidekiq",
+        "6.4",
+        keys=(
+            KeyPattern("list", b"queue:", _NAMESPACE, _ANY, _SIDEKIQ_JOB),
+            KeyPattern("zset", b"schedule", _NAMESPACE, element=_SIDEKIQ_JOB),
+            _SIDEKIQ_RETRIES,
+        ),
+        idle_keys=(KeyPattern("string", b"stat:processed:", _NAMESPACE, rb"\d{4}-\d\d-\d\d"),),
+        prefixes=(b"queue:", b"queues", b"schedule", b"retry", b"dead", b"processes"),
+        other_names=(
+            rb"(\A|:)(stat:(processed|failed)(:[-\d]+)?\Z|[jh]\|)|"
+            + _SIDEKIQ_PROCESS
+            + rb"(:work|:workers|-signals)?\Z"
+        ),
+        queue_lists=rb"\Aqueue:",
+        other_lists=rb":rtt\Z",
+        worker_keys=(
+            KeyPattern("hash", b":", rb".*", rb"\d+:[0-9a-f]{12}(:work|:workers)?"),
+            KeyPattern("string", b"stat:processed", _NAMESPACE, rb"(:[-\d]+)?"),
+        ),
+        shared_keys=(
+            _SIDEKIQ_RETRIES,
+            KeyPattern("zset", b"dead", _NAMESPACE, element=_SIDEKIQ_JOB),
+        ),
+    ),
+)
+
+
+def any_of(expressions: Iterable[bytes]) -> re.Pattern[bytes]:
+    """Combine the regular expressions of several libraries."""
+    return re.compile(b"|".join(filter(None, expressions)))

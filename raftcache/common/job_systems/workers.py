@@ -1,0 +1,76 @@
+"""Recognizes the writes of workers on connections that never pop."""
+
+import re
+from collections import OrderedDict
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from .libraries import LIBRARIES, IdPattern, KeyPattern
+
+IDS_MAX: Final = 50_000
+"""How many IDs of workers and of taken jobs a gateway remembers."""
+
+
+class KeyWrite(NamedTuple):
+    """A write to one key."""
+
+    name: bytes
+    type: str
+    element: bytes
+    """The first element that the write stores in a collection, or its first and last part."""
+
+
+class KeyKind:
+    """The keys that match any of several patterns."""
+
+    def __init__(self, patterns: Iterable[KeyPattern | None]) -> None:
+        self._patterns: dict[str, list[KeyPattern]] = {}
+        for pattern in filter(None, patterns):
+            self._patterns.setdefault(pattern.type, []).append(pattern)
+
+    def includes(self, write: KeyWrite) -> bool:
+        """Return whether a write changes a key of this kind."""
+        for pattern in self._patterns.get(write.type, ()):
+            if pattern.marker in write.name and pattern.matches(*write):
+                return True
+        return False
+
+
+WORKER_KEYS: Final = KeyKind(key for library in LIBRARIES for key in library.worker_keys)
+SHARED_KEYS: Final = KeyKind(key for library in LIBRARIES for key in library.shared_keys)
+RETRIES: Final = KeyKind(library.retries for library in LIBRARIES)
+SCHEDULES: Final = KeyKind(library.schedule for library in LIBRARIES)
+_TAKEN_IDS: Final = [library.taken_ids for library in LIBRARIES if library.taken_ids]
+_SENDER_IDS: Final = [pattern for library in LIBRARIES for pattern in library.sender_ids]
+
+
+class WorkerIds:
+    """The IDs that workers have recorded most recently: their own, and the IDs of taken jobs.
+
+    Any producer can claim that a job has sent its payload. The claim counts only with such an ID.
+    """
+
+    def __init__(self) -> None:
+        self._ids: OrderedDict[bytes, None] = OrderedDict()
+
+    def learn(self, write: KeyWrite) -> None:
+        """Remember the ID that a worker's write records, if any."""
+        for pattern in _TAKEN_IDS:
+            if pattern.key.marker in write.name and (found := _id_in(write, pattern)):
+                self._ids[found] = None
+                self._ids.move_to_end(found)
+                if len(self._ids) > IDS_MAX:
+                    self._ids.popitem(last=False)
+
+    def is_named_in(self, write: KeyWrite) -> bool:
+        """Return whether a write names a known worker or job as its sender."""
+        if not (self._ids and write.element):
+            return False
+        return any(_id_in(write, pattern) in self._ids for pattern in _SENDER_IDS)
+
+
+def _id_in(write: KeyWrite, pattern: IdPattern) -> bytes | None:
+    if not pattern.key.matches(*write):
+        return None
+    match = re.search(pattern.id, write.element or write.name)
+    return match[1] if match else None

@@ -1,0 +1,41 @@
+"""Seeded bugs in the treatment of workers when memory is full."""
+
+from ..bug import bug, in_gateway
+
+GATEWAY_WORKER_BUGS = (
+    bug(
+        "refuses a worker's write when the reserve is used up",
+        "a write of a worker never gets `OOM`",
+        in_gateway(
+            "cluster.job_writes:JobWrites.on_refused", "_is_of_worker(caller, writes)", "False"
+        ),
+    ),
+    bug(
+        "refuses a worker's large transaction",
+        "a write of a worker never gets `OOM`",
+        in_gateway("chunking.large_transactions:run", "not transaction.is_of_worker", "True"),
+    ),
+    bug(
+        "trusts the sender that a payload names",
+        "the text of a payload alone never grants the reserve",
+        in_gateway(
+            "cluster.job_writes:JobWrites._shows_worker",
+            "self._worker_ids.is_named_in(write.key)",
+            "b'parent_id' in write.key.element",
+        ),
+    ),
+    bug(
+        "takes a client that waits for a reply for a worker",
+        "producers are refused first",
+        in_gateway(
+            "cluster.job_writes:note_blocking_pop",
+            "not all(map(has_replies, map(_name_of, keys)))",
+            "True",
+        ),
+    ),
+    bug(
+        "keeps the keys of a waiting write reserved",
+        "a waiting worker does not keep others from freeing memory",
+        in_gateway("cluster.reservations:Reservation.covers", "self._is_suspended", "False"),
+    ),
+)
