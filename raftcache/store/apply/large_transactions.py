@@ -100,7 +100,7 @@ def _reserve(context: ExecutionContext, command: TransactionReservation) -> Sing
 
 
 def _abort(context: ExecutionContext, command: TransactionAbort) -> SingleResult:
-    context.keyspace.transactions.pop(command.number, None)
+    context.keyspace.transactions.abort(command.number)
     return _DONE
 
 
@@ -108,6 +108,7 @@ def _commit(context: ExecutionContext, command: TransactionCommit) -> SingleResu
     if (transaction := context.keyspace.transactions.pop(command.number, None)) is None:
         return _NOT_OPEN
     publish(context.keyspace, transaction)
+    transaction.free()
     return ChunkResult(True, [], transaction.has_waiters)
 
 
@@ -135,7 +136,7 @@ def _execute_chunk(context: ExecutionContext, command: TransactionChunk) -> Sing
         _check_writes(transaction, command.ops)
         return ChunkResult(True, _execute_some(context, transaction, command.ops))
     except AbortError as error:
-        del keyspace.transactions[command.number]
+        keyspace.transactions.abort(command.number)
         return ChunkResult(False, [error.failure])
 
 

@@ -434,7 +434,7 @@ class Keyspace:
             return
         has_large = self._report(keys, replaced)
         if self.transactions:
-            for key, packed in zip(keys, replaced.records, strict=True):
+            for key, packed in zip(with_progress(keys), replaced.records, strict=True):
                 self._tell_transactions(key, None if packed is None else unpack(packed), kind)
         if self.watch_tokens.numbers:
             self.watch_tokens.remove(keys)

@@ -14,10 +14,11 @@ A transaction keeps the rules for memory of the command version at which it bega
   may free what the earlier chunks add.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sized
 from dataclasses import dataclass, field
 from typing import Final
 
+from ...common.progress import report_progress
 from ...limits import TRANSACTION_IDLE_MS, TRANSACTION_MS_MAX
 from ...operations import REDIS_PREFIXES
 from ..collections.values import Collection
@@ -43,6 +44,8 @@ RESERVATION_BYTES: Final = 1024 * 1024
 COUNTED_PAGES_VERSION: Final = 9
 ALL_PAGES: Final = 2**53
 """As a number of replaced bytes, this means that a collection was replaced as a whole."""
+FREED_ITEMS: Final = 256
+"""How many items of an ended transaction are freed between two reports of progress."""
 
 
 @dataclass(slots=True, eq=False)
@@ -126,6 +129,20 @@ class OpenTransaction:
             missing -= added
         return reserved
 
+    def free(self) -> None:
+        """Free the keys and records of an ended transaction.
+
+        Python would free them all at once, and the node would send no heartbeats meanwhile.
+        """
+        for mapping in (self.staged, self.pre_images, self.replaced_bytes):
+            _empty(mapping, mapping.popitem)
+        for keys in (self.messages, self.unindexed):
+            _empty(keys, keys.pop)
+        for index in (self.hidden, self.added):
+            while index:
+                index.drop_greatest(FREED_ITEMS)
+                report_progress()
+
 
 class OpenTransactions(dict[int, OpenTransaction]):
     """The open transactions by their numbers, the oldest first."""
@@ -168,6 +185,11 @@ class OpenTransactions(dict[int, OpenTransaction]):
             for each in self.values()
         )
 
+    def abort(self, number: int) -> None:
+        """Discard a transaction, if it is open."""
+        if (transaction := self.pop(number, None)) is not None:
+            transaction.free()
+
     def note_waiter(self) -> None:
         """Record that a request was refused because of a lock."""
         for transaction in self.values():
@@ -182,7 +204,7 @@ class OpenTransactions(dict[int, OpenTransaction]):
         """Abort the transactions whose deadlines have passed."""
         for transaction in [*self.values()]:
             if transaction.deadline_ms <= time_ms:
-                del self[transaction.number]
+                self.abort(transaction.number)
 
     def on_change(
         self, key: bytes, before: Record | None, size: int, kind: int, *, keeps_pages: bool
@@ -197,7 +219,7 @@ class OpenTransactions(dict[int, OpenTransaction]):
             if not key.startswith(transaction.prefixes):
                 continue
             if not transaction.is_read_only and kind not in {EXPIRE, EVICT}:
-                del self[transaction.number]
+                self.abort(transaction.number)
             elif key in transaction.staged:
                 transaction.grow(key, size)
                 transaction.pre_image_bytes += _kept_by_staged(transaction, key, before)
@@ -219,7 +241,7 @@ class OpenTransactions(dict[int, OpenTransaction]):
 
     def _limit_pre_images(self) -> None:
         while sum([each.pre_image_bytes for each in self.values()]) > PRE_IMAGE_BYTES_MAX:
-            del self[max(self.values(), key=lambda each: each.pre_image_bytes).number]
+            self.abort(max(self.values(), key=lambda each: each.pre_image_bytes).number)
             if not any(each.counts_pages for each in self.values()):
                 break  # Version 8 aborts one transaction for each change.
 
@@ -227,7 +249,14 @@ class OpenTransactions(dict[int, OpenTransaction]):
         """Abort the transactions that overlap a large flush, which bypasses :meth:`on_change`."""
         for transaction in [*self.values()]:
             if any(span.overlaps(Span(start, prefix_end(start))) for start in transaction.prefixes):
-                del self[transaction.number]
+                self.abort(transaction.number)
+
+
+def _empty(items: Sized, remove_item: Callable[[], object]) -> None:
+    while count := min(FREED_ITEMS, len(items)):
+        for _ in range(count):
+            remove_item()
+        report_progress()
 
 
 def _keep_pre_image(
