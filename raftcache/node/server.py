@@ -185,7 +185,7 @@ class Server(NodeContext):
         random = self._random
         self.maintenance = maintenance = Maintenance(self, self._now_us)
         self._quota = Quota(self, Evictor(self, maintenance.usage))
-        entries = EntryBuilder(self, maintenance, self._quota, random, snapshots.wall_clock)
+        entries = EntryBuilder(self, maintenance, self._quota, random)
         process_id = random.getrandbits(PROCESS_BITS)
         self.router = RequestRouter(
             self, entries, administer=self._administer, process_id=process_id, now_us=self._now_us

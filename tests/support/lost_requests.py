@@ -29,7 +29,7 @@ out before it sends the request that is to be dropped. It then runs again with t
 LONG_S = 2 * BOUND_S
 """The value for all other timeouts. A call that waits this long fails the test."""
 
-_OF_AN_ATTEMPT = {"id", "timeout_ms", "wait_ms", "session", "seq", "ack"}
+_OF_AN_ATTEMPT = {"id", "timeout_ms", "wait_ms", "waited_ms", "session", "seq", "ack"}
 _RANDOM = re.compile(rb"[0-9a-f]+-[0-9a-f]+$|:\d+:[0-9a-f]+$")
 """Matches the random parts of the names of waiters and of the tokens of claims."""
 

@@ -62,6 +62,8 @@ class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
     extend_deadline: Callable[[], Awaitable[float]] | None = None
     """Asked when the outcome of a numbered write is unknown at its deadline. It returns for how
     many further seconds the write is retried with the same number; 0: the call fails."""
+    built_ms: float | None = None
+    """When the operations were built, if a retry must report its wait in ``waited_ms``."""
 
     @property
     def any_node(self) -> bool:

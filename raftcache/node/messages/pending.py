@@ -44,6 +44,8 @@ class Pending(msgspec.Struct, frozen=True, gc=False):
     request: Request
     frame: bytes
     deadline_ms: int
+    waits_since_ms: int | None = None
+    """The time from which the absolute expiry times of a write count (``absolute_expiries``)."""
 
 
 def take_expired(requests: list[Pending], now_ms: int) -> list[Pending]:

@@ -1,9 +1,11 @@
 """Keeps an absolute expiry time from moving by the time that its write has waited.
 
 A client gives such a time twice: as a Unix time, and as the time to live that was left when it
-built the request. The write may then wait at a gateway, in a socket or at a node, and a retry must
-repeat the same request. So the leader shortens the time to live when it proposes the write. It
-never lengthens it. The log has only the result, so no other node reads a clock.
+built the request. A retry must repeat the same operations, so it reports its wait in ``waited_ms``.
+When the leader proposes the write, it subtracts that wait and its own from the time to live.
+
+Both waits are durations of a monotonic clock, and are rounded down. So no key expires early, and no
+wall clock of a node matters. The log has only the result.
 """
 
 from typing import Any, Final
@@ -21,9 +23,6 @@ from ...store.model.commands import (
 )
 from ..messages.pending import Pending
 
-WAIT_MS_MAX: Final = 24 * 60 * 60 * 1_000
-"""A longer difference between the two times is no wait: one of the clocks is wrong."""
-
 _FIELD: Final = b"unix_ms"
 
 
@@ -32,30 +31,43 @@ def may_have_absolute_expiry(pending: Pending) -> bool:
     return _FIELD in pending.frame
 
 
-def counted_from(unix_ms: int, command: Any) -> Any:
-    """Return a command whose absolute expiry times count from ``unix_ms``.
+def with_start_of_wait(pending: Pending, now_us: int) -> Pending:
+    """Return a write that knows since when it waits.
+
+    ``now_us`` must be read after the write has arrived. The start of the turn is too early, because
+    the process may have been paused since.
+    """
+    if pending.waits_since_ms is not None:
+        return pending
+    waited_ms = pending.request.arguments.get("waited_ms", 0)
+    return replace(pending, waits_since_ms=now_us // 1_000 + 1 - waited_ms)
+
+
+def command_at(now_ms: int, pending: Pending) -> Any:
+    """Return the command of a write, with its absolute expiry times counted from ``now_ms``."""
+    since_ms = pending.waits_since_ms
+    if since_ms is None or since_ms >= now_ms:
+        return pending.request.command
+    return _shortened(now_ms - since_ms, pending.request.command)
+
+
+def _shortened(wait_ms: int, command: Any) -> Any:
+    """Subtract a wait from each time to live that stands for an absolute expiry time.
 
     The command keeps its digest, so that a retry is still recognized. The chunk of a large
     transaction is unchanged, because its times count from the begin of the transaction.
     """
 
-    def all_counted(commands: tuple[Any, ...]) -> tuple[Any, ...]:
-        return tuple([counted_from(unix_ms, part) for part in commands])
+    def all_shortened(commands: tuple[Any, ...]) -> tuple[Any, ...]:
+        return tuple([_shortened(wait_ms, part) for part in commands])
 
     if isinstance(command, (IdempotentCommand, Fenced)):
-        return replace(command, op=counted_from(unix_ms, command.op))
+        return replace(command, op=_shortened(wait_ms, command.op))
     if isinstance(command, (Batch, IdempotentBatch, Group)):
-        return replace(command, ops=all_counted(command.ops))
+        return replace(command, ops=all_shortened(command.ops))
     if isinstance(command, Txn):
-        then, otherwise = all_counted(command.then), all_counted(command.otherwise)
+        then, otherwise = all_shortened(command.then), all_shortened(command.otherwise)
         return replace(command, then=then, otherwise=otherwise)
-    return _shortened(unix_ms, command) if isinstance(command, SetDeadline) else command
-
-
-def _shortened(unix_ms: int, command: SetDeadline) -> SetDeadline:
-    if command.unix_ms is None or command.ttl_ms is None:
-        return command
-    ttl_ms = command.unix_ms - unix_ms
-    return (
-        replace(command, ttl_ms=ttl_ms) if 0 < command.ttl_ms - ttl_ms <= WAIT_MS_MAX else command
-    )
+    if isinstance(command, SetDeadline) and command.unix_ms and command.ttl_ms is not None:
+        return replace(command, ttl_ms=max(0, command.ttl_ms - wait_ms))
+    return command

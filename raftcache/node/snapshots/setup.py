@@ -50,5 +50,4 @@ class SnapshotSetup(msgspec.Struct, frozen=True):
     release_memory: Callable[[], None] | None = None
     """Returns freed memory to the system, where the jobs run; None: that is not necessary."""
     wall_clock: Callable[[], float] | None = None
-    """Returns the seconds since 1970. If it is None, snapshots do not record when they were taken,
-    and the leader does not correct absolute expiry times (``requests.absolute_expiries``)."""
+    """Returns the seconds since 1970; None: snapshots do not record when they were taken."""

@@ -35,8 +35,8 @@ CONDITION_BUGS = (
         "looks at a fence before the log instead of within it",
         "a condition is looked at where the operation is done",
         Edit(
-            "raftcache.node.requests.log_entries:EntryBuilder._commands_of",
-            "commands: list[Any] = [pending.request.command for pending in writes]",
+            "raftcache.node.requests.log_entries:EntryBuilder._propose",
+            "commands = [command_at(self._node.now_ms, pending) for pending in writes]",
             "commands: list[Any] = [\n"
             "    command.op\n"
             "    if type(command).__name__ == 'Fenced'\n"

@@ -42,7 +42,7 @@ GATEWAY_RETRY_BUGS = (
     bug(
         "gives up a sent write of a job database at its deadline",
         "a command in a job database waits through an outage",
-        in_gateway("cluster.backend:Backend.send", "extend", "None"),
+        in_gateway("cluster.backend:Backend._send_once", "extend", "None"),
     ),
     bug(
         "sends a lone write of a job database on the path that cannot wait",

@@ -21,13 +21,9 @@ WAITING_BUGS = (
         Edit(f"{_EXPIRIES}:may_have_absolute_expiry", "_FIELD in pending.frame", "False"),
     ),
     bug(
-        "lengthens a time to live by the leader's wall clock",
-        "the leader only subtracts a wait",
-        Edit(
-            f"{_EXPIRIES}:_shortened",
-            "0 < command.ttl_ms - ttl_ms <= WAIT_MS_MAX",
-            "command.ttl_ms - ttl_ms <= WAIT_MS_MAX",
-        ),
+        "moves an absolute expiry time by the wait for a lock",
+        "an absolute expiry time stays absolute",
+        in_gateway("cluster.backend:Backend._send_once", "_counted_from_now(fields)", "fields"),
     ),
     bug(
         "locks the database for a long transaction whose scripts only read",

@@ -96,7 +96,10 @@ class AsyncTransport:
                 else:
                     current = self.next_id()
                     request = wire_format.encode_request(
-                        op, fields, request_id=current, timeout_ms=step.timeout_ms
+                        op,
+                        call.with_wait(fields, now_ms()),
+                        request_id=current,
+                        timeout_ms=step.timeout_ms,
                     )
                     try:
                         sent[current] = connection = self._connection(loop, step.endpoint)

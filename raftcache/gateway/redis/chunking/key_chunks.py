@@ -13,7 +13,6 @@ from ....errors import TooLarge
 from ..cluster.backend import Backend
 from ..cluster.deadline import Deadline
 from ..cluster.reservations import Reservation
-from ..commands.databases import unix_ms
 from ..commands.effects import SMALL_OPERATIONS, bytes_of, has_writes, is_truncated
 from ..commands.plans import Plan, Results
 
@@ -61,7 +60,7 @@ class KeyChunks:
         """
         while chunk := self._next_chunk():
             self.sent_count = len(chunk)
-            operations = [*map(_with_present_ttl, chain.from_iterable(chunk.values()))]
+            operations = [*chain.from_iterable(chunk.values())]
             try:
                 results = await self._backend.execute_large(operations, self._deadline)
             except TooLarge:
@@ -88,16 +87,6 @@ class KeyChunks:
                 break
             chunk[key] = operations
         return chunk
-
-
-def _with_present_ttl(operation: Fields) -> Fields:
-    """Recompute an operation's TTL from its absolute expiry time, if it has such a time.
-
-    The original TTL is too long by the time that the earlier chunks have taken.
-    """
-    if "unix_ms" in operation:
-        return operation | {"ttl_ms": operation["unix_ms"] - unix_ms()}
-    return operation
 
 
 def _by_key(

@@ -62,6 +62,9 @@ CHUNK_BYTES_MAX: Final = MIB
 READ_BYTES_MAX: Final = 4 * MIB
 RENEWAL_SECONDS: Final = TRANSACTION_IDLE_MS / 5_000
 ATTEMPTS_MAX: Final = 5
+SLOW_BEGIN_MS: Final = 1_000
+"""A slower ``begin``, as in an outage, is repeated once. Absolute expiry times would otherwise be
+late by its duration."""
 COMMIT_TIMEOUTS: Final = 4
 """A commit of many keys takes seconds, so it has this many times the timeout of a command."""
 MEMORY_PAUSE_FACTOR: Final = 4
@@ -134,7 +137,8 @@ class LargeTransaction:
         self, backend: Backend, databases: Collection[int], deadline: Deadline, *, writes: bool
     ) -> None:
         self.unix_ms = 0
-        """The time at which the transaction began. Its clock is frozen at this time."""
+        """When ``begin`` was sent. The transaction's clock stops no earlier, so no key whose
+        absolute expiry time counts from here expires early."""
         self.reply_bytes_max = TRANSACTION_REPLY_BYTES_MAX
         self.recipient: Caller | None = None
         """The client that receives the removed data.
@@ -176,18 +180,24 @@ class LargeTransaction:
             return result
 
     async def _begin(self) -> None:
+        await self._open()
+        if unix_ms() - self.unix_ms > SLOW_BEGIN_MS:
+            await self._step("abort")
+            await self._open()
+
+    async def _open(self) -> None:
         locks = self._backend.locks
         fields: Fields = {"databases": [*self._databases], "read_only": not self._writes}
         while True:
             await locks.await_turn(self._databases if self._writes else ())
+            self.unix_ms = unix_ms()
             try:
                 if (await self._step("begin", **fields))["succeeded"]:
-                    break
+                    return
             except (Unsupported, BadRequest) as error:
                 raise Unsupported(_NEEDS_UPGRADE, applied="no") from error
             await asyncio.sleep(POLL_SECONDS)
             await locks.refresh()
-        self.unix_ms = unix_ms()
 
     async def _within_time_limit(self, body: Callable[["LargeTransaction"], Awaitable[_T]]) -> _T:
         """Run ``body``. If it is aborted for taking too long, raise instead of retrying."""

@@ -8,7 +8,7 @@ Operations that arrive while a request is in flight are merged into the next req
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from functools import partial
 from time import monotonic
 from typing import Any, Final, TypeVar
@@ -17,7 +17,7 @@ import msgspec
 from msgspec.structs import replace
 
 from ....client import AsyncClient, raw
-from ....client.raw import Deliver, Fields, Kind
+from ....client.raw import Deliver, Fields, Kind, OneWrite
 from ....errors import (
     InternalError,
     OverQuota,
@@ -27,10 +27,13 @@ from ....errors import (
     Unreachable,
 )
 from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX
+from ..commands.databases import unix_ms
 from ..commands.effects import (
     SMALL_OPERATIONS,
     count_operations,
+    counted_from,
     flattened,
+    has_absolute_expiry,
     has_writes,
     is_pop,
     keys_of,
@@ -96,6 +99,21 @@ def _resolve(future: asyncio.Future[list[Fields]], outcome: Outcome) -> None:
         future.set_result(outcome)
     else:
         future.set_exception(outcome)
+
+
+def _has_absolute_expiry(op: str, fields: Fields) -> bool:
+    """Return whether a write has a time to live that gets shorter while it waits.
+
+    The chunks of a large transaction have none: their times count from its begin.
+    """
+    return op != TRANSACTION_OP and has_absolute_expiry(fields.get("do") or fields.get("ops", ()))
+
+
+def _counted_from_now(fields: Fields) -> Fields:
+    """Return a group or batch whose absolute expiry times count from the present."""
+    if "ops" in fields:
+        return fields | {"ops": OneWrite(counted_from(unix_ms(), {"do": fields["ops"]})["do"])}
+    return counted_from(unix_ms(), fields)
 
 
 async def _pause_after(refusal: ResultsFull) -> None:
@@ -384,8 +402,6 @@ class Backend:
             RequestError: The request has failed.
         """
         callers = deadline.callers
-        extend = partial(self.quorum.extend, deadline) if writes and callers else None
-        kind = _MUTATION if writes else _READ
         # A large transaction first gives up its lock, which would keep other workers out.
         is_job_write = writes and callers and op != TRANSACTION_OP
         job_operations = (fields.get("do") or fields.get("ops")) if is_job_write else None
@@ -393,9 +409,7 @@ class Backend:
             if job_operations and monotonic() < self._full_until:
                 fields = {**fields, "job_write": self.job_writes.kind_of(callers, job_operations)}
             try:
-                reply = await raw.request(
-                    self.client, op, fields, kind, seconds, extend_deadline=extend
-                )
+                reply = await self._send_once(op, fields, deadline, seconds, writes=writes)
             except ResultsFull as error:
                 await _pause_after(error)
             except OverQuota as error:
@@ -412,10 +426,27 @@ class Backend:
                 return reply
         raise self.quorum.report_not_sent()
 
+    def _send_once(
+        self, op: str, fields: Fields, deadline: Deadline, seconds: float, *, writes: bool
+    ) -> Awaitable[Fields]:
+        expires = writes and _has_absolute_expiry(op, fields)
+        extend = partial(self.quorum.extend, deadline) if writes and deadline.callers else None
+        return raw.request(
+            self.client,
+            op,
+            _counted_from_now(fields) if expires else fields,
+            _MUTATION if writes else _READ,
+            seconds,
+            extend_deadline=extend,
+            reports_wait=expires,
+        )
+
     def send_now(
         self, op: str, fields: Fields, deadline: Deadline, deliver: Deliver, *, writes: bool
     ) -> bool:
         """Send a request without a task, if that is possible; return whether it was sent."""
+        if writes and _has_absolute_expiry(op, fields):  # Only `send` subtracts the wait.
+            return False
         kind = _MUTATION if writes else _READ
         now = monotonic()
         extend = None

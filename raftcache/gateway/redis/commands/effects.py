@@ -5,6 +5,7 @@ further operations (``do``).
 """
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, repeat
 from operator import itemgetter
 from typing import Final
 
@@ -199,6 +200,13 @@ def carried_bytes(arguments: Iterable[bytes]) -> int:
     Arguments of up to ``SHORT_ARGUMENT_BYTES`` do not count.
     """
     return sum([size for size in map(len, arguments) if size > SHORT_ARGUMENT_BYTES])
+
+
+def has_absolute_expiry(operations: Sequence[Fields]) -> bool:
+    """Return whether operations set an absolute expiry time. For speed, no loop is in Python."""
+    nested = [*chain.from_iterable(filter(None, map(dict.get, operations, repeat("do"))))]
+    is_set = any(map(dict.get, operations, repeat("unix_ms")))
+    return is_set or (bool(nested) and has_absolute_expiry(nested))
 
 
 def counted_from(unix_ms: int, operation: Fields) -> Fields:

@@ -3,14 +3,17 @@
 import time
 from contextlib import contextmanager
 from itertools import product
+from types import SimpleNamespace
 
 import pytest
 
+from raftcache.gateway.redis.commands import databases
 from raftcache.gateway.redis.commands.databases import unix_ms
 from raftcache.gateway.redis.commands.expiry import UNITS
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.scripts.messages import SMALL_CALLS
 from raftcache.limits import HOLD_MS_MAX
+from tests.support.fake_node import refusal
 from tests.support.redis_cluster import (
     COMMAND_SECONDS,
     JOBS,
@@ -40,10 +43,10 @@ def lua_cluster():
 
 @pytest.fixture
 def cluster(lua_cluster, monkeypatch):
-    """Return the module's cluster. Its leader's wall clock is ``waited_seconds`` ahead."""
-    lua_cluster.waited_seconds = 0
-    entries = lua_cluster.store.server.router._entries
-    monkeypatch.setattr(entries, "_wall_clock", lambda: time.time() + lua_cluster.waited_seconds)
+    """Return the module's cluster. Its gateway's wall clock is ``ahead_seconds`` ahead."""
+    lua_cluster.ahead_seconds = 0
+    wall_clock = SimpleNamespace(time_ns=lambda: time.time_ns() + lua_cluster.ahead_seconds * 10**9)
+    monkeypatch.setattr(databases, "time", wall_clock)
     yield lua_cluster
     lua_cluster.reset()
 
@@ -111,8 +114,20 @@ def slow_network(cluster):
     cluster.recover()
 
 
+@contextmanager
+def lost_request(cluster):
+    """Drop the writes of the block, so that only a later retry arrives."""
+    cluster.delay(is_write)
+    yield
+    cluster.node.in_thread(cluster.node.lost.clear)
+    cluster.delay(lambda _request: False)
+    cluster.pass_deadlines()
+
+
 REASONS_OF_WRITES = [lock, reservation, memory, write_barrier]
 REASONS = [*REASONS_OF_WRITES, outage, slow_network]
+REASONS_AT_GATEWAY = [lock, reservation, outage, lost_request]
+"""``test_absolute_expiries.py`` tests the waits at the leader."""
 
 
 def await_arrival(cluster):
@@ -232,7 +247,10 @@ def run_after_a_wait(cluster, wire, reason, text):
     with reason(cluster):
         count = send(wire, text)
         await_arrival(cluster)
-        cluster.waited_seconds = WAIT_SECONDS
+        if reason is lost_request:
+            cluster.await_delayed()
+        cluster.ahead_seconds = WAIT_SECONDS
+        cluster.advance(WAIT_SECONDS)
     return read(wire, count)
 
 
@@ -241,8 +259,8 @@ def run_after_a_wait(cluster, wire, reason, text):
 @pytest.mark.parametrize(
     ("template", "reason"),
     [
-        *product(EXPIRY_COMMANDS, REASONS[:1]),
-        *product(["SET k v PXAT {}", "EXPIRE k {}"], REASONS[1:]),
+        *product(EXPIRY_COMMANDS, REASONS_AT_GATEWAY[:1]),
+        *product(["SET k v PXAT {}", "EXPIRE k {}"], REASONS_AT_GATEWAY[1:]),
     ],
 )
 def test_only_an_absolute_expiry_time_counts_the_wait(cluster, template, form, reason):
@@ -255,7 +273,7 @@ def test_only_an_absolute_expiry_time_counts_the_wait(cluster, template, form, r
     assert expected - SLACK_SECONDS < int(wire.ask("TTL", "k")[1:]) <= expected
 
 
-@pytest.mark.parametrize("reason", REASONS)
+@pytest.mark.parametrize("reason", REASONS_AT_GATEWAY)
 def test_time_that_passes_during_the_wait_deletes_the_key(cluster, reason):
     text = f"MULTI; SET k v PXAT {unix_ms() + WAIT_SECONDS * 500}; GET k; EXEC"
 
@@ -264,7 +282,7 @@ def test_time_that_passes_during_the_wait_deletes_the_key(cluster, reason):
     assert replies[-1] == b"*2\r\n+OK\r\n$-1\r\n"
 
 
-@pytest.mark.parametrize("reason", [lock, reservation, outage])
+@pytest.mark.parametrize("reason", REASONS_AT_GATEWAY)
 @pytest.mark.parametrize(
     "rest",
     [LARGE_WRITE, script("GET k"), f"{LARGE_WRITE}; {script()}"],
@@ -272,15 +290,45 @@ def test_time_that_passes_during_the_wait_deletes_the_key(cluster, reason):
 )
 def test_gateway_counts_the_wait_of_a_large_transaction_or_a_script(cluster, reason, rest):
     wire = cluster.connect(JOBS)
-    at_ms = unix_ms() + 200
+    text = f"MULTI; SET k v PXAT {unix_ms() + WAIT_SECONDS * 500}; {rest}; EXEC"
 
-    with reason(cluster):
-        count = send(wire, f"MULTI; SET k v PXAT {at_ms}; EXISTS k; {rest}; EXEC")
-        wait_until(lambda: unix_ms() > at_ms, "the time has passed")
-    reply = read(wire, count)[-1]
-
+    assert run_after_a_wait(cluster, wire, reason, text)[-1].split()[1] == b"+OK"
     assert wire.ask("EXISTS", "k") == b":0\r\n"
-    assert reply.split()[1:3] == [b"+OK", b":0"]
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_key_does_not_expire_early_if_the_clock_of_the_leader_is_ahead(cluster, form):
+    wire = cluster.connect(JOBS)
+    cluster.ahead_seconds = -WAIT_SECONDS
+
+    run(wire, FORMS[form](with_time("SET k v PXAT {}", TTL_SECONDS)))
+
+    assert int(wire.ask("TTL", "k")[1:]) > TTL_SECONDS - SLACK_SECONDS
+
+
+def test_late_reply_to_begin_does_not_shorten_a_time_to_live(cluster):
+    wire = cluster.connect(JOBS)
+
+    def delay_reply(request, reply):
+        if request.get("step") == "begin":
+            cluster.ahead_seconds += WAIT_SECONDS // 2
+        return reply
+
+    cluster.node.edit = delay_reply
+    run(wire, f"MULTI; {with_time('SET k v PXAT {}', TTL_SECONDS)}; {LARGE_WRITE}; EXEC")
+
+    # The node's time has stood still, so the delay of the last reply must not be subtracted.
+    assert int(wire.ask("TTL", "k")[1:]) > TTL_SECONDS - cluster.ahead_seconds
+
+
+def test_retry_omits_its_wait_for_nodes_that_refuse_the_field(cluster):
+    wire = cluster.connect(JOBS)
+    message = "unknown field `waited_ms` of `group`: nothing was done"
+    cluster.answer(lambda request: "waited_ms" in request, refusal("unsupported", message=message))
+    text = with_time("SET k v PXAT {}", TTL_SECONDS)
+
+    assert run_after_a_wait(cluster, wire, lost_request, text) == [OK]
+    assert any("waited_ms" in request for request in cluster.node.requests)
 
 
 @pytest.mark.parametrize(
@@ -299,7 +347,7 @@ def test_script_stays_atomic_if_its_expiry_time_passes_before_the_commit(cluster
     run(wire, "RPUSH k a")
     text = script(f"PEXPIREAT k {unix_ms() + WAIT_SECONDS * 500}", *later)
 
-    assert run_after_a_wait(cluster, wire, write_barrier, text) == [b"$-1\r\n"]
+    assert run_after_a_wait(cluster, wire, lost_request, text) == [b"$-1\r\n"]
     assert cluster.names == names
 
 

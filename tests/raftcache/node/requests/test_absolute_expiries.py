@@ -2,12 +2,12 @@
 
 import pytest
 
-from raftcache.node.requests.absolute_expiries import WAIT_MS_MAX
+from raftcache.limits import HOLD_MS_MAX
 from tests.support.simulated_nodes import open_session, ready
 
-NOW_MS = 1_800_000_000_000
-TTL_MS = 2 * WAIT_MS_MAX
+TTL_MS = 1_000_000
 KEY = b"redis/0/k"
+EXPIRY = {"op": "set_deadline", "key": KEY, "ttl_ms": TTL_MS, "unix_ms": 1_800_000_000_000}
 FORMS = {
     "alone": lambda write: write,
     "batch": lambda write: {"op": "batch", "ops": [write]},
@@ -24,69 +24,62 @@ FORMS = {
 @pytest.fixture
 def nodes():
     cluster, leader, followers = ready()
-    cluster.process(leader).server.router._entries._wall_clock = lambda: NOW_MS / 1_000
     cluster.ask(leader, "set", key=KEY, value=b"v")
     return cluster, followers[0]
-
-
-def expiry(waited_ms):
-    unix_ms = NOW_MS - waited_ms + TTL_MS
-    return {"op": "set_deadline", "key": KEY, "ttl_ms": TTL_MS, "unix_ms": unix_ms}
 
 
 def subtracted_seconds(cluster, node):
     return (TTL_MS - cluster.ask(node, "stat", key=KEY)["ttl_ms"]) // 1_000
 
 
+def raise_barrier(cluster, node):
+    assert cluster.ask(node, "redis_hold", hold=1, hold_ms=HOLD_MS_MAX, databases=[0])["ok"]
+
+
 @pytest.mark.parametrize("is_numbered", [False, True])
 @pytest.mark.parametrize("form", FORMS)
 def test_wait_is_subtracted_in_every_kind_of_request(nodes, form, is_numbered):
     cluster, node = nodes
-    write = expiry(7_000)
+    write = dict(EXPIRY)
     request = FORMS[form](write)
     if is_numbered:
         request |= {"session": open_session(cluster, node)}
         (write if form == "batch" else request)["seq"] = 1
+    raise_barrier(cluster, node)
 
     assert cluster.ask(node, **request)["ok"]
-    assert subtracted_seconds(cluster, node) == 7
+    assert subtracted_seconds(cluster, node) == HOLD_MS_MAX // 1_000
 
 
 def test_wait_is_subtracted_behind_a_fence(nodes):
     cluster, node = nodes
     fence = {"key": KEY, "create_rev": cluster.ask(node, "get", key=KEY)["create_rev"]}
+    raise_barrier(cluster, node)
 
-    assert cluster.ask(node, **expiry(7_000), fence=fence)["changed"]
+    assert cluster.ask(node, **EXPIRY, fence=fence)["changed"]
+    assert subtracted_seconds(cluster, node) == HOLD_MS_MAX // 1_000
+
+
+@pytest.mark.parametrize("form", ["batch", "group"])
+def test_wait_of_the_client_is_subtracted(nodes, form):
+    cluster, node = nodes
+
+    assert cluster.ask(node, **FORMS[form](EXPIRY), waited_ms=7_100)["ok"]
     assert subtracted_seconds(cluster, node) == 7
 
 
-@pytest.mark.parametrize(
-    ("waited_ms", "seconds"),
-    [(-5_000, 0), (0, 0), (WAIT_MS_MAX, WAIT_MS_MAX // 1_000), (WAIT_MS_MAX + 1, 0)],
-)
-def test_difference_that_is_no_wait_is_ignored(nodes, waited_ms, seconds):
+def test_relative_time_to_live_is_not_shortened(nodes):
     cluster, node = nodes
+    writes = [EXPIRY, {"op": "set_deadline", "key": KEY, "ttl_ms": TTL_MS}]
 
-    cluster.ask(node, **expiry(waited_ms))
-
-    assert subtracted_seconds(cluster, node) == seconds
+    assert cluster.ask(node, "group", do=writes, waited_ms=7_100)["ok"]
+    assert subtracted_seconds(cluster, node) == 0
 
 
 def test_later_retry_gets_the_first_result(nodes):
     cluster, node = nodes
-    request = expiry(7_000) | {"session": open_session(cluster, node), "seq": 1, "if_ttl": False}
-    assert cluster.ask(node, **request)["changed"]
-    cluster.process(cluster.elect()).server.router._entries._wall_clock = lambda: NOW_MS / 1_000 + 9
+    request = {"do": [EXPIRY | {"if_ttl": False}], "session": open_session(cluster, node), "seq": 1}
 
-    assert cluster.ask(node, **request)["changed"]
+    for waited_ms in (7_100, 9_100):
+        assert cluster.ask(node, "group", **request, waited_ms=waited_ms)["results"][0]["changed"]
     assert subtracted_seconds(cluster, node) == 7
-
-
-def test_chunk_of_a_large_transaction_counts_from_its_begin(nodes):
-    cluster, node = nodes
-    steps = [("begin", {"databases": [0]}), ("execute", {"do": [expiry(7_000)]}), ("commit", {})]
-
-    for step, fields in steps:
-        assert cluster.ask(node, "redis_transaction", step=step, transaction=1, **fields)["ok"]
-
-    assert subtracted_seconds(cluster, node) == 0
