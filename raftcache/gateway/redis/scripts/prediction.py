@@ -7,13 +7,15 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from .messages import Details
+from .messages import Details, Script
+from .steps import Step
 
 DETAILED_RUNS: Final = 16
 """After a run has needed metadata or pages of its keys, this many runs prefetch them."""
 BARRIER_RUNS: Final = 32
 """After a conflict, this many runs that declare one of the same keys begin with a write barrier."""
 _CONTENDED_MAX: Final = 10_000
+_WRITERS_MAX: Final = 10_000
 SCORE_MIN: Final = 5
 SCORE_MAX: Final = 8
 """An undeclared key is prefetched if its score is at least ``SCORE_MIN``.
@@ -31,6 +33,8 @@ class Predictor:
         self._stats_runs = 0
         self._pages_runs = 0
         self._barrier_runs: dict[bytes, int] = {}
+        self._writers: set[str] = set()
+        """The digests of the scripts that have written."""
         self._scores: dict[frozenset[bytes], dict[bytes, int]] = {}
         self.barrier_seconds = 0.0
         """The duration of the last run that had a conflict or a write barrier."""
@@ -64,6 +68,17 @@ class Predictor:
         self._scores[declared] = dict((+scores).most_common(_RECURRING_MAX))
         if len(self._scores) > _RECURRING_MAX:
             del self._scores[next(iter(self._scores))]
+
+    def note_writers(self, steps: Iterable[Step]) -> None:
+        """Record the steps of the transactions that have written."""
+        if len(self._writers) > _WRITERS_MAX:
+            self._writers.clear()
+        self._writers.update([step.task.digest for step in steps if isinstance(step.task, Script)])
+
+    def expects_write(self, step: Step) -> bool:
+        """Return whether a step is a write command, or a script that has written before."""
+        task = step.task
+        return step.may_write and (not isinstance(task, Script) or task.digest in self._writers)
 
     def note_conflict(self, declared: Iterable[bytes]) -> None:
         """Record that a run with these keys has conflicted with another write."""

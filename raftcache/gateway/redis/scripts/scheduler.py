@@ -10,7 +10,7 @@ It goes through these steps:
 3. One request to the cluster applies all their writes, on condition that what they have read is
    unchanged (group commit). Only then do they get their replies.
 4. If something has changed, that is a conflict: nothing is applied, and the group runs again while
-   a write barrier delays other writes (``barrier``).
+   a write barrier delays other writes (``barrier``). A group that only reads gets no barrier.
 
 A transaction leaves the scheduler if it turns out long or large, if it conflicts again, or if its
 database is locked (``attempts``).
@@ -222,6 +222,9 @@ class Scheduler:
                 batch.conflict = None
                 _remove_blocked(group, finished.changes.writes)
                 return _Attempt.ABANDONED
+            self._predictor.note_writers(
+                step for member in group if member.has_written for step in member.steps
+            )
             batch.conflict, batch.checked = None, []
             if outcome is not CONFLICT:
                 responder.count_calls(finished)
@@ -244,17 +247,26 @@ class Scheduler:
     async def _acquire_if_contended(
         self, batch: Batch, group: list[Transaction], barrier: WriteBarrier
     ) -> None:
-        rights = group[0].rights
-        if not rights.role_writes:
+        if not self._may_use_barrier(group):
             return
         declared = (key for member in group for key in member.keys)
         if batch.conflict:
             await barrier.acquire(*batch.conflict)
-        elif rights.may_write and (keys := self._predictor.take_contended(declared)):
+        elif keys := self._predictor.take_contended(declared):
             await barrier.acquire(keys, self._predictor.barrier_seconds)
             # Gateways take turns, so newly arrived transactions would wait a whole round.
             self._fill(batch)
             group[:] = batch.next_group() or group
+
+    def _may_use_barrier(self, group: list[Transaction]) -> bool:
+        """Return whether a group may delay other writes.
+
+        A group that only reads uses a read-only large transaction instead, if the nodes allow that.
+        """
+        steps = (step for member in group for step in member.steps)
+        return group[0].rights.role_writes and (
+            group[0].refusal is not None or any(map(self._predictor.expects_write, steps))
+        )
 
     async def _run(
         self, batch: Batch, group: list[Transaction], responder: Responder, expected: list[bytes]

@@ -73,3 +73,20 @@ def test_undeclared_keys_that_recur_are_fetched_with_the_declared_ones_while_the
 
     assert fetched_first("GET a") == ""
     assert cluster.store.values[b"redis/0/a"] == b"5"
+
+
+def test_script_that_only_reads_requests_no_barrier_after_a_conflict(cluster):
+    reads = "return redis.call('GET', '0' .. redis.call('GET', 'a'))"
+    cluster.before(lambda request: request["op"] != "redis_hold", INCREMENT)
+
+    assert cluster.wire.ask("EVAL", reads, 0) == b"$-1\r\n"
+    assert not any(map(is_hold, cluster.node.requests))
+
+
+def test_script_that_only_reads_requests_no_barrier_for_a_contended_key(cluster):
+    cluster.before(is_write, INCREMENT, once=True)
+    cluster.wire.ask(*script("INCR a"))
+    cluster.forget_requests()
+
+    assert cluster.wire.ask("EVAL", "return redis.call('GET', 'a')", 1, "lock") == b"$1\r\n2\r\n"
+    assert not any(map(is_hold, cluster.node.requests))
