@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable
+from functools import cache
 from typing import Final, NamedTuple
 
 
@@ -22,8 +23,14 @@ class KeyPattern(NamedTuple):
         """Return whether a key is of this kind."""
         if key_type != self.type or self.marker not in name:
             return False
-        whole_name = self.before + re.escape(self.marker) + self.after
-        return bool(re.fullmatch(whole_name, name, re.DOTALL) and re.search(self.element, element))
+        for_name, for_element = _compile(self)
+        return bool(for_name.fullmatch(name) and for_element.search(element))
+
+
+@cache
+def _compile(pattern: KeyPattern) -> tuple[re.Pattern[bytes], re.Pattern[bytes]]:
+    whole_name = pattern.before + re.escape(pattern.marker) + pattern.after
+    return re.compile(whole_name, re.DOTALL), re.compile(pattern.element)
 
 
 class IdPattern(NamedTuple):
@@ -50,7 +57,7 @@ class Library(NamedTuple):
     tested_version: str
 
     # Job databases
-    keys: tuple[KeyPattern, ...]
+    keys: tuple[KeyPattern, ...] = ()
     """The keys that only this library writes."""
     idle_keys: tuple[KeyPattern, ...] = ()
     """The keys that identify the library while its queues are empty, but that hold no jobs."""
@@ -91,8 +98,8 @@ class Library(NamedTuple):
     """Where a worker records its own ID, or the ID of a job that it has taken."""
     sender_ids: tuple[IdPattern, ...] = ()
     """Where other connections of that worker repeat the ID."""
-    retries: KeyPattern | None = None
-    """A failed job that is sent again on a connection that writes nothing else."""
+    follow_ups: tuple[KeyPattern, ...] = ()
+    """The retries and further jobs that a job sends, on a connection that writes nothing else."""
     schedule: KeyPattern | None = None
     """Workers move jobs that are not due into this key, where the jobs need much more memory."""
 
@@ -105,6 +112,9 @@ _CELERY_BINDING: Final = b"_kombu.binding."
 _CELERY_SEPARATOR: Final = b"\x06\x16"
 _CELERY_RETRY: Final = KeyPattern(
     "list", b"", _ANY, element=rb'"retries": ?[1-9](?s:(?!"retries").)*?"delivery_tag": ?"'
+)
+_CELERY_CHILD: Final = KeyPattern(
+    "list", b"", _ANY, element=rb'"parent_id": ?"(?s:(?!"parent_id").)*?"delivery_tag": ?"'
 )
 _DRAMATIQ_HEARTBEATS: Final = KeyPattern("zset", b":__heartbeats__", _ANY)
 _HUEY_SCHEDULE: Final = KeyPattern("zset", b"huey.schedule.", after=_ANY)
@@ -142,7 +152,7 @@ LIBRARIES: Final = (
             IdPattern(KeyPattern("list", b"", _ANY), rb'"parent_id": ?' + _ID),
             IdPattern(_CELERY_RETRY, rb'"id": ?' + _ID),
         ),
-        retries=_CELERY_RETRY,
+        follow_ups=(_CELERY_RETRY, _CELERY_CHILD),
     ),
     Library(
         "RQ",
@@ -240,6 +250,16 @@ LIBRARIES: Final = (
             _SIDEKIQ_RETRIES,
             KeyPattern("zset", b"dead", _NAMESPACE, element=_SIDEKIQ_JOB),
         ),
+    ),
+    Library(
+        "arq",
+        "0.28",
+        worker_keys=(KeyPattern("string", b"arq:", after=rb"(in-progress|retry|result):.+"),),
+    ),
+    Library(
+        "SAQ",
+        "0.26",
+        worker_keys=(KeyPattern("string", b"saq:", after=rb"(?!job:).+:(schedule|sweep)"),),
     ),
 )
 

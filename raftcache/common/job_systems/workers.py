@@ -38,7 +38,7 @@ class KeyKind:
 
 WORKER_KEYS: Final = KeyKind(key for library in LIBRARIES for key in library.worker_keys)
 SHARED_KEYS: Final = KeyKind(key for library in LIBRARIES for key in library.shared_keys)
-RETRIES: Final = KeyKind(library.retries for library in LIBRARIES)
+FOLLOW_UPS: Final = KeyKind(key for library in LIBRARIES for key in library.follow_ups)
 SCHEDULES: Final = KeyKind(library.schedule for library in LIBRARIES)
 _TAKEN_IDS: Final = [library.taken_ids for library in LIBRARIES if library.taken_ids]
 _SENDER_IDS: Final = [pattern for library in LIBRARIES for pattern in library.sender_ids]
@@ -47,7 +47,7 @@ _SENDER_IDS: Final = [pattern for library in LIBRARIES for pattern in library.se
 class WorkerIds:
     """The IDs that workers have recorded most recently: their own, and the IDs of taken jobs.
 
-    Any producer can claim that a job has sent its payload. The claim counts only with such an ID.
+    Any producer can claim that a job has sent its payload. Only such an ID proves the claim.
     """
 
     def __init__(self) -> None:

@@ -184,7 +184,7 @@ class Backend:
         entry = Entry(operations, len(operations), size, deliver, deadline, needs_revisions, lane)
         if deadline.callers:
             if len(deadline.callers) == 1 and lane is not _READS:
-                self.job_writes.note_workers(deadline.callers, operations)
+                entry.deliver = self.job_writes.observe(deadline.callers[0], operations, deliver)
             self._attempt(replace(entry, deliver=partial(self._deliver_or_retry, entry)))
         elif self.reservations or self.locks:
             self._attempt(entry)
@@ -390,6 +390,8 @@ class Backend:
                         return await self.send(operation["op"], fields, deadline, writes=writes)
                 await self.locks.refresh()
 
+        if writes and len(deadline.callers) == 1:
+            self.job_writes.note_workers(deadline.callers, [operation])
         deadline.begin_request()
         return await self.quorum.retry(attempt, deadline, writes=writes)
 

@@ -9,14 +9,14 @@ its kind. A merged request may not use the reserve. If it is refused, it is spli
 after any refusal. A worker's write is never refused: when the reserve is used up, the write waits.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from time import monotonic
 from typing import Final, NamedTuple
 
 from ....client.raw import Fields
 from ....common.job_systems.queues import has_replies
 from ....common.job_systems.workers import (
-    RETRIES,
+    FOLLOW_UPS,
     SCHEDULES,
     SHARED_KEYS,
     WORKER_KEYS,
@@ -27,6 +27,7 @@ from ....errors import Overloaded, OverQuota, RequestError
 from ....operations import JobWrite
 from ....store.collections import actions
 from ..commands.effects import SMALL_OPERATIONS, flattened
+from .batches import Outcome
 from .deadline import Caller, Callers, Deadline
 
 YIELD_SECONDS: Final = 2.0
@@ -55,8 +56,27 @@ class JobWrites:
 
     def __init__(self) -> None:
         self._worker_ids = WorkerIds()
+        self._has_seen_worker = False
         self._refused: dict[int, Caller] = {}
         """The callers whose writes have waited for memory most recently, by the write's hash."""
+
+    def observe(
+        self, caller: Caller, operations: list[Fields], deliver: Callable[[Outcome], None]
+    ) -> Callable[[Outcome], None]:
+        """Like :meth:`note_workers`. Return a replacement for ``deliver`` that sees the outcome."""
+        removed_earlier = caller.removed_from
+        self.note_workers((caller,), operations)
+        if caller.removed_from is None or caller.is_worker:
+            return deliver
+
+        def note_and_deliver(outcome: Outcome) -> None:
+            if isinstance(outcome, list) and _has_effect(outcome):
+                self.on_accepted((caller,), operations)
+            else:
+                caller.removed_from = removed_earlier
+            deliver(outcome)
+
+        return note_and_deliver
 
     def note_workers(self, callers: Callers, operations: list[Fields]) -> None:
         """Record what the operations show about their callers."""
@@ -64,13 +84,14 @@ class JobWrites:
         for write in writes:
             self._worker_ids.learn(write.key)
         if all(caller.is_worker for caller in callers):
+            self._has_seen_worker = True
             return
         removals = _job_removals(writes)
         is_alone = len({*callers}) == 1
         if is_alone and self._refused:
             self._note_reconnect(callers[0], writes)
         if is_alone and (any(map(_pops, removals)) or any(map(self._shows_worker, writes))):
-            callers[0].is_worker = True
+            callers[0].is_worker = self._has_seen_worker = True
         may_include_producer = not is_alone and any(map(_adds_job, writes))
         for removal in removals:
             if removal.key.type == "zset" and not may_include_producer:
@@ -84,6 +105,8 @@ class JobWrites:
         caller, writes = callers[0], _writes_of(operations)
         if _is_of_worker(caller, writes):
             return "delayed_job" if _yields_to_scheduler(caller, writes) else "worker"
+        if self._has_seen_worker and _may_be_follow_up(writes):
+            return "delayed_job"  # At the limit, all workers could wait for each other.
         if any(isinstance(write.action, _PUSHES) for write in writes):
             return "new_job"
         return "delayed_job" if any(map(_adds_job, writes)) else "other"
@@ -108,9 +131,9 @@ class JobWrites:
         Several commands are split first, because an early command may free memory for the rest.
         """
         caller, writes = deadline.callers[0], _writes_of(operations)
-        # The worker may have taken the job at another gateway. An error would lose the job.
-        may_be_retry = any(RETRIES.includes(write.key) for write in writes)
-        if deadline.is_divisible or not (_is_of_worker(caller, writes) or may_be_retry):
+        if deadline.is_divisible or not (
+            _is_of_worker(caller, writes) or _may_be_follow_up(writes)
+        ):
             return error
         caller.lacks_memory = True
         caller.refused_since = caller.refused_since or monotonic()
@@ -123,8 +146,10 @@ class JobWrites:
         """Record that the writes of these callers no longer wait for memory."""
         for caller in callers:
             caller.refused_since = None
-        if len({*callers}) == 1 and any(map(_adds_job, _writes_of(operations))):
-            callers[0].removed_from = None
+        if len({*callers}) == 1 and callers[0].removed_from is not None:
+            writes = _writes_of(operations)
+            if any(map(_adds_job, writes)) and not _job_removals(writes):
+                callers[0].removed_from = None
 
     def _note_reconnect(self, caller: Caller, writes: list[_Write]) -> None:
         """Recognize a worker that has timed out, and sends its write again on a new connection."""
@@ -153,6 +178,14 @@ def _is_of_worker(caller: Caller, writes: list[_Write]) -> bool:
     return bool(stored) and all(map(SHARED_KEYS.includes, stored))
 
 
+def _may_be_follow_up(writes: list[_Write]) -> bool:
+    """Return whether a payload claims that a running job sends it.
+
+    The worker may have taken that job at another gateway, so an error could lose a job.
+    """
+    return any(FOLLOW_UPS.includes(write.key) for write in writes)
+
+
 def _yields_to_scheduler(caller: Caller, writes: list[_Write]) -> bool:
     if caller.refused_since is not None and monotonic() - caller.refused_since > YIELD_SECONDS:
         return False
@@ -171,6 +204,15 @@ def _job_removals(writes: list[_Write]) -> list[_Write]:
     # A producer may remove an older copy of its job from the same key.
     added = _keys_with_new_jobs(writes) if removals else ()
     return [removal for removal in removals if removal.key.name not in added]
+
+
+def _has_effect(results: list[Fields]) -> bool:
+    """Return whether any operation has succeeded, other than a removal that found nothing."""
+    return any(
+        _has_effect(result["results"]) if "results" in result else result.get("count") != 0
+        for result in results
+        if result["ok"]
+    )
 
 
 def _keys_with_new_jobs(writes: list[_Write]) -> set[bytes]:

@@ -112,7 +112,12 @@ def test_the_commands_before_a_waiting_write_are_executed(cluster, wire, pipelin
         ("LMOVE queue running LEFT LEFT", "SADD any job"),
         ("ZPOPMIN queue", "SADD any job"),
         (TAKE_DUE_JOB, "LPUSH queue job"),
-        ("ZREM queue job", "HSET results job 1"),
+        ("ZREM due job", "HSET results job 1"),
+        ("ZREM due job", "LPUSH queue job"),
+        ("ZREMRANGEBYSCORE due 0 1", "LPUSH queue job"),
+        ("MULTI; ZREM due job; ZADD running 1 job; EXEC", "LPUSH queue job"),
+        ("PSETEX arq:in-progress:1 60000 1", "ZADD arq:queue 1 job"),
+        ("SETEX saq:shop:schedule 60 1", "RPUSH saq:shop:queued job"),
         ("PING", "HSET rq:worker:first state busy"),
         ("SET celery-task-meta-1 result", "ZADD celery-taskset-meta-2.j 1 result"),
         ("SET {shop}:mail:stalled-check 1", "SADD any job"),
@@ -124,6 +129,7 @@ def test_the_commands_before_a_waiting_write_are_executed(cluster, wire, pipelin
     ],
 )
 def test_a_worker_is_recognized(cluster, wire, earlier, write):
+    run(cluster.connect(JOBS), "ZADD due 1 job")
     run(wire, earlier)
     start_waiting(cluster, wire, write)
 
@@ -162,15 +168,20 @@ def test_a_job_that_a_running_job_sends_on_another_connection_waits(cluster, wir
         ("RPOPLPUSH dramatiq-results:1 dramatiq-results:1", "LPUSH queue job"),
         ("LREM queue 1 job", "LPUSH other job"),
         ("ZREM later job", "ZADD later 2 job"),
+        ("ZREM later absent", "LPUSH queue job"),
+        ("ZREMRANGEBYSCORE finished 0 1", "LPUSH queue job"),
+        ("PING", """LPUSH celery '{"parent_id": null, "delivery_tag": "2"}'"""),
     ],
 )
 def test_a_producer_beside_a_worker_is_refused(cluster, wire, earlier, write):
-    run(cluster.connect(JOBS), RECORD_TASK)
+    run(cluster.connect(JOBS), f"{RECORD_TASK}; ZADD later 1 job")
     run(wire, earlier)
     use_up_reserve(cluster)
+    send(wire, write)
+    wait_until(lambda: kinds(cluster), "the write is retried")
 
-    assert run(wire, write)[0].startswith(b"-OOM")
     assert "worker" not in kinds(cluster)
+    assert wire.read().startswith(b"-OOM")
 
 
 def test_a_worker_that_repeats_its_waiting_write_on_a_new_connection_waits_again(cluster, wire):
@@ -188,15 +199,28 @@ def test_a_worker_that_repeats_its_waiting_write_on_a_new_connection_waits_again
     assert again.read() == ONE
 
 
-def test_the_retry_of_a_job_from_another_gateway_waits_without_the_reserve(cluster, wire):
+@pytest.mark.parametrize("sender", ['"id": "unknown", "retries": 1', '"parent_id": "unknown"'])
+@pytest.mark.parametrize(("earlier", "kind"), [("PING", "new_job"), (RECORD_TASK, "delayed_job")])
+def test_a_job_from_a_job_at_another_gateway_waits(cluster, wire, sender, earlier, kind):
+    run(cluster.connect(JOBS), earlier)
     use_up_reserve(cluster)
-    send(wire, """LPUSH celery '{"id": "unknown", "retries": 1, "delivery_tag": "2"}'""")
-    wait_until(lambda: len(kinds(cluster)) > 1, "the write is retried")
+    send(wire, f"""LPUSH celery '{{{sender}, "delivery_tag": "2"}}'""")
+    wait_until(lambda: len(kinds(cluster)) > 1 or has_reply(wire), "the write is retried")
 
     cluster.recover()
 
     assert wire.read() == ONE
-    assert {*kinds(cluster)} == {"new_job"}
+    assert {*kinds(cluster)} == {kind}
+
+
+def test_a_worker_is_recognized_by_a_long_transaction(cluster, wire):
+    queued = "MULTI; HSET rq:worker:first state busy; " + "RPUSH log line; " * 300
+    refuse_lines(cluster)
+    send(wire, queued + "EXEC")
+
+    wait_until(lambda: kinds(cluster), "the write is retried")
+
+    assert kinds(cluster)[0] == "worker"
 
 
 def test_a_move_into_a_schedule_leaves_the_reserve_to_the_scheduler_at_first(cluster, wire):
@@ -217,6 +241,25 @@ def test_only_the_first_push_after_taking_a_due_job_waits(cluster, wire):
     use_up_reserve(cluster)
 
     assert wire.ask("LPUSH", "queue", "new").startswith(b"-OOM")
+
+
+@pytest.mark.parametrize("push", ["RPUSH log line", f"{PUSH_SCRIPT} 1"])
+def test_a_job_that_was_requeued_before_the_memory_was_full_no_longer_counts(cluster, wire, push):
+    run(wire, TAKE_DUE_JOB)
+    run(wire, push)
+    use_up_reserve(cluster)
+    send(wire, "LPUSH queue new")
+
+    wait_until(lambda: kinds(cluster), "the write is retried")
+
+    assert kinds(cluster)[0] == "new_job"
+
+
+def test_a_removal_without_effect_does_not_hide_an_earlier_removal(cluster, wire):
+    run(wire, TAKE_DUE_JOB)
+    run(wire, "ZREM later absent")
+
+    start_waiting(cluster, wire, "LPUSH queue job")
 
 
 def lose_request(cluster):
