@@ -48,7 +48,7 @@ from .command_queue import LEFT_MS, BatchingDelay, CommandQueue, Entry, Lane
 from .database_locks import DatabaseLocks, LockedError, MustWaitError
 from .deadline import Deadline
 from .deferred_writes import DeferredWrites
-from .job_writes import JobWrites
+from .job_writes import JobWrites, count_requeued_jobs
 from .quorum import Quorum
 from .reservations import Reservation, Reservations
 
@@ -390,10 +390,14 @@ class Backend:
                         return await self.send(operation["op"], fields, deadline, writes=writes)
                 await self.locks.refresh()
 
-        if writes and len(deadline.callers) == 1:
+        is_observed = writes and len(deadline.callers) == 1
+        if is_observed:
             self.job_writes.note_workers(deadline.callers, [operation])
         deadline.begin_request()
-        return await self.quorum.retry(attempt, deadline, writes=writes)
+        reply = await self.quorum.retry(attempt, deadline, writes=writes)
+        if is_observed and operation["op"] != TRANSACTION_OP:
+            count_requeued_jobs(deadline.callers[0], [operation], [reply])
+        return reply
 
     async def send(self, op: str, fields: Fields, deadline: Deadline, *, writes: bool) -> Fields:
         """Send a request immediately, and return its reply.
@@ -424,7 +428,7 @@ class Backend:
                 raise
             else:
                 if job_operations and "job_write" in fields:
-                    self.job_writes.on_accepted(callers, job_operations)
+                    self.job_writes.on_accepted(callers)
                 return reply
         raise self.quorum.report_not_sent()
 

@@ -26,6 +26,8 @@ class Caller:
         """Whether the client has ever taken a job, or waited for a job (``job_writes``)."""
         self.removed_from: bytes | None = None
         """The sorted set from which the client has removed a job that it may still requeue."""
+        self.removed_jobs = 0
+        """How many of the jobs that it has removed it may still requeue."""
         self.refused_since: float | None = None
         """Since when the client's current write has been waiting for memory."""
         self.lacks_memory = False

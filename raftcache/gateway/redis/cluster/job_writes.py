@@ -71,7 +71,7 @@ class JobWrites:
 
         def note_and_deliver(outcome: Outcome) -> None:
             if isinstance(outcome, list) and _has_effect(outcome):
-                self.on_accepted((caller,), operations)
+                count_requeued_jobs(caller, operations, outcome)
             else:
                 caller.removed_from = removed_earlier
             deliver(outcome)
@@ -142,14 +142,10 @@ class JobWrites:
             del self._refused[next(iter(self._refused))]
         return Overloaded(str(error), applied="no")
 
-    def on_accepted(self, callers: Callers, operations: list[Fields]) -> None:
+    def on_accepted(self, callers: Callers) -> None:
         """Record that the writes of these callers no longer wait for memory."""
         for caller in callers:
             caller.refused_since = None
-        if len({*callers}) == 1 and callers[0].removed_from is not None:
-            writes = _writes_of(operations)
-            if any(map(_adds_job, writes)) and not _job_removals(writes):
-                callers[0].removed_from = None
 
     def _note_reconnect(self, caller: Caller, writes: list[_Write]) -> None:
         """Recognize a worker that has timed out, and sends its write again on a new connection."""
@@ -166,6 +162,20 @@ def note_blocking_pop(callers: Callers, keys: Iterable[bytes]) -> None:
     """Record that the callers wait for the elements of these keys."""
     for caller in callers:
         caller.is_worker = caller.is_worker or not all(map(has_replies, map(_name_of, keys)))
+
+
+def count_requeued_jobs(caller: Caller, operations: list[Fields], results: list[Fields]) -> None:
+    """After a write, record whether a scheduler has added as many jobs as it has removed."""
+    if caller.removed_from is None:
+        return
+    writes = _writes_of(operations)
+    added = sum(map(_added_jobs, writes))
+    if _job_removals(writes):
+        caller.removed_jobs += 0 if added else _total_count(results)
+    elif added:
+        caller.removed_jobs = max(0, caller.removed_jobs - added)
+        if not caller.removed_jobs:
+            caller.removed_from = None
 
 
 def _is_of_worker(caller: Caller, writes: list[_Write]) -> bool:
@@ -213,6 +223,17 @@ def _has_effect(results: list[Fields]) -> bool:
         for result in results
         if result["ok"]
     )
+
+
+def _total_count(results: list[Fields]) -> int:
+    return sum(
+        _total_count(result["results"]) if "results" in result else result.get("count", 0)
+        for result in results
+    )
+
+
+def _added_jobs(write: _Write) -> int:
+    return len(write.action.elements) if type(write.action) is actions.Push else _adds_job(write)
 
 
 def _keys_with_new_jobs(writes: list[_Write]) -> set[bytes]:

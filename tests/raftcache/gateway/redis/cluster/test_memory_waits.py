@@ -243,6 +243,36 @@ def test_only_the_first_push_after_taking_a_due_job_waits(cluster, wire):
     assert wire.ask("LPUSH", "queue", "new").startswith(b"-OOM")
 
 
+@pytest.mark.parametrize("push", ["RPUSH log line", f"{PUSH_SCRIPT} 1", "MULTI; RPUSH log x; EXEC"])
+@pytest.mark.parametrize(
+    "removal",
+    [
+        "ZREM later a b c absent",
+        "ZREM later a; ZREM later b; ZREM later c",
+        "ZREMRANGEBYSCORE later 0 3",
+        """EVAL "return redis.call('ZREM', KEYS[1], 'a', 'b', 'c')" 1 later""",
+    ],
+)
+def test_a_scheduler_is_a_worker_until_it_has_requeued_each_job(cluster, wire, removal, push):
+    run(wire, "ZADD later 1 a 2 b 3 c 4 d")
+    run(wire, removal)
+    run(wire, push)
+    for _ in range(2):
+        refusals = kinds(cluster).count("worker")
+        use_up_reserve(cluster)
+        send(wire, "LPUSH queue job")
+        wait_until(
+            lambda before=refusals: kinds(cluster).count("worker") > before + 1 or has_reply(wire),
+            "the push is retried",
+        )
+        cluster.recover()
+        assert wire.read().startswith(b":")
+
+    use_up_reserve(cluster)
+
+    assert wire.ask("LPUSH", "queue", "new").startswith(b"-OOM")
+
+
 @pytest.mark.parametrize("push", ["RPUSH log line", f"{PUSH_SCRIPT} 1"])
 def test_a_job_that_was_requeued_before_the_memory_was_full_no_longer_counts(cluster, wire, push):
     run(wire, TAKE_DUE_JOB)
