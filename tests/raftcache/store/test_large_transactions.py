@@ -12,25 +12,10 @@ from raftcache.store.state import open_transactions
 
 from .elements import Store, add_scores, pop, push, write
 from .snapshots import assert_same, at, rest_of, restored, slices_of
+from .transaction_steps import begin, execute, put, step
 
 A, B, C, LIST = (b"redis/0/" + name for name in (b"a", b"b", b"c", b"list"))
 KEYS = {"op": "range", "prefix": b"redis/0/", "keys_only": True}
-
-
-def step(store, name, number=1, **fields):
-    return store(op="redis_transaction", step=name, transaction=number, **fields)
-
-
-def begin(store, number=1, databases=(0,), **fields):
-    return step(store, "begin", number, databases=databases, **fields)["succeeded"]
-
-
-def execute(store, *operations, number=1):
-    return step(store, "execute", number, do=operations)["results"]
-
-
-def put(key, value=b"1", **fields):
-    return {"op": "set", "key": key, "value": value, **fields}
 
 
 def get(key):

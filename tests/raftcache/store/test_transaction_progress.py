@@ -11,7 +11,7 @@ from raftcache.store.state.open_transactions import FREED_ITEMS
 
 from .elements import Store
 from .snapshots import at
-from .test_large_transactions import begin, execute, put, step
+from .transaction_steps import begin, execute, put, step
 
 OLD_KEYS = [b"redis/0/old%d" % number for number in range(4 * FREED_ITEMS)]
 NEW_KEYS = [b"redis/0/new%d" % number for number in range(4 * FREED_ITEMS)]
