@@ -125,7 +125,7 @@ class BaseFinder:
     """
 
     def __init__(self, versions: Iterable[Collection]) -> None:
-        large = {id(each.root): each for each in versions if isinstance(each.root, Branch)}
+        large = {each.root.digest: each for each in versions if isinstance(each.root, Branch)}
         self._digests = {
             page.digest for each in large.values() for part in _parts_of(each) for page in part
         }

@@ -118,6 +118,8 @@ ALLOWED_IMPORTS = {
 ALLOWED_NAMES = {("math", "isnan"), ("msgspec.structs", "replace"), ("sys", "maxsize")}
 WITH_SCORES = {"actions.py", "outcome.py", "scores.py", "sorted_sets.py", "unacknowledged_pops.py"}
 """Scores are floats. They are only compared and added, which IEEE 754 defines exactly."""
+WITH_IDENTITIES = {"tree.py"}
+"""It finds the pages that one action has replaced. Identities are only compared for equality."""
 
 
 @pytest.mark.parametrize("path", sorted(STORE.rglob("*.py")), ids=lambda path: path.name)
@@ -139,5 +141,7 @@ def test_store_source_uses_no_clock_randomness_or_floats(path: Path) -> None:
 
     if path.name in WITH_SCORES:
         called.discard("float")
+    if path.name in WITH_IDENTITIES:
+        called.discard("id")
     assert imported <= ALLOWED_IMPORTS
     assert not called & {"hash", "id", "open", "__import__", "eval", "exec", "float", "input"}
