@@ -9,6 +9,8 @@ from .libraries import LIBRARIES, IdPattern, KeyPattern
 
 IDS_MAX: Final = 50_000
 """How many IDs of workers and of taken jobs a gateway remembers."""
+ARGUMENT_ID_BYTES: Final = range(32, 129)
+"""The lengths of the arguments that can be such an ID. A shorter argument may match by chance."""
 
 
 class KeyWrite(NamedTuple):
@@ -67,6 +69,12 @@ class WorkerIds:
         if not (self._ids and write.element):
             return False
         return any(_id_in(write, pattern) in self._ids for pattern in _SENDER_IDS)
+
+    def is_among(self, arguments: Iterable[bytes]) -> bool:
+        """Return whether any argument of a script is the ID of a known worker or job."""
+        return bool(self._ids) and any(
+            len(argument) in ARGUMENT_ID_BYTES and argument in self._ids for argument in arguments
+        )
 
 
 def _id_in(write: KeyWrite, pattern: IdPattern) -> bytes | None:

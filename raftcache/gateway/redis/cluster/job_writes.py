@@ -98,6 +98,10 @@ class JobWrites:
                 for caller in callers:
                     caller.removed_from = removal.key.name
 
+    def note_script(self, caller: Caller, arguments: list[bytes]) -> None:
+        """Record that a script names a worker. Its writes may not, if they change nothing."""
+        caller.is_worker = caller.is_worker or self._worker_ids.is_among(arguments)
+
     def kind_of(self, callers: Callers, operations: list[Fields]) -> JobWrite:
         """Return the kind of a write, after :meth:`note_workers` has seen it."""
         if len({*callers}) > 1:

@@ -10,7 +10,7 @@ from ..cluster.deadline import Deadline
 from ..commands.plans import Plan, guarded, ok
 from ..resp.replies import OK, Reply, Status
 from .barrier import WriteBarrier
-from .messages import Finished, restore_actions
+from .messages import Finished, Script, restore_actions
 from .transactions import Transaction
 
 CONFLICT: Final = Status(b"CONFLICT")
@@ -45,16 +45,23 @@ async def commit_group(
         raise TooLarge("the writes are too much work for one request", applied="no")
     for transaction in group:
         transaction.is_committing = bool(changes.writes)
-    writers = [
-        caller for member in group if member.has_written for caller in member.deadline.callers
-    ]
-    backend.job_writes.note_workers((*dict.fromkeys(writers),), changes.writes)
+    _note_workers(backend, [member for member in group if member.has_written], changes.writes)
     deadline = backend.new_deadline()
     if changes.writes:
         deadline = Deadline.shared([member.deadline for member in group])
         deadline.waits_for_locks_until = 0
     conditions = changes.conditions + changes.ranges
     return await _send(backend, first.conditions, conditions, changes.writes, barrier, deadline)
+
+
+def _note_workers(backend: Backend, writers: list[Transaction], writes: list[Fields]) -> None:
+    callers = [caller for writer in writers for caller in writer.deadline.callers]
+    backend.job_writes.note_workers((*dict.fromkeys(callers),), writes)
+    for writer in writers:
+        for caller in writer.deadline.callers:
+            for step in writer.steps:
+                if isinstance(step.task, Script):
+                    backend.job_writes.note_script(caller, step.task.arguments)
 
 
 async def _send(

@@ -1,5 +1,6 @@
 """A full job database refuses the writes of producers, but accepts the writes of workers."""
 
+import itertools
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from uuid import uuid4
@@ -100,7 +101,10 @@ def test_a_connection_that_has_only_waited_for_a_job_is_a_worker(connect):
         assert worker.lpush("queue", JOB)
 
 
-def test_each_connection_of_a_dramatiq_worker_may_enqueue(connect):
+@pytest.mark.parametrize("clock", [itertools.count, itertools.repeat], ids=["later", "same time"])
+def test_each_connection_of_a_dramatiq_worker_may_enqueue(connect, clock, monkeypatch):
+    # Within one millisecond, the heartbeat in a script changes nothing.
+    monkeypatch.setattr("dramatiq.brokers.redis.current_millis", clock(1_000_000).__next__)
     message = dramatiq.Message("default", "task", (JOB,), {}, {})
     with connect() as of_sender, connect() as of_worker:
         sender, worker = RedisBroker(client=of_sender), RedisBroker(client=of_worker)
