@@ -45,6 +45,12 @@ class HeldTransaction:
         """How often the transaction has begun. It runs again if the nodes have lost it."""
         return len([*self._folder.glob("began-*")])
 
+    @property
+    def number(self):
+        """The number of its only attempt."""
+        [began] = self._folder.glob("began-*")
+        return int(began.name.removeprefix("began-"))
+
     def advance(self):
         (self._folder / f"hold-{EARLY_CHUNK}").unlink(missing_ok=True)
         wait_until((self._folder / f"held-{LATE_CHUNK}").exists, "more chunks are staged")
@@ -255,6 +261,8 @@ def test_death_of_the_gateway_frees_the_lock_and_the_memory(tmp_path, begin):
             locks = nodes.done(leader, "redis_transaction", step="locks")["databases"]
             return locks, nodes.done(leader, "status")["sizes"]["bytes"]
 
+        # The gateway would reserve the memory only after the last chunk.
+        nodes.done(leader, "redis_transaction", step="reserve", transaction=transaction.number)
         locks, reserved_bytes = locks_and_memory()
         assert locks == [JOB_DATABASE]
 
