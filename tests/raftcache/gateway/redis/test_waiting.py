@@ -244,8 +244,12 @@ def with_time(template, seconds):
 
 
 def run_after_a_wait(cluster, wire, reason, text):
+    run(wire, script("GET k"))  # A script would time out if its process started during the wait.
+    cluster.forget_requests()
     with reason(cluster):
         count = send(wire, text)
+        if reason is lock:
+            wait_until(lambda: cluster.writes, "the write has met the lock")
         await_arrival(cluster)
         if reason is lost_request:
             cluster.await_delayed()
