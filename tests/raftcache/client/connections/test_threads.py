@@ -13,6 +13,7 @@ from raftcache.client.requests.sessions import WINDOW
 from tests.support.fake_node import FakeNode, Request
 from tests.support.memory_node import serving
 from tests.support.memory_store import MemoryStore
+from tests.support.waiting import wait_until
 
 
 class Stall:
@@ -30,8 +31,8 @@ class Stall:
 
 
 @contextmanager
-def stuck(call: Callable[[], object]) -> Iterator[None]:
-    """Make a call in another thread that ends only when the client is closed."""
+def stuck(client: Client, call: Callable[[], object]) -> Iterator[None]:
+    """Make a call in another thread that ends only when the client is closed after the block."""
 
     def work() -> None:
         with pytest.raises((ValueError, OutcomeUnknown), match="closed"):
@@ -39,7 +40,10 @@ def stuck(call: Callable[[], object]) -> Iterator[None]:
 
     with ThreadPoolExecutor(1) as pool:
         future = pool.submit(work)
-        yield
+        try:
+            yield
+        finally:
+            client.close()
         future.result()
 
 
@@ -48,7 +52,7 @@ def test_stalled_call_does_not_block_other_threads(store, main):
     stall = Stall(store)
     with serving(store) as nodes:
         client = Client([nodes[0].endpoint], timeout=60)
-        with stuck(lambda: client.set("slow", "v", timeout=1_000)):
+        with stuck(client, lambda: client.set("slow", "v", timeout=1_000)):
             stall.asked.wait()
             with ThreadPoolExecutor(1) as pool:
                 for number in range(3):
@@ -57,7 +61,6 @@ def test_stalled_call_does_not_block_other_threads(store, main):
                     else:
                         pool.submit(client.set, "k", str(number)).result()
             assert store.values[b"k"] == b"2"
-            client.close()
     assert store.ops().count("session_open") == 1
     assert store.ops().count("session_close") == 1
 
@@ -74,17 +77,21 @@ def test_many_threads_open_one_session_and_lose_no_write(store):
 
 
 def test_a_write_waits_if_an_old_one_blocks_the_numbers(store):
+    def refusal(client):
+        with pytest.raises(Unreachable) as raised:
+            client.set("k", "v", timeout=0.05)
+        return str(raised.value)
+
     stall = Stall(store)
     with serving(store) as nodes:
         client = Client([nodes[0].endpoint], timeout=60)
-        with stuck(lambda: client.set("slow", "v", timeout=1_000)):
+        with stuck(client, lambda: client.set("slow", "v", timeout=1_000)):
             stall.asked.wait()
             assert client._session is not None
             client._session.numbers.allocate(WINDOW - 1).settle()
-            with pytest.raises(Unreachable, match="older writes are unanswered"):
-                client.set("k", "v", timeout=0.05)
+            # On a busy host, the timeout can pass before the client's thread begins the write.
+            wait_until(lambda: "older writes are unanswered" in refusal(client), "the write waits")
             assert client.get("k") is None
-            client.close()
 
 
 def test_more_threads_than_connections_share_one(store, monkeypatch):
@@ -92,12 +99,11 @@ def test_more_threads_than_connections_share_one(store, monkeypatch):
     stall = Stall(store)
     with serving(store) as nodes:
         client = Client([nodes[0].endpoint], timeout=60)
-        with stuck(lambda: client.get("slow", timeout=1_000)):
+        with stuck(client, lambda: client.get("slow", timeout=1_000)):
             stall.asked.wait()
             with ThreadPoolExecutor(4) as pool:
                 for done in [pool.submit(client.incr, "n") for _ in range(40)]:
                     done.result()
-            client.close()
     assert store.values[b"n"] == b"40"
 
 
