@@ -10,6 +10,8 @@ CHANNELS_PREFIX: Final = b"redis/channels/"
 """Publishing a message is recorded as a change of a key with this prefix."""
 RECEIPTS_PREFIX: Final = b"redis/imported/"
 """The keys with this prefix record the revisions at which imports wrote to job databases."""
+RESERVES_PREFIX: Final = b"redis/reserves/"
+"""The keys with this prefix tell the next leader where the reserves of workers start."""
 
 
 def job_databases_of(never_evict: Iterable[str]) -> list[int]:

@@ -390,8 +390,10 @@ class Server(NodeContext):
         self._check_restore()
         self.maintenance.on_tick()
         time = self.maintenance.time
-        if time.is_active() and self._quota.evict_excess(time.propose):
-            self.scheduler.wake_at_tick(Task.MAINTENANCE)
+        if time.is_active():
+            self._quota.save_job_reserves(time.propose)
+            if self._quota.evict_excess(time.propose):
+                self.scheduler.wake_at_tick(Task.MAINTENANCE)
         if self._alarm_log is not None and self.now_ms >= self._alarms_due_ms:
             self._check_alarms()
 

@@ -26,7 +26,7 @@ class JobShare:
     def __init__(self, node: NodeContext, dry_runs: DryRuns) -> None:
         self._dry_runs = dry_runs
         self._node = node
-        self._reserve = JobReserve(node.limits.job_bytes_max)
+        self.reserve = JobReserve(node, b"share")
         self._workers_wait_until_ms = 0
 
     @property
@@ -75,18 +75,19 @@ class JobShare:
             return [jobs_almost_full(WARNING_PERCENT, self.why_full)]
         return []
 
+    def update_reserve(self) -> None:
+        """Give the reserve the current limit and usage."""
+        limit = self._node.limits.job_bytes_max
+        self.reserve.update(limit=limit, size=limit * RESERVE_PERCENT // 100, used=self._used_bytes)
+
     def room(self, kind: JobWrite | None) -> int:
         """Return how many bytes a write of this kind may add to the job databases.
 
         Log entries that are not applied yet are not taken into account.
         """
         limits = self._node.limits
-        table = self._node.store.keyspace.table
-        # Until all keys are counted, the usage is too low to fix the start of the reserve.
-        reserve = JobReserve(limits.job_bytes_max) if table.protected.uncounted else self._reserve
-        size = limits.job_bytes_max * RESERVE_PERCENT // 100
-        reserve.update(limit=limits.job_bytes_max, size=size, used=self._used_bytes)
-        room = reserve.room(kind, limits.request_bytes)
+        self.update_reserve()
+        room = self.reserve.room(kind, limits.request_bytes)
         if kind != "worker":
             return room
         usable = limits.cache_bytes * (100 - KEPT_FREE_PERCENT) // 100

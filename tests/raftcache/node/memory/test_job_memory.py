@@ -4,10 +4,12 @@ import msgspec
 import pytest
 
 from raftcache.alarms import code_of
+from raftcache.common.redis_databases import RESERVES_PREFIX
 from raftcache.node.memory.job_reserve import cache_reserve_bytes
 from raftcache.node.memory.job_share import WAITING_MS
+from raftcache.node.scheduler import CHECK_MS
 from raftcache.settings import GIB, KIB, MIB, Limits
-from tests.support.simulated_nodes import ready
+from tests.support.simulated_nodes import configure, ready
 
 from .full_cache import CACHE_BYTES, keys, put
 
@@ -33,6 +35,24 @@ class Cache:
         for process in self.cluster.running:
             process.server.limits = msgspec.structs.replace(process.server.limits, **limits)
         self.cluster.run_ms(500)
+
+    def restart(self, **changes):
+        """Restart all nodes, so that the next leader knows only what is in the store."""
+        self.cluster.run_ms(2 * CHECK_MS)
+        limits = msgspec.structs.asdict(self.cluster.process(self.leader).server.limits)
+        for name in self.cluster.names:
+            self.cluster.kill(name)
+        for name in self.cluster.names:
+            self.cluster.start(name)
+        self.cluster.run_until(lambda: len(self.cluster.running) == len(self.cluster.names))
+        for name in self.cluster.names:
+            configure(self.cluster, name, **limits | changes)
+        self.leader = self.cluster.elect()
+        self.store = self.cluster.process(self.leader).server.store
+
+    def saved_reserves(self):
+        self.cluster.run_ms(2 * CHECK_MS)
+        return [key for key in keys(self.cluster, self.leader) if key.startswith(RESERVES_PREFIX)]
 
     def ask(self, op, **fields):
         return self.cluster.ask(self.leader, op, **fields)
@@ -102,6 +122,72 @@ def test_the_reserve_follows_the_data_down_to_a_lowered_limit(percent, limit):
         assert not cache.fill_to(size + 1, "delayed_job")
         assert cache.fill_to(size + reserve // 4, "follow_up")
         assert not cache.fill_to(size + reserve // 4 + 1, "follow_up")
+
+
+@AT_BOTH_LIMITS
+def test_a_new_leader_grants_no_further_reserve(percent, limit):
+    end = limit * 19 // 10
+    cache = Cache(percent)
+    cache.configure(eviction="allkeys-lru")
+    assert cache.fill_to(limit)
+    assert cache.fill_to(end, "worker")
+
+    for _ in range(2):
+        cache.restart()
+        assert not cache.fill_to(end + 1, "worker")
+
+
+@AT_BOTH_LIMITS
+@pytest.mark.parametrize("change", [Cache.configure, Cache.restart])
+def test_a_lowered_limit_moves_the_reserve_once(percent, limit, change):
+    end = limit + limit // 8
+    cache = Cache(percent)
+    assert cache.fill_to(limit)
+    change(cache, cache_bytes=CACHE_BYTES // 2)
+    assert cache.fill_to(end - 1, "worker")
+
+    cache.restart()
+
+    assert cache.fill_to(end, "worker")
+    assert not cache.fill_to(end + 1, "worker")
+
+
+@AT_BOTH_LIMITS
+@pytest.mark.parametrize("change", [Cache.configure, Cache.restart])
+def test_workers_have_a_reserve_after_a_raised_limit_is_lowered_again(percent, limit, change):
+    cache = Cache(percent)
+    assert cache.fill_to(limit)
+    assert cache.fill_to(limit * 3 // 2, "worker")
+    change(cache, cache_bytes=CACHE_BYTES * 4)
+    assert cache.fill_to(limit * 3)
+
+    change(cache, cache_bytes=CACHE_BYTES)
+
+    assert cache.fill_to(limit * 3 + 1, "worker")
+
+
+@AT_BOTH_LIMITS
+def test_a_reserve_is_saved_only_until_the_data_is_within_the_limit(percent, limit):
+    cache = Cache(percent)
+    assert cache.fill_to(limit * 5 // 4 - 1, "worker")
+    assert not cache.saved_reserves()
+    assert cache.fill_to(limit * 5 // 4 + 1, "worker")
+    assert cache.saved_reserves()
+    assert cache.fill_to(limit)
+    assert not cache.saved_reserves()
+
+
+@pytest.mark.parametrize("value", [b"", b"\xff", b"[]", b'{"limit": 1, "start": "x"}'])
+def test_a_saved_reserve_that_a_client_has_overwritten_is_restored(value):
+    cache = Cache(100)
+    assert cache.fill_to(CACHE_BYTES)
+    assert cache.fill_to(CACHE_BYTES * 3 // 2, "worker")
+    [key] = cache.saved_reserves()
+    assert cache.ask("set", key=key, value=value)["ok"]
+
+    cache.restart()
+
+    assert not cache.fill_to(CACHE_BYTES * 3 // 2 + 1, "worker")
 
 
 @AT_BOTH_LIMITS
