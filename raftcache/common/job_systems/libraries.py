@@ -101,7 +101,10 @@ class Library(NamedTuple):
     follow_ups: tuple[KeyPattern, ...] = ()
     """The retries and further jobs that a job sends, on a connection that writes nothing else."""
     schedule: KeyPattern | None = None
-    """Workers move jobs that are not due into this key, where the jobs need much more memory."""
+    """Workers move jobs that are not due into this key, where the jobs need much more memory.
+    Only the scheduler runs scripts on this key."""
+    due_ids: bytes = b""
+    """A regular expression that captures the ID of each job that such a script returns."""
 
 
 _ANY: Final = rb".*"
@@ -118,6 +121,7 @@ _CELERY_CHILD: Final = KeyPattern(
 )
 _DRAMATIQ_HEARTBEATS: Final = KeyPattern("zset", b":__heartbeats__", _ANY)
 _HUEY_SCHEDULE: Final = KeyPattern("zset", b"huey.schedule.", after=_ANY)
+_HUEY_ID: Final = rb"huey\.registry(?s:.{1,32}?)(" + _UUID + rb")"
 _SIDEKIQ_JOB: Final = rb'"jid": ?"'
 _SIDEKIQ_PROCESS: Final = rb":\d+:[0-9a-f]{12}"
 _SIDEKIQ_RETRIES: Final = KeyPattern("zset", b"retry", _NAMESPACE, element=_SIDEKIQ_JOB)
@@ -201,9 +205,19 @@ LIBRARIES: Final = (
         queue_lists=rb"\Ahuey\.redis\.",
         queue_zsets=rb"\Ahuey\.redis\.",
         reply_lists=rb"\Ahuey\.notify\.",
-        worker_keys=(_HUEY_SCHEDULE,),
+        worker_keys=(
+            _HUEY_SCHEDULE,
+            KeyPattern(
+                "hash", b"huey.results.", after=_ANY, element=rb"(?s)huey\.utils.{1,8}Error"
+            ),
+        ),
         shared_keys=(KeyPattern("hash", b"huey.results.", after=_ANY),),
+        sender_ids=(
+            IdPattern(KeyPattern("list", b"huey.redis.", after=_ANY), _HUEY_ID),
+            IdPattern(KeyPattern("zset", b"huey.redis.", after=_ANY), _HUEY_ID),
+        ),
         schedule=_HUEY_SCHEDULE,
+        due_ids=_HUEY_ID,
     ),
     Library(
         "BullMQ",
@@ -250,6 +264,17 @@ LIBRARIES: Final = (
             _SIDEKIQ_RETRIES,
             KeyPattern("zset", b"dead", _NAMESPACE, element=_SIDEKIQ_JOB),
         ),
+    ),
+    Library(
+        "Resque",
+        "3.0",
+        other_lists=rb"\Aresque:failed\Z",
+        worker_keys=(
+            KeyPattern("string", b":pruning_dead_workers_in_progress", _ANY),
+            KeyPattern("string", b":worker:", _ANY, rb"[^:]+:\d+:.+:started"),
+            KeyPattern("hash", b":workers:heartbeat", _ANY),
+        ),
+        shared_keys=(KeyPattern("list", b":failed", _ANY, element=rb'"failed_at"'),),
     ),
     Library(
         "arq",

@@ -3,9 +3,10 @@
 import re
 from collections import OrderedDict
 from collections.abc import Iterable
+from itertools import islice
 from typing import Final, NamedTuple
 
-from .libraries import LIBRARIES, IdPattern, KeyPattern
+from .libraries import LIBRARIES, IdPattern, KeyPattern, any_of
 
 IDS_MAX: Final = 50_000
 """How many IDs of workers and of taken jobs a gateway remembers."""
@@ -29,6 +30,15 @@ class KeyKind:
         self._patterns: dict[str, list[KeyPattern]] = {}
         for pattern in filter(None, patterns):
             self._patterns.setdefault(pattern.type, []).append(pattern)
+        self._endings = {
+            key_type: any_of(rb"(?s:%b%b\Z)" % (re.escape(key.marker), key.after) for key in keys)
+            for key_type, keys in self._patterns.items()
+        }
+
+    def may_include(self, key: bytes, key_type: str) -> bool:
+        """Return whether a key ends like the keys of this kind. This is a fast filter."""
+        ending = self._endings.get(key_type)
+        return ending is not None and ending.search(key) is not None
 
     def includes(self, write: KeyWrite) -> bool:
         """Return whether a write changes a key of this kind."""
@@ -43,6 +53,8 @@ SHARED_KEYS: Final = KeyKind(key for library in LIBRARIES for key in library.sha
 FOLLOW_UPS: Final = KeyKind(key for library in LIBRARIES for key in library.follow_ups)
 SCHEDULES: Final = KeyKind(library.schedule for library in LIBRARIES)
 _TAKEN_IDS: Final = [library.taken_ids for library in LIBRARIES if library.taken_ids]
+TAKEN_ID_KEYS: Final = KeyKind(pattern.key for pattern in _TAKEN_IDS)
+_DUE_IDS: Final = [re.compile(library.due_ids) for library in LIBRARIES if library.due_ids]
 _SENDER_IDS: Final = [pattern for library in LIBRARIES for pattern in library.sender_ids]
 
 
@@ -59,10 +71,13 @@ class WorkerIds:
         """Remember the ID that a worker's write records, if any."""
         for pattern in _TAKEN_IDS:
             if pattern.key.marker in write.name and (found := _id_in(write, pattern)):
-                self._ids[found] = None
-                self._ids.move_to_end(found)
-                if len(self._ids) > IDS_MAX:
-                    self._ids.popitem(last=False)
+                self._remember(found)
+
+    def learn_due_jobs(self, reply: bytes) -> None:
+        """Remember the IDs of the jobs that a scheduler has taken out of its schedule."""
+        for expression in _DUE_IDS:
+            for match in islice(expression.finditer(reply), IDS_MAX):
+                self._remember(match[1])
 
     def is_named_in(self, write: KeyWrite) -> bool:
         """Return whether a write names a known worker or job as its sender."""
@@ -75,6 +90,12 @@ class WorkerIds:
         return bool(self._ids) and any(
             len(argument) in ARGUMENT_ID_BYTES and argument in self._ids for argument in arguments
         )
+
+    def _remember(self, found: bytes) -> None:
+        self._ids[found] = None
+        self._ids.move_to_end(found)
+        if len(self._ids) > IDS_MAX:
+            self._ids.popitem(last=False)
 
 
 def _id_in(write: KeyWrite, pattern: IdPattern) -> bytes | None:

@@ -1,6 +1,6 @@
 """Seeded bugs in the treatment of workers when memory is full."""
 
-from ..bug import bug, in_gateway
+from ..bug import Edit, bug, in_gateway
 
 GATEWAY_WORKER_BUGS = (
     bug(
@@ -19,7 +19,7 @@ GATEWAY_WORKER_BUGS = (
         "trusts the sender that a payload names",
         "the text of a payload alone never grants the reserve",
         in_gateway(
-            "cluster.job_writes:JobWrites._shows_worker",
+            "cluster.job_writes:JobWrites._names_worker",
             "self._worker_ids.is_named_in(write.key)",
             "b'parent_id' in write.key.element",
         ),
@@ -32,6 +32,16 @@ GATEWAY_WORKER_BUGS = (
             "not all(map(has_replies, map(_name_of, keys)))",
             "True",
         ),
+    ),
+    bug(
+        "forgets the due jobs that a scheduler has taken",
+        "a write of a worker never gets `OOM`",
+        in_gateway("cluster.job_writes:JobWrites.note_script_reply", "encode(reply, 2)", "b''"),
+    ),
+    bug(
+        "grants workers another reserve after each restart",
+        "the reserve of workers is bounded",
+        Edit("raftcache.node.memory.job_reserve:JobReserve._take_over", "self._read()", "None"),
     ),
     bug(
         "keeps the keys of a waiting write reserved",

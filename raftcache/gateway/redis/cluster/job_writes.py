@@ -10,6 +10,7 @@ after any refusal. A worker's write is never refused: when the reserve is used u
 """
 
 from collections.abc import Callable, Iterable
+from operator import attrgetter
 from time import monotonic
 from typing import Final, NamedTuple
 
@@ -19,6 +20,7 @@ from ....common.job_systems.workers import (
     FOLLOW_UPS,
     SCHEDULES,
     SHARED_KEYS,
+    TAKEN_ID_KEYS,
     WORKER_KEYS,
     KeyWrite,
     WorkerIds,
@@ -27,6 +29,7 @@ from ....errors import Overloaded, OverQuota, RequestError
 from ....operations import JobWrite
 from ....store.collections import actions
 from ..commands.effects import SMALL_OPERATIONS, flattened
+from ..resp.replies import Reply, encode
 from .batches import Outcome
 from .deadline import Caller, Callers, Deadline
 
@@ -37,6 +40,7 @@ The scheduler must be able to move due jobs back. Otherwise, both would wait for
 """
 REFUSED_WRITES_MAX: Final = 1_000
 
+_IS_WORKER: Final = attrgetter("is_worker")
 _QUEUE_TYPES: Final = ("list", "zset")
 _REMOVALS: Final = (actions.Pop, actions.Remove, actions.RemoveEqual, actions.RemoveRange)
 _PUSHES: Final = (actions.Push, actions.Insert)
@@ -79,34 +83,51 @@ class JobWrites:
         return note_and_deliver
 
     def note_workers(self, callers: Callers, operations: list[Fields]) -> None:
-        """Record what the operations show about their callers."""
-        writes = _writes_of(operations)
-        for write in writes:
-            self._worker_ids.learn(write.key)
-        if all(caller.is_worker for caller in callers):
-            self._has_seen_worker = True
+        """Record what the operations show about their callers.
+
+        This runs for every write, so it examines only the few operations that can show anything.
+        """
+        if not callers:
             return
-        removals = _job_removals(writes)
-        is_alone = len({*callers}) == 1
-        if is_alone and self._refused:
-            self._note_reconnect(callers[0], writes)
-        if is_alone and (any(map(_pops, removals)) or any(map(self._shows_worker, writes))):
-            callers[0].is_worker = self._has_seen_worker = True
-        may_include_producer = not is_alone and any(map(_adds_job, writes))
-        for removal in removals:
-            if removal.key.type == "zset" and not may_include_producer:
-                for caller in callers:
-                    caller.removed_from = removal.key.name
+        is_known = all(map(_IS_WORKER, callers))
+        shows_worker = has_removal = False
+        for operation in flattened(operations):
+            if (key_type := _written_type(operation)) is None:
+                continue
+            if TAKEN_ID_KEYS.may_include(operation["key"], key_type):
+                self._worker_ids.learn(_write_of(operation, key_type).key)
+            if is_known:
+                continue
+            has_removal = has_removal or type(operation.get("action")) in _REMOVALS
+            if not shows_worker and WORKER_KEYS.may_include(operation["key"], key_type):
+                shows_worker = WORKER_KEYS.includes(_write_of(operation, key_type).key)
+        if has_removal:
+            _note_removals(callers, _writes_of(operations))
+        if shows_worker and len({*callers}) == 1:
+            callers[0].is_worker = True
+        self._has_seen_worker = self._has_seen_worker or callers[0].is_worker
 
     def note_script(self, caller: Caller, arguments: list[bytes]) -> None:
         """Record that a script names a worker. Its writes may not, if they change nothing."""
         caller.is_worker = caller.is_worker or self._worker_ids.is_among(arguments)
+
+    def note_script_reply(self, caller: Caller, key: bytes, reply: Reply) -> None:
+        """Recognize a scheduler by the first key of its script, even if no job was due.
+
+        It shares a pool of connections with the workers, and may use any connection for due jobs.
+        """
+        if SCHEDULES.includes(KeyWrite(key, "zset", b"")):
+            caller.is_worker = True
+            self._worker_ids.learn_due_jobs(encode(reply, 2))
 
     def kind_of(self, callers: Callers, operations: list[Fields]) -> JobWrite:
         """Return the kind of a write, after :meth:`note_workers` has seen it."""
         if len({*callers}) > 1:
             return "merged"
         caller, writes = callers[0], _writes_of(operations)
+        if not caller.is_worker:
+            self._note_reconnect(caller, writes)
+            caller.is_worker = caller.is_worker or any(map(self._names_worker, writes))
         if _is_of_worker(caller, writes):
             return "delayed_job" if _yields_to_scheduler(caller, writes) else "worker"
         if self._has_seen_worker and _may_be_follow_up(writes):
@@ -156,10 +177,11 @@ class JobWrites:
         earlier = self._refused.get(_hash_of(writes))
         if earlier and earlier.refused_since is not None and earlier.departure.done():
             caller.is_worker, caller.removed_from = earlier.is_worker, earlier.removed_from
+            caller.removed_jobs = earlier.removed_jobs
             earlier.refused_since = None
 
-    def _shows_worker(self, write: _Write) -> bool:
-        return WORKER_KEYS.includes(write.key) or self._worker_ids.is_named_in(write.key)
+    def _names_worker(self, write: _Write) -> bool:
+        return self._worker_ids.is_named_in(write.key)
 
 
 def note_blocking_pop(callers: Callers, keys: Iterable[bytes]) -> None:
@@ -170,7 +192,7 @@ def note_blocking_pop(callers: Callers, keys: Iterable[bytes]) -> None:
 
 def count_requeued_jobs(caller: Caller, operations: list[Fields], results: list[Fields]) -> None:
     """After a write, record whether a scheduler has added as many jobs as it has removed."""
-    if caller.removed_from is None:
+    if caller.removed_from is None or caller.is_worker:
         return
     writes = _writes_of(operations)
     added = sum(map(_added_jobs, writes))
@@ -180,6 +202,18 @@ def count_requeued_jobs(caller: Caller, operations: list[Fields], results: list[
         caller.removed_jobs = max(0, caller.removed_jobs - added)
         if not caller.removed_jobs:
             caller.removed_from = None
+
+
+def _note_removals(callers: Callers, writes: list[_Write]) -> None:
+    removals = _job_removals(writes)
+    is_alone = len({*callers}) == 1
+    if is_alone and any(map(_pops, removals)):
+        callers[0].is_worker = True
+    may_include_producer = not is_alone and any(map(_adds_job, writes))
+    for removal in removals:
+        if removal.key.type == "zset" and not may_include_producer:
+            for caller in callers:
+                caller.removed_from = removal.key.name
 
 
 def _is_of_worker(caller: Caller, writes: list[_Write]) -> bool:
@@ -260,15 +294,24 @@ def _adds_job(write: _Write) -> bool:
 
 
 def _writes_of(operations: list[Fields]) -> list[_Write]:
-    writes = []
-    for operation in flattened(operations):
-        if operation["op"] == "collection":
-            action = operation["action"]
-            key = KeyWrite(_name_of(operation["key"]), operation["type"], _ends_of_element(action))
-            writes.append(_Write(key, action))
-        elif operation["op"] in _STRING_WRITES:
-            writes.append(_Write(KeyWrite(_name_of(operation["key"]), "string", b""), None))
-    return writes
+    return [
+        _write_of(operation, key_type)
+        for operation in flattened(operations)
+        if (key_type := _written_type(operation))
+    ]
+
+
+def _written_type(operation: Fields) -> str | None:
+    """Return the type of the key that an operation changes; None for other operations."""
+    if operation["op"] == "collection":
+        key_type: str = operation["type"]
+        return key_type
+    return "string" if operation["op"] in _STRING_WRITES else None
+
+
+def _write_of(operation: Fields, key_type: str) -> _Write:
+    action = operation.get("action")
+    return _Write(KeyWrite(_name_of(operation["key"]), key_type, _ends_of_element(action)), action)
 
 
 def _hash_of(writes: list[_Write]) -> int:

@@ -24,7 +24,7 @@ from ..commands.error_replies import is_unavailable, reply_of
 from ..monitoring.command_stats import CommandStats
 from ..resp.replies import ReplyError, unavailable
 from .large_runs import LargeRun
-from .messages import SMALL_CALLS, Escalated
+from .messages import SMALL_CALLS, Escalated, Script
 from .scheduler import Scheduler
 from .steps import Responder
 from .transactions import TOO_LATE, Blocked, ScriptOutcome, Transaction, has_outcome
@@ -65,6 +65,8 @@ class Attempts:
                 raise unavailable(TOO_LATE)
             began = monotonic()
             first, outcomes[:] = await self._until_decided(make)
+            if deadline.callers:
+                self._note_reply(first, outcomes[0])
             was_slow = first.has_timed_out and not quorum.has_failed_since(began)
             if was_slow and deadline.callers:  # An outage may have begun just before the timeout.
                 await asyncio.wait([quorum.check()])
@@ -75,6 +77,11 @@ class Attempts:
         with contextlib.suppress(ReplyError):  # The outcomes of the last attempt are more precise.
             await quorum.retry(attempt, deadline, writes=True)
         return outcomes
+
+    def _note_reply(self, transaction: Transaction, outcome: ScriptOutcome) -> None:
+        task = transaction.steps[0].task
+        if isinstance(outcome, list) and isinstance(task, Script) and task.keys:
+            self._backend.job_writes.note_script_reply(transaction.caller, task.keys[0], outcome[0])
 
     async def _until_decided(
         self, make: NewTransactions

@@ -9,6 +9,7 @@ import dramatiq
 import pytest
 import redis
 from dramatiq.brokers.redis import RedisBroker
+from huey import PriorityRedisHuey, RedisHuey
 
 from tests.support.nodes import Nodes, write_settings
 from tests.support.redis_gateway import RedisGateway
@@ -121,6 +122,51 @@ def test_each_connection_of_a_dramatiq_worker_may_enqueue(connect, clock, monkey
         of_sender.zrem("dramatiq:__heartbeats__", "dead")
         with pytest.raises(redis.OutOfMemoryError):
             sender.enqueue(message)
+
+
+def fail(_padding):
+    raise RuntimeError("this task always fails")
+
+
+@pytest.fixture(params=[RedisHuey, PriorityRedisHuey])
+def huey(request, connect):
+    with connect() as client:
+        yield request.param(connection_pool=client.connection_pool)
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_hueys_scheduler_may_enqueue_due_tasks_on_new_connections(connect, huey, count):
+    task = huey.task()(fail)
+    for _ in range(count):
+        huey.add_schedule(task.s(JOB))
+    due = huey.read_schedule()
+    fill(connect, PRODUCERS["sorted set"])
+
+    for each in due:
+        huey.storage.pool.disconnect()
+        huey.enqueue(each)
+
+    assert huey.pending_count() == count
+    huey.storage.pool.disconnect()
+    with pytest.raises(redis.OutOfMemoryError):
+        task(2 * JOB)
+
+
+def test_a_huey_task_may_enqueue_on_the_connection_of_an_idle_scheduler(connect, huey):
+    assert not huey.read_schedule()
+    fill(connect, PRODUCERS["sorted set"])
+
+    huey.task()(fail)(2 * JOB)
+
+    assert huey.pending_count() == 1
+
+
+def test_a_huey_task_is_retried_on_a_new_connection(connect, huey):
+    fill(connect, PRODUCERS["sorted set"])
+
+    huey.execute(huey.task(retries=1)(fail).s(2 * JOB))
+
+    assert huey.pending_count() == 1
 
 
 def test_concurrent_producers_stay_within_the_limit(connect):

@@ -118,6 +118,9 @@ def test_the_commands_before_a_waiting_write_are_executed(cluster, wire, pipelin
         ("MULTI; ZREM due job; ZADD running 1 job; EXEC", "LPUSH queue job"),
         ("PSETEX arq:in-progress:1 60000 1", "ZADD arq:queue 1 job"),
         ("SETEX saq:shop:schedule 60 1", "RPUSH saq:shop:queued job"),
+        ("PING", """RPUSH resque:failed '{"failed_at":"2026/01/01"}'"""),
+        ("PING", "HSET resque:workers:heartbeat host:12:mail now"),
+        ("SET resque:worker:host:12:mail:started now", "SADD any job"),
         ("PING", "HSET rq:worker:first state busy"),
         ("SET celery-task-meta-1 result", "ZADD celery-taskset-meta-2.j 1 result"),
         ("SET {shop}:mail:stalled-check 1", "SADD any job"),
@@ -159,6 +162,7 @@ def test_a_job_that_a_running_job_sends_on_another_connection_waits(cluster, wir
     [
         ("PING", "SADD shop:jobs:stalled job"),
         ("PING", "RPUSH shop:logs line"),
+        ("SADD resque:queues failed", """RPUSH resque:queue:failed '{"class":"Mail"}'"""),
         ("PING", """ZADD later 1 '{"failed_at":1.5,"retry_count":0,"jid":"1"}'"""),
         ("PING", """LPUSH celery '{"parent_id": "7"}'"""),
         ("PING", """LPUSH celery '{"retries": 1, "timelimit": null}'"""),
@@ -197,6 +201,31 @@ def test_a_worker_that_repeats_its_waiting_write_on_a_new_connection_waits_again
     cluster.recover()
 
     assert again.read() == ONE
+
+
+def test_a_scheduler_that_has_reconnected_may_requeue_its_remaining_jobs(cluster, wire):
+    run(wire, "ZADD later 1 a 2 b 3 c")
+    run(wire, "ZREM later a b c")
+    start_waiting(cluster, wire, "LPUSH queue a")
+    wire.socket.shutdown(socket.SHUT_WR)
+    assert wire.read().startswith(b"-UNAVAILABLE")
+
+    again = cluster.connect(JOBS)
+    for job in "abc":
+        cluster.forget_requests()
+        start_waiting(cluster, again, f"LPUSH queue {job}")
+        cluster.recover()
+        assert again.read().startswith(b":")
+
+
+def test_a_script_in_a_cache_database_is_not_taken_for_a_worker(cluster, wire):
+    run(cluster.connect(0), f"{PUSH_SCRIPT} 1")
+    use_up_reserve(cluster)
+    send(wire, """LPUSH celery '{"parent_id": "unknown", "delivery_tag": "2"}'""")
+
+    wait_until(lambda: kinds(cluster), "the write is retried")
+
+    assert kinds(cluster)[0] == "new_job"
 
 
 @pytest.mark.parametrize("sender", ['"id": "unknown", "retries": 1', '"parent_id": "unknown"'])
