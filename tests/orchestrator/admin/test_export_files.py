@@ -23,14 +23,19 @@ TABLE = "key,value,ttl\na,\u00e9,1.5\nb,,\n"
 
 def read(data, encoding=None):
     data = data if isinstance(data, bytes) else data.encode()
-    return [row[:3] for row in read_rows(io.BytesIO(data), kind=None, encoding=encoding)]
+    return [
+        (row.key, row.value, row.ttl_ms)
+        for row in read_rows(io.BytesIO(data), kind=None, encoding=encoding)
+    ]
 
 
 @pytest.mark.parametrize("kind", FORMATS)
 @given(rows=ROWS)
 @example(rows=AWKWARD)
 def test_exported_rows_are_read_back_unchanged(kind, rows):
-    assert read(FORMATS[kind].HEADER + FORMATS[kind].encode(rows)) == [row[:3] for row in rows]
+    assert read(FORMATS[kind].HEADER + FORMATS[kind].encode(rows)) == [
+        (row.key, row.value, row.ttl_ms) for row in rows
+    ]
 
 
 @pytest.mark.parametrize("separator", ",;\t")
@@ -76,7 +81,7 @@ def test_an_export_that_is_cut_off_gives_no_wrong_row(kind, encoding):
     for length in range(len(data)):
         with suppress(BadLine):
             found = read(data[:length])
-            assert found == [row[:3] for row in rows[: len(found)]]
+            assert found == [(row.key, row.value, row.ttl_ms) for row in rows[: len(found)]]
 
 
 def test_an_export_whose_last_line_end_was_removed_is_read():

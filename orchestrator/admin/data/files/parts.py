@@ -60,6 +60,9 @@ class Part(msgspec.Struct, frozen=True):
 
     def split(self) -> Iterator["Part"]:
         """Yield the same elements in parts that each fit into a request."""
+        if len(self.members) <= ELEMENTS_MAX and sum(map(len, self.strings)) <= BYTES_MAX:
+            yield self
+            return
         start = size = 0
         has_values = self.type in {"hash", "stream"}
         for position, member in enumerate(self.members):

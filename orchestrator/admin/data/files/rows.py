@@ -5,7 +5,9 @@ import re
 from collections.abc import Callable
 from difflib import get_close_matches
 from functools import lru_cache
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
+
+import msgspec
 
 from raftcache.client.requests.recipe_keys import queue_of
 from raftcache.limits import KEY_BYTES_MAX, TTL_MS_MAX
@@ -22,7 +24,7 @@ Warn: TypeAlias = Callable[[str], object]
 """Takes a sentence about a part of a file that is left out."""
 
 
-class Row(NamedTuple):
+class Row(msgspec.Struct, frozen=True, order=True, gc=False):
     """A key in a file, or a part of one that has a collection."""
 
     key: bytes
@@ -41,7 +43,7 @@ class Row(NamedTuple):
     @property
     def size(self) -> int:
         """The bytes of the key, and of the value or the elements."""
-        return len(self.key) + sum(map(len, self.part.strings) if self.part else [len(self.value)])
+        return len(self.key) + (sum(map(len, self.part.strings)) if self.part else len(self.value))
 
     @property
     def queue(self) -> bytes:

@@ -2,6 +2,8 @@
 
 from collections.abc import Container, Iterator, Mapping
 
+from msgspec.structs import replace
+
 from raftcache.client.requests.sessions import Session
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.settings import MIB
@@ -41,7 +43,7 @@ class ClusterReader:
         start = REDIS_PREFIXES[database]
         exporter = Exporter(self._client, start + self._prefix, ProgressNotes(), has_queues=False)
         for rows in exporter.pages():
-            renamed = [row._replace(key=row.key.removeprefix(start)) for row in rows]
+            renamed = [replace(row, key=row.key.removeprefix(start)) for row in rows]
             yield Chunk(renamed, exporter.listed_at)
         self.bound_keys[database] = exporter.bound_keys
 
@@ -95,7 +97,7 @@ class ClusterWriter:
 
     def write(self, database: int, rows: list[Row]) -> list[bytes]:
         """Write rows, overwriting any existing keys that no guard protects."""
-        renamed = [row._replace(key=REDIS_PREFIXES[database] + row.key) for row in rows]
+        renamed = [replace(row, key=REDIS_PREFIXES[database] + row.key) for row in rows]
         transact = self._guards[database].apply if database in self._guards else None
         importer = Importer(self._client, lambda: renamed, ProgressNotes(), self.replaced, transact)
         importer.write_in(self._session)

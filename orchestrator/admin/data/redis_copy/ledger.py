@@ -1,55 +1,67 @@
-"""Remembers a fingerprint of each copied key on disk, to compare both sides with it afterwards."""
+"""Keeps a fingerprint of each key on disk, to compare both sides with what was copied.
+
+The fingerprints are partitioned by the hash of their names, so two ledgers can be compared in
+memory, one partition at a time. That avoids a random access to the disk for each key.
+"""
 
 import sqlite3
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Container, Iterable, Iterator
 from itertools import count, repeat
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import msgspec
 
 from ..files.rows import Row
 from .sides import Chunk
 
+PARTITIONS: Final = 1_024
+BUFFER_BYTES: Final = 8 * 1024 * 1024
+"""A ledger writes its new fingerprints to disk when they take this much memory."""
+_FINGERPRINT_BYTES: Final = 200
+"""The approximate memory of a fingerprint, without the bytes of its name."""
 _DIGEST_MASK: Final = 2**63 - 1
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
-class Fingerprint(NamedTuple):
+class Fingerprint(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The content and the expiry of a key. It is valid only within this process."""
 
+    database: int
+    """The database from which the key was read."""
     name: bytes
     digest: int
     deadline: float | None
     """The monotonic time at which the key expires."""
-
-
-class Entry(NamedTuple):
-    """A key as it was read for the copy."""
-
-    source: int
-    digest: int
-    deadline: float | None
     was_kept: bool
     """Whether the destination already had a key with this name, and kept it."""
 
 
+_decode: Final = msgspec.msgpack.Decoder(list[Fingerprint]).decode
+
+
 class Fingerprinter:
-    """Computes a digest of each key's value.
+    """Computes a digest of each key's value in one database.
 
     The digest depends neither on how the value is split into rows, nor on the order of a set's
     members.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, database: int) -> None:
+        self._database = database
         self._sum = 0
 
-    def completed_by(self, chunk: Chunk) -> Iterator[Fingerprint]:
-        """Add a chunk's rows, and yield a fingerprint for each key that is now complete."""
+    def completed_by(self, chunk: Chunk, kept: Container[bytes] = ()) -> Iterator[Fingerprint]:
+        """Add a chunk's rows, and yield a fingerprint for each key that is now complete.
+
+        ``kept`` has the names of the existing keys that the destination has kept.
+        """
         for row in chunk.rows:
             self._sum += _digest(row)
             if row.is_last:
                 deadline = None if row.ttl_ms is None else chunk.read_at + row.ttl_ms / 1_000
-                yield Fingerprint(row.key, self._sum & _DIGEST_MASK, deadline)
+                digest = self._sum & _DIGEST_MASK
+                yield Fingerprint(self._database, row.key, digest, deadline, row.key in kept)
                 self._sum = 0
 
 
@@ -69,44 +81,40 @@ def _digest(row: Row) -> int:
 
 
 class Ledger:
-    """The copied keys, by their database at the destination and their name."""
+    """The fingerprints from one pass over the keys, by their database at the destination.
 
-    def __init__(self, scratch: sqlite3.Connection) -> None:
+    A new instance discards the previous ledger with the same name.
+    """
+
+    def __init__(self, scratch: sqlite3.Connection, name: str) -> None:
+        self.destinations: set[int] = set()
         self._scratch = scratch
-        self._pass = 0
-        scratch.execute(
-            "CREATE TABLE ledger (db, name, digest, deadline, source, was_kept, seen_in_pass,"
-            " PRIMARY KEY (db, name)) WITHOUT ROWID"
-        )
+        self._name = name
+        self._buffers: defaultdict[tuple[int, int], list[Fingerprint]] = defaultdict(list)
+        self._buffered_bytes = 0
+        scratch.execute("CREATE TABLE IF NOT EXISTS ledgers (name, db, number, fingerprints)")
+        scratch.execute("CREATE INDEX IF NOT EXISTS partitions ON ledgers (name, db, number)")
+        scratch.execute("DELETE FROM ledgers WHERE name = ?", (name,))
 
-    def add(self, source: int, destination: int, key: Fingerprint, *, was_kept: bool) -> None:
-        """Record a key."""
-        statement = "INSERT INTO ledger VALUES (?, ?, ?, ?, ?, ?, 0)"
-        self._scratch.execute(statement, (destination, *key, source, was_kept))
+    def add(self, destination: int, keys: Iterable[Fingerprint]) -> None:
+        """Record keys."""
+        self.destinations.add(destination)
+        for key in keys:
+            self._buffers[destination, hash(key.name) % PARTITIONS].append(key)
+            self._buffered_bytes += _FINGERPRINT_BYTES + len(key.name)
+        if self._buffered_bytes >= BUFFER_BYTES:
+            self._flush()
 
-    def find(self, destination: int, name: bytes) -> Entry | None:
-        """Return the entry of a key."""
-        query = "SELECT source, digest, deadline, was_kept FROM ledger WHERE db = ? AND name = ?"
-        found = self._scratch.execute(query, (destination, name)).fetchone()
-        return None if found is None else Entry(*found)
+    def partition(self, destination: int, number: int) -> list[Fingerprint]:
+        """Return the keys in one of the ``PARTITIONS`` of a database."""
+        query = "SELECT fingerprints FROM ledgers WHERE name = ? AND db = ? AND number = ?"
+        keys = []
+        for (encoded,) in self._scratch.execute(query, (self._name, destination, number)):
+            keys += _decode(encoded)
+        return keys + self._buffers.get((destination, number), [])
 
-    def begin_pass(self) -> None:
-        """Treat all keys as not seen."""
-        self._pass += 1
-
-    def mark_seen(self, destination: int, name: bytes) -> None:
-        """Record that this pass has found a key."""
-        statement = "UPDATE ledger SET seen_in_pass = ? WHERE db = ? AND name = ?"
-        self._scratch.execute(statement, (self._pass, destination, name))
-
-    def unseen(self, alive_at: float) -> Iterator[tuple[int, int, bytes, bool]]:
-        """Yield the copied keys that the current comparison pass has not found.
-
-        Keys that expire by ``alive_at`` are skipped. Each item has the source database, the
-        destination database, the key's name, and whether the destination kept its existing key.
-        """
-        query = (
-            "SELECT source, db, name, was_kept FROM ledger"
-            " WHERE seen_in_pass != ? AND (deadline IS NULL OR deadline > ?)"
-        )
-        return self._scratch.execute(query, (self._pass, alive_at))
+    def _flush(self) -> None:
+        rows = ((self._name, *place, _encode(keys)) for place, keys in self._buffers.items())
+        self._scratch.executemany("INSERT INTO ledgers VALUES (?, ?, ?, ?)", rows)
+        self._buffers.clear()
+        self._buffered_bytes = 0

@@ -28,7 +28,6 @@ from .dry_run.prediction import Prediction, predict
 from .dry_run.survey import Survey
 from .findings import Findings, Problem, Subject
 from .job_guard import JOB_KEY_CHANGED, JOB_KEY_EXISTS, JobGuard, JobKeysChangedError
-from .ledger import Ledger
 from .optional_commands import Check
 from .receipts import ReceiptNames, read_server_ids
 from .redis_reader import Admit, RedisReader
@@ -157,6 +156,7 @@ class RedisCopy:
                 self.findings.could_not_check("whether both sides are equal")
             else:
                 transfer.compare_destination(ClusterReader(client, self._selection.prefix))
+                reader.skips_duplicates = False
                 transfer.compare_source(reader, source.find_routes())
                 for guard in guards.values():
                     guard.delete_unused_receipts(session)
@@ -247,7 +247,7 @@ class RedisCopy:
             )
 
     def _transfer(self, routes: dict[int, int]) -> Transfer:
-        return Transfer(routes, Ledger(self._scratch), self.findings, self._notes)
+        return Transfer(routes, self._scratch, self.findings, self._notes)
 
     def _redis_reader(self, findings: Findings, admit: Admit) -> RedisReader:
         unsupported = UnsupportedData(self._server, findings)

@@ -12,7 +12,8 @@ from raftcache.store.collections.actions import CollectionType
 
 from ..files.json_elements import parse_id
 from ..files.parts import BYTES_MAX, ELEMENTS_MAX, Part
-from .server import RedisCommand, RedisServer, Refusal
+from .resp import RedisCommand
+from .server import RedisServer, Refusal
 
 PAGE_BYTES: Final = 1024 * 1024
 PAGE_ELEMENTS_MAX: Final = 128

@@ -4,16 +4,19 @@ import re
 import sqlite3
 import time
 from collections.abc import Callable, Iterator
-from typing import Any, Final, NamedTuple, TypeAlias
+from itertools import count
+from typing import Any, Final, TypeAlias
 
+import msgspec
 from msgspec.structs import replace
 
-from raftcache.limits import TTL_MS_MAX
+from raftcache.limits import BATCH_OPS_MAX, TTL_MS_MAX
 
 from ....progress import ProgressNotes
 from ..files.json_elements import parse_id
 from ..files.parts import Part
 from ..files.rows import Row
+from .name_registry import NameRegistry
 from .redis_elements import (
     LENGTH_COMMANDS,
     PAGE_ELEMENTS_MAX,
@@ -28,7 +31,8 @@ from .server import RedisServer, Refusal, as_mapping
 from .sides import Chunk
 from .unsupported import UnsupportedData
 
-SCAN_KEYS: Final = 1_000
+SCAN_KEYS: Final = BATCH_OPS_MAX - 50
+"""``SCAN`` returns a few more keys than this, which should still fit into one batch."""
 CHUNK_BYTES: Final = 2 * 1024 * 1024
 _ASSUMED_ELEMENT_BYTES: Final = 32 * 1024
 """The assumed size of an element if the server does not offer ``MEMORY USAGE``."""
@@ -38,7 +42,7 @@ Admit: TypeAlias = Callable[[int, bytes, int], bool]
 """Returns whether to copy a key, given its database, name and the size of its largest value."""
 
 
-class _Key(NamedTuple):
+class _Key(msgspec.Struct, frozen=True, gc=False):
     name: bytes
     kind: Any
     length: int
@@ -57,6 +61,8 @@ class RedisReader:
         unsupported: UnsupportedData,
         admit: Admit,
     ) -> None:
+        self.skips_duplicates = True
+        """Whether a key that ``SCAN`` repeats is skipped. That costs a disk access for each key."""
         self._server = server
         self._pattern = re.sub(rb"[\\*?\[]", rb"\\\g<0>", prefix) + b"*"
         self._scratch = scratch
@@ -64,20 +70,21 @@ class RedisReader:
         self._unsupported = unsupported
         self._admit = admit
         self._database = 0
-        scratch.execute("CREATE TABLE scanned (name PRIMARY KEY) WITHOUT ROWID")
 
     def chunks(self, database: int) -> Iterator[Chunk]:
-        """Yield the keys of a database, each once."""
+        """Yield the keys of a database."""
         if refusal := self._server.select(database):
             raise self._server.refused(f"SELECT {database}", refusal)
         self._database = database
         self._unsupported.begin_database(database)
         for names in self._scan():
-            yield from self._read(self._describe(names))
+            for chunk in self._read(self._describe(names)):
+                self._unsupported.check_fields(chunk.rows)
+                yield chunk
 
     def _scan(self) -> Iterator[list[bytes]]:
-        self._scratch.execute("DELETE FROM scanned")
-        remember = "INSERT OR IGNORE INTO scanned VALUES (?)"
+        scanned = NameRegistry(self._scratch, "scanned")
+        pages = count()
         cursor = None
         while cursor != b"0":
             options = "MATCH", self._pattern, "COUNT", SCAN_KEYS
@@ -85,7 +92,8 @@ class RedisReader:
             if isinstance(reply, Refusal):
                 raise self._server.refused("SCAN", reply)
             cursor, names = reply
-            yield [name for name in names if self._scratch.execute(remember, (name,)).rowcount]
+            duplicates = scanned.add(names, next(pages)) if self.skips_duplicates else {}
+            yield [name for name in dict.fromkeys(names) if name not in duplicates]
 
     def _describe(self, names: list[bytes]) -> list[_Key]:
         """Return the types and lengths of the keys that can be read."""
@@ -148,7 +156,7 @@ class RedisReader:
                     continue
                 if key.kind != "string":
                     chunk.rows.extend(self._collection_rows(key, part_of(key.kind, reply), ttl))
-                elif self._admit(self._database, key.name, len(reply)):
+                elif len(reply) == key.length or self._admit(self._database, key.name, len(reply)):
                     self._unsupported.check_string(key.name, reply)
                     chunk.rows.append(Row(key.name, reply, self._ttl_ms(ttl)))
             except RefusedReadError as error:
@@ -176,8 +184,6 @@ class RedisReader:
         last_id = self._last_id(key.name, collection.last_id) if key.kind == "stream" else b""
         if collection.length or last_id:
             for part in collection.split():
-                if key.kind == "hash":
-                    self._unsupported.check_fields(key.name, part.members)
                 yield Row(key.name, b"", self._ttl_ms(ttl), part=replace(part, last_id=last_id))
 
     def _last_id(self, name: bytes, last_entry: bytes) -> bytes:

@@ -14,7 +14,8 @@ from ..files.rows import Row
 from .findings import Findings
 from .optional_commands import Check
 from .redis_elements import LENGTH_COMMANDS
-from .server import RedisCommand, RedisServer, RedisUnavailable, Refusal
+from .resp import RedisCommand
+from .server import RedisServer, RedisUnavailable, Refusal
 
 _STAGING_MS: Final = 3_600_000
 """A staging key outlives its last addition, and its collection's time to live, by this time."""

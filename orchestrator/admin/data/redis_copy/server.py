@@ -4,7 +4,7 @@ import os
 import re
 from collections.abc import Sequence
 from functools import cached_property
-from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
+from typing import Any, ClassVar, Final, NamedTuple
 
 from raftcache.common.program import PROGRAM
 
@@ -13,19 +13,21 @@ from ....extra import MissingPackage
 from .address import PASSWORD_VARIABLES, RedisAddress
 from .connection_hints import hint_for
 from .optional_commands import Check
+from .resp import RedisCommand, encode_commands, read_replies
 
 try:
     import redis
 except ModuleNotFoundError:
     raise MissingPackage("redis") from None
 
-RedisCommand: TypeAlias = tuple[str | bytes | float, ...]
-
 _LOGIN_HINT: Final = (
     f"put the password into the variable {PASSWORD_VARIABLES[0]}, and a user name into the URL"
 )
 _LOADING_HINT: Final = "wait until Redis has loaded its data"
 _KEYS_OF_TWO_SLOTS: Final = ("a", "b")
+_RECEIVE_BYTES: Final = 64 * 1024
+_SEND_BYTES: Final = 64 * 1024
+"""The timeout applies to each piece of this size, so a slow link can carry a long pipeline."""
 
 
 class RedisUnavailable(OrchestratorError):  # noqa: N818 - named for the fact
@@ -163,9 +165,13 @@ class RedisServer:
 
         The gateway itself does not support these commands.
         """
+        return self.probe_all(name, [arguments])[0]
+
+    def probe_all(self, name: str, calls: Sequence[RedisCommand]) -> list[Any]:
+        """Like :meth:`probe`, but send a pipeline. ``calls`` has the arguments of each command."""
         words = name.split()
         self.probes |= {name, words[0]}
-        return self.read(*words, *arguments)
+        return self.read_all([(*words, *arguments) for arguments in calls])
 
     def read_all(self, commands: Sequence[RedisCommand]) -> list[Any]:
         """Send reads as a pipeline. Reconnect once, because servers close idle connections."""
@@ -181,11 +187,13 @@ class RedisServer:
         if not commands:
             return []
         try:
-            self._connection.send_packed_command(self._connection.pack_commands(commands))
-            return [self._next_reply() for _ in commands]
-        except (redis.RedisError, OSError, ValueError) as error:
-            self.close()
-            raise self._unavailable(error) from None
+            self._send(encode_commands(commands))
+            return self._receive(len(commands))
+        except BaseException as error:
+            self.close()  # Otherwise the next commands would get the unread replies.
+            if isinstance(error, redis.RedisError | OSError | ValueError):
+                raise self._unavailable(error) from None
+            raise
 
     def refused(self, command: object, refusal: Refusal) -> CheckFailed:
         """Return the error to raise when Redis refuses a command that the copy requires."""
@@ -196,11 +204,21 @@ class RedisServer:
             hint = "change the user's ACL, or select other keys with the URL or --prefix"
         return CheckFailed(f"{self.address} has refused {command}: {refusal.message}", hint=hint)
 
-    def _next_reply(self) -> Any:
+    def _send(self, data: bytes) -> None:
+        """Send a pipeline. redis-py first connects and logs in, if that is necessary."""
+        pieces = [data[start : start + _SEND_BYTES] for start in range(0, len(data), _SEND_BYTES)]
+        self._connection.send_packed_command(pieces)
+
+    def _receive(self, count: int) -> list[Any]:
+        """Read the replies to a pipeline, and raise the same errors as redis-py."""
+        socket = self._connection._sock  # noqa: SLF001 - redis-py has no public accessor
         try:
-            return self._connection.read_response()
-        except redis.ResponseError as error:
-            return Refusal(str(error))
+            with socket.makefile("rb", _RECEIVE_BYTES) as stream:
+                return read_replies(stream, count, _refusal)
+        except TimeoutError:
+            raise redis.TimeoutError("Timeout while waiting for a reply") from None
+        except OSError as error:
+            raise redis.ConnectionError(str(error)) from None
 
     def _unavailable(self, error: Exception) -> RedisUnavailable:
         if isinstance(error, redis.AuthenticationError | redis.ResponseError):
@@ -218,6 +236,14 @@ class RedisServer:
         if self.address.password:
             reason = reason.replace(os.fsdecode(self.address.password), "***")
         return RedisUnavailable(f"the connection to {self.address} has failed: {reason}", hint=hint)
+
+
+def _refusal(message: str) -> Refusal:
+    """Return an error reply, or raise it if it concerns the whole connection, as LOADING does."""
+    parser: Any = redis.connection.DefaultParser
+    if not isinstance(error := parser.parse_error(message), redis.ResponseError):
+        raise error
+    return Refusal(str(error))
 
 
 def _version_numbers(version: str) -> list[int]:

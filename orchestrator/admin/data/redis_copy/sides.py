@@ -7,6 +7,8 @@ import time
 from collections.abc import Iterator
 from typing import NamedTuple, Protocol
 
+from msgspec.structs import replace
+
 from ..files.rows import Row
 
 
@@ -21,7 +23,7 @@ class Chunk(NamedTuple):
         """Return the rows with the times to live that remain now."""
         age_ms = int((time.monotonic() - self.read_at) * 1_000)
         return [
-            row if row.ttl_ms is None else row._replace(ttl_ms=max(1, row.ttl_ms - age_ms))
+            row if row.ttl_ms is None else replace(row, ttl_ms=max(1, row.ttl_ms - age_ms))
             for row in self.rows
         ]
 

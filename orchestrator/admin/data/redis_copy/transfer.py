@@ -1,16 +1,18 @@
 """Copies databases in either direction, and then compares both sides with what was copied."""
 
+import sqlite3
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftcache.limits import TTL_MS_MAX
 
 from ....display import counted, shorten
 from ....progress import ProgressNotes
 from .findings import Findings, Problem
-from .ledger import Entry, Fingerprint, Fingerprinter, Ledger
+from .ledger import PARTITIONS, Fingerprint, Fingerprinter, Ledger
+from .name_registry import NameRegistry
 from .sides import Chunk, Reader, Writer
 
 NAME_CONFLICT: Final = Problem(
@@ -38,6 +40,21 @@ _TOLERANCE_SECONDS: Final = 2.0
 _STALL_SECONDS: Final = 0.5
 
 
+class _Partition(NamedTuple):
+    """The keys of one partition, as they were copied and as a comparison has found them."""
+
+    destination: int
+    copied: dict[bytes, Fingerprint]
+    found: list[Fingerprint]
+    alive_at: float
+    """A key that expires by this time may be absent."""
+
+    def missing(self, present: set[bytes]) -> list[Fingerprint]:
+        """Return the copied keys that are not present, although they can't have expired."""
+        absent = [self.copied[name] for name in self.copied.keys() - present]
+        return [key for key in absent if key.deadline is None or key.deadline > self.alive_at]
+
+
 class Transfer:
     """Copies keys from a source to a destination, and verifies the copy.
 
@@ -45,13 +62,18 @@ class Transfer:
     """
 
     def __init__(
-        self, routes: dict[int, int], ledger: Ledger, findings: Findings, notes: ProgressNotes
+        self,
+        routes: dict[int, int],
+        scratch: sqlite3.Connection,
+        findings: Findings,
+        notes: ProgressNotes,
     ) -> None:
         self.routes = routes
         self.keys: Counter[int] = Counter()
         """How many keys of each database of the source were written or kept."""
         self.written = 0
-        self._ledger = ledger
+        self._scratch = scratch
+        self._copied = Ledger(scratch, "copied")
         self._findings = findings
         self._notes = notes
         self._tolerance = _TOLERANCE_SECONDS
@@ -61,27 +83,28 @@ class Transfer:
 
     def copy(self, reader: Reader, writer: Writer, total: int, verb: str = "copied") -> None:
         """Copy all keys. ``total`` and ``verb`` appear in the progress messages."""
-        fingerprinter = Fingerprinter()
+        shared_destinations = {
+            destination: NameRegistry(self._scratch, f"names_in_{destination}")
+            for destination, sources in Counter(self.routes.values()).items()
+            if sources > 1
+        }
         for source, destination in self.routes.items():
-            is_shared = [*self.routes.values()].count(destination) > 1
+            fingerprinter = Fingerprinter(source)
+            names = shared_destinations.get(destination)
             for read in self._chunks(reader, source):
-                chunk = self._without_conflicts(read, source) if is_shared else read
+                chunk = self._without_conflicts(read, source, names) if names else read
                 kept = {*writer.write(destination, chunk.current_rows())}
-                for key in fingerprinter.completed_by(chunk):
-                    self._ledger.add(source, destination, key, was_kept=key.name in kept)
-                    self.keys[source] += 1
-                    self.written += key.name not in kept
+                if keys := [*fingerprinter.completed_by(chunk, kept)]:
+                    self._copied.add(destination, keys)
+                    self.keys[source] += len(keys)
+                    self.written += sum([not key.was_kept for key in keys])
                 self._report(f"{verb} {self.keys.total():,} of about {total:,} keys", chunk)
 
-    def _without_conflicts(self, chunk: Chunk, source: int) -> Chunk:
-        rows = []
-        for row in chunk.rows:
-            if other := self._ledger.find(self.routes[source], row.key):
-                detail = f"also in database {other.source}"
-                self._findings.add(NAME_CONFLICT, source, row.key, detail)
-            else:
-                rows.append(row)
-        return chunk._replace(rows=rows)
+    def _without_conflicts(self, chunk: Chunk, source: int, names: NameRegistry) -> Chunk:
+        conflicts = names.add([row.key for row in chunk.rows], source)
+        for name, other_source in conflicts.items():
+            self._findings.add(NAME_CONFLICT, source, name, f"also in database {other_source}")
+        return chunk._replace(rows=[row for row in chunk.rows if row.key not in conflicts])
 
     def compare_destination(
         self, reader: Reader, has_key: Callable[[int, bytes], bool] | None = None
@@ -90,26 +113,25 @@ class Transfer:
 
         ``has_key`` finds the kept keys that ``reader`` skips, such as the types of modules.
         """
-        self._ledger.begin_pass()
-        for database in sorted({self.routes[source] for source in self.keys}):
-            other_keys = 0
-            example = b""
-            for key in self._fingerprints(reader, database, "destination"):
-                if (entry := self._ledger.find(database, key.name)) is None:
-                    other_keys += 1
-                    example = example or key.name
-                    continue
-                self._ledger.mark_seen(database, key.name)
-                if difference := self._difference(entry, key):
-                    problem = EXISTS if entry.was_kept else DESTINATION_DIFFERS
+        routes = {database: database for database in sorted(self._copied.destinations)}
+        other_keys: Counter[int] = Counter()
+        examples: dict[int, bytes] = {}
+        for partition in self._read_again(reader, routes, "destination"):
+            database = partition.destination
+            for key in partition.found:
+                if (copied := partition.copied.get(key.name)) is None:
+                    other_keys[database] += 1
+                    examples[database] = min(key.name, examples.get(database, key.name))
+                elif difference := self._difference(copied, key):
+                    problem = EXISTS if copied.was_kept else DESTINATION_DIFFERS
                     self._findings.add(problem, database, key.name, difference)
-            if other_keys:
-                self._warn_of_other_keys(database, other_keys, example)
-        for _, database, name, was_kept in self._ledger.unseen(time.monotonic() + self._tolerance):
-            if was_kept and has_key and has_key(database, name):
-                self._findings.add(EXISTS, database, name)
-            else:
-                self._findings.add(DESTINATION_DIFFERS, database, name, "missing")
+            for key in partition.missing({key.name for key in partition.found}):
+                if key.was_kept and has_key and has_key(database, key.name):
+                    self._findings.add(EXISTS, database, key.name)
+                else:
+                    self._findings.add(DESTINATION_DIFFERS, database, key.name, "missing")
+        for database, count in other_keys.items():
+            self._warn_of_other_keys(database, count, examples[database])
 
     def _warn_of_other_keys(self, database: int, count: int, example: bytes) -> None:
         name = shorten(example.decode(errors="replace"))
@@ -122,41 +144,66 @@ class Transfer:
     def compare_source(self, reader: Reader, routes: dict[int, int]) -> None:
         """Report the source keys that were created, changed or deleted since they were copied.
 
-        ``routes`` also includes the databases that were empty during the copy.
+        ``routes`` also includes the databases that were empty during the copy. ``reader`` may yield
+        a key more than once.
         """
-        self._ledger.begin_pass()
-        for source, destination in routes.items():
-            for key in self._fingerprints(reader, source, "source"):
-                if (entry := self._ledger.find(destination, key.name)) is None:
-                    self._findings.add(SOURCE_CHANGED, source, key.name, "new")
-                elif entry.source != source:
-                    self._findings.add(NAME_CONFLICT, source, key.name)
+        for partition in self._read_again(reader, routes, "source"):
+            present = set()
+            for key in partition.found:
+                if (copied := partition.copied.get(key.name)) is None:
+                    self._findings.add(SOURCE_CHANGED, key.database, key.name, "new")
+                elif copied.database != key.database:
+                    self._findings.add(NAME_CONFLICT, key.database, key.name)
                 else:
-                    self._ledger.mark_seen(destination, key.name)
-                    if difference := self._difference(entry, key):
-                        self._findings.add(SOURCE_CHANGED, source, key.name, difference)
-        for source, _, name, _ in self._ledger.unseen(time.monotonic() + self._tolerance):
-            self._findings.add(SOURCE_CHANGED, source, name, "deleted; its copy remains")
+                    present.add(key.name)
+                    if difference := self._difference(copied, key):
+                        self._findings.add(SOURCE_CHANGED, key.database, key.name, difference)
+            for key in partition.missing(present):
+                self._findings.add(
+                    SOURCE_CHANGED, key.database, key.name, "deleted; its copy remains"
+                )
 
-    def _difference(self, entry: Entry, key: Fingerprint) -> str:
+    def _difference(self, copied: Fingerprint, key: Fingerprint) -> str:
         """Describe how a key differs from what was copied, or return "" if it is equal."""
-        if entry.digest != key.digest:
+        if copied.digest != key.digest:
             return "different value"
-        if entry.deadline is None or key.deadline is None:
-            is_equal = entry.deadline == key.deadline
+        if copied.deadline is None or key.deadline is None:
+            is_equal = copied.deadline == key.deadline
         else:
-            earlier, later = sorted((entry.deadline, key.deadline))
+            earlier, later = sorted((copied.deadline, key.deadline))
             is_equal = min(later, self._latest_deadline) - earlier <= self._tolerance
         return "" if is_equal else "different time to live"
 
-    def _fingerprints(self, reader: Reader, database: int, side: str) -> Iterator[Fingerprint]:
-        fingerprinter = Fingerprinter()
-        compared = 0
+    def _read_again(
+        self, reader: Reader, routes: dict[int, int], side: str
+    ) -> Iterator[_Partition]:
+        """Read all keys of one side, and then yield them together with the copied keys."""
+        found = Ledger(self._scratch, "found")
+        for database, destination in routes.items():
+            for keys in self._fingerprints(reader, database, side):
+                found.add(destination, keys)
+        alive_at = time.monotonic() + self._tolerance
+        for destination in sorted(self._copied.destinations | found.destinations):
+            for number in range(PARTITIONS):
+                copied = {key.name: key for key in self._copied.partition(destination, number)}
+                yield _Partition(
+                    destination, copied, found.partition(destination, number), alive_at
+                )
+                self._notes.share(f"looking for differences in the {side}", number / PARTITIONS)
+        self._last_chunk_at = time.monotonic()  # Comparing is not a stall.
+
+    def _fingerprints(
+        self, reader: Reader, database: int, side: str
+    ) -> Iterator[list[Fingerprint]]:
+        fingerprinter = Fingerprinter(database)
+        read = 0
         for chunk in self._chunks(reader, database):
-            for key in fingerprinter.completed_by(chunk):
-                compared += 1
-                yield key
-            self._report(f"compared {compared:,} keys in database {database} of the {side}", chunk)
+            keys = [*fingerprinter.completed_by(chunk)]
+            yield keys
+            read += len(keys)
+            self._report(
+                f"comparing: read {read:,} keys in database {database} of the {side}", chunk
+            )
 
     def _chunks(self, reader: Reader, database: int) -> Iterator[Chunk]:
         """Yield the chunks of a database, and measure the stalls between them.

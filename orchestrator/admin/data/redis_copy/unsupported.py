@@ -2,8 +2,10 @@
 
 from typing import Final
 
+from ..files.rows import Row
 from .findings import Findings, Problem
 from .optional_commands import Check
+from .resp import RedisCommand
 from .server import RedisServer, Refusal, as_mapping, counters_of
 
 OTHER_TYPE: Final = Problem("unsupported_type", "keys with the type of a module can't be copied")
@@ -59,18 +61,26 @@ class UnsupportedData:
         if value.startswith(_HYPERLOGLOG_HEADERS):
             self._findings.add(HYPERLOGLOG, self._database, name)
 
-    def check_fields(self, name: bytes, fields: list[bytes]) -> None:
-        """Report a hash if any of these fields has a time to live."""
+    def check_fields(self, rows: list[Row]) -> None:
+        """Report the hashes among these rows that have a field with a time to live."""
         if not self._fields_may_expire:
             return
-        reply = self._server.probe("HPTTL", name, "FIELDS", len(fields), *fields)
-        if not isinstance(reply, Refusal):
-            if any(ttl >= 0 for ttl in reply or ()):
-                self._findings.add(FIELD_TTL, self._database, name)
-        elif self._server.is_older_than(redis="7.4", valkey="9.0"):
-            self._fields_may_expire = False
-        else:
-            self._findings.unknown(Check.FIELD_TTLS)
+        hashes = [
+            (row.key, row.part.members) for row in rows if row.part and row.part.type == "hash"
+        ]
+        if not hashes:
+            return
+        calls: list[RedisCommand] = [
+            (name, "FIELDS", len(fields), *fields) for name, fields in hashes
+        ]
+        for (name, _), reply in zip(hashes, self._server.probe_all("HPTTL", calls), strict=True):
+            if not isinstance(reply, Refusal):
+                if any(ttl >= 0 for ttl in reply or ()):
+                    self._findings.add(FIELD_TTL, self._database, name)
+            elif self._server.is_older_than(redis="7.4", valkey="9.0"):
+                self._fields_may_expire = False
+            else:
+                self._findings.unknown(Check.FIELD_TTLS)
 
     def on_refusal(self, name: bytes, message: str) -> None:
         """Report a key that Redis has refused to read.

@@ -68,6 +68,19 @@ def test_duplicates_of_scans_and_closed_connections_do_no_harm(shell, source, mo
     assert shell.document("import", source.url)["written"] == 14
 
 
+def test_keys_that_a_later_page_of_the_scan_repeats_are_copied_once(shell, source, monkeypatch):
+    source.run("RPUSH a 1", "RPUSH b 2", "RPUSH c 3")
+    pages = {0: [b"1", [b"a", b"b"]], b"1": [b"0", [b"b", b"c", b"a"]]}
+    read = RedisServer.read
+
+    def repeating(server, *command):
+        return pages[command[1]] if command[0] == "SCAN" else read(server, *command)
+
+    monkeypatch.setattr(RedisServer, "read", repeating)
+    report = shell.document("import", source.url, "--map-db", "0:15")
+    assert (report["written"], report["replaced"]) == (3, 0)
+
+
 def test_copy_that_stops_within_a_collection_can_be_repeated(shell, source, target, monkeypatch):
     source.run(("RPUSH", "list", *range(LONG)))
     for verb, server, writer in (
