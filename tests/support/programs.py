@@ -40,9 +40,9 @@ def package(name: str, part: str) -> ModuleType:
         skip_missing(name, part)
 
 
-def haproxy() -> str:
-    """Return the path of HAProxy, which Debian puts outside the PATH of ordinary users."""
-    return shutil.which("haproxy", path="/usr/sbin") or program("haproxy", "system")
+def system_daemon(name: str) -> str:
+    """Return the path of a server that Debian puts outside the PATH of ordinary users."""
+    return shutil.which(name, path="/usr/sbin") or program(name, "system")
 
 
 def node_js() -> str:

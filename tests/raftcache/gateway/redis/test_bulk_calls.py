@@ -14,7 +14,7 @@ from django_redis.cache import RedisCache as DjangoRedisCache
 from flask import Flask
 from flask_caching import Cache
 
-from tests.support.programs import NODE_MODULES, haproxy, node_js
+from tests.support.programs import NODE_MODULES, node_js, system_daemon
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import BOUND_S
 
@@ -36,7 +36,7 @@ listen redis
 @pytest.fixture
 def url(endpoints, tmp_path, monkeypatch):
     """Return the URL of HAProxy. Each call of redis-py connects anew, to the next gateway."""
-    program, release = haproxy(), redis.ConnectionPool.release
+    program, release = system_daemon("haproxy"), redis.ConnectionPool.release
     monkeypatch.setattr(
         redis.ConnectionPool, "release", lambda pool, used: (used.disconnect(), release(pool, used))
     )
