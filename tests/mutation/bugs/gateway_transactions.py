@@ -41,6 +41,36 @@ GATEWAY_TRANSACTION_BUGS = (
         in_gateway("scripts.commit:commit_group", "read_count <= 1", "True"),
     ),
     bug(
+        "lets a reconnaissance run send requests",
+        "a reconnaissance run has no effect",
+        in_gateway("scripts.sandbox.runs:_Group._ask", "self._reconnaissance.is_child", "False"),
+    ),
+    bug(
+        "records the progress of a reconnaissance run",
+        "only the script that exceeds a limit gets the error",
+        in_gateway(
+            "scripts.sandbox.runs:_Group._record_position",
+            "not self._reconnaissance.is_child",
+            "True",
+        ),
+    ),
+    bug(
+        "fetches what reconnaissance finds in other databases",
+        "a large transaction reads only its databases",
+        in_gateway(
+            "scripts.sandbox.scratch:Scratch._check_fetched", "self._check_database(key)", "pass"
+        ),
+    ),
+    bug(
+        "repeats useless reconnaissance runs at the same rate",
+        "wrong guesses cost at most a constant factor",
+        in_gateway(
+            "scripts.sandbox.reconnaissance:Reconnaissance._run_ahead",
+            "self._was_in_vain()",
+            "False",
+        ),
+    ),
+    bug(
         "runs a script of a job database again after any error",
         "a write is applied at most once",
         in_gateway(

@@ -1,21 +1,25 @@
 """Fetches keys from the cluster for a scratch copy, and remembers the results.
 
-Each request also fetches keys that will probably be needed next: declared and listed keys, or the
-guesses of ``key_templates`` and ``read_ahead``. The allowance for guesses grows with the keys that
-scripts really use, so wrong guesses cost at most a constant factor.
+Each request also fetches keys that will probably be needed next: declared and listed keys, the
+findings of ``reconnaissance``, or the guesses of ``key_templates`` and ``read_ahead``. The
+allowance for guesses grows with the data that scripts really use, so wrong guesses cost at most a
+constant factor.
 """
 
 from collections.abc import Callable, Iterable
 from itertools import chain, islice
-from typing import Final
+from typing import Final, TypeAlias
+
+import msgspec
 
 from .....client.raw import Fields
 from .....errors import TooLarge
 from .....limits import KEY_BYTES_MAX
+from .....store.collections.actions import Wanted
 from ..messages import FETCH_KEYS, Details, pages_of, reads_of
-from .key_templates import KeyTemplates
+from .key_templates import KeyRead, KeyTemplates
 from .listings import Reader
-from .read_ahead import AHEAD_KEYS, Blocks, KeyPatterns, Neighbours
+from .read_ahead import Blocks, KeyPatterns, Neighbours
 
 GUESSED_KEYS: Final = 16_384
 GUESSED_BYTES: Final = 1 << 20
@@ -24,11 +28,38 @@ GUESSES_PER_USE: Final = 16
 """Each key or byte that a script uses raises the allowance by this many keys or bytes."""
 _UNUSED_BYTES_MAX: Final = 64 << 20
 """With this much unused data, not even declared keys are fetched before they are needed."""
+_LEARNED_PATTERNS: Final = 12
+"""The first keys of this many patterns are no misses, because their next keys will be predicted."""
 _ABSENT: Final[Fields] = {"ok": True, "found": False, "mod_rev": 0}
 
 
 class OutdatedError(Exception):
     """A key has changed between two reads, so the commit would fail."""
+
+
+class LackingKeys(msgspec.Struct, frozen=True, tag=True, array_like=True):
+    """The reads of keys that a command needs."""
+
+    reads: tuple[KeyRead, ...]
+
+
+class LackingPages(msgspec.Struct, frozen=True, tag=True, array_like=True):
+    """The pages of a collection that a command needs."""
+
+    key: bytes
+    mod_rev: int
+    wanted: tuple[Wanted, ...]
+
+
+Lacking: TypeAlias = LackingKeys | LackingPages
+
+
+class NotFetchedError(Exception):
+    """A command of a reconnaissance run needs the gateway. ``lacking`` can be prefetched."""
+
+    def __init__(self, lacking: Lacking | None = None) -> None:
+        super().__init__()
+        self.lacking = lacking
 
 
 class Fetched:
@@ -55,6 +86,12 @@ class Fetched:
         """The declared and listed keys, which are the candidates for prefetching."""
         self.script_count = 1
         """The number of scripts that share the copy. Read-ahead listings grow with it."""
+        self.found: dict[KeyRead, None] = {}
+        """The reads that the last reconnaissance run has found, in their order."""
+        self.has_missed = False
+        """Set by each read of data that was neither declared nor predicted."""
+        self.is_offline = False
+        """Whether this is a reconnaissance run, which cannot fetch anything."""
         self.used = Details()
 
     def learn(self, operations: list[Fields], results: list[Fields]) -> None:
@@ -65,7 +102,7 @@ class Fetched:
                 continue
             if name == "get":
                 self._values.setdefault(operation["key"], result)
-                self._bytes += _size_of(result)
+                self._bytes += size_of(result)
                 if not result["ok"] and operation["key"] not in self._pages:
                     self._lacking_pages[operation["key"]] = None
             elif name == "stat":
@@ -75,7 +112,7 @@ class Fetched:
             else:
                 self._pages.setdefault(operation["key"], result)
                 self._lacking_pages.pop(operation["key"], None)
-                self._bytes += _size_of(result)
+                self._bytes += size_of(result)
 
     def revision(self, key: bytes) -> int | None:
         """Return a key's ``mod_rev``, 0 if the key does not exist, or None if that is unknown."""
@@ -88,13 +125,8 @@ class Fetched:
         """Return whether a key exists. ``others`` will be needed next."""
         self._used_keys += 1
         self._note_read("stat", key)
-        if (
-            self.revision(key) is None
-            and not self._is_skipped(key)
-            and not self._fetch_by_templates("stat", key)
-        ):
-            keys, listing = self._plan(key, others, lambda other: self.revision(other) is None)
-            self._fetch([{"op": "stat", "key": wanted} for wanted in keys] + listing)
+        if self.revision(key) is None and not self._is_skipped(key):
+            self._fetch_key("stat", key, others, lambda other: self.revision(other) is None)
         return bool(self.revision(key))
 
     def content(self, key: bytes, others: Iterable[bytes]) -> Fields:
@@ -106,16 +138,11 @@ class Fetched:
             OutdatedError: The key was a collection, and no longer is.
         """
         self._note_read("get", key)
-        if (
-            key not in self._values
-            and not self._is_skipped(key)
-            and not self._fetch_by_templates("get", key)
-        ):
-            keys, listing = self._plan(key, others, lambda other: other not in self._values)
-            self._fetch(reads_of(keys, self._details) + listing)
+        if key not in self._values and not self._is_skipped(key):
+            self._fetch_key("get", key, others, lambda other: other not in self._values)
         result = self._values[key] if self._values[key]["ok"] else self._end_pages(key)
         self._used_keys += 1
-        self._used_bytes += _size_of(result)
+        self._used_bytes += size_of(result)
         return result
 
     def known_pages(self, key: bytes) -> Fields | None:
@@ -139,7 +166,7 @@ class Fetched:
         fetched together with its first and last pages.
         """
         self.used.pages = True
-        if not self._details.pages:
+        if not (self._details.pages or self.is_offline):
             self._details.pages = True
             if key in self._values:
                 self._fetch(self._pages_with(key))
@@ -150,14 +177,42 @@ class Fetched:
         """Return the result of ``stat``."""
         self.used.stats = self._details.stats = True
         self._note_read("stat", key)
-        if key not in self._stats and not self._fetch_by_templates("stat", key):
-            keys, _ = self._plan(key, (), lambda other: other not in self._stats)
-            self._fetch([{"op": "stat", "key": wanted} for wanted in keys])
+        if key not in self._stats:
+            self._fetch_key("stat", key, (), lambda other: other not in self._stats)
         return self._stats[key]
+
+    def is_fetched(self, op: str, key: bytes) -> bool:
+        """Return whether :meth:`exists` (for ``stat``) or :meth:`content` needs no request."""
+        if op == "stat":
+            return self.revision(key) is not None or self._is_skipped(key)
+        return key not in self._lacking_pages if key in self._values else self._is_skipped(key)
 
     def _note_read(self, op: str, key: bytes) -> None:
         if key not in self.expected.positions:
             self._templates.note_read(op, key)
+
+    def _fetch_key(
+        self, op: str, key: bytes, others: Iterable[bytes], is_lacking: Callable[[bytes], bool]
+    ) -> None:
+        """Fetch a key, together with the keys that will probably be needed next."""
+        if self.is_offline:
+            raise NotFetchedError(LackingKeys(((op, key),)))
+        has_room = self._bytes - self._used_bytes <= _UNUSED_BYTES_MAX
+        if has_room and (op, key) in self.found:
+            self._fetch_found(op, key)
+        elif not self._fetch_by_templates(op, key):
+            likely, listing = self._guess(key) if has_room else ([], [])
+            keys = chain([key], filter(is_lacking, chain(islice(others, FETCH_KEYS), likely)))
+            self._fetch(self._operations_of((op, wanted) for wanted in keys) + listing)
+
+    def _fetch_found(self, op: str, key: bytes) -> None:
+        """Fetch the findings of reconnaissance from this read on, as far as the allowance goes."""
+        reads = [*self.found]
+        for start in range(reads.index((op, key)), len(reads), FETCH_KEYS):
+            if operations := self._operations_of(reads[start : start + FETCH_KEYS]):
+                self._fetch(operations)
+            if not self._may_guess():
+                return
 
     def _fetch_by_templates(self, op: str, key: bytes) -> bool:
         """Fetch a key together with the keys that :class:`KeyTemplates` predicts.
@@ -190,30 +245,19 @@ class Fetched:
             self._values.setdefault(key, _ABSENT)
         return is_absent
 
-    def _plan(
-        self, key: bytes, others: Iterable[bytes], is_lacking: Callable[[bytes], bool]
-    ) -> tuple[list[bytes], list[Fields]]:
+    def _guess(self, key: bytes) -> tuple[list[bytes], list[Fields]]:
         """Choose what to prefetch together with ``key``.
 
         Return the keys to fetch, and an optional range read that lists the neighbouring keys.
         """
-        listing = []
-        if self._bytes - self._used_bytes > _UNUSED_BYTES_MAX:
-            likely = []
-        elif key in self.expected.positions:
-            likely = self.expected.around(key, FETCH_KEYS)
-        elif similar := self.patterns.keys_like(key):
-            likely = [other for other in similar if len(other) <= KEY_BYTES_MAX]
-        else:
-            likely, listing = self._keys_near(key), self._listing_from(key)
-        keys = chain([key], filter(is_lacking, chain(islice(others, FETCH_KEYS), likely)))
-        return [*dict.fromkeys(keys)], listing
-
-    def _keys_near(self, key: bytes) -> list[bytes]:
-        if not self._may_guess():
-            return []
-        count = min(max(AHEAD_KEYS, self._used_keys // self.script_count), FETCH_KEYS)
-        return self._neighbours.keys_near(key, count)
+        if key in self.expected.positions:
+            return self.expected.around(key, FETCH_KEYS), []
+        pattern_count = len(self.patterns)
+        if similar := self.patterns.keys_like(key, self._used_keys):
+            return [other for other in similar if len(other) <= KEY_BYTES_MAX], []
+        is_learning = pattern_count < len(self.patterns) <= _LEARNED_PATTERNS
+        self.has_missed = self.has_missed or not is_learning
+        return self._neighbours.keys_near(key) if self._may_guess() else [], self._listing_from(key)
 
     def _listing_from(self, key: bytes) -> list[Fields]:
         allowance = GUESSED_KEYS + GUESSES_PER_USE * self._used_keys
@@ -221,11 +265,20 @@ class Fetched:
             return []
         return self._neighbours.listing_from(key, self.script_count)
 
+    def _operations_of(self, reads: Iterable[KeyRead]) -> list[Fields]:
+        """Return the operations for reads without a known result. A ``get`` includes details."""
+        operations: list[Fields] = []
+        for op, key in dict.fromkeys(reads):
+            if key not in self._by_op[op]:
+                is_get = op == "get"
+                operations += reads_of([key], self._details) if is_get else [{"op": op, "key": key}]
+        return operations
+
     def _fetch(self, operations: list[Fields]) -> None:
         self.learn(operations, self._read(operations))
 
 
-def _size_of(result: Fields) -> int:
+def size_of(result: Fields) -> int:
     """Return the bytes of the string or the pages in a result."""
     if trees := result.get("trees"):
         return sum([len(data or b"") for leaves in trees for _, _, data in leaves])

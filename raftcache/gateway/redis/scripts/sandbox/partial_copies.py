@@ -5,11 +5,11 @@ fetched, and the command runs again.
 """
 
 from bisect import bisect
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import accumulate
-from typing import Any, Final
+from itertools import accumulate, islice
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -26,9 +26,11 @@ from .....store.collections.tree import GapError, leaves_of
 from .....store.collections.values import Collection
 from .....store.model.commands import CollectionMove, CollectionPop, Copy
 from .....store.model.results import CopyResult
-from .fetched import OutdatedError
+from ..messages import FETCH_KEYS
+from .fetched import Fetched, LackingPages, NotFetchedError, OutdatedError, size_of
 from .key_templates import KeyTemplates
 from .listings import Reader
+from .read_ahead import AHEAD_KEYS
 
 AHEAD_PAGES_MAX: Final = 16
 AHEAD_BYTES: Final = 4 << 20
@@ -39,16 +41,29 @@ BULK_READS: Final = 24
 """After this many reads of a collection, each read also fills other gaps, more every time."""
 BULK_BYTES: Final = 128 << 20
 """Bulk reads stop once this many bytes were fetched, across all collections."""
+_IDS_MAX: Final = 2_048
+"""One read fetches the pages for at most this many IDs."""
+_READ_BYTES: Final = 64
 _WANTED_BYTES: Final = 16
+"""The encoded sizes of a read and of a ``Wanted``, without their keys."""
 _PEEKED_BYTES: Final = 64 << 10
+
+
+class _Revision(NamedTuple):
+    """One state of a collection in the cluster."""
+
+    key: bytes
+    mod_rev: int
+
+    def read_of(self, action: ReadPages) -> Fields:
+        return {"op": "collection_read", "key": self.key, "mod_rev": self.mod_rev, "action": action}
 
 
 @dataclass(slots=True)
 class _Original:
     """A collection in the cluster, and how much of it was fetched."""
 
-    key: bytes
-    mod_rev: int
+    revision: _Revision
     fetched_bytes: int
     reads: int = 0
 
@@ -62,15 +77,21 @@ class PartialCopies:
         on_filled: Callable[[bytes], None],
         request_bytes: int,
         templates: KeyTemplates,
+        fetched: Fetched,
     ) -> None:
+        self._fetched = fetched
         self._templates = templates
         self._request_bytes = request_bytes
         self._read = read
-        self._filled_bytes = 0
+        self._fetched_bytes = 0
         self._on_filled = on_filled
         self._originals: dict[bytes, _Original] = {}
         """The original collections, by their keys in the scratch copy. These keys differ from
         the keys in the cluster after ``RENAME`` and ``COPY``."""
+        self._found: dict[_Revision, list[Wanted]] = {}
+        """The pages that the last reconnaissance run has found, until they are fetched."""
+        self._prefetched: dict[_Revision, Fields] = {}
+        """The results with found pages, until a command reaches a gap of their collection."""
 
     def handlers(self) -> Mapping[type, Handler]:
         """Return the handlers that replace the store's handlers."""
@@ -82,14 +103,20 @@ class PartialCopies:
     def load(self, key: bytes, result: Fields) -> Collection:
         """Build the partial copy of a collection from the result of its first read."""
         collection = collection_in(result)
-        self._originals[key] = _Original(key, result["mod_rev"], collection.size)
+        self._originals[key] = _Original(_Revision(key, result["mod_rev"]), collection.size)
         return collection
+
+    def expect(self, findings: Iterable[LackingPages]) -> None:
+        """Keep the pages that a reconnaissance run has found."""
+        self._found = {}
+        for pages in findings:
+            self._found.setdefault(_Revision(pages.key, pages.mod_rev), []).extend(pages.wanted)
 
     def missing_bytes(self, key: bytes, stat_of: Callable[[bytes], Fields]) -> int:
         """Return the size of the pages that were not fetched."""
         if (original := self._originals.get(key)) is None:
             return 0
-        return max(0, int(stat_of(original.key)["size"] or 0) - original.fetched_bytes)
+        return max(0, int(stat_of(original.revision.key)["size"] or 0) - original.fetched_bytes)
 
     def _copy(self, context: ExecutionContext, command: Copy) -> Any:
         result = writes.copy(context, command)
@@ -108,29 +135,74 @@ class PartialCopies:
         original, record = self._originals[key], context.view.get(key)
         assert record is not None, "it has a gap"
         assert isinstance(record.value, Collection), "it has a gap"
-        original.reads += 1
-        ahead = original.reads - (0 if wanted[0].key is None else SCATTERED_READS)
-        ahead = min(max(ahead, 0), AHEAD_PAGES_MAX) if original.fetched_bytes < AHEAD_BYTES else 0
-        if predicted := self._predicted(record.value, wanted[0]):
-            wanted, ahead = wanted + predicted, 0
-        if original.reads > BULK_READS and self._filled_bytes < BULK_BYTES:
-            wanted = [*wanted, *_first_gaps(record.value, original.reads**2)]
-        action = ReadPages(_fitting(wanted, self._request_bytes), ahead)
-        read = {"op": "collection_read", "key": original.key, "mod_rev": original.mod_rev}
-        [result] = self._read([read | {"action": action}])
+        result = self._prefetched.pop(original.revision, None)
+        result = result or self._fetch(original, record.value, wanted)
         if not result["ok"]:
             raise OutdatedError
         collection = filled(record.value, _outcome_of(result))
-        growth = collection.size - record.value.size
-        original.fetched_bytes += growth
-        self._filled_bytes += growth
+        original.fetched_bytes += collection.size - record.value.size
         assert isinstance(context.view, StagedChanges), "it is a copy"
         context.view.records[key] = msgspec.structs.replace(record, value=collection)
         self._on_filled(key)
 
+    def _fetch(self, original: _Original, collection: Collection, wanted: list[Wanted]) -> Fields:
+        """Read pages of a collection, and prefetch the pages that will probably be needed next."""
+        revision = original.revision
+        if self._fetched.is_offline:
+            raise NotFetchedError(LackingPages(revision.key, revision.mod_rev, (*wanted,)))
+        if revision in self._found and self._fetched_bytes < BULK_BYTES:
+            actions = self._take_found(revision, wanted)
+        else:
+            actions = {revision: self._with_guesses(original, collection, wanted)}
+        results = self._read([other.read_of(action) for other, action in actions.items()])
+        self._fetched_bytes += sum(map(size_of, results))
+        others = islice(zip(actions, results, strict=True), 1, None)
+        self._prefetched.update((other, result) for other, result in others if result["ok"])
+        return results[0]
+
+    def _take_found(self, first: _Revision, wanted: list[Wanted]) -> dict[_Revision, ReadPages]:
+        """Return the reads for ``wanted``, and for as many found pages as fit into one request."""
+        self._found[first][:0] = wanted
+        actions = {}
+        room = self._request_bytes
+        for revision in dict.fromkeys([first, *islice(self._found, FETCH_KEYS)]):
+            found = self._found.pop(revision)
+            taken = _fitting(found, room)
+            if len(taken) < len(found):
+                self._found[revision] = found[len(taken) :]
+            actions[revision] = ReadPages(taken)
+            room -= _READ_BYTES + len(revision.key) + sum(map(_encoded_bytes, taken))
+            if room <= 0:
+                break
+        return actions
+
+    def _with_guesses(
+        self, original: _Original, collection: Collection, wanted: list[Wanted]
+    ) -> ReadPages:
+        """Return the read for ``wanted``, and for other pages of the same collection."""
+        original.reads += 1
+        ahead = original.reads - (0 if wanted[0].key is None else SCATTERED_READS)
+        ahead = min(max(ahead, 0), AHEAD_PAGES_MAX) if original.fetched_bytes < AHEAD_BYTES else 0
+        if predicted := self._predicted(collection, wanted[0]):
+            wanted, ahead = wanted + predicted, 0
+        else:
+            self._fetched.has_missed = True
+            if predicted := self._pages_of_ids(collection, wanted[0], original.reads):
+                wanted, ahead = wanted + predicted, 0
+        if original.reads > BULK_READS and self._fetched_bytes < BULK_BYTES:
+            wanted = [*wanted, *_first_gaps(collection, original.reads**2)]
+        return ReadPages(_fitting(wanted, self._request_bytes), ahead)
+
+    def _pages_of_ids(self, collection: Collection, wanted: Wanted, reads: int) -> list[Wanted]:
+        """Return the missing pages for the IDs that the script has received with this member."""
+        if wanted.key is None or reads == 1 or self._fetched_bytes >= BULK_BYTES:
+            return []
+        members = self._fetched.patterns.ids_around(wanted.key, min(AHEAD_KEYS << reads, _IDS_MAX))
+        return missing_pages(collection.trees[wanted.tree], sorted(members))
+
     def _predicted(self, collection: Collection, wanted: Wanted) -> list[Wanted]:
         """Return the missing pages for the members that the next calls of the script will use."""
-        if wanted.key is None or self._filled_bytes >= AHEAD_BYTES:
+        if wanted.key is None or self._fetched_bytes >= AHEAD_BYTES:
             return []
         members = {*self._templates.members_like(wanted.key)} - {wanted.key}
         return missing_pages(collection.trees[wanted.tree], sorted(members))
@@ -164,8 +236,12 @@ def _first_gaps(collection: Collection, count: int) -> Iterator[Wanted]:
 
 def _fitting(wanted: list[Wanted], request_bytes: int) -> list[Wanted]:
     """Return as many of the leading wanted pages as one request can ask for."""
-    sizes = accumulate(_WANTED_BYTES + len(pages.key or b"") for pages in wanted[:ELEMENTS_MAX])
+    sizes = accumulate(map(_encoded_bytes, wanted[:ELEMENTS_MAX]))
     return wanted[: max(1, bisect([*sizes], request_bytes))]
+
+
+def _encoded_bytes(pages: Wanted) -> int:
+    return _WANTED_BYTES + len(pages.key or b"")
 
 
 def _key_with_gap(context: ExecutionContext, command: Any) -> bytes:

@@ -9,7 +9,6 @@ import re
 from bisect import bisect_right
 from collections.abc import Iterable
 from itertools import combinations, islice
-from os.path import commonprefix
 from typing import Final
 
 from .....client.raw import Fields
@@ -21,10 +20,8 @@ AHEAD_KEYS: Final = 32
 """How many keys the first guess has. Each listing has this many more than the last."""
 NEXT_KEYS: Final = 8
 LISTED_KEYS_MAX: Final = 256
-FORWARD_LISTINGS: Final = 64
-"""After this many listings, every second listing begins before the needed key. The script may use
-its keys in descending or random order."""
-_PREFIX_LENGTHS: Final = 5
+UNUSED_LISTINGS_MAX: Final = 3
+"""Each script may cause this many listings, and one more for each key in a listed range."""
 IDS_MIN: Final = 8
 """A reply with fewer elements is not searched for IDs."""
 _IDS_MAX: Final = 500_000
@@ -66,26 +63,46 @@ class KeyPatterns:
     def __init__(self) -> None:
         self._ids = Blocks()
         self._unindexed: list[bytes] = []
-        self._block_sizes: dict[tuple[bytes, bytes], int] = {}
-        """The block size per key prefix and suffix. It doubles whenever the pattern recurs."""
+        self._last_reads: dict[tuple[bytes, bytes], tuple[int, int]] = {}
+        """The next block size and the last ``used_keys``, per key prefix and suffix.
+
+        The block size doubles whenever the pattern recurs.
+        """
 
     def note(self, elements: list[bytes]) -> None:
         """Remember elements that the script has received, because they may be IDs."""
         if len(elements) >= IDS_MIN and len(self._unindexed) + len(self._ids.positions) < _IDS_MAX:
             self._unindexed += [item for item in elements if len(item) <= _ID_BYTES_MAX]
 
-    def keys_like(self, key: bytes) -> list[bytes]:
-        """Return ``key`` with its ID replaced by each nearby ID, if the pattern was seen before."""
-        self._ids.extend(self._unindexed)
-        self._unindexed.clear()
+    def __len__(self) -> int:
+        """Return the number of patterns that were seen."""
+        return len(self._last_reads)
+
+    def ids_around(self, member: bytes, size: int) -> list[bytes]:
+        """Return a block of IDs that contains ``member``, or nothing if it is not an ID."""
+        self._index_ids()
+        return self._ids.around(member, size) if member in self._ids.positions else []
+
+    def keys_like(self, key: bytes, used_keys: int) -> list[bytes]:
+        """Return ``key`` with its ID replaced by each nearby ID, if the pattern was seen before.
+
+        ``used_keys`` counts the keys that scripts have used. If it has hardly grown since the last
+        large block, the script skips most IDs, and nothing is predicted.
+        """
+        self._index_ids()
         if not self._ids.positions or (span := self._find_id(key)) is None:
             return []
         start, end = span
         pattern = before, after = key[:start], key[end:]
-        size = self._block_sizes.get(pattern, 0)
-        self._block_sizes[pattern] = min(2 * size or AHEAD_KEYS, FETCH_KEYS)
-        ids = self._ids.around(key[start:end], size) if size else []
-        return [before + other + after for other in ids]
+        size, used_before = self._last_reads.get(pattern, (0, 0))
+        self._last_reads[pattern] = min(2 * size or AHEAD_KEYS, FETCH_KEYS), used_keys
+        if not size or (size == FETCH_KEYS and used_keys - used_before < AHEAD_KEYS):
+            return []
+        return [before + other + after for other in self._ids.around(key[start:end], size)]
+
+    def _index_ids(self) -> None:
+        self._ids.extend(self._unindexed)
+        self._unindexed.clear()
 
     def _find_id(self, key: bytes) -> tuple[int, int] | None:
         """Return the start and end of the longest ID in a key's name, or None if it has no ID.
@@ -107,6 +124,7 @@ class Neighbours:
         self._starts: list[bytes] = []
         self._pages: list[Page] = []
         self._listed: set[bytes] = set()
+        self._covered_keys = 0
 
     def __len__(self) -> int:
         """Return the number of listed keys."""
@@ -116,22 +134,12 @@ class Neighbours:
         """Return the read that lists the keys from ``key`` on, unless they are listed already."""
         if not key.startswith(PREFIXES) or self._page_with(key) is not None:
             return []
+        if len(self._pages) >= UNUSED_LISTINGS_MAX * script_count + self._covered_keys:
+            return []
         position = bisect_right(self._starts, key)
         end = min([end_of(key), *self._starts[position : position + 1]])
         limit = min(AHEAD_KEYS * (script_count + len(self._pages)), LISTED_KEYS_MAX)
-        looks_back = len(self._pages) > FORWARD_LISTINGS and len(self._pages) % 2
-        start = self._start_before(key, end, position) if looks_back else key
-        return [{"op": "range", "start": start, "end": end, "keys_only": True, "limit": limit}]
-
-    def _start_before(self, key: bytes, end: bytes, position: int) -> bytes:
-        """Return where a listing should start so that it also covers keys before ``key``.
-
-        The start is a prefix that ``key`` shares with ``end``, but not within an earlier listing.
-        Successive calls try prefixes of different lengths, because the density of keys is unknown.
-        """
-        shared = len(commonprefix([key, end]))  # noqa: RUF071 - these are no paths
-        length = max(shared - len(self._pages) % _PREFIX_LENGTHS, len(end_of(key)))
-        return max(key[:length], self._pages[position - 1].span.end if position else b"")
+        return [{"op": "range", "start": key, "end": end, "keys_only": True, "limit": limit}]
 
     def learn(self, listing: Fields, result: Fields) -> None:
         """Keep the result of a listing."""
@@ -143,18 +151,20 @@ class Neighbours:
 
     def is_absent(self, key: bytes) -> bool:
         """Return whether a listing has shown that a key does not exist."""
-        return key not in self._listed and self._page_with(key) is not None
+        is_covered = self._page_with(key) is not None
+        self._covered_keys += is_covered
+        return is_covered and key not in self._listed
 
-    def keys_near(self, key: bytes, count: int) -> list[bytes]:
-        """Return the next few listed keys, and up to ``count`` keys with equally long names.
+    def keys_near(self, key: bytes) -> list[bytes]:
+        """Return the next few listed keys, and further keys with equally long names.
 
         For example, ``job:18`` is a good guess after ``job:17``.
         """
         if (page := self._page_with(key)) is None:
             return []
         later = [*page.keys_in(key, page.span.end)]
-        candidates = later + page.keys[: -len(later) or None][::-1] if count > AHEAD_KEYS else later
-        return later[:NEXT_KEYS] + [other for other in candidates if len(other) == len(key)][:count]
+        equally_long = [other for other in later if len(other) == len(key)]
+        return later[:NEXT_KEYS] + equally_long[:AHEAD_KEYS]
 
     def _page_with(self, key: bytes) -> Page | None:
         position = bisect_right(self._starts, key) - 1

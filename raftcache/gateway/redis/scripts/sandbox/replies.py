@@ -21,6 +21,15 @@ def as_in_lua(reply: Reply, protocol: int) -> Any:
     return _parse(io.BytesIO(encode(reply, protocol)))
 
 
+def string_bytes(reply: Any) -> int:
+    """Return the length of all strings in a reply, or in the results of operations."""
+    if isinstance(reply, bytes):
+        return len(reply)
+    if isinstance(reply, dict):
+        return sum(map(string_bytes, filter(None, reply.values())))
+    return sum(map(string_bytes, reply)) if isinstance(reply, (list, tuple)) else 0
+
+
 def _parse(stream: io.BytesIO) -> Any:
     """Read one value in RESP2 or RESP3."""
     line = stream.readline()

@@ -47,7 +47,7 @@ from ...resp.replies import LimitError
 from ..messages import FETCH_KEYS, Changes, Run
 from .budget import Budget, EscalationError, FullError
 from .combined import CombinedWrites
-from .fetched import Fetched, OutdatedError
+from .fetched import Fetched, Lacking, LackingKeys, LackingPages, NotFetchedError, OutdatedError
 from .key_templates import KeyTemplates, QueueEnd
 from .listings import Bounds, Listings, Reader
 from .many_elements import execute_in_chunks
@@ -102,7 +102,9 @@ class Scratch:
         self._unchecked_deadlines: dict[bytes, int] = {}
         """The expiry times that were fetched into the copy, but that no operation has read."""
         self._copy = StagedChanges(_NO_KEYS)
-        self._partial = PartialCopies(read, self._measure, run.value_bytes // 2, self.templates)
+        self._partial = PartialCopies(
+            read, self._measure, run.value_bytes // 2, self.templates, self.fetched
+        )
         handlers = _HANDLERS | dict(self._partial.handlers())
         self._context = ExecutionContext(_NO_KEYS, self._copy, _STORE_LIMITS, handlers)
         # The clock stands still during a run, and absolute expiry times count from it.
@@ -188,6 +190,13 @@ class Scratch:
             value = collection_in(pages)
         return members_at_end(value, count, last=end.is_last) if type(value) is Collection else []
 
+    def expect(self, findings: list[Lacking]) -> None:
+        """Keep the findings of a reconnaissance run. They are fetched when the first is needed."""
+        self.fetched.found = {
+            read: None for keys in findings if isinstance(keys, LackingKeys) for read in keys.reads
+        }
+        self._partial.expect(pages for pages in findings if isinstance(pages, LackingPages))
+
     def databases(self) -> list[int]:
         """Return the databases that operations have asked for."""
         return [*databases_named([*self._used, *self._listed_prefixes])]
@@ -211,6 +220,8 @@ class Scratch:
     def _prepare(self, operations: list[Fields], uses: dict[bytes, str]) -> None:
         """Fetch what operations need and the copy lacks."""
         new = [*filterfalse(self._used.__contains__, uses)]
+        if self.fetched.is_offline:
+            self._check_fetched(new, uses)
         for key in new:
             self._used[key] = 0
             self._check_database(key)
@@ -223,6 +234,17 @@ class Scratch:
             self._add(key, uses[key], new)
         if self._unchecked_deadlines:
             self._check_deadlines(operations)
+
+    def _check_fetched(self, keys: list[bytes], uses: dict[bytes, str]) -> None:
+        """Raise ``NotFetchedError`` if :meth:`_add` would have to fetch any of these keys."""
+        reads = []
+        for key in keys:
+            self._check_database(key)
+            op = self._first_read(key, uses[key])
+            if op is not None and not self.fetched.is_fetched(op, key):
+                reads.append((op, key))
+        if reads:
+            raise NotFetchedError(LackingKeys((*reads,)))
 
     def _check_database(self, key: bytes) -> None:
         if key.startswith(self._foreign_prefixes):
@@ -248,19 +270,24 @@ class Scratch:
         known = self.fetched.revision(key)
         return self.listings.revisions.get(key) if known is None else known
 
-    def _add(self, key: bytes, use: str, others: Iterable[bytes]) -> None:
-        """Add a key to the scratch copy, and fetch only what its first operation needs.
+    def _first_read(self, key: bytes, use: str) -> str | None:
+        """Return the read that the first operation on a key needs.
 
         A ``set`` needs nothing, a ``delete`` needs to know whether the key exists, and any other
         operation needs the value.
         """
-        if use == "delete" and key in self.listings.revisions:
-            self._copy.put(key, b"", None)
+        if use == "delete":
+            return None if key in self.listings.revisions else "stat"
+        return None if use == "set" else "get"
+
+    def _add(self, key: bytes, use: str, others: Iterable[bytes]) -> None:
+        """Add a key to the scratch copy, and fetch only what its first operation needs."""
+        op = self._first_read(key, use)
+        if op == "get":
+            self._load(key, self.fetched.content(key, others))
         elif use == "set":
             self._overwritten.add(key)
-        elif use != "delete":
-            self._load(key, self.fetched.content(key, others))
-        elif self._check_existence(key, others):
+        elif op is None or self._check_existence(key, others):
             self._copy.put(key, b"", None)
 
     def _check_existence(self, key: bytes, others: Iterable[bytes]) -> bool:

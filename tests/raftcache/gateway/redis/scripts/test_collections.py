@@ -201,6 +201,12 @@ def test_undeclared_keys_are_read_ahead(wire, reads):
     assert len(reads) < 30
 
 
+def test_a_listing_shows_that_the_neighbours_of_a_key_are_missing(wire, reads):
+    wire.ask("EVAL", CALL_ALL, 0, "GET job", "DEL job:logs", "GET job:lock", "GET job:parent")
+
+    assert len(reads) == 1
+
+
 def test_a_key_that_was_read_ahead_as_missing_is_checked(cluster):
     wire = cluster.wire
     cluster.before(is_write, {"op": "set", "key": b"redis/0/b", "value": b"5"}, once=True)

@@ -9,6 +9,7 @@ from tests.support.redis_cluster import (
     is_write,
     mentions,
     names_in,
+    operations_in,
 )
 from tests.support.redis_gateway import command
 
@@ -73,6 +74,16 @@ def test_undeclared_keys_that_recur_are_fetched_with_the_declared_ones_while_the
 
     assert fetched_first("GET a") == ""
     assert cluster.store.values[b"redis/0/a"] == b"5"
+
+
+def test_pages_are_fetched_with_the_declared_keys_after_a_run_has_needed_pages(cluster):
+    def fetched_first():
+        cluster.forget_requests()
+        cluster.wire.ask(*script("LLEN lock"))
+        first = next(filter(mentions("lock"), cluster.node.requests))
+        return [operation["op"] for operation in operations_in(first)]
+
+    assert [fetched_first(), fetched_first()] == [["get"], ["get", "collection_read"]]
 
 
 def test_script_that_only_reads_requests_no_barrier_after_a_conflict(cluster):
