@@ -32,6 +32,7 @@ COMMANDS: Final = {
     "scale fill": "throughput and latency while millions of keys are written",
     "scale growth": "speed and memory with more keys, nodes and idle clients",
     "scale restart": "how long nodes with many keys take to start",
+    "scale snapshots": "snapshots, backups and starts of a large cache, compared with Redis",
     "sentinel celery": "Celery tasks lost in a failover, compared with Redis Sentinel",
     "sentinel writes": "writes lost in a failover, compared with Redis Sentinel",
     "soak": "a cluster at full load for a long time",

@@ -14,7 +14,7 @@ from ...peers.system import cpu_seconds
 BATCH: Final = 1_000
 STRIDE: Final = 7_919
 """A prime, whose multiples visit the keys in a scattered order."""
-VALUE: Final = bytes(100)
+VALUE: Final = b"v" * 100
 TIMEOUT_SECONDS: Final = 60.0
 PAUSE_SECONDS: Final = 0.01
 """The pause between two writes of a client that sets single keys."""
