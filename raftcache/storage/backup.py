@@ -8,6 +8,7 @@ as a draft, and then completed in place, which needs no room for a second copy.
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from typing import NamedTuple
 
@@ -58,25 +59,34 @@ def write_backup(
     with explained("write", path):
         handle = OS_FILES.create(path)
         try:
-            for _ in _write(handle, header, backup.draft(snapshot.slices)):
-                pass
+            _write(handle, header, backup.draft(snapshot.slices), lambda _: None)
             with closing(SnapshotReader(OS_FILES, path, cluster_id=None)) as draft:
                 # No slice grows, so only bytes that have been read are overwritten.
-                for written_bytes in _write(handle, header, backup.complete(draft.slices())):
-                    on_completing(written_bytes / draft.size_bytes)
+                slices = backup.complete(draft.slices())
+                _write(handle, header, slices, lambda size: on_completing(size / draft.size_bytes))
         finally:
             OS_FILES.close(handle)
 
 
-def _write(handle: int, header: bytes, slices: Iterable[bytes]) -> Iterator[int]:
-    """Replace the content of a file from front to back; yield how many bytes are written."""
+def _write(
+    handle: int, header: bytes, slices: Iterable[bytes], on_written: Callable[[int], None]
+) -> None:
+    """Replace the content of a file from front to back, and report the length so far."""
     offset = 0
-    for block in _blocks(header, slices):
-        OS_FILES.write(handle, block, offset)
-        OS_FILES.sync(handle)
-        offset += len(block)
-        yield offset
+    with ThreadPoolExecutor(1) as disk:  # It stores a block while this thread makes the next.
+        stored = disk.submit(lambda: None)
+        for block in _blocks(header, slices):
+            stored.result()
+            stored = disk.submit(_store, handle, block, offset)
+            offset += len(block)
+            on_written(offset)
+        stored.result()
     os.ftruncate(handle, offset)
+    OS_FILES.sync(handle)
+
+
+def _store(handle: int, block: bytes, offset: int) -> None:
+    OS_FILES.write(handle, block, offset)
     OS_FILES.sync(handle)
 
 

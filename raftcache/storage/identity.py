@@ -6,10 +6,10 @@ last, so a directory with an identity is complete.
 
 import re
 from typing import Final, Literal, TypeAlias
-from zlib import crc32
 
 import msgspec
 
+from ..checksum import crc32
 from ..errors import StorageError
 from ..raft.configuration import Configuration
 from ..raft.types import Index

@@ -36,7 +36,8 @@ NEXT_SNAPSHOT_NAME: Final = "snapshot-next.tmp"
 SYNC_BYTES: Final = 1024 * 1024
 """How much is written between two syncs: a long one would delay those of the log."""
 
-_BLOCK_BYTES: Final = 256 * 1024
+BLOCK_BYTES: Final = 256 * 1024
+"""How much is read or written at a time."""
 _NAME: Final = re.compile(r"snapshot-(\d{20})-(\d{1,20})")
 
 
@@ -162,11 +163,31 @@ class SnapshotWriter(SnapshotOutput):
         Raises:
             SnapshotFailed: the file system refused.
         """
+        if block := self.encode(payload, BLOCK_BYTES):
+            self.write(block)
+
+    def encode(self, payload: bytes, block_bytes: int) -> bytes:
+        """Do the first half of :meth:`add`, which never waits for the disk.
+
+        Return the next block for :meth:`write`, or nothing if the block is not full yet. Another
+        thread may write earlier blocks meanwhile.
+        """
         for piece in self._chunks.encode(payload):
             self._block += piece
-        if len(self._block) >= _BLOCK_BYTES:
-            with self._deleted_on_failure():
-                self._flush()
+        if len(self._block) < block_bytes:
+            return b""
+        block = bytes(self._block)
+        self._block.clear()
+        return block
+
+    def write(self, block: bytes) -> None:
+        """Append the next block to the file.
+
+        Raises:
+            SnapshotFailed: the file system refused.
+        """
+        with self._deleted_on_failure():
+            self._append(block)
 
     def finish(self) -> StoredSnapshot:
         """Make the snapshot durable and give it its name.
@@ -175,16 +196,11 @@ class SnapshotWriter(SnapshotOutput):
             SnapshotFailed: the file system refused.
         """
         trailer, check = self._chunks.finish()
-        self._block += trailer
         with self._deleted_on_failure():
-            self._flush()
+            self._append(bytes(self._block) + trailer)
             self._sync()
             path = self._publish(self._meta)
         return StoredSnapshot(self._meta, path, self.written_bytes, check)
-
-    def _flush(self) -> None:
-        self._append(bytes(self._block))
-        self._block.clear()
 
 
 class SnapshotReader:
@@ -319,7 +335,7 @@ class _Cursor:
         end = self._position + count
         if end > len(self._block):
             rest = self._block[self._position :]
-            more = self._reader.raw_read(self.offset + len(rest), max(count, _BLOCK_BYTES))
+            more = self._reader.raw_read(self.offset + len(rest), max(count, BLOCK_BYTES))
             self._block = rest + more
             self._position = 0
             end = count

@@ -7,10 +7,10 @@ its own place in its own file. Lengths are checked against their maximum before 
 import struct
 from collections.abc import Iterator
 from typing import Final
-from zlib import crc32
 
 import msgspec
 
+from ..checksum import crc32
 from ..common.rdb_files import explain_rdb, is_rdb
 from ..errors import CorruptRecord
 from ..raft.configuration import Configuration

@@ -97,8 +97,8 @@ class MemoryStore:
     @property
     def values(self) -> dict[bytes, bytes]:
         with self._lock:
-            keys, records = self.keyspace.read_after(None, len(self.keyspace))
-        return {key: record.value for key, record in zip(keys, records, strict=True)}
+            keys = self.keyspace.keys_after(None, len(self.keyspace))
+            return {key: self.keyspace.get(key).value for key in keys}
 
     @property
     def bound(self) -> dict[bytes, int]:

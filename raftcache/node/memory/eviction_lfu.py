@@ -16,8 +16,8 @@ from math import exp
 from mmap import MAP_PRIVATE, mmap
 from sys import byteorder
 from typing import Final
-from zlib import crc32
 
+from ...checksum import crc32
 from ...common.progress import with_progress
 from ...store.model.records import KeySummary
 

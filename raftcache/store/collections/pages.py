@@ -6,10 +6,10 @@ all nodes. The encoding, the limits and the splitting rule are therefore part of
 """
 
 from typing import ClassVar, Final, Literal, TypeAlias
-from zlib import crc32
 
 import msgspec
 
+from ...checksum import crc32
 from ...common.progress import report_progress
 
 Width: TypeAlias = Literal[1, 2]

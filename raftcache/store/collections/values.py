@@ -7,10 +7,10 @@ scores, and the second is ordered by score.
 
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, cast
-from zlib import crc32
 
 import msgspec
 
+from ...checksum import crc32
 from .actions import COLLECTION_TYPES, CollectionType
 from .outcome import Outcome
 from .pages import Page, Width

@@ -28,10 +28,10 @@ from typing import (
     Union,
     get_args,
 )
-from zlib import crc32
 
 import msgspec
 
+from ...checksum import crc32
 from ...common.job_keys import CLAIMS, job_key
 from ...common.progress import with_progress
 from ...errors import RaftCacheError

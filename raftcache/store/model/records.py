@@ -4,24 +4,25 @@
   its value and its numbers take up to 150 bytes more. This form is never written to a file or sent,
   so it may change freely.
 - The value of a record is a string or a collection. The ``len`` of either is its size in bytes.
-- Digests use ``zlib.crc32`` and integers, because ``hash`` differs between processes.
+- Digests use CRC-32 and integers, because ``hash`` differs between processes.
 - Fields that a later version of commands has added count only if they are set, so that states of an
   earlier version keep their digests.
 """
 
 import struct
-from collections.abc import Iterable, Sequence
-from itertools import repeat
-from operator import add
+from collections.abc import Callable, Iterable, Sequence
+from itertools import chain, repeat
+from operator import add, getitem
 from struct import Struct as Packer
 from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
-from zlib import crc32
 
 import msgspec
 
+from ...checksum import crc32
 from ...sizing import DEADLINE_BYTES, RECORD_BYTES
 from ..collections.actions import CollectionType
 from ..collections.values import Collection
+from .lanes import lanes_for, little_endian_numbers
 
 NEVER: Final = 2**63
 """Later than any deadline."""
@@ -168,8 +169,22 @@ class RecordColumns(NamedTuple):
             [record.mod_rev for record in records],
             [record.create_rev for record in records],
             [record.key_version for record in records],
-            *(column if any(column) else [] for column in (deadlines_ms, ttls_ms, sessions)),
+            *_without_zeros(deadlines_ms, ttls_ms, sessions),
         )
+
+    @classmethod
+    def joined(cls, portions: list["RecordColumns"]) -> "RecordColumns":
+        """Return the records of one or more portions."""
+        if len(portions) == 1:
+            return portions[0]
+        whole = ((*portion[:4], *portion.lifetimes()) for portion in portions)
+        columns = [[*chain.from_iterable(parts)] for parts in zip(*whole, strict=True)]
+        return cls(*columns[:4], *_without_zeros(*columns[4:]))
+
+    def select(self, choose: Callable[[list[Any]], Iterable[Any]]) -> "RecordColumns":
+        """Return the records whose fields ``choose`` takes from each column."""
+        columns = [[*choose(column)] if column else [] for column in self]
+        return RecordColumns(*columns[:4], *_without_zeros(*columns[4:]))
 
     def records(self) -> list[Record]:
         """Return the records."""
@@ -178,16 +193,24 @@ class RecordColumns(NamedTuple):
 
     def digests(self, keys: list[bytes]) -> list[int]:
         """Return the digests of the records, which have these keys."""
+        values = self.values
+        if not are_strings(values):
+            values = [value if type(value) is bytes else _digested(value) for value in values]
+        revisions = map(pack_revisions, self.mod_revs, self.create_revs, self.key_versions)
+        digests = _fields_digests(keys, values, revisions, self.deadlines_ms)
         if self.ttls_ms or self.sessions:
-            return [*map(record_digest, keys, self.records())]
-        values = [value if type(value) is bytes else _digested(value) for value in self.values]
-        revisions = self.mod_revs, self.create_revs, self.key_versions
-        return [*map(fields_digest, keys, values, *revisions, self.deadlines_ms or repeat(0))]
+            return [*map(_mix_lifetime, digests, *self.lifetimes()[1:])]
+        return digests
 
     def lifetimes(self) -> list[list[int]]:
         """Return the last three lists in their full length."""
         zeros = [0] * len(self.values)
         return [self.deadlines_ms or zeros, self.ttls_ms or zeros, self.sessions or zeros]
+
+
+def _without_zeros(*columns: list[int]) -> list[list[int]]:
+    """Replace each column that has only zeros by an empty list."""
+    return [column if any(column) else [] for column in columns]
 
 
 KeySummary: TypeAlias = tuple[int, int, bytes]
@@ -205,6 +228,11 @@ class Change(msgspec.Struct, frozen=True, gc=False):
     key: bytes
     before: Record | None
     kind: int
+
+
+def are_strings(items: Iterable[object]) -> bool:
+    """Return whether all of these values or packed records are plain ``bytes``."""
+    return {*map(type, items)} <= {bytes}
 
 
 def prefix_end(prefix: bytes) -> bytes | None:
@@ -277,7 +305,9 @@ def record_digest(key: bytes, record: Record) -> int:
     digest = fields_digest(
         key, value, record.mod_rev, record.create_rev, record.key_version, record.deadline_ms
     )
-    return _mix_lifetime(digest, record) if record.ttl_ms or record.session else digest
+    if record.ttl_ms or record.session:
+        return _mix_lifetime(digest, record.ttl_ms, record.session)
+    return digest
 
 
 def _digested(value: Collection) -> bytes:
@@ -299,11 +329,13 @@ def digest_with_lifetime(digest: int, before: Record, after: Record) -> int:
     if after.deadline_ms:
         mixed = (digest ^ after.deadline_ms) * _MIX_TIME & MASK
         digest = mixed ^ mixed >> 31
-    return _mix_lifetime(digest, after) if after.ttl_ms or after.session else digest
+    return _mix_lifetime(digest, after.ttl_ms, after.session)
 
 
-def _mix_lifetime(digest: int, record: Record) -> int:
-    mixed = (digest ^ crc32(_pack_lifetime(record.ttl_ms, record.session))) * _MIX_LIFETIME & MASK
+def _mix_lifetime(digest: int, ttl_ms: int, session: int) -> int:
+    if not ttl_ms and not session:
+        return digest
+    mixed = (digest ^ crc32(_pack_lifetime(ttl_ms, session))) * _MIX_LIFETIME & MASK
     return mixed ^ mixed >> 30
 
 
@@ -321,6 +353,24 @@ def fields_digest(
         return mixed ^ mixed >> 29
     mixed = (mixed ^ mixed >> 29 ^ deadline_ms) * _MIX_TIME & MASK
     return mixed ^ mixed >> 31
+
+
+def _fields_digests(
+    keys: list[bytes], values: list[bytes], revisions: Iterable[bytes], deadlines_ms: list[int]
+) -> list[int]:
+    """Return :func:`fields_digest` of many records, in two thirds of the time."""
+    lanes = lanes_for(len(keys))
+    highs = [*map(crc32, revisions, map(crc32, keys))]
+    lasting = (lanes.join(highs) << 32 | lanes.join(map(crc32, values, highs))) * MIX & lanes.mask
+    lasting ^= lasting >> 29
+    if not deadlines_ms:
+        return lanes.split(lasting)
+    expiring = (lasting & lanes.mask ^ lanes.join(deadlines_ms)) * _MIX_TIME & lanes.mask
+    digests = lanes.split(expiring ^ expiring >> 31)
+    if all(deadlines_ms):
+        return digests
+    choices = zip(deadlines_ms, digests, lanes.split(lasting), strict=True)
+    return [timed if deadline_ms else untimed for deadline_ms, timed, untimed in choices]
 
 
 DIGEST_BYTES: Final = 8
@@ -342,6 +392,9 @@ of the key's entry in the index of deadlines (0: it has none), and the length of
 _EXTENSION: Final = Packer("<QQ")
 """``ttl_ms`` and ``session``. A header ends with them only if one of them is set."""
 HEADER_BYTES: Final = _HEADER.size
+_ROW_NUMBERS: Final = 7
+_ROW_PADDING: Final = bytes(8 * _ROW_NUMBERS - HEADER_BYTES)
+"""With this padding, consecutive headers are the rows of a table of 64-bit numbers."""
 COPIED_BYTES_MAX: Final = 4096
 """A longer value stays an object of its own, so that reads need not copy it."""
 
@@ -387,6 +440,13 @@ def pack(record: Record, digest: int, entry_ms: int = 0, run: int = 0) -> Packed
     return LargeRecord(header, value)
 
 
+def with_value(header: bytes, value: Value) -> Packed:
+    """Return the record with this header and value."""
+    if type(value) is bytes and len(value) <= COPIED_BYTES_MAX:
+        return header + value
+    return LargeRecord(header, value)
+
+
 def pack_headers(columns: RecordColumns, digests: Sequence[int], run: int) -> Iterable[bytes]:
     """Return the headers of records whose deadlines get their entries in this run."""
     deadlines_ms, ttls_ms, sessions = columns.lifetimes()
@@ -417,6 +477,43 @@ def unpack(packed: Packed) -> Record:
     if deadline_ms:
         return ExpiringRecord(value, mod_rev, create_rev, key_version, deadline_ms, 0, 0)
     return Record(value, mod_rev, create_rev, key_version)
+
+
+def unpack_columns(records: list[Any]) -> RecordColumns:
+    """Return the fields of packed records, without creating an object for each record."""
+    starts: list[Any]
+    try:
+        starts = [*map(getitem, records, repeat(slice(HEADER_BYTES)))]
+        headers = records
+    except TypeError:  # There is a LargeRecord.
+        headers = [packed if type(packed) is bytes else packed.header for packed in records]
+        starts = [*map(getitem, headers, repeat(slice(HEADER_BYTES)))]
+    rows = _ROW_PADDING.join([*starts, b""])
+    numbers = little_endian_numbers(rows)
+    mod_revs, create_revs, key_versions, deadlines_ms = (
+        numbers[field::_ROW_NUMBERS].tolist() for field in (0, 1, 2, 4)
+    )
+    lengths = rows[HEADER_BYTES - 1 :: 8 * _ROW_NUMBERS]
+    is_extended = lengths.count(HEADER_BYTES) < len(lengths)
+    if headers is records and not is_extended:
+        values = [*map(getitem, records, repeat(slice(HEADER_BYTES, None)))]
+    else:
+        values = [
+            packed[length:] if type(packed) is bytes else packed.value
+            for packed, length in zip(records, lengths, strict=True)
+        ]
+    extensions = _unpack_extensions(headers, lengths) if is_extended else ([], [])
+    lifetimes = _without_zeros(deadlines_ms, *extensions)
+    return RecordColumns(values, mod_revs, create_revs, key_versions, *lifetimes)
+
+
+def _unpack_extensions(headers: list[bytes], lengths: bytes) -> Iterable[list[int]]:
+    """Return the columns ``ttls_ms`` and ``sessions``."""
+    extensions = [
+        _EXTENSION.unpack_from(header, HEADER_BYTES) if length > HEADER_BYTES else (0, 0)
+        for header, length in zip(headers, lengths, strict=True)
+    ]
+    return map(list, zip(*extensions, strict=True))
 
 
 def summarized_packed(packed: Packed | None) -> Packed | None:

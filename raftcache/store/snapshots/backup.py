@@ -12,11 +12,11 @@
 from collections.abc import Iterable, Iterator
 from itertools import compress
 from typing import Any, Final, NoReturn, TypeAlias, assert_never
-from zlib import crc32
 
 import msgspec
 from msgspec.structs import replace
 
+from ...checksum import crc32
 from ..model.records import (
     DIGEST_BYTES,
     MASK,

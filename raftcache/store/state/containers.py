@@ -14,19 +14,27 @@ empty. A test calls its ``_check``, which fails if a release changes them.
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
+from itertools import chain, cycle, islice, repeat
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
-from zlib import crc32
 
 from sortedcontainers import SortedList
 
+from ...checksum import crc32
 from ..model.records import Span
 
 _T = TypeVar("_T")
 
-_BUCKETS: Final = 1024
+_BUCKETS: Final = 4096
+_BUCKETS_PER_DICT: Final = (4, 5, 6, 7)
+"""With equal shares of random keys, all dicts would grow within the same few log entries."""
+_DICT_NUMBERS: Final = [
+    *islice(chain.from_iterable(map(repeat, range(_BUCKETS), cycle(_BUCKETS_PER_DICT))), _BUCKETS)
+]
+_share_dicts: Final = itemgetter(*_DICT_NUMBERS)
 BUCKET_MASK: Final = _BUCKETS - 1
 SHARED: Final = slice(-2)
-"""The part of a key whose ``crc32``, with this mask, selects the dict."""
+"""The part of a key whose ``crc32``, with this mask, selects the bucket."""
 _SKIPPED_MAX: Final = 32
 """To pass over this many keys one by one is as fast as to search for the end of their run."""
 
@@ -37,8 +45,10 @@ class ShardedDict(Generic[_T]):
     __slots__ = ("dicts",)
 
     def __init__(self) -> None:
-        self.dicts: list[dict[bytes, _T]] = [{} for _ in range(_BUCKETS)]
-        """For callers that process many keys."""
+        self.dicts: list[dict[bytes, _T]] = [
+            *_share_dicts([{} for _ in range(_DICT_NUMBERS[-1] + 1)])
+        ]
+        """The dict of each bucket, for callers that process many keys."""
 
     def get(self, key: bytes) -> _T | None:
         """Return the item of ``key``, or None."""
@@ -47,6 +57,11 @@ class ShardedDict(Generic[_T]):
     def __getitem__(self, key: bytes) -> _T:
         """Return the item of ``key``, which must exist."""
         return self.dicts[crc32(key[SHARED]) & BUCKET_MASK][key]
+
+    def items_of(self, keys: list[bytes]) -> list[_T]:
+        """Return the items of ``keys``, which must exist."""
+        dicts = self.dicts
+        return [dicts[crc32(key[SHARED]) & BUCKET_MASK][key] for key in keys]
 
     def __setitem__(self, key: bytes, item: _T) -> None:
         """Store ``item`` under ``key``."""
@@ -152,6 +167,17 @@ class OrderedKeys(SortedList):  # type: ignore[misc]  # sortedcontainers has no 
         if span.end is not None and span.end <= span.start:
             return iter(())
         keys: Iterator[bytes] = self.irange(span.start, span.end, (True, False), reverse)
+        return keys
+
+    def keys_after(self, cursor: bytes | None, count: int) -> list[bytes]:
+        """Return the next ``count`` keys after ``cursor``, or the first keys if it is None."""
+        lists = self._lists
+        at = 0 if cursor is None else bisect_right(self._maxes, cursor)
+        keys: list[bytes] = []
+        while at < len(lists) and len(keys) < count:
+            start = 0 if keys or cursor is None else bisect_right(lists[at], cursor)
+            keys += lists[at][start : start + count - len(keys)]
+            at += 1
         return keys
 
     def keys_around(self, span: Span, skipped: "OrderedKeys", *, reverse: bool) -> Iterator[bytes]:

@@ -12,6 +12,7 @@
 from array import array
 from bisect import bisect_left, bisect_right, insort
 from heapq import heapify, heappop, heappush, heapreplace
+from operator import itemgetter
 from typing import Any, Final
 
 import msgspec
@@ -81,14 +82,18 @@ class DeadlineIndex:
         """Return the id of the run that gets the next entries."""
         if len(self._open) >= RUN_ENTRIES:
             times_ms, keys = zip(*self._open, strict=True)
-            self._runs[self._open_id] = _Run(array("Q", times_ms), [*keys])
-            heappush(self._heads, (times_ms[0], keys[0], self._open_id))
-            heappush(self._unprepared, (times_ms[len(keys) // 2], self._open_id))
-            self._open = []
-            self._parts = None
-            while self._open_id in self._runs:
-                self._open_id = (self._open_id + 1) % _RUN_IDS
+            self._close_run(_Run(array("Q", times_ms), [*keys]))
         return self._open_id
+
+    def _close_run(self, run: _Run) -> None:
+        """Store the entries of the open run, and open another run."""
+        self._runs[self._open_id] = run
+        heappush(self._heads, (run.times_ms[0], run.keys[0], self._open_id))
+        heappush(self._unprepared, (run.times_ms[len(run.keys) // 2], self._open_id))
+        self._open = []
+        self._parts = None
+        while self._open_id in self._runs:
+            self._open_id = (self._open_id + 1) % _RUN_IDS
 
     def add(self, time_ms: int, key: bytes) -> int:
         """Add an entry; return the id of its run."""
@@ -105,6 +110,17 @@ class DeadlineIndex:
             self._open.sort()
             self._count += len(entries)
             self.next_ms = min(self.next_ms, self._open[0][0])
+
+    def add_sorted_keys(self, times_ms: list[int], keys: list[bytes]) -> None:
+        """Like :meth:`add_all`. If the keys fill a run, they only have to be sorted by time."""
+        if self._open or len(keys) < RUN_ENTRIES:
+            self.add_all([*zip(times_ms, keys, strict=True)])
+            return
+        in_order = itemgetter(*sorted(range(len(keys)), key=times_ms.__getitem__))
+        run = _Run(array("Q", in_order(times_ms)), [*in_order(keys)])
+        self._close_run(run)
+        self._count += len(keys)
+        self.next_ms = min(self.next_ms, run.times_ms[0])
 
     def remove(self, time_ms: int, key: bytes, run_id: int) -> bytes:
         """Remove an entry. Return its key, which is the object that the other containers have."""

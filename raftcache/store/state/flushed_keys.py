@@ -12,8 +12,8 @@
 from bisect import bisect_left
 from dataclasses import dataclass, field
 from typing import Final
-from zlib import crc32
 
+from ...checksum import crc32
 from ...common.lock_keys import DELAY_FOLDER
 from ...operations import PINNED_SUFFIX
 from ..model.records import RecordColumns, Span

@@ -31,6 +31,7 @@ from ..model.records import (
     SET,
     Change,
     LargeRecord,
+    Packed,
     Record,
     RecordColumns,
     Span,
@@ -528,20 +529,19 @@ class Keyspace:
             if record is not None:
                 yield key, record
 
-    def read_after(self, cursor: bytes | None, count: int) -> tuple[list[bytes], list[Record]]:
+    def read_after(self, cursor: bytes | None, count: int) -> tuple[list[bytes], list[Packed]]:
         """Return the next ``count`` keys after ``cursor`` and their records; fewer at the end.
 
         ``cursor`` None: from the first key. Flushed keys are included until they are freed.
         """
         keys = self.keys_after(cursor, count)
         for flush in self.flushed.unfinished:
-            flushed = islice(flush.keys.irange(cursor, None, (False, True)), count)
-            keys = sorted([*keys, *flushed])[:count]
-        return keys, [unpack(self.table.packed[key]) for key in keys]
+            keys = sorted(keys + flush.keys.keys_after(cursor, count))[:count]
+        return keys, self.table.packed.items_of(keys)
 
     def keys_after(self, cursor: bytes | None, count: int) -> list[bytes]:
         """Like :meth:`read_after`, without the records and without flushed keys."""
-        return [*islice(self._ordered.irange(cursor, None, (False, True)), count)]
+        return self._ordered.keys_after(cursor, count)
 
     def load_change(self, key: bytes, before: Record | None, rev: int, kind: int) -> None:
         """Add a change to the history whose effect is present already.

@@ -7,8 +7,8 @@ excluded from snapshots and digests.
 
 from collections import OrderedDict, defaultdict
 from typing import Final
-from zlib import crc32
 
+from ...checksum import crc32
 from ...operations import REDIS_PREFIXES
 
 KEYS_MAX: Final = 2_000

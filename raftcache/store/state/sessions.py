@@ -19,10 +19,10 @@ A mutation with a session and a sequence number (``seq``) is executed once, howe
 from collections.abc import Callable
 from heapq import heappop, heappush, heapreplace
 from typing import Final
-from zlib import crc32
 
 import msgspec
 
+from ...checksum import crc32
 from ..model.records import MASK, NEVER, unpack_digests
 from ..model.results import Failure, Result, SingleResult
 from .reply_cache import (

@@ -8,9 +8,11 @@ from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from heapq import merge
 from itertools import compress, filterfalse, islice
+from operator import add
 from typing import Final, NamedTuple
-from zlib import crc32
 
+from ...checksum import crc32
+from ...common.progress import with_progress
 from ...operations import PINNED_SUFFIX, REDIS_PREFIXES
 from ..collections.values import Collection
 from ..model.commands import Set, SetExpiring
@@ -23,6 +25,7 @@ from ..model.records import (
     Record,
     RecordColumns,
     Span,
+    are_strings,
     digest_with_lifetime,
     fields_digest,
     header_of,
@@ -35,6 +38,7 @@ from ..model.records import (
     unpack,
     unpack_header,
     unpack_summary,
+    with_value,
 )
 from .backlog import BacklogIndex
 from .containers import BUCKET_MASK, SHARED, OrderedKeys, ShardedDict
@@ -237,7 +241,7 @@ class RecordTable:
         digest_sum = payload = timed_payload = 0
         # Looking for the database of each key would take a sixth of the time.
         has_databases = _REDIS_START in all_keys
-        for rev, command in enumerate(sets, first_rev):
+        for rev, command in enumerate(with_progress(sets), first_rev):
             key, value = command.key, command.value
             size = len(key)
             deadline_ms = time_ms + command.ttl_ms if type(command) is SetExpiring else 0
@@ -360,28 +364,29 @@ class RecordTable:
         dicts = self.packed.dicts
         values = columns.values
         headers = pack_headers(columns, digests, self.deadlines.open_run())
-        for key, header, value in zip(keys, headers, values, strict=True):
-            dicts[crc32(key[SHARED]) & BUCKET_MASK][key] = (
-                header + value
-                if type(value) is bytes and len(value) <= COPIED_BYTES_MAX
-                else LargeRecord(header, value)
-            )
+        lengths = [*map(len, values)]
+        if max(lengths, default=0) <= COPIED_BYTES_MAX and are_strings(values):
+            records = [*map(add, headers, values)]
+        else:
+            records = [*map(with_value, headers, values)]
+        for key, packed in zip(keys, records, strict=True):
+            dicts[crc32(key[SHARED]) & BUCKET_MASK][key] = packed
         self.digest_sum += sum(digests)
         all_keys = b"".join(keys)
-        self.payload_bytes += len(all_keys) + sum(map(len, values))
+        self.payload_bytes += len(all_keys) + sum(lengths)
         if columns.deadlines_ms:
-            self._load_deadlines(keys, values, columns.deadlines_ms)
+            self._load_deadlines(keys, lengths, columns.deadlines_ms)
         if columns.sessions or PINNED_SUFFIX in all_keys:
             for key, session in zip(keys, columns.lifetimes()[-1], strict=True):
                 if session or key.endswith(PINNED_SUFFIX):
                     self._count_unevictable(key, unpack(self.packed[key]))
 
-    def _load_deadlines(self, keys: list[bytes], values: list[bytes], times_ms: list[int]) -> None:
+    def _load_deadlines(self, keys: list[bytes], lengths: list[int], times_ms: list[int]) -> None:
         if not all(times_ms):
-            keys, values = [*compress(keys, times_ms)], [*compress(values, times_ms)]
+            keys, lengths = [*compress(keys, times_ms)], [*compress(lengths, times_ms)]
             times_ms = [*filter(None, times_ms)]
-        self.deadlines.add_all([*zip(times_ms, keys, strict=True)])
-        self._timed_payload_bytes += sum(map(len, keys)) + sum(map(len, values))
+        self.deadlines.add_sorted_keys(times_ms, keys)
+        self._timed_payload_bytes += len(b"".join(keys)) + sum(lengths)
         for prefix, end in _REDIS_SPANS if keys else ():
             if prefix <= keys[-1] and keys[0] < end:
                 found = times_ms[bisect_left(keys, prefix) : bisect_left(keys, end)]

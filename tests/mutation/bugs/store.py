@@ -103,8 +103,8 @@ STORE_BUGS = (
         ),
         Edit(
             "raftcache.store.snapshots.record_scan:RecordScan._unchanged",
-            "record.mod_rev <= store_rev",
-            "True",
+            "store_rev = self._store_rev",
+            "store_rev = 2**64",
         ),
         Edit(
             "raftcache.store.snapshots.writer:SnapshotRun._record_slices",

@@ -23,7 +23,7 @@ SLICES = [bytes([number]) * (number * 97 % 2_000 + 1) for number in range(200)]
 def _small_portions(monkeypatch: pytest.MonkeyPatch) -> None:
     for module in (export_module, snapshot_file):
         monkeypatch.setattr(module, "SYNC_BYTES", PORTION)
-    monkeypatch.setattr(snapshot_file, "_BLOCK_BYTES", 1_000)
+    monkeypatch.setattr(snapshot_file, "BLOCK_BYTES", 1_000)
     monkeypatch.setattr(wal_format, "_SLICE_BYTES", PORTION)
     monkeypatch.setattr(wal_format, "_ZEROS", bytes(PORTION))
 

@@ -1,11 +1,18 @@
 """The map behind the keyspace behaves like a dict, but is never copied as a whole."""
 
+from random import Random
+from statistics import quantiles
+
 from hypothesis import given
 from hypothesis import strategies as st
 
 from raftcache.store.state.containers import ShardedDict
 
 KEYS = st.binary(min_size=1, max_size=2)
+
+
+def sizes_of(buckets):
+    return [*{id(each): len(each) for each in buckets.dicts}.values()]
 
 
 @given(st.lists(st.tuples(KEYS, st.none() | st.integers())))
@@ -32,9 +39,20 @@ def test_keys_that_differ_only_in_a_number_are_spread_evenly() -> None:
     for number in range(64_000):
         buckets[b"user:%08d:name" % number] = number
 
-    sizes = [len(each) for each in buckets.dicts]
+    sizes = sizes_of(buckets)
     assert sum(sizes) == 64_000
     assert max(sizes) < 2 * 64_000 / len(sizes)
+
+
+def test_dicts_with_random_keys_do_not_all_grow_at_the_same_time() -> None:
+    buckets: ShardedDict[int] = ShardedDict()
+    random = Random(0)
+
+    for number in range(300_000):
+        buckets[random.randbytes(8)] = number
+
+    lower, _, upper = quantiles(sizes_of(buckets))
+    assert upper > 1.25 * lower
 
 
 def test_no_bucket_gets_most_of_the_keys_that_end_in_a_binary_number() -> None:
@@ -54,6 +72,6 @@ def test_buckets_are_freed_incrementally() -> None:
     steps = 0
     while not buckets.free(100):
         steps += 1
-        assert sum(len(each) for each in buckets.dicts) == 1_000 - 100 * steps
+        assert sum(sizes_of(buckets)) == 1_000 - 100 * steps
 
     assert steps in {9, 10}

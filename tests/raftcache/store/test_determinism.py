@@ -113,9 +113,13 @@ ALLOWED_IMPORTS = {
     "sortedcontainers",
     "struct",
     "typing",
-    "zlib",
 }
-ALLOWED_NAMES = {("math", "isnan"), ("msgspec.structs", "replace"), ("sys", "maxsize")}
+ALLOWED_NAMES = {
+    ("math", "isnan"),
+    ("msgspec.structs", "replace"),
+    ("sys", "byteorder"),
+    ("sys", "maxsize"),
+}
 WITH_SCORES = {"actions.py", "outcome.py", "scores.py", "sorted_sets.py", "unacknowledged_pops.py"}
 """Scores are floats. They are only compared and added, which IEEE 754 defines exactly."""
 WITH_IDENTITIES = {"tree.py"}

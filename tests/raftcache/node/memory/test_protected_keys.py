@@ -78,7 +78,8 @@ def test_totals_follow_every_change_while_the_keys_are_counted(seed, monkeypatch
 
         if not table.protected.uncounted:
             checks += 1
-            records = zip(*store.keyspace.read_after(None, 100), strict=True)
+            keys, _ = store.keyspace.read_after(None, 100)
+            records = zip(keys, map(table.get, keys), strict=True)
             sizes = [
                 (store.keyspace.size_of(key, record), record.deadline_ms)
                 for key, record in records
