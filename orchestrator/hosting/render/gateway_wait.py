@@ -11,8 +11,10 @@ the manifest, and not of the image, because the manifest may name the image of a
 REQUEST_SECONDS = 5
 FIRST_ANSWER_SECONDS = 15
 """How long the pod waits while no node answers, because a name lookup may fail for a moment."""
-RESTART_SECONDS = 120
-"""How long the pod waits for an outdated node that has stopped, before it takes it for dead."""
+RESTART_SECONDS = 600
+"""How long the pod waits for an outdated node that has stopped, before it takes it for dead.
+A node does not answer while it loads its snapshot. The time starts again while it applies its log.
+"""
 
 _PROGRAM = f"""\
 import re, signal, socket, sys, time
@@ -46,7 +48,7 @@ def statuses():
 first_answer_by = time.monotonic() + {FIRST_ANSWER_SECONDS}
 while not (replies := statuses()) and time.monotonic() < first_answer_by:
     time.sleep(1)
-deadlines, reported = {{}}, []
+deadlines, applied, reported = {{}}, {{}}, []
 while True:
     now = time.monotonic()
     for reply in replies:
@@ -54,6 +56,9 @@ while True:
             deadlines[reply["node"]] = now + {RESTART_SECONDS}
         elif reply["caught_up"]:
             deadlines.pop(reply["node"], None)
+        elif reply["node"] in deadlines and reply.get("applied") != applied[reply["node"]]:
+            deadlines[reply["node"]] = now + {RESTART_SECONDS}
+        applied[reply["node"]] = reply.get("applied")
     awaited = sorted(node for node in deadlines if deadlines[node] > now)
     if not awaited:
         break

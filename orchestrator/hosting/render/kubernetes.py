@@ -14,7 +14,7 @@ from .commands import (
     node_arguments,
     probes_port,
 )
-from .sizes import disk_gib, gateway_memory_mib, memory_mib, start_seconds
+from .sizes import disk_gib, gateway_memory_mib, memory_mib, silent_seconds, start_seconds
 from .yaml_files import Document, write_documents
 
 FILE = "raftcache.yaml"
@@ -198,7 +198,7 @@ def _container(name: str, pods: list[str], spec: Spec, image: str) -> dict[str, 
         ],
         "startupProbe": _startup_probe("/livez", _START_SECONDS + start_seconds(spec)),
         "readinessProbe": _probe("/readyz", seconds=2, failures=2),
-        "livenessProbe": _probe("/livez", seconds=10, failures=start_seconds(spec) // 10),
+        "livenessProbe": _probe("/livez", seconds=10, failures=silent_seconds(spec) // 10),
         "resources": {"requests": {"cpu": "250m", **memory}, "limits": memory},
         "securityContext": _WITHOUT_PRIVILEGES,
         "volumeMounts": [

@@ -40,7 +40,12 @@ def disk_gib(spec: Spec) -> int:
 
 
 def start_seconds(spec: Spec) -> int:
-    """Return how long a node may take to read a full cache from its disk, with a wide margin."""
+    """Return how long a node may take to load a cache full of small keys, and to apply its log."""
+    return 60 + 180 * -(-spec.cache_bytes // GIB)
+
+
+def silent_seconds(spec: Spec) -> int:
+    """Return how long a starting node may report no progress, while it verifies its files."""
     return 60 + 30 * -(-spec.cache_bytes // GIB)
 
 

@@ -102,6 +102,17 @@ def test_a_gateway_waits_until_the_last_node_has_restarted_and_caught_up(pod_bes
     assert pod.starts()
 
 
+def test_an_upgraded_node_is_awaited_as_long_as_it_applies_its_log(pod_beside):
+    pod = pod_beside(OWN, EARLIER, restart_seconds=3)
+    pod.wait_until_it_names("demo-1")
+
+    for applied in range(30):  # Together, the pauses between these requests exceed the limit.
+        pod.statuses[1].update(build=OWN, caught_up=False, applied=applied)
+        assert pod.keeps_waiting()
+
+    assert pod.starts()
+
+
 def test_an_outdated_node_that_dies_is_not_awaited_for_ever(pod_beside):
     pod = pod_beside(OWN, EARLIER, restart_seconds=2)
     pod.wait_until_it_names("demo-1")

@@ -92,6 +92,13 @@ def test_the_resources_fit_the_cache(text, memory, disk):
     assert claim["spec"]["resources"]["requests"] == {"storage": disk}
 
 
+def test_the_startup_probe_allows_a_minute_for_each_million_keys_of_the_shipped_cache():
+    (node,) = pod("cache: {max_bytes: 1536MiB}")["containers"]
+
+    probe = node["startupProbe"]
+    assert probe["periodSeconds"] * probe["failureThreshold"] >= 300 + 5 * 60
+
+
 def test_a_node_with_much_data_has_time_to_read_it():
     (node,) = pod("cache: {max_bytes: 64GiB}")["containers"]
 
