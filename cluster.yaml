@@ -38,8 +38,9 @@ storage:
   # Size of one file of the write-ahead log.
   segment: 16MiB
   # A node writes a snapshot when its log has grown by about this size, or by half the size of its
-  # last snapshot if that is more. It then deletes old log files. A smaller value takes less disk
-  # space and makes restarts faster, but causes more disk writes.
+  # last snapshot if that is more (three quarters while the data grows). It then deletes old log
+  # files. A smaller value takes less disk space and makes restarts faster, but causes more disk
+  # writes.
   snapshot_wal: 64MiB
   # Number of snapshots to keep, together with the log since the oldest snapshot. If a snapshot is
   # damaged, the node uses the previous snapshot. Fewer snapshots are kept while disk space is low.

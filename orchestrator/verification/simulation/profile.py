@@ -50,6 +50,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """The size of the log that triggers a snapshot. By default no run reaches it."""
     snapshots_kept: int = DEFAULTS.snapshots_kept
     slice_bytes: int = 4096
+    block_bytes: int = 512
     chunk_bytes: int = 4096
     pace_bytes: int = 128 * 1024
     """The size of the part of a snapshot that is written in a tick."""

@@ -106,6 +106,11 @@ class ReplySender:
         else:
             self._outbox.add_answer(origin.peer, Answer(origin.number, frame))
 
+    @property
+    def has_any(self) -> bool:
+        """Whether this turn has a reply to send."""
+        return bool(self._replies)
+
     def take(self) -> list[tuple[int, list[bytes], bytes]]:
         """Return the replies of this turn: socket, envelope and frame."""
         if self._answered:

@@ -1,12 +1,13 @@
 """A snapshot that is being taken: the loop reads the state, the worker thread writes the file.
 
-A slice delays the requests that arrived with it. So a tick reads only a few slices, and half as
-many while much is written: a snapshot may take long, as long as the log has room meanwhile. If
-writes use up that room faster than the snapshot advances, it is not throttled any more. If it still
+A slice delays the requests that arrived with it. So slices are read in idle turns, in which no
+request waits. A node that has too few idle turns still keeps a minimum pace. That pace grows with
+the writes, because a start must apply everything that is written during the snapshot. If writes use
+up the room of the log faster than the snapshot advances, it is not throttled any more. If it still
 falls behind, writes wait for it, a little at a time instead of all at the end.
 
-Each slice also costs a turn of the loop and a switch to the worker thread. While much is written,
-requests wait for other writes anyway, so slices are fewer and larger then.
+Each slice also costs a turn of the loop. Slices are therefore larger while no client sends
+requests, and while so much is written that requests wait for other writes anyway.
 """
 
 from dataclasses import dataclass
@@ -16,11 +17,15 @@ from ...storage.snapshot_file import SnapshotWriter, StoredSnapshot
 from ...storage.snapshot_format import SnapshotMeta
 from ...store.snapshots.writer import SnapshotRun
 from .disk_space import UnfinishedFile
+from .setup import SnapshotSizes
 
-SLICES_QUEUED_MAX = 8
-"""How many slices may wait for the disk before reading pauses."""
-BUSY_BYTES = 16 * 1024
-"""If a tick has applied this much, applying took as long as a slice or more."""
+BLOCKS_QUEUED_MAX = 8
+"""How many blocks of the file may wait for the disk before reading pauses."""
+BYTES_PER_WRITTEN_BYTE = 4
+"""A snapshot advances at least this many times as fast as the log grows."""
+QUIET_TICKS = 50
+QUIET_SLICES = 4
+"""After so many ticks without a request, a slice has this many times the usual size."""
 AVERAGED_TICKS = 8
 """Large batches arrive only every few ticks. The node is not idle between them."""
 LATE_SLICES = 16
@@ -32,14 +37,15 @@ HEAD_START_SHARE = 0.05
 
 
 class SnapshotThrottle:
-    """How much of a snapshot a tick may read.
+    """Decides whether a turn reads a slice of the snapshot, and of which size."""
 
-    Args:
-        tick_bytes: how much that is while little is written.
-    """
-
-    def __init__(self, tick_bytes: int) -> None:
-        self._tick_bytes = self._left_bytes = tick_bytes
+    def __init__(self, sizes: SnapshotSizes) -> None:
+        self._sizes = sizes
+        self._tick_bytes = 0
+        """What this tick has read."""
+        self._owed_bytes = 0
+        """How far the snapshot is behind its minimum pace. If it is ahead, this is negative."""
+        self._quiet_ticks = 0
         self.is_disabled = False
         """Read as fast as the disk can write, because requests wait for the snapshot."""
         self.is_behind = False
@@ -48,33 +54,50 @@ class SnapshotThrottle:
         """Whether the disk has no room for more of the snapshot until old files are removed."""
         self._mean_applied_bytes = 0
 
-    @property
-    def allows_more(self) -> bool:
-        """Whether another slice may be read in this tick."""
+    def allows_slice(self, *, is_idle: bool) -> bool:
+        """Return whether this turn may read a slice. ``is_idle``: no request would wait for it."""
         if self.waits_for_space:
             return False
-        return self._left_bytes > 0 or self.is_disabled or self.is_behind
+        if self.is_disabled or self.is_behind:
+            return True
+        return self._tick_bytes < self._sizes.pace_bytes and (is_idle or self._owed_bytes > 0)
 
-    def slice_bytes(self, usual_bytes: int) -> int:
-        """Return the size of the next slice: under load, as much as a tick applies on average."""
+    @property
+    def slice_bytes(self) -> int:
+        """The size of the next slice: under load, as much as the writes of a tick demand."""
+        usual_bytes = self._sizes.slice_bytes
         if self.is_behind:
             return LATE_SLICES * usual_bytes
-        if self._mean_applied_bytes < BUSY_BYTES:
-            return usual_bytes
-        return max(usual_bytes, min(self._mean_applied_bytes, self._left_bytes))
+        is_quiet = self._quiet_ticks >= QUIET_TICKS
+        wanted_bytes = QUIET_SLICES * usual_bytes if is_quiet else self._write_pace_bytes
+        return max(
+            usual_bytes, min(wanted_bytes, LATE_SLICES * usual_bytes, self._sizes.pace_bytes)
+        )
 
     def on_cut(self, size_bytes: int) -> None:
         """Count a slice."""
-        self._left_bytes -= size_bytes
+        self._owed_bytes -= size_bytes
+        self._tick_bytes += size_bytes
+
+    def on_request(self) -> None:
+        """Record that this node has answered a request."""
+        self._quiet_ticks = 0
 
     def on_tick(self, applied_bytes: int = 0) -> None:
-        """Start the next tick. What the last one has not used is lost.
+        """Start the next tick. ``applied_bytes`` is how much was applied in the last tick.
 
-        ``applied_bytes``: how much was applied in the last one.
+        A lead over the minimum pace counts for a few ticks. A lag is not made up for.
         """
         self._mean_applied_bytes += (applied_bytes - self._mean_applied_bytes) // AVERAGED_TICKS
-        is_busy = max(applied_bytes, self._mean_applied_bytes) >= BUSY_BYTES
-        self._left_bytes = self._tick_bytes // 2 if is_busy else self._tick_bytes
+        self._quiet_ticks = 0 if applied_bytes else self._quiet_ticks + 1
+        self._tick_bytes = 0
+        pace_bytes = max(self._sizes.pace_bytes_min, self._write_pace_bytes)
+        lead_bytes = min(max(0, -self._owed_bytes), AVERAGED_TICKS * pace_bytes)
+        self._owed_bytes = pace_bytes - lead_bytes
+
+    @property
+    def _write_pace_bytes(self) -> int:
+        return BYTES_PER_WRITTEN_BYTE * self._mean_applied_bytes
 
 
 @dataclass(eq=False)
@@ -92,11 +115,11 @@ class SnapshotInProgress:
     _room_bytes_max: int = 0
     _failure: RaftCacheError | None = None
 
-    @property
-    def may_cut(self) -> bool:
-        """Whether the next slice may be read now."""
+    def may_cut(self, *, is_idle: bool) -> bool:
+        """Return whether the next slice may be read now."""
         is_open = self.writer is not None and not self.read_to_end
-        return is_open and self.queued < SLICES_QUEUED_MAX and self.throttle.allows_more
+        has_room = self.queued < BLOCKS_QUEUED_MAX
+        return is_open and has_room and self.throttle.allows_slice(is_idle=is_idle)
 
     @property
     def file(self) -> UnfinishedFile:
@@ -112,18 +135,18 @@ class SnapshotInProgress:
         self.throttle.is_behind = room_bytes <= on_schedule
         return room_bytes - int(whole * PACED_SHARE * (1 - done))
 
-    # Runs in the worker thread, where slices may follow one that could not be written.
+    # Runs in the worker thread, where blocks may follow a block that could not be written.
 
-    def write(self, data: bytes) -> None:
-        """Write a slice, unless an earlier one has failed."""
+    def write(self, block: bytes) -> None:
+        """Write a block of the file, unless an earlier write has failed."""
         try:
-            self._intact_writer().add(data)
+            self._intact_writer().write(block)
         except RaftCacheError as error:
             self._failure = error
             raise
 
     def finish(self) -> StoredSnapshot:
-        """Make the snapshot durable, unless a slice is missing."""
+        """Make the snapshot durable, unless a block is missing."""
         return self._intact_writer().finish()
 
     def _intact_writer(self) -> SnapshotWriter:

@@ -6,6 +6,7 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from ...errors import RaftCacheError
+from ...storage.snapshot_file import BLOCK_BYTES
 from ..interfaces import OpenedState
 
 _T = TypeVar("_T")
@@ -23,8 +24,12 @@ class SnapshotSizes(msgspec.Struct, frozen=True, kw_only=True):
 
     slice_bytes: int = 16 * 1024
     """A slice, which one turn of the loop reads; more while much is written (``in_progress``)."""
-    pace_bytes: int = 128 * 1024
-    """What one tick reads at most; half of it while much is written (``in_progress``)."""
+    pace_bytes_min: int = 32 * 1024
+    """What one tick reads even if that delays requests (``in_progress``)."""
+    pace_bytes: int = 4 * 1024 * 1024
+    """What one tick reads at most, unless writes wait for the snapshot."""
+    block_bytes: int = BLOCK_BYTES
+    """The part of the file that one job of the worker thread writes."""
     chunk_bytes: int = 64 * 1024
     """The part of a file in one message to a follower, and that it restores in one turn."""
     applied_bytes: int = 8 * 1024 * 1024

@@ -59,7 +59,7 @@ LOAD_BUGS = (
         "the work for snapshots is in proportion to what is written",
         Edit(
             f"{_SNAPSHOTS}.take:Snapshots._due_bytes",
-            "max(self._setup.log_bytes, last_bytes // 2)",
+            "max(self._setup.log_bytes, growth * last_bytes / 2)",
             "self._setup.log_bytes",
         ),
     ),
@@ -67,9 +67,9 @@ LOAD_BUGS = (
         "takes snapshots as fast under load as without",
         "a snapshot leaves time for writes",
         Edit(
-            f"{_SNAPSHOTS}.in_progress:SnapshotThrottle.on_tick",
-            "self._tick_bytes // 2",
-            "self._tick_bytes",
+            f"{_SNAPSHOTS}.in_progress:SnapshotThrottle.allows_slice",
+            "is_idle or self._owed_bytes > 0",
+            "True",
         ),
     ),
     bug(

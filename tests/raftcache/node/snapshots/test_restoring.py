@@ -122,7 +122,8 @@ def test_hash_is_refused_during_a_snapshot_restore(
 
 def test_slices_are_restored_together_only_when_the_old_state_is_freed(monkeypatch) -> None:
     monkeypatch.setattr(take, "KEYS_FREED_PER_TURN", 1)
-    cluster, leader, (_, behind) = elected(profile=replace(SNAPPY, chunk_bytes=4_096))
+    small_slices = replace(SNAPPY, chunk_bytes=4_096, pace_bytes=SNAPPY.slice_bytes)
+    cluster, leader, (_, behind) = elected(profile=small_slices)
     for number in range(30):
         cluster.ask(leader, "set", key=b"old-%d" % number, value=b"")
     cluster.run_until(cluster.is_settled)

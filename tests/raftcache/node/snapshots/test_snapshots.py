@@ -181,7 +181,7 @@ def test_a_newer_snapshot_is_not_received_while_one_is_loaded() -> None:
 @pytest.mark.slow
 def test_appends_and_heartbeats_do_not_begin_a_transfer_anew() -> None:
     cluster, leader, _, behind = left_behind(
-        profile=msgspec.structs.replace(SLOW_FILES, chunk_bytes=64)
+        profile=msgspec.structs.replace(SLOW_FILES, chunk_bytes=32)
     )
     began_ms = cluster.scheduler.now_ms
     before = elections(cluster)
@@ -262,7 +262,8 @@ def test_a_follower_that_is_down_costs_its_leader_bounded_memory_and_disk() -> N
         sizes.append((len(server.raft.state.log.entries), server.storage.size_bytes))
 
     assert max(entries for entries, _ in sizes) < 30
-    assert max(size for _, size in sizes) < 8 * 4096
+    # Depending on when the snapshots begin, the log has up to 13 segments.
+    assert max(size for _, size in sizes) <= 13 * 4096
     cluster.start(followers[0])
     caught_up(cluster)
     assert cluster.published[followers[0], "snapshot_installed"] >= 1

@@ -4,10 +4,13 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.profile import CALM
-from raftcache.node.snapshots.in_progress import BUSY_BYTES, SnapshotThrottle
+from raftcache.node.snapshots.in_progress import AVERAGED_TICKS, QUIET_TICKS, SnapshotThrottle
+from raftcache.node.snapshots.setup import SnapshotSizes
+from raftcache.node.snapshots.take import Snapshots
 from tests.support.simulated_nodes import SNAPPY, elected, fill, snapshot_size
 
 SLOW = msgspec.structs.replace(CALM, slice_bytes=256, pace_bytes=1)
+SIZES = SnapshotSizes(slice_bytes=100, pace_bytes_min=200, pace_bytes=10_000)
 
 
 def test_a_snapshot_takes_many_ticks_and_writes_go_on_meanwhile() -> None:
@@ -49,65 +52,108 @@ def test_the_larger_a_snapshot_the_more_log_comes_before_the_next() -> None:
     assert 1 <= cluster.published[leader, "snapshot_started"] - before <= 3
 
 
-def test_unused_throttle_budget_does_not_carry_over() -> None:
-    pace = SnapshotThrottle(100)
+def test_a_growing_cache_takes_its_next_snapshot_later() -> None:
+    cluster, leader, _ = elected(profile=SNAPPY)
+    for number in range(30):
+        assert cluster.ask(leader, "set", key=b"%d" % number, value=bytes(1_000))["ok"]
+    for _ in range(2):
+        assert cluster.ask(leader, "snapshot", admin=True)["ok"]
+    snapshots = cluster.process(leader).server.snapshots.snapshots
+    due_bytes = [snapshots._due_bytes]
+
+    for key, size in ((b"0", 1_000), (b"new", 7_000)):
+        assert cluster.ask(leader, "set", key=key, value=bytes(size))["ok"]
+        due_bytes.append(snapshots._due_bytes)
+
+    assert due_bytes[1] == due_bytes[0]
+    assert due_bytes[2] == pytest.approx(1.2 * due_bytes[0], rel=0.02)
+
+
+def test_no_slice_delays_a_request_while_the_snapshot_keeps_its_pace(monkeypatch) -> None:
+    sizes = SnapshotSizes(slice_bytes=256, pace_bytes_min=1, pace_bytes=1_024)
+    monkeypatch.setattr(type(CALM), "sizes", lambda _: sizes)
+    cluster, leader, _ = elected(profile=CALM)
+    fill(cluster, leader, 20, size=3_000)
+    server, cut = cluster.process(leader).server, Snapshots._cut
+    delayed = []
+
+    def observed(snapshots, taking):
+        if taking.throttle._owed_bytes <= 0:
+            state = server.raft.state
+            delayed.append(server.replies.has_any or state.commit_index < state.log.last_index)
+        cut(snapshots, taking)
+
+    monkeypatch.setattr(Snapshots, "_cut", observed)
+    taking = cluster.request(leader, "snapshot", admin=True, timeout_ms=60_000)
+    while not taking.done:
+        assert cluster.ask(leader, "get", key=b"other")["ok"]
+        assert cluster.ask(leader, "set", key=b"other", value=b"")["ok"]
+
+    assert taking.reply["ok"]
+    assert len(delayed) > 50
+    assert not any(delayed)
+
+
+def test_a_busy_node_keeps_only_the_minimum_pace() -> None:
+    throttle = SnapshotThrottle(SIZES)
     for _ in range(5):
-        pace.on_tick()
+        throttle.on_tick()
 
-    assert slices(pace, of=60) == 2
-    pace.on_tick()
-    assert slices(pace, of=60) == 2
-
-
-def test_a_snapshot_is_cut_more_slowly_while_much_is_written() -> None:
-    pace = SnapshotThrottle(200)
-    found = set()
-    for _ in range(5_000):
-        pace.on_tick(BUSY_BYTES)
-        found.add(slices(pace, of=50))
-    pace.on_tick(BUSY_BYTES - 1)
-
-    assert found == {2}
-    assert slices(pace, of=50) == 4
+    assert slices(throttle, is_idle=False) == [100, 100]
+    assert len(slices(throttle, is_idle=True)) == 98
 
 
-def test_ticks_between_large_batches_count_as_busy_until_the_writes_end() -> None:
-    pace = SnapshotThrottle(200)
+def test_slices_of_idle_turns_spare_the_requests_of_the_next_ticks() -> None:
+    throttle = SnapshotThrottle(SIZES)
+    slices(throttle, is_idle=True)
     found = []
-    for applied_bytes in [10 * BUSY_BYTES, 0, 0] * 10 + [0] * 20:
-        pace.on_tick(applied_bytes)
-        found.append(slices(pace, of=50))
 
-    assert {*found[3:30]} == {2}
-    assert found[-1] == 4
+    for _ in range(AVERAGED_TICKS + 1):
+        throttle.on_tick()
+        found.append(sum(slices(throttle, is_idle=False)))
+
+    assert found == [0] * AVERAGED_TICKS + [200]
 
 
-def test_slices_grow_with_the_writes_up_to_what_a_tick_may_read() -> None:
-    pace = SnapshotThrottle(8 * BUSY_BYTES)
+@pytest.mark.parametrize("written", [[300], [900, 0, 0], [2_000]])
+def test_a_snapshot_advances_four_times_as_fast_as_the_log(written) -> None:
+    throttle = SnapshotThrottle(SIZES)
     found = []
-    for applied_bytes in (BUSY_BYTES // 2, 100 * BUSY_BYTES, 2 * BUSY_BYTES, 0):
-        for _ in range(200):
-            pace.on_tick(applied_bytes)
-        found.append(pace.slice_bytes(1_000))
 
-    assert found == [1_000, 4 * BUSY_BYTES, 2 * BUSY_BYTES, 1_000]
+    for applied_bytes in written * 300:
+        throttle.on_tick(applied_bytes)
+        found += slices(throttle, is_idle=False)
+
+    assert sum(found) == pytest.approx(4 * 300 * sum(written), rel=0.05)
+    assert 100 < max(found) <= 1_600
+
+
+def test_slices_are_larger_while_no_request_arrives() -> None:
+    throttle = SnapshotThrottle(SIZES)
+    found = []
+
+    for _ in range(QUIET_TICKS):
+        throttle.on_tick()
+        found.append(throttle.slice_bytes)
+    throttle.on_request()
+
+    assert found == [100] * (QUIET_TICKS - 1) + [400]
+    assert throttle.slice_bytes == 100
 
 
 def test_a_snapshot_that_a_majority_waits_for_is_cut_as_fast_as_the_disk_takes_it() -> None:
-    pace = SnapshotThrottle(100)
-    pace.on_cut(1_000)
-    paced = pace.allows_more
+    throttle = SnapshotThrottle(SIZES)
+    slices(throttle, is_idle=True)
 
-    pace.is_disabled = True
+    throttle.is_disabled = True
 
-    assert not paced
-    assert pace.allows_more
+    assert throttle.allows_slice(is_idle=False)
 
 
-def slices(pace: SnapshotThrottle, *, of: int) -> int:
-    """Take as many slices as the throttle allows, and return their number."""
-    count = 0
-    while pace.allows_more:
-        pace.on_cut(of)
-        count += 1
-    return count
+def slices(throttle: SnapshotThrottle, *, is_idle: bool) -> list[int]:
+    """Take as many slices as the throttle allows, and return their sizes."""
+    sizes = []
+    while throttle.allows_slice(is_idle=is_idle):
+        sizes.append(throttle.slice_bytes)
+        throttle.on_cut(sizes[-1])
+    return sizes
