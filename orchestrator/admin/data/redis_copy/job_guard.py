@@ -117,10 +117,15 @@ class JobGuard:
             JobKeysChangedError: they would overwrite what a client has written.
         """
         writes = [*operations, {"op": "set", "key": self._receipt_names.new_name(), "value": b""}]
+        revisions = (
+            self._checked_revisions(rows)
+            if self.is_repeated_import
+            else self._expected_revisions(rows)
+        )
         while True:  # A key may be written or may expire between the check and the transaction.
             conditions = [
                 {"key": key, "field": "mod_rev", "cmp": "=", "to": revision}
-                for key, revision in self._checked_revisions(rows).items()
+                for key, revision in revisions.items()
             ]
             spec = RequestSpec("txn", {"compare": conditions, "then": writes}, Kind.MUTATION, dict)
             reply = self._client.send_once(session, spec)
@@ -129,6 +134,7 @@ class JobGuard:
                 self._last_revision = results.pop()["mod_rev"]
                 self._count_added_collections(operations, results)
                 return results
+            revisions = self._checked_revisions(rows)
 
     def _count_added_collections(self, operations: list[Fields], results: list[Fields]) -> None:
         """Count the collections that did not exist. The copy of a collection first deletes it."""
@@ -148,12 +154,17 @@ class JobGuard:
                 "cluster will run again"
             )
 
+    def _expected_revisions(self, rows: list[Row]) -> dict[bytes, int]:
+        """Return the revisions that the guarded keys have if only this import has written them."""
+        revisions = {} if self._overwrite else {row.key: 0 for row in rows}
+        if continued := _continued_key(rows):
+            revisions[continued] = self._last_revision
+        return revisions
+
     def _checked_revisions(self, rows: list[Row]) -> dict[bytes, int]:
         """Return the revisions that the keys must still have when the rows are written."""
-        first = rows[0]
-        continued = first.key if first.part and first.part.offset else None
-        keys = {row.key for row in rows if not self._overwrite or row.key == continued}
-        revisions = self._read_revisions(sorted(keys))
+        continued = _continued_key(rows)
+        revisions = self._read_revisions(sorted(self._expected_revisions(rows)))
         if continued and revisions[continued] != self._last_revision:
             name = continued.removeprefix(self._prefix)
             raise JobKeysChangedError(self._database, [name], "only a part of it was copied")
@@ -196,3 +207,9 @@ class JobGuard:
             yield items
             listed += len(items)
             self._notes.say(f"checked {listed:,} keys in job database {self._database}")
+
+
+def _continued_key(rows: list[Row]) -> bytes | None:
+    """Return the key of a collection that began in the previous batch."""
+    first = rows[0]
+    return first.key if first.part and first.part.offset else None
