@@ -2,10 +2,12 @@
 
 import asyncio
 import contextlib
+import ctypes
 import os
 import select
 import signal
 import socket
+from functools import partial
 
 import psutil
 import pytest
@@ -13,7 +15,7 @@ import pytest
 from raftcache.gateway.redis.scripts import program
 from raftcache.gateway.redis.scripts.messages import Answer, Compile, Progress, Run, Script
 from raftcache.gateway.redis.scripts.workers import StoppedError, Workers
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.sampled
 
@@ -154,5 +156,42 @@ def test_a_failed_start_names_its_cause_and_the_next_script_tries_again(
                 await workers.compile(b"")
         assert await workers.compile(b"") is None
         await workers.close()
+
+    asyncio.run(main())
+
+
+@pytest.fixture
+def adopted_orphans():
+    """Let this process adopt orphans, as the first process of a container does."""
+    set_child_subreaper = partial(ctypes.CDLL(None).prctl, 36)
+    set_child_subreaper(1, 0, 0, 0)
+    yield
+    set_child_subreaper(0, 0, 0, 0)
+
+
+@pytest.mark.usefixtures("adopted_orphans")
+@pytest.mark.parametrize("killer", ["gateway", "kernel"])
+def test_a_killed_process_leaves_no_reconnaissance_run_behind(monkeypatch, killer):
+    stall = f"lambda: (os.closerange(0, 3), time.sleep({BOUND_S}))"
+    stall_children = f"import os, time; os.register_at_fork(after_in_child={stall})"
+    monkeypatch.setattr(program, "_RUN_LAUNCHER", f"{stall_children}; {program._RUN_LAUNCHER}")
+    source = b"for n = 99, 10, -1 do redis.call('get', n) end"
+
+    async def find_nothing(request):
+        nothing = {"ok": True, "found": False, "mod_rev": 0, "items": [], "more": False}
+        return Answer([nothing] * len(request.operations))
+
+    async def main():
+        async with started() as (workers, worker):
+            process = psutil.Process(worker.process.pid)
+            script = asyncio.create_task(run(workers, source, find_nothing))
+            await asyncio.to_thread(wait_until, process.children)
+            [child] = process.children()
+
+            (worker if killer == "gateway" else process).kill()
+
+            with pytest.raises(StoppedError, match="it was killed"):
+                await script
+            assert not child.is_running()  # A zombie counts as running.
 
     asyncio.run(main())
