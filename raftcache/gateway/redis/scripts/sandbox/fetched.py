@@ -257,7 +257,8 @@ class Fetched:
             return [other for other in similar if len(other) <= KEY_BYTES_MAX], []
         is_learning = pattern_count < len(self.patterns) <= _LEARNED_PATTERNS
         self.has_missed = self.has_missed or not is_learning
-        return self._neighbours.keys_near(key) if self._may_guess() else [], self._listing_from(key)
+        near = self._neighbours.keys_near(key, self._used_keys // self.script_count)
+        return near if self._may_guess() else [], self._listing_from(key)
 
     def _listing_from(self, key: bytes) -> list[Fields]:
         allowance = GUESSED_KEYS + GUESSES_PER_USE * self._used_keys

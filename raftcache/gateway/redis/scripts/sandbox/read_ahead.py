@@ -155,16 +155,18 @@ class Neighbours:
         self._covered_keys += is_covered
         return is_covered and key not in self._listed
 
-    def keys_near(self, key: bytes) -> list[bytes]:
+    def keys_near(self, key: bytes, used_keys: int) -> list[bytes]:
         """Return the next few listed keys, and further keys with equally long names.
 
-        For example, ``job:18`` is a good guess after ``job:17``.
+        For example, ``job:18`` is a good guess after ``job:17``. The guess grows with the number of
+        keys that the script has used.
         """
         if (page := self._page_with(key)) is None:
             return []
         later = [*page.keys_in(key, page.span.end)]
         equally_long = [other for other in later if len(other) == len(key)]
-        return later[:NEXT_KEYS] + equally_long[:AHEAD_KEYS]
+        count = min(max(AHEAD_KEYS, used_keys), FETCH_KEYS)
+        return later[:NEXT_KEYS] + equally_long[:count]
 
     def _page_with(self, key: bytes) -> Page | None:
         position = bisect_right(self._starts, key) - 1

@@ -156,6 +156,24 @@ def test_scattered_elements_need_few_round_trips(cluster, real_redis, reads, cas
     assert len(reads) / runs_in(cluster) <= 12
 
 
+def test_ascending_numbered_keys_are_fetched_in_growing_blocks(cluster, reads):
+    names = [*map(str, range(10_000, 13_000))]
+    cluster.wire.ask("MSET", *(part for name in names for part in (f"s:{name}", name)))
+
+    assert cluster.wire.ask(*loop(GET, names, before=LONG)) == command(*names)
+    assert len(reads) < len(names) / 50
+
+
+def test_keys_that_are_packed_into_one_declared_key_need_few_round_trips(cluster, reads):
+    """Rspamd passes its tokens like this, so the declared key exceeds the limit for names."""
+    cluster.wire.ask_all(STRINGS)
+    cluster.forget_requests()
+    _, source, _, packed = loop(GET)
+
+    assert cluster.wire.ask("EVAL", source.replace("ARGV", "KEYS"), 1, packed) == command(*USED)
+    assert len(reads) / runs_in(cluster) < FEW
+
+
 def test_elements_among_the_arguments_need_no_reconnaissance(cluster, reads):
     cluster.wire.ask_all(LARGE_HASH)
     cluster.forget_requests()
