@@ -52,6 +52,7 @@ class Reconnaissance:
 
     def __init__(self, scratch: Scratch) -> None:
         self._scratch = scratch
+        self._fetched = scratch.fetched
         self._guesses = GuessedReplies()
         self._child: _Child | None = None
         self._position = self._last_miss = 0
@@ -73,10 +74,15 @@ class Reconnaissance:
             self._run_ahead()
         if self._child is not None:
             return self._child.call(execute, arguments, self._position)
-        fetched = self._scratch.fetched
-        fetched.has_missed = False
         reply: Reply = execute(arguments)
-        if fetched.has_missed:
+        if self._misses_in_row or self._fetched.has_missed:
+            self._observe(arguments, reply)
+        return reply
+
+    def _observe(self, arguments: Arguments, reply: Reply) -> None:
+        """Count the misses in a row, and learn the replies between them."""
+        if self._fetched.has_missed:
+            self._fetched.has_missed = False
             self._misses_in_row += 1
             self._last_miss = self._position
         elif self._position - self._last_miss >= MISS_DISTANCE_MAX:
@@ -84,7 +90,6 @@ class Reconnaissance:
         # Skip the last miss: a loop that empties a key must be guessed to end, not to begin.
         if 1 < self._misses_in_row < self._misses_needed and arguments:
             self._guesses.learn(arguments, reply)
-        return reply
 
     def run_operations(self, operations: list[Fields]) -> Any:
         """Return the results of a plain command beside scripts. The child may return None."""
@@ -110,7 +115,7 @@ class Reconnaissance:
             return
         if fork.is_child:
             self._child = _Child(fork, self._guesses, self._position)
-            self._scratch.fetched.is_offline = True
+            self._fetched.is_offline = True
             return
         findings = [*map(_decode_finding, fork.reports())]
         self._found_positions = [position for position, _ in findings]
