@@ -27,6 +27,7 @@ KEYS = [b"key:%d" % number for number in range(100)]
 UNKNOWN_COMMANDS = (
     *("HELLO 3", "CLIENT SETINFO lib-name x", "MULTI", "BLPOP a 1", "PUBLISH a b", "XADD a * f v"),
     *("RENAME a b", "SCRIPT LOAD return", "SCAN 0", "KEYS *", "FLUSHDB", "INFO", "SELECT 1"),
+    *("MSETNX a b", "EXPIRE a 1 NX", "DBSIZE"),
 )
 
 
