@@ -193,6 +193,13 @@ def test_a_script_reports_what_has_happened(node, prepared_gateway, name):
     check_redis(node, prepared_gateway, [SCRIPTS[name]], setup=setup)
 
 
+@pytest.mark.processes
+def test_a_script_with_a_reconnaissance_run_reports_what_has_happened(node, prepared_gateway):
+    source = "for n = 30, 10, -1 do redis.call('incr', n) end return redis.call('get', 'a')"
+
+    check_redis(node, prepared_gateway, [["EVAL", source, 0]])
+
+
 @pytest.mark.parametrize("route", HTTP)
 def test_a_route_reports_what_has_happened(node, prepared_gateway, route):
     method, path = route.format(key="a", value="5").split()
