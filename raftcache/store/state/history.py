@@ -17,6 +17,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from ...common.progress import report_progress
 from ..model.records import SET, Change, Packed, Record, Span, header_of, unpack
 
 DROPPED_BYTES_MAX: Final = 1024 * 1024
@@ -167,6 +168,7 @@ class History:
                 if step.last_rev <= rev:
                     break
                 found.append(step.changes(max(0, rev + 1 - step.first_rev)))
+                report_progress()
             elif step.rev <= rev:
                 break
             else:

@@ -2,7 +2,7 @@
 
 from heapq import heappop
 from typing import Any
-from unittest.mock import Mock
+from unittest import mock
 
 import pytest
 from hypothesis import given
@@ -274,6 +274,21 @@ def test_records_scanned_per_slice_are_bounded(monkeypatch: pytest.MonkeyPatch) 
     assert_same(restored(slices), machine_of(before))
 
 
+def test_an_almost_full_slice_skips_new_keys_in_few_reads():
+    before = numbered(10, 600)
+    machine = machine_of(before)
+    run = machine.begin_snapshot()
+    apply(machine, *(Set(b"k00005new%d" % number, b"") for number in range(4000)))
+
+    with mock.patch.object(
+        Keyspace, "read_after", autospec=True, side_effect=Keyspace.read_after
+    ) as read:
+        slices = rest_of(run, 1000)
+
+    assert read.call_count < 50
+    assert_same(restored(slices), machine_of(before))
+
+
 @pytest.mark.parametrize("end", [None, b"k00900"])
 def test_a_slice_reads_only_its_part_of_the_keys_that_were_deleted_meanwhile(monkeypatch, end):
     before = [[RaiseVersion(3)], *numbered(1000, 20)]
@@ -281,7 +296,7 @@ def test_a_slice_reads_only_its_part_of_the_keys_that_were_deleted_meanwhile(mon
     run = machine.begin_snapshot()
     apply(machine, DeleteRange(b"k00100", end))
     apply(machine, *(Set(b"k%05d-new" % number, b"") for number in range(0, 1000, 99)))
-    popped = Mock(wraps=heappop)
+    popped = mock.Mock(wraps=heappop)
     monkeypatch.setattr(record_scan, "heappop", popped)
 
     slices = []
