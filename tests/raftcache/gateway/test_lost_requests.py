@@ -34,6 +34,7 @@ REDIS = [
     *("MSET a 5 b 6", "MSETNX x 1 y 2", "PSETEX a 600000 5", "SETEX a 600 5", "SETNX x 1"),
     *("SET a 5", "SET a 5 XX GET", "SETRANGE a 1 0", "STRLEN a", "SUBSTR a 0 1"),
     *("BITFIELD a INCRBY u8 0 1", "BITFIELD_RO a GET u8 0"),
+    *("PFADD x a", "PFCOUNT x", "PFMERGE x y"),
     *("COPY a x", "DEL a b", "EXISTS a b", "MEMORY USAGE a", "MOVE a 1", "RENAME a b"),
     *("RENAMENX a x", "TOUCH a b", "TYPE a", "UNLINK a b"),
     *("EXPIRE a 600", f"EXPIREAT a {FUTURE_S}", "PEXPIRE a 600000", f"PEXPIREAT a {FUTURE_S}000"),

@@ -20,6 +20,7 @@ from .command import (
     computed,
     fits,
 )
+from .hyperloglogs import commands as hyperloglogs
 from .plans import Arguments, wrong_arity
 from .unsupported import refusal, subcommand_refusal
 
@@ -79,6 +80,7 @@ _TABLE: Final = (
     Command("setrange", 4, WRITE, *ONE_KEY, strings.setrange),
     Command("strlen", 2, READ, *ONE_KEY, strings.strlen),
     Command("substr", 4, READ, *ONE_KEY, strings.getrange),
+    *hyperloglogs.ROWS,
     *lists.ROWS,
     *hashes.ROWS,
     *sets.ROWS,

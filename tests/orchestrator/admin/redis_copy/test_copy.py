@@ -122,7 +122,6 @@ def test_everything_that_is_not_copied_is_named(shell, source, cache):
         "name_too_long": ["n" * 2297],
         "value_too_large": ["large", "large-end"],
         "functions": ["library"],
-        "hyperloglog": ["visitors"],
         "consumer_group": ["s", "t"],
         "unused_stream": ["t"],
         "name_conflict": ["twice"],

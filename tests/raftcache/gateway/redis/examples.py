@@ -15,7 +15,8 @@ EXAMPLES = {
         SETEX new 9000 item; PSETEX new 9000000 item; SETRANGE new 1 item; STRLEN key; TYPE key
         COPY key new; MOVE key 1; RENAME key new; RENAMENX key new; PERSIST key; EXPIRE key 0
         PEXPIRE key 0; EXPIREAT key 1; PEXPIREAT key 1; TTL key; PTTL key; EXPIRETIME key
-        PEXPIRETIME key; MEMORY USAGE new; PUBLISH new item""",
+        PEXPIRETIME key; MEMORY USAGE new; PUBLISH new item; PFADD new items; PFCOUNT new
+        PFMERGE new new""",
     "strings": """
         MGET keys; MSET new-keys-and-items; MSETNX new-keys-and-items; DEL keys; UNLINK keys
         EXISTS keys; TOUCH keys; DBSIZE; FLUSHDB; FLUSHALL; KEYS *; RANDOMKEY

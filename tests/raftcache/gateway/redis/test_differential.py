@@ -19,6 +19,7 @@ from .comparison import Comparison, Connection
 from .random_bitfields import BIT_FORMS, RandomBitfields
 from .random_collections import FORMS_BY_TYPE
 from .random_commands import FORMS, KEYS, TRANSACTION_FORMS, RandomCommands
+from .random_hyperloglogs import HYPERLOGLOG_FORMS, RandomHyperLogLogs
 
 STEPS = 800
 
@@ -41,8 +42,15 @@ def test_random_bit_fields_get_the_replies_of_redis(gateway, real_redis, seed):
         comparison.run(200, pipeline=8)
 
 
+@pytest.mark.parametrize("seed", range(scaled(2)))
+def test_random_hyperloglogs_get_the_replies_of_redis(gateway, real_redis, seed):
+    commands = RandomHyperLogLogs(seed)
+    with Comparison(gateway.redis_port, real_redis, 2 + seed % 2, commands) as comparison:
+        comparison.run(200, pipeline=4)
+
+
 def test_the_random_commands_cover_the_table():
-    forms = itertools.chain(FORMS, BIT_FORMS, *FORMS_BY_TYPE.values())
+    forms = itertools.chain(FORMS, BIT_FORMS, HYPERLOGLOG_FORMS, *FORMS_BY_TYPE.values())
     names = {form.split()[0].encode() for form in forms} | {b"FLUSHDB", b"FLUSHALL"}
 
     with_data = [name for name, command in COMMANDS.items() if command.uses_data]

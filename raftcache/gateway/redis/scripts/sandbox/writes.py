@@ -10,6 +10,11 @@ from ...commands.effects import keys_of
 
 FINAL_VALUE_BYTES: Final = 256
 """The maximum length of a final value that is sent instead of the writes that produced it."""
+REWRITE_BYTES: Final = 4_096
+"""A final value may be this much longer for each write that it saves.
+
+A node copies the whole string for each write, however few bytes the write changes.
+"""
 
 _SHORT_LIST: Final = 256
 """A list of up to this many elements is cheap for a node to search again."""
@@ -62,7 +67,7 @@ def merged(
     finals: dict[bytes, list[Fields]] = {}
     for key, own in by_key.items():
         value = None if key in kept else value_of(key)
-        if value is not None and len(value) <= FINAL_VALUE_BYTES:
+        if value is not None and len(value) <= _final_bytes_max(own):
             finals[key] = _final_writes(key, value, own, is_new=key in absent)
     result: list[Fields] = []
     for write in writes:
@@ -99,6 +104,12 @@ def with_absolute_expiries_last(
         result.append(write)
     final = [write for key, write in postponed.items() if unix_ms_of(key) == write["unix_ms"]]
     return result + final
+
+
+def _final_bytes_max(writes: list[Fields]) -> int:
+    """Return the length up to which a final value is cheaper than these writes to its key."""
+    saved_writes = sum(write["op"] in _OF_VALUES for write in writes) - 1
+    return FINAL_VALUE_BYTES + REWRITE_BYTES * max(saved_writes, 0)
 
 
 def _final_writes(key: bytes, value: bytes, writes: list[Fields], *, is_new: bool) -> list[Fields]:

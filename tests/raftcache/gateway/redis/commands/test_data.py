@@ -332,7 +332,7 @@ def test_a_key_expires(r):
     ("name", "what"),
     [
         ("GEOADD", b"geospatial indexes"),
-        ("pfadd", b"HyperLogLogs"),
+        ("bitpos", b"bitmaps"),
         ("XREADGROUP", b"consumer groups"),
         ("SSUBSCRIBE", b"sharded channels"),
     ],

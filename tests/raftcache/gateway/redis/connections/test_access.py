@@ -79,6 +79,7 @@ def test_the_role_read_cannot_use_any_command_that_writes(secured):
         assert wire.ask("AUTH", TOKENS["read"]) == OK
         assert {reply[:7] for reply in wire.ask_all(writing)} == {b"-NOPERM"}
         assert wire.ask("GET", "1") == b"$-1\r\n"
+        assert wire.ask_all([("PFCOUNT", "1"), ("PFCOUNT", "1", "2")]) == [b":0\r\n"] * 2
 
 
 def test_a_revoked_token_stops_working_on_open_connections(secured, tmp_path):

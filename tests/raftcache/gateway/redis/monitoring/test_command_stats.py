@@ -55,33 +55,33 @@ def test_the_counts_are_those_of_redis(cluster, client, real_redis, parts):
 
 
 def test_refused_commands_are_named_in_info_and_in_the_metrics(cluster, client):
-    run(cluster.wire, "PFADD a 1; JSON.GET a; CLIENT PAUSE 1; 'a,b=c:d'; GET a")
+    run(cluster.wire, "GETBIT a 1; JSON.GET a; CLIENT PAUSE 1; 'a,b=c:d'; GET a")
     assert b"limits.value" in cluster.wire.ask("LPUSH", "a", bytes(2**20 + 1))
 
-    refused = dict.fromkeys(["pfadd", "json.get", "client|pause", "unknown", "lpush"], (0, 0, 1))
+    refused = dict.fromkeys(["getbit", "json.get", "client|pause", "unknown", "lpush"], (0, 0, 1))
     assert counts_of(client) == {**refused, "get": (1, 0, 0)}
     assert "cmdstat_get" not in client.info()
     metrics = cluster.gateway.ask("GET", "/metrics").body
-    assert b'command_errors_total{command="pfadd",kind="rejected"} 1.0' in metrics
+    assert b'command_errors_total{command="getbit",kind="rejected"} 1.0' in metrics
     assert b'command_calls_total{command="get"} 1.0' in metrics
     assert b'command_duration_seconds_count{command="get"} 1.0' in metrics
 
 
 @pytest.mark.processes
 def test_an_error_that_a_script_ignores_is_counted(client):
-    client.eval("redis.pcall('pfadd', 'a', 1) redis.pcall('incrby', 'a', 'x')", 0)
+    client.eval("redis.pcall('getbit', 'a', 1) redis.pcall('incrby', 'a', 'x')", 0)
 
-    assert counts_of(client) == {"eval": (1, 0, 0), "pfadd": (0, 0, 1), "incrby": (1, 1, 0)}
+    assert counts_of(client) == {"eval": (1, 0, 0), "getbit": (0, 0, 1), "incrby": (1, 1, 0)}
 
 
 def test_unknown_commands_take_bounded_memory(cluster):
     names = ["X" + "".join(letters) for letters in product(ascii_uppercase, repeat=2)]
-    cluster.wire.ask_all([[name] for name in [*names[: UNKNOWN_NAMES_MAX + 2], "PFADD"]])
+    cluster.wire.ask_all([[name] for name in [*names[: UNKNOWN_NAMES_MAX + 2], "GETBIT"]])
 
     text = cluster.wire.ask("INFO", "commandstats")
     assert text.count(b"cmdstat_x") == UNKNOWN_NAMES_MAX
     assert b"cmdstat_unknown:calls=0,usec=0,usec_per_call=0.00,rejected_calls=2," in text
-    assert b"cmdstat_pfadd" in text
+    assert b"cmdstat_getbit" in text
 
 
 def test_error_codes_take_bounded_memory():

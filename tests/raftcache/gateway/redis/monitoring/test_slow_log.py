@@ -70,14 +70,14 @@ def test_the_report_of_slow_requests_has_the_clients_and_the_errors(cluster, cli
     def report():
         found = json.loads(cluster.gateway.ask("GET", "/api/v1/browser/slow").body)
         commands = {row["command"]: row for row in found.get("redis_commands", ())}
-        return "pfadd" in commands and (found["slowest"], commands)
+        return "getbit" in commands and (found["slowest"], commands)
 
     cluster.node.ask("redis_report", gateway="damaged", report=b"\xc1")
     client.incrby("total")
-    cluster.wire.ask("PFADD", "a", 1)
+    cluster.wire.ask("GETBIT", "a", 1)
 
     slowest, commands = wait_until(report)
 
     [slow] = [request for request in slowest if request["op"] == "INCRBY"]
     assert (slow["key"], slow["client"]) == ("total", f"reports {client.client_info()['addr']}")
-    assert (commands["incrby"]["calls"], commands["pfadd"]["rejected"]) == (1, 1)
+    assert (commands["incrby"]["calls"], commands["getbit"]["rejected"]) == (1, 1)

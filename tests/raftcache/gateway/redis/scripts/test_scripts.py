@@ -240,7 +240,7 @@ def test_a_script_reads_more_large_values_than_fit_in_one_reply_of_a_node(wire):
 @pytest.mark.parametrize(
     ("call", "message"),
     [
-        ("'pfadd', 'b', 1", b"not supported"),
+        ("'getbit', 'b', 1", b"not supported"),
         ("'flushdb'", b"can't be flushed by a script"),
         ("'incr', ('k'):rep(3000)", b"the key has 3000 bytes"),
         ("'set', 'b', ('v'):rep(2^20 + 1)", b"limits.value"),
@@ -256,7 +256,7 @@ def test_a_refused_command_fails_the_script_and_only_a_limit_undoes_it(wire, cal
 
     assert reply.startswith(b"-ERR")
     assert message in reply
-    assert wire.ask("KEYS", "*") == (b"*1\r\n$1\r\na\r\n" if "pfadd" in call else b"*0\r\n")
+    assert wire.ask("KEYS", "*") == (b"*1\r\n$1\r\na\r\n" if "getbit" in call else b"*0\r\n")
 
 
 @pytest.mark.slow
