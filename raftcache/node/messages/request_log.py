@@ -19,13 +19,12 @@ from ...common.progress import with_progress
 from ...operations import BACKGROUND_OPS, OPERATIONS
 from ...store.collections.execute import result_bytes, stored_items
 from ...store.model.commands import (
+    KEY_COMPARES,
     READS,
     Batch,
     ClaimJob,
     CollectionPop,
     CollectionWrite,
-    Compare,
-    CompareSize,
     Copy,
     Fenced,
     Get,
@@ -144,7 +143,7 @@ class RequestLog:
                 whole = pending.request.command or pending.request.query
                 for op, op_result in _executed(whole, result):
                     if (key := _key_of(op, op_result)) is not None:
-                        is_read = type(op) in READS or type(op) in (Compare, CompareSize, Copy)
+                        is_read = type(op) in READS or type(op) in KEY_COMPARES or type(op) is Copy
                         (read if is_read else written).append(key)
                     if hasattr(op, "target"):
                         written.append(op.target)

@@ -12,12 +12,11 @@ from typing import Any, Final
 from ...common.progress import with_progress
 from ...operations import REDIS_PREFIXES
 from ..model.commands import (
+    KEY_COMPARES,
     READS,
     Batch,
     CollectionReturn,
-    Compare,
     CompareRange,
-    CompareSize,
     Evict,
     EvictByPolicy,
     Group,
@@ -45,7 +44,7 @@ _RENUMBER: Final = Failure(
 _REFUSING: Final[dict[type, Handler]] = dict.fromkeys(
     (Batch, Group), lambda _context, _command: _RENUMBER
 )
-_HARMLESS: Final = READS | {Compare, CompareRange, CompareSize, Mark, Touch, Evict, EvictByPolicy}
+_HARMLESS: Final = READS | KEY_COMPARES | {CompareRange, Mark, Touch, Evict, EvictByPolicy}
 
 
 def refusal_by_lock(context: ExecutionContext, command: Any) -> Result | None:

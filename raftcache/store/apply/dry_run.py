@@ -36,7 +36,7 @@ class Effect(NamedTuple):
 def dry_run(keyspace: Keyspace, limits: StoreLimits, command: Any) -> Effect:
     """Return the effect of a command of a client."""
     staged = UndoableChanges(keyspace)
-    context = ExecutionContext(keyspace, staged, limits, _HANDLERS)
+    context = ExecutionContext(keyspace, staged, limits, _HANDLERS, now_ms=keyspace.time_ms)
     context.delete_budget = transactions.DELETED_MAX
     context.reply_budget = limits.reply_bytes
     _HANDLERS[type(command)](context, command)

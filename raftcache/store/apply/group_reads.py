@@ -10,13 +10,12 @@ from typing import Any, Final
 
 from ...common.progress import with_progress
 from ..collections.execute import execute, result_bytes
-from ..collections.outcome import RefusedActionError
+from ..collections.outcome import RESULT_BYTES_MAX, RefusedActionError
 from ..collections.reads import ITEM_BYTES
 from ..collections.values import Collection
 from ..model.commands import CollectionRead
 from ..model.results import Failure
 from .context import ExecutionContext
-from .result_limits import RESULT_BYTES_MAX
 
 READS_TOO_LARGE: Final = Failure(
     "too_large",
@@ -46,7 +45,7 @@ def read_too_much(context: ExecutionContext, ops: Sequence[Any]) -> bool:
         if remaining <= 0:
             return True
         try:
-            _, outcome = execute(op.collection_type, value, op.action, remaining)
+            _, outcome = execute(op.collection_type, value, op.action, remaining, context.now_ms)
         except RefusedActionError:
             continue  # A refused read returns no elements.
         remaining -= result_bytes(outcome)

@@ -13,15 +13,11 @@ Unless noted otherwise, these limits are part of command version 7.
 
 from typing import Any, Final
 
+from ..collections.outcome import RESULT_BYTES_MAX
 from ..model.commands import IdempotentCommand
 from ..model.results import Failure
 from .context import ExecutionContext
 
-RESULT_BYTES_MAX: Final = 16 * 1024 * 1024
-"""The maximum size of the elements that one operation, group or transaction returns.
-
-A result with a single element may be larger.
-"""
 SMALL_SUM_BYTES: Final = 64
 SMALL_SUMS_VERSION: Final = 8
 """From this version on, an increment may return ``SMALL_SUM_BYTES`` beyond that maximum.

@@ -1,8 +1,8 @@
 """The actions that read or change a collection.
 
 In both requests and the log, an action is encoded as an array that begins with a numeric tag. The
-tags, fields and semantics are part of command version 7. The docstrings below also name the fields
-of ``Outcome`` in which each action returns its result.
+tags, fields and semantics are part of command version 7, or of version 9 for ``GROUP_ACTIONS``. The
+docstrings below also name the fields of ``Outcome`` in which each action returns its result.
 
 A *member* identifies an element: it is the field of a hash, the member of a set or a sorted set,
 or the ID of an entry of a stream. For a list, it is the element itself.
@@ -11,6 +11,8 @@ or the ID of an entry of a stream. For a list, it is the element itself.
 from typing import Annotated, Final, Literal, TypeAlias, get_args
 
 import msgspec
+
+from ...limits import INT64_MAX
 
 CollectionType: TypeAlias = Literal["list", "hash", "set", "zset", "stream"]
 COLLECTION_TYPES: Final[tuple[CollectionType, ...]] = get_args(CollectionType)
@@ -21,7 +23,14 @@ ELEMENTS_MAX: Final = 10_000
 It also limits range removals from a sorted set, because each member is removed from two trees.
 """
 
+CONSUMER_GROUPS_VERSION: Final = 9
+NAME_BYTES_MAX: Final = 1_024
+"""The longest name of a consumer group or a consumer. Each pending entry repeats both names."""
+
 Natural: TypeAlias = Annotated[int, msgspec.Meta(ge=0)]
+Natural64: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=INT64_MAX)]
+EntryId: TypeAlias = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
+Name: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=NAME_BYTES_MAX)]
 
 
 class _Array(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
@@ -122,7 +131,7 @@ class Wanted(_Array, frozen=True):
     If ``key`` is given, only the page within that range where the key belongs is wanted.
     """
 
-    tree: Annotated[int, msgspec.Meta(ge=0, le=1)]
+    tree: Annotated[int, msgspec.Meta(ge=0, le=2)]
     start: Natural
     stop: Natural
     key: bytes | None = None
@@ -132,7 +141,8 @@ class ReadPages(_Array, frozen=True, tag=6):
     """Return ``trees`` for a partial copy, with gaps in place of the pages that are not wanted.
 
     ``ahead`` prefetches that many pages on either side of each wanted page. If ``wanted`` is empty,
-    the first and the last page are returned.
+    the first and the last page are returned. A stream with consumer groups or removed entries also
+    returns one row: the cluster time, and the fields of its ``Removals``.
     """
 
     wanted: list[Wanted] = []
@@ -269,7 +279,194 @@ class AddEntry(_Array, frozen=True, tag=28):
     trim: RemoveRange | None = None
 
 
-ReadAction: TypeAlias = Count | Slice | LookUp | Find | Sample | ReadPages
+class SetLastId(_Array, frozen=True, tag=29):
+    """Set the last ID of a stream, and its counters unless they are None, like ``XSETID``.
+
+    With ``creates_stream``, a missing key becomes an empty stream.
+    """
+
+    last_id: EntryId
+    entries_added: Natural64 | None = None
+    max_deleted_id: EntryId | None = None
+    creates_stream: bool = False
+
+
+class CreateGroup(_Array, frozen=True, tag=30):
+    """Create a consumer group that reads after ``last_id``. None is the stream's last ID."""
+
+    group: Name
+    last_id: EntryId | None = None
+    entries_read: Natural64 | None = None
+    creates_stream: bool = False
+
+
+class SetGroupId(_Array, frozen=True, tag=31):
+    """Let a consumer group continue after ``last_id``. None is the stream's last ID."""
+
+    group: Name
+    last_id: EntryId | None = None
+    entries_read: Natural64 | None = None
+
+
+class DestroyGroup(_Array, frozen=True, tag=32):
+    """Remove a consumer group with its consumers and pending entries. ``count`` is 1."""
+
+    group: Name
+
+
+class CreateConsumer(_Array, frozen=True, tag=33):
+    """Add a consumer that was last seen ``idle_ms`` ago. ``count`` is 0 if it exists already."""
+
+    group: Name
+    consumer: Name
+    idle_ms: Natural64 = 0
+
+
+class DeleteConsumer(_Array, frozen=True, tag=34):
+    """Remove a consumer and its pending entries, and return their ``count``.
+
+    If it has more than ``limit`` pending entries, only that many are removed, and ``more`` is set.
+    """
+
+    group: Name
+    consumer: Name
+    limit: Natural | None = None
+
+
+class Deliver(_Array, frozen=True, tag=35):
+    """Return up to ``limit`` new entries to a consumer, like ``XREADGROUP``.
+
+    They become pending, unless ``no_ack`` is set. With ``after``, the consumer's pending entries
+    after that ID are delivered again instead, and the value of a deleted entry is None. ``cursor``
+    is the last returned ID, and ``remaining`` counts the entries that ``limit`` has left out.
+    """
+
+    group: Name
+    consumer: Name
+    limit: Natural | None = None
+    after: EntryId | None = None
+    no_ack: bool = False
+
+
+class Acknowledge(_Array, frozen=True, tag=36):
+    """Remove pending entries, and return in ``count`` how many of them existed."""
+
+    group: Name
+    members: list[EntryId]
+
+
+class Claim(_Array, frozen=True, tag=37):
+    """Give pending entries to a consumer and return them, like ``XCLAIM``.
+
+    Pending entries that the stream no longer has are removed, and returned in ``deleted``.
+    """
+
+    group: Name
+    consumer: Name
+    members: list[EntryId]
+    min_idle_ms: Natural = 0
+    just_ids: bool = False
+    idle_ms: Natural64 = 0
+    deliveries: Natural64 | None = None
+    force: bool = False
+    last_id: EntryId | None = None
+
+
+class AutoClaim(_Array, frozen=True, tag=38):
+    """Claim or remove up to ``limit`` pending entries from ``start`` on, like ``XAUTOCLAIM``.
+
+    ``count`` includes the ``deleted`` entries. ``cursor`` is the first pending entry that was not
+    examined, or None. ``remaining`` is what is left of ``examined_max``.
+    """
+
+    group: Name
+    consumer: Name
+    start: EntryId
+    min_idle_ms: Natural = 0
+    just_ids: bool = False
+    limit: Natural = 100
+    examined_max: Natural = 1_000
+
+
+class RestorePending(_Array, frozen=True, tag=39):
+    """Store rows of :class:`ListPending`, even for deleted entries. It adds missing consumers."""
+
+    group: Name
+    elements: list[tuple[EntryId, Name, Natural64, Natural64]]
+
+
+class DescribeStream(_Array, frozen=True, tag=7):
+    """Return one ``StreamRow`` in ``rows``."""
+
+
+class ListGroups(_Array, frozen=True, tag=8):
+    """Return a ``GroupRow`` in ``rows`` for each consumer group from the name ``start`` on.
+
+    Like all listings, it sets ``more`` if it is truncated at the size limit. ``cursor`` is then the
+    ``start`` of the next chunk.
+    """
+
+    start: bytes = b""
+    limit: Natural | None = None
+
+
+class ListConsumers(_Array, frozen=True, tag=9):
+    """Return a ``ConsumerRow`` for each consumer of a group from the name ``start`` on."""
+
+    group: Name
+    start: bytes = b""
+    limit: Natural | None = None
+
+
+class ListPending(_Array, frozen=True, tag=10):
+    """Return a ``PendingRow`` for each pending entry from the ID ``start`` to ``end``."""
+
+    group: Name
+    start: bytes = b""
+    limit: Natural | None = None
+    end: EntryId | None = None
+    consumer: Name | None = None
+    min_idle_ms: Natural = 0
+
+
+class CountPending(_Array, frozen=True, tag=11):
+    """Return the ``count`` of pending entries, and their first and last ID as ``members``."""
+
+    group: Name
+
+
+class ListGroupDetails(_Array, frozen=True, tag=12):
+    """Return a ``DetailRow`` for the consumers and the pending entries of all consumer groups.
+
+    Each group and each consumer lists up to ``pending_max`` pending entries.
+    """
+
+    start: bytes = b""
+    pending_max: Natural | None = None
+
+
+class Preview(_Array, frozen=True, tag=13):
+    """Return the outcome of a write if it would change nothing. Otherwise ``updated`` is 1."""
+
+    write: Deliver | AutoClaim
+
+
+GroupListing: TypeAlias = ListGroups | ListConsumers | ListPending | ListGroupDetails
+GroupRead: TypeAlias = DescribeStream | CountPending | Preview | GroupListing
+GroupWrite: TypeAlias = (
+    SetLastId
+    | CreateGroup
+    | SetGroupId
+    | DestroyGroup
+    | CreateConsumer
+    | DeleteConsumer
+    | Deliver
+    | Acknowledge
+    | Claim
+    | AutoClaim
+    | RestorePending
+)
+ReadAction: TypeAlias = Count | Slice | LookUp | Find | Sample | ReadPages | GroupRead
 WriteAction: TypeAlias = (
     Push
     | Pop
@@ -284,7 +481,12 @@ WriteAction: TypeAlias = (
     | Insert
     | RemoveEqual
     | AddEntry
+    | GroupWrite
 )
 Action: TypeAlias = ReadAction | WriteAction
 
 READ_ACTIONS: Final[frozenset[type]] = frozenset(get_args(ReadAction))
+GROUP_ACTIONS: Final[frozenset[type]] = frozenset(get_args(GroupRead | GroupWrite))
+"""The actions on the consumer groups and the counters of a stream."""
+DELIVERIES: Final[frozenset[type]] = frozenset({Deliver, Claim, AutoClaim})
+"""The actions with which a consumer takes entries."""

@@ -7,26 +7,27 @@ retries the action.
 """
 
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
-from itertools import accumulate, chain
+from collections.abc import Iterator, Mapping
+from itertools import accumulate, chain, zip_longest
 
 from ...common.progress import report_progress
 from .actions import ReadPages, Wanted
-from .outcome import Leaf, Outcome
+from .outcome import Leaf, Outcome, StreamOutcome
 from .pages import Gap, Page, Width, page_from
 from .tree import Node, first_rank, leaf_at_key, leaf_at_rank, leaves_of
-from .values import Collection, from_pages, width_of
+from .values import NO_REMOVALS, Collection, Removals, from_pages, width_of
 
 
-def read_pages(collection: Collection, action: ReadPages, room_bytes: int) -> Outcome:
+def read_pages(collection: Collection, action: ReadPages, now_ms: int, room_bytes: int) -> Outcome:
     """Return as many of the wanted pages as fit in the size limit, but at least one."""
-    trees = collection.trees
-    ends = (0, collection.length - 1)
+    roots = collection.numbered_trees
+    trees = {tree: root for tree, root in enumerate(roots) if root is not None}
     wanted = action.wanted or [
-        Wanted(tree, rank, rank + 1) for rank in ends for tree in range(len(trees))
+        *[Wanted(tree, 0, 1) for tree in trees],
+        *[Wanted(tree, root.count - 1, root.count) for tree, root in trees.items()],
     ]
-    wanted = [pages for pages in wanted if pages.tree < len(trees)]
-    found: list[dict[int, Page]] = [{} for _ in trees]
+    wanted = [pages for pages in wanted if pages.tree in trees]
+    found: list[dict[int, Page]] = [{} for _ in roots]
     for tree, start, page in chain(_wanted(trees, wanted), _around(trees, found, action.ahead)):
         report_progress()
         if start not in found[tree] and isinstance(page, Page):
@@ -34,10 +35,17 @@ def read_pages(collection: Collection, action: ReadPages, room_bytes: int) -> Ou
             if room_bytes < 0 and any(found):
                 break
             found[tree][start] = page
-    return collection.outcome(trees=[*map(_outline, trees, found)])
+    outlines = [*map(_outline, roots, found)]
+    if collection.groups is None and collection.removals is None:
+        return collection.outcome(trees=outlines)
+    removals = collection.removals or NO_REMOVALS
+    row = now_ms, removals.count, removals.max_deleted_id
+    return collection.stream_outcome(trees=outlines, rows=[row])
 
 
-def _wanted(trees: Sequence[Node], wanted: list[Wanted]) -> Iterator[tuple[int, int, Page | Gap]]:
+def _wanted(
+    trees: Mapping[int, Node], wanted: list[Wanted]
+) -> Iterator[tuple[int, int, Page | Gap]]:
     """Yield (tree index, rank of the first element, page) for each wanted page."""
     for pages in wanted:
         root = trees[pages.tree]
@@ -54,7 +62,7 @@ def _wanted(trees: Sequence[Node], wanted: list[Wanted]) -> Iterator[tuple[int, 
 
 
 def _around(
-    trees: Sequence[Node], found: list[dict[int, Page]], ahead: int
+    trees: Mapping[int, Node], found: list[dict[int, Page]], ahead: int
 ) -> Iterator[tuple[int, int, Page | Gap]]:
     """Yield the neighbours of the pages in ``found``, nearest first.
 
@@ -74,7 +82,9 @@ def _around(
         newest = neighbours
 
 
-def _outline(root: Node, pages: dict[int, Page]) -> list[Leaf]:
+def _outline(root: Node | None, pages: dict[int, Page]) -> list[Leaf]:
+    if root is None:
+        return []
     leaves: list[Leaf] = []
     rank = 0
     for start in [*sorted(pages), root.count]:
@@ -92,20 +102,28 @@ def copy_of(outcome: Outcome) -> Collection | None:
         return None
     width = width_of(outcome.collection_type)
     trees = [_leaves(tree, leaves, width) for tree, leaves in enumerate(outcome.trees or ())]
-    return from_pages(outcome.collection_type, trees, outcome.last_id)
+    removals = None
+    if isinstance(outcome, StreamOutcome) and outcome.rows:
+        removals = Removals(*outcome.rows[0][1:])
+    return from_pages(outcome.collection_type, trees, outcome.last_id, removals)
+
+
+def time_of(outcome: StreamOutcome) -> int:
+    """Return the cluster time of :class:`ReadPages`. It may be 0 without consumer groups."""
+    return int(outcome.rows[0][0]) if outcome.rows else 0
 
 
 def filled(copy: Collection, outcome: Outcome) -> Collection:
     """Fill gaps in a partial copy with fetched pages, keeping any changes made to the copy."""
     trees = []
-    for tree, (root, outline) in enumerate(zip(copy.trees, outcome.trees or (), strict=False)):
-        fetched = _leaves(tree, outline, copy.width)
+    for tree, (root, outline) in enumerate(zip_longest(copy.numbered_trees, outcome.trees or ())):
+        fetched = _leaves(tree, outline or [], copy.width)
         starts = [*accumulate((leaf.count for leaf in fetched), initial=0)]
         leaves: list[Page | Gap] = []
         for leaf in leaves_of(root):
             leaves += _in_place_of(leaf, fetched, starts) if isinstance(leaf, Gap) else (leaf,)
         trees.append(leaves)
-    return from_pages(copy.type, trees, copy.last_id) if trees else copy
+    return from_pages(copy.type, trees, copy.last_id, copy.removals)
 
 
 def _leaves(tree: int, outline: list[Leaf], width: Width) -> list[Page | Gap]:

@@ -49,6 +49,29 @@ def value_of(root: Node | None, key: bytes) -> bytes | None:
     return _search(items, key)[1]
 
 
+def values_of(root: Node | None, keys: Sequence[bytes]) -> dict[bytes, bytes]:
+    """Return the keys that exist, in order, with their values."""
+    if len(keys) != 1:
+        return {key: value for key, _, value in look_up(root, keys)}
+    value = value_of(root, keys[0])
+    return {} if value is None else {keys[0]: value}
+
+
+def existing_keys(root: Node | None, keys: Sequence[bytes]) -> set[bytes]:
+    """Return the keys that exist. A page with one element may be very large, and is not read."""
+    keys = sorted(keys)
+    existing: set[bytes] = set()
+    position = 0
+    while root is not None and position < len(keys):
+        path, leaf = leaf_at_key(root, keys[position])
+        end = _end_of_page(keys, position, key_after(path))
+        present = [leaf.first] if leaf.count == 1 else _page_for(root, keys, position)[1][::2]
+        existing |= {*keys[position:end]}.intersection(present)
+        position = end
+        report_progress()
+    return existing
+
+
 def with_value(
     root: Node | None, key: bytes, value: bytes | None
 ) -> tuple[Node | None, bytes | None]:
@@ -151,9 +174,9 @@ def _page_for(root: Node, keys: Sequence[bytes], position: int) -> tuple[Path, l
     raise GapError(missing_pages(root, keys[position:]))
 
 
-def missing_pages(root: Node, keys: Sequence[bytes]) -> list[Wanted]:
+def missing_pages(root: Node | None, keys: Sequence[bytes]) -> list[Wanted]:
     """Return the pages for these keys that a partial copy lacks."""
-    leaves = [(key, leaf_at_key(root, key)[1]) for key in keys]
+    leaves = [(key, leaf_at_key(root, key)[1]) for key in keys] if root else []
     return [
         Wanted(gap.tree, gap.start, gap.start + gap.count, key)
         for key, gap in leaves

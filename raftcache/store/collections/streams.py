@@ -24,7 +24,9 @@ def add_entry(collection: Collection, action: AddEntry) -> tuple[Collection, Out
     if not isinstance(entry_id, bytes):
         return collection, collection.outcome(unmet=entry_id)
     root, _ = with_value(collection.root, entry_id, action.value)
-    after = Collection(collection.type, root, None, entry_id)
+    after = Collection(
+        collection.type, root, None, entry_id, collection.groups, collection.removals
+    )
     if action.trim is not None:
         after, _ = remove_range(after, action.trim)
     return after, after.outcome(1)

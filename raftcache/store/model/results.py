@@ -10,7 +10,7 @@ from typing import TypeAlias
 import msgspec
 
 from ..collections.actions import CollectionType
-from ..collections.outcome import Outcome
+from ..collections.outcome import Outcome, StreamOutcome
 
 
 class GetResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
@@ -177,7 +177,7 @@ class CollectionResult(msgspec.Struct, frozen=True, array_like=True, gc=False, t
     ``position`` tells which of several keys a pop has used.
     """
 
-    outcome: Outcome
+    outcome: Outcome | StreamOutcome
     mod_rev: int = 0
     position: int = 0
 

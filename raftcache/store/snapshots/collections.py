@@ -21,7 +21,7 @@ from ...common.progress import ITEMS_PER_REPORT, report_progress, with_progress
 from ..collections.actions import CollectionType
 from ..collections.pages import Page, page_from
 from ..collections.tree import Branch, leaf_at_rank
-from ..collections.values import Collection, from_pages, pages_of, width_of
+from ..collections.values import TREE_COUNT, Collection, Removals, from_pages, pages_of, width_of
 from ..model.records import CollectionSummary, Value
 
 BASE_KEYS_VERSION: Final = 9
@@ -40,6 +40,8 @@ class _Stored(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unk
     type: CollectionType
     last_id: bytes | None
     trees: list[list[bytes]]
+    removals: Removals | None = None
+    """It is left out if it is None, because versions before 9 do not know this field."""
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -145,7 +147,8 @@ def encode_value(value: Value, shared: SharedPages | None) -> bytes:
     """
     if isinstance(value, Collection):
         trees = [] if shared is None else [[*map(shared.encode, tree)] for tree in pages_of(value)]
-        return _encode(_Stored(value.type, value.last_id, trees))
+        fields = value.type, value.last_id, trees
+        return _encode(fields if value.removals is None else _Stored(*fields, value.removals))
     return value if isinstance(value, bytes) else _encode(value)
 
 
@@ -161,7 +164,7 @@ class CollectionLoader:
 
     def __init__(self) -> None:
         self._type: CollectionType | None = None
-        self._trees: list[list[Page | int]] = [[], []]
+        self._trees: list[list[Page | int]] = [[] for _ in range(TREE_COUNT)]
         """The pages of each tree so far. A number refers to a shared page."""
 
     @property
@@ -193,9 +196,9 @@ class CollectionLoader:
             trees = [[*map(shared.resolve, with_progress(tree))] for tree in self._trees]
         except IndexError:
             raise ValueError("it refers to a page that does not exist") from None
-        collection = from_pages(stored.type, trees, stored.last_id)
+        collection = from_pages(stored.type, trees, stored.last_id, stored.removals)
         self._type = None
-        self._trees = [[], []]
+        self._trees = [[] for _ in range(TREE_COUNT)]
         if not collection.exists:
             raise ValueError("it holds an empty collection")
         return collection

@@ -31,7 +31,7 @@ COUNTS = {
 SIZES = {
     ("store/apply/context.py", "reply_bytes"): 24 * KIB,
     ("store/apply/result_limits.py", "BATCH_BYTES_MAX"): 24 * KIB,
-    ("store/apply/result_limits.py", "RESULT_BYTES_MAX"): REQUEST_BYTES,
+    ("store/collections/outcome.py", "RESULT_BYTES_MAX"): REQUEST_BYTES,
     ("gateway/redis/limits.py", "TRANSACTION_BYTES_MAX"): DATA_BYTES_MAX,
     ("gateway/redis/limits.py", "TRANSACTION_REPLY_BYTES_MAX"): DATA_BYTES_MAX,
     ("gateway/redis/limits.py", "ELEMENT_REPLY_BYTES_MAX"): 128 * KIB,

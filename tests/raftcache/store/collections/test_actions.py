@@ -307,11 +307,11 @@ def test_a_partial_copy_fetches_pages_until_it_gives_the_same_outcomes(kind, roo
     assert fetches > 50
 
 
-def test_every_action_but_the_read_of_pages_is_modelled():
+def test_every_action_on_elements_but_the_read_of_pages_is_modelled():
     rng = random.Random(0)
     drawn = {type(random_action(rng, kind)) for kind in a.COLLECTION_TYPES for _ in range(300)}
 
-    assert drawn == set(get_args(a.Action)) - {a.ReadPages}
+    assert drawn == set(get_args(a.Action)) - {a.ReadPages} - a.GROUP_ACTIONS
 
 
 def test_a_partial_copy_wants_the_pages_of_all_members_at_once():

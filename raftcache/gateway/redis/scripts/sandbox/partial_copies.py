@@ -16,11 +16,18 @@ import msgspec
 from .....client.raw import Fields
 from .....store.apply import elements, writes
 from .....store.apply.context import ExecutionContext, Handler, StagedChanges
-from .....store.collections.actions import ELEMENTS_MAX, Ranks, ReadPages, Slice, Wanted
+from .....store.collections.actions import (
+    ELEMENTS_MAX,
+    GROUP_ACTIONS,
+    Ranks,
+    ReadPages,
+    Slice,
+    Wanted,
+)
 from .....store.collections.execute import execute
-from .....store.collections.outcome import Outcome
+from .....store.collections.outcome import StreamOutcome
 from .....store.collections.pages import Gap
-from .....store.collections.partial import copy_of, filled
+from .....store.collections.partial import copy_of, filled, time_of
 from .....store.collections.sorted_tree import missing_pages
 from .....store.collections.tree import GapError, leaves_of
 from .....store.collections.values import Collection
@@ -65,6 +72,8 @@ class _Original:
 
     revision: _Revision
     fetched_bytes: int
+    time_ms: int
+    """The cluster time of the first read, from which the idle times in a stream count."""
     reads: int = 0
 
 
@@ -103,7 +112,10 @@ class PartialCopies:
     def load(self, key: bytes, result: Fields) -> Collection:
         """Build the partial copy of a collection from the result of its first read."""
         collection = collection_in(result)
-        self._originals[key] = _Original(_Revision(key, result["mod_rev"]), collection.size)
+        time_ms = time_of(_outcome_of(result)) if "rows" in result else 0
+        self._originals[key] = _Original(
+            _Revision(key, result["mod_rev"]), collection.size, time_ms
+        )
         return collection
 
     def expect(self, findings: Iterable[LackingPages]) -> None:
@@ -120,11 +132,17 @@ class PartialCopies:
 
     def _copy(self, context: ExecutionContext, command: Copy) -> Any:
         result = writes.copy(context, command)
-        if isinstance(result, CopyResult) and result.copied and command.key in self._originals:
-            self._originals[command.target] = replace(self._originals[command.key])
+        if isinstance(result, CopyResult) and result.copied:
+            if command.key in self._originals:
+                self._originals[command.target] = replace(self._originals[command.key])
+            else:
+                self._originals.pop(command.target, None)
         return result
 
     def _complete(self, handler: Handler, context: ExecutionContext, command: Any) -> Any:
+        if type(command.action) in GROUP_ACTIONS:  # The clock of the copy shows the Unix time.
+            original = self._originals.get(command.key)
+            context = replace(context, now_ms=0 if original is None else original.time_ms)
         while True:
             try:
                 return handler(context, command)
@@ -198,14 +216,14 @@ class PartialCopies:
         if wanted.key is None or reads == 1 or self._fetched_bytes >= BULK_BYTES:
             return []
         members = self._fetched.patterns.ids_around(wanted.key, min(AHEAD_KEYS << reads, _IDS_MAX))
-        return missing_pages(collection.trees[wanted.tree], sorted(members))
+        return missing_pages(collection.numbered_trees[wanted.tree], sorted(members))
 
     def _predicted(self, collection: Collection, wanted: Wanted) -> list[Wanted]:
         """Return the missing pages for the members that the next calls of the script will use."""
         if wanted.key is None or self._fetched_bytes >= AHEAD_BYTES:
             return []
         members = {*self._templates.members_like(wanted.key)} - {wanted.key}
-        return missing_pages(collection.trees[wanted.tree], sorted(members))
+        return missing_pages(collection.numbered_trees[wanted.tree], sorted(members))
 
 
 def collection_in(result: Fields) -> Collection:
@@ -258,10 +276,11 @@ def _key_with_gap(context: ExecutionContext, command: Any) -> bytes:
     return bytes(command.key)
 
 
-def _outcome_of(result: Fields) -> Outcome:
-    return Outcome(
+def _outcome_of(result: Fields) -> StreamOutcome:
+    return StreamOutcome(
         result["length"],
         result["collection_type"],
         last_id=result["last_id"],
         trees=result["trees"],
+        rows=result.get("rows"),
     )

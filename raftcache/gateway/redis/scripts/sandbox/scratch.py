@@ -33,8 +33,8 @@ from .....store.apply.context import (
     empty_keyspace,
 )
 from .....store.apply.group_limits import exceeded_limit
-from .....store.apply.result_limits import RESULT_BYTES_MAX
 from .....store.collections.actions import Pop, PopRandom, Remove, RemoveEqual, RemoveRange
+from .....store.collections.outcome import RESULT_BYTES_MAX
 from .....store.collections.values import Collection
 from .....store.model.commands import COMMAND_VERSION, RejectedOperation
 from .....store.model.records import UNIX_TIME, Record, Span, prefix_end

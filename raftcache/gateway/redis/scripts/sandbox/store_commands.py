@@ -17,12 +17,12 @@ from .....protocol.schema import OPERATION_WIRES
 from .....settings import Limits
 from .....store.collections.execute import stored_items
 from .....store.model.commands import (
+    COMPARES_BY_FIELD,
     CollectionMove,
     CollectionPop,
     CollectionRead,
     CollectionWrite,
     Compare,
-    CompareSize,
     Delete,
     Get,
     Group,
@@ -88,5 +88,5 @@ class StoreCommands:
 
 
 def _compare(condition: Fields) -> Compare:
-    kind = CompareSize if condition["field"] == "size" else Compare
+    kind = COMPARES_BY_FIELD.get(condition["field"], Compare)
     return kind(condition["key"], condition["field"], condition["cmp"], condition["to"])

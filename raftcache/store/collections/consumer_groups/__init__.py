@@ -1,0 +1,1 @@
+"""The consumer groups of streams; part of command version 9."""

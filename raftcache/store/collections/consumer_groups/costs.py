@@ -1,0 +1,70 @@
+"""Estimates the work and the memory of the actions on consumer groups."""
+
+from typing import Any, Final
+
+from .. import actions, pages
+from ..outcome import RESULT_BYTES_PER_WORK
+from ..reads import check_size
+from ..values import COLLECTION_BYTES, REMOVALS_BYTES, Collection
+from .counters import entries_after
+from .records import group_of, has_group
+
+EXAMINED_PER_WORK: Final = 8
+"""How many pending entries are read in the time of one write."""
+STORING: Final = actions.DELIVERIES | {
+    actions.SetLastId,
+    actions.CreateGroup,
+    actions.CreateConsumer,
+    actions.RestorePending,
+}
+"""The actions that may need more memory."""
+
+_PENDING_WORK: Final = 2
+_RECORD_BYTES: Final = 72
+"""The most bytes of a group, a consumer or a pending entry with its index, besides the names."""
+_CHANGED_PAGES: Final = 4
+"""A delivery changes a page for each kind of key, and each of these pages may be split."""
+_FEW_ENTRIES: Final = 100
+"""Up to this limit, a delivery is assumed to find its entries. Earlier writes may add them."""
+
+
+def pending_work(action: Any, count: int) -> int:
+    """Return the work of changing pending entries, or refuse an action with too much work."""
+    name_bytes = 2 * (len(action.group) + len(action.consumer))
+    work = count * (_PENDING_WORK + name_bytes // RESULT_BYTES_PER_WORK)
+    check_size(work * RESULT_BYTES_PER_WORK)
+    return work
+
+
+def growth(action: Any, before: Collection | None) -> int:
+    """Estimate how many bytes of memory an action adds to the stream ``before``."""
+    if type(action) not in STORING:
+        return 0
+    if type(action) is actions.SetLastId:
+        return COLLECTION_BYTES + REMOVALS_BYTES
+    if type(action) is actions.RestorePending:
+        count = 2 * len(action.elements)  # Each entry may have a new consumer.
+        consumer_bytes = max([len(row[1]) for row in action.elements], default=0)
+    else:
+        count = 1 + _pending_max(action, before)
+        consumer_bytes = len(getattr(action, "consumer", b""))
+    name_bytes = len(action.group) + consumer_bytes
+    payload = count * (_RECORD_BYTES + 2 * name_bytes)
+    new_pages = _CHANGED_PAGES + 3 * payload // pages.PAGE_BYTES_MAX
+    new_pages += 8 * count // pages.PAGE_ITEMS_MAX
+    return COLLECTION_BYTES + payload + new_pages * (pages.PAGE_BYTES + _RECORD_BYTES + name_bytes)
+
+
+def _pending_max(action: Any, stream: Collection | None) -> int:
+    """Return how many pending entries an action may add, or give to another consumer."""
+    if type(action) not in {actions.Deliver, actions.AutoClaim}:
+        return len(getattr(action, "members", ()))
+    if type(action) is actions.Deliver and (action.no_ack or action.after):
+        return 0
+    limit: int = actions.ELEMENTS_MAX if action.limit is None else action.limit
+    available = 0
+    if limit > _FEW_ENTRIES and stream is not None and has_group(stream, action.group):
+        group = group_of(stream, action.group)
+        is_claim = type(action) is actions.AutoClaim
+        available = group.pending if is_claim else entries_after(stream, group.last_id).length
+    return min(limit, actions.ELEMENTS_MAX, max(available, _FEW_ENTRIES))
