@@ -14,6 +14,13 @@ def test_init_template_equals_the_repository_cluster_yaml() -> None:
     assert example() == (ROOT / FILE_NAME).read_text(), "python -m bin.references.generate"
 
 
+def test_the_file_fits_on_one_screen():
+    lines = example().splitlines()
+
+    assert len(lines) <= 24
+    assert max(map(len, lines)) <= 80
+
+
 def test_init_writes_a_file_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -52,7 +52,7 @@ def test_the_lines_can_be_applied_and_leave_nothing_to_change(source, text):
 def test_only_changes_are_printed(source):
     assert run_here("init")[0] == 0
     source.run(f"SET session:1 1 EX {DAY}")
-    number = example().splitlines().index("  eviction: volatile-lru") + 1
+    number = example().partition("  eviction:")[0].count("\n") + 1
     output = printed(source.url)
     assert suggested_lines(output) == [
         "cache:",
