@@ -56,8 +56,9 @@ class Reader:
                 (folder / name).symlink_to(ROOT / name)
             programs = folder / "programs"  # a page may speak of the installed package
             programs.mkdir()
-            (programs / "raftcache").write_text(f'#!/bin/sh\nexec {ROOT}/bin/cluster "$@"\n')
-            (programs / "raftcache").chmod(0o755)
+            for name, path in {"raftcache": "bin/cluster", "python": ".venv/bin/python"}.items():
+                (programs / name).write_text(f'#!/bin/sh\nexec {ROOT / path} "$@"\n')
+                (programs / name).chmod(0o755)
         else:
             programs = installed
         self._environment = {**os.environ, "PATH": f"{programs}:{os.environ['PATH']}"}
@@ -125,7 +126,7 @@ def plain(output: str) -> str:
 
 @pytest.fixture
 def base_port(tmp_path: Path) -> Iterator[int]:
-    offsets = [band * PORT_BAND + k for band in range(3) for k in (*range(1, 10), 80)]
+    offsets = [band * PORT_BAND + k for band in range(3) for k in (*range(1, 10), 79, 80)]
     claim = reserve_ports("127.0.0.1", offsets, start=zlib.crc32(bytes(tmp_path)))
     assert claim is not None
     yield claim.base
@@ -146,6 +147,18 @@ def test_documented_commands_work_with_the_installed_package(
 ) -> None:
     """There, `bin/cluster` is called `raftcache`, and `.venv/bin/python` is `python`."""
     follow_all(page, Reader(tmp_path, base_port, installed=programs))
+
+
+def test_the_celery_example_of_the_readme_gets_all_results(tmp_path: Path, base_port: int) -> None:
+    [example] = [block.text for block in blocks(ROOT / "README.md") if "shop.py" in block.text]
+    clean_up = "trap 'kill $! || true; bin/cluster down' EXIT"
+
+    done = Reader(tmp_path, base_port, installed=None).type(
+        f"{clean_up}\nbin/cluster up\n{example}wait"
+    )
+
+    assert done.returncode == 0, done.stdout
+    assert "200 of 200 results" in done.stdout
 
 
 def follow_all(page: Path, reader: Reader) -> None:

@@ -63,6 +63,15 @@ def test_readme_program_runs(raft_cluster: RaftCluster, capsys) -> None:
     assert raft_cluster.client(timeout=120).get("sent") == b"1"
 
 
+def test_readme_program_with_pyzmq_runs(raft_cluster: RaftCluster, capsys) -> None:
+    [program] = [text for text in programs(ROOT / "README.md") if "zmq" in text]
+    raft_cluster.client(timeout=120).set("greeting", "hello")
+
+    exec(program.replace("tcp://127.0.0.1:7401", raft_cluster.endpoints[0]), {})  # noqa: S102
+
+    assert capsys.readouterr().out == "hello\n"
+
+
 def test_every_call_that_replaces_another_works(raft_cluster: RaftCluster) -> None:
     page = (ROOT / "docs/guides/migration.md").read_text(encoding="utf-8")
     cells = [line.split(" | ")[1] for line in page.splitlines() if line.startswith("| ")]
