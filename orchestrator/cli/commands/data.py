@@ -6,7 +6,7 @@ import os
 import re
 import sys
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Any
 
 from raftcache.client import Copy, Incr, Item, Record
@@ -14,11 +14,12 @@ from raftcache.client.requests.steps import REQUESTS
 from raftcache.client.watch import Cursor
 from raftcache.common.program import PROGRAM
 from raftcache.limits import TTL_MS_MAX
+from raftcache.operations import REDIS_PREFIXES
 
 from ...admin.cluster import ClusterInfo
 from ...admin.data.client import LONG_TIMEOUT_SECONDS, TIMEOUT_SECONDS, OneShotClient
-from ...display import counted, describe_collection
-from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
+from ...display import counted, describe_collection, shell_word
+from ...errors import EXIT_CHECK_FAILED, EXIT_OK, OrchestratorError, UsageError
 from ...units import parse_duration_ms
 from ..command import CommandCall, argument, command, exclusive, request_timeout, switch
 from ..console import Console, as_json_value, closed_streams, one_line, printable
@@ -107,6 +108,8 @@ def run_get(call: CommandCall) -> int:
     key = _non_empty(call.options.key)
     with _client(call) as client:
         record = client.get_record(key, local=call.options.local)
+        if record is None and _is_terminal() and not (call.console.as_json or call.options.local):
+            _suggest_redis_key(call.console, client, key)
     if record is None:
         call.console.document(found=False, value=None)
         return EXIT_CHECK_FAILED
@@ -115,11 +118,24 @@ def run_get(call: CommandCall) -> int:
         revisions = {name: getattr(record, name) for name in _REVISIONS}
         shown = as_json_value(value)
         call.console.document(found=True, value=shown, **revisions, ttl_ms=_remaining_ms(record))
-    elif sys.stdout.isatty() and not call.options.raw:
+    elif _is_terminal() and not call.options.raw:
         call.console.say(printable(value))
     else:
         sys.stdout.buffer.write(value if call.options.raw else value + b"\n")
     return EXIT_OK
+
+
+def _is_terminal() -> bool:
+    return sys.stdout.isatty()
+
+
+def _suggest_redis_key(console: Console, client: OneShotClient, key: bytes) -> None:
+    """Name the key that a Redis client means by this name, if that key exists."""
+    redis_key = REDIS_PREFIXES[0] + key
+    with suppress(OrchestratorError):  # A failed hint must not change the exit code.
+        if client.exists(redis_key):
+            word = shell_word(os.fsdecode(redis_key))
+            console.note(f"no such key, but Redis' database 0 has it: {PROGRAM} get {word}")
 
 
 @command(

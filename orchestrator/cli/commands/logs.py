@@ -14,7 +14,7 @@ from ...admin.selectors import HELP, Candidates, resolve, split_selectors
 from ...errors import NoCluster
 from ...hosting.access import observe_once
 from ...hosting.config.spec import GATEWAY
-from ...hosting.folder.logs import follow, last_lines_with_crashes
+from ...hosting.folder.logs import follow, in_order_of_time, last_lines_with_crashes
 from ...hosting.folder.paths import Paths
 from ...hosting.folder.state import ClusterState, load_existing
 from ..command import CommandCall, argument, command, number, request_timeout, switch, to_seconds
@@ -40,7 +40,7 @@ _COLOURS = ("green", "yellow", "bold", "red", "dim")
     ),
 )
 def run_logs(call: CommandCall) -> None:
-    """Print the last lines of the logs, including alarms and crashes.
+    """Print the last lines of the logs in the order of time, including alarms and crashes.
 
     With --json, the gateway is included only if it is named.
 
@@ -61,9 +61,8 @@ def run_logs(call: CommandCall) -> None:
             ]
         )
         return
-    for name, lines in found.items():
-        for line in lines:
-            _print_line(call, names, name, line)
+    for name, line in in_order_of_time(found):
+        _print_line(call, names, name, line)
     if call.options.follow:
         for name, line in follow(paths, names):
             _print_line(call, names, name, line)

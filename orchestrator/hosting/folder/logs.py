@@ -50,6 +50,12 @@ def last_lines_with_crashes(paths: Paths, names: list[str], count: int) -> dict[
     return found
 
 
+def in_order_of_time(logs: dict[str, list[str]]) -> Iterator[tuple[str, str]]:
+    """Merge the lines of several processes into (name, line). A traceback stays together."""
+    named = ([(name, line) for line in lines] for name, lines in logs.items())
+    yield from heapq.merge(*named, key=lambda pair: stamp_of(pair[1]))
+
+
 class CrashFollower:
     """Reads the crashes and restarts that supervisord logs from now on."""
 
@@ -69,10 +75,7 @@ def follow(paths: Paths, names: list[str]) -> Iterator[tuple[str, str]]:
     crashes = CrashFollower(paths)
     while True:
         yield from ((incident.process, incident.line) for incident in crashes.new_incidents(names))
-        idle = True
-        for name, tail in tails:
-            for line in tail.new_lines():
-                idle = False
-                yield name, line
-        if idle:
+        logs = {name: [*tail.new_lines()] for name, tail in tails}
+        yield from in_order_of_time(logs)
+        if not any(logs.values()):
             time.sleep(POLL_SECONDS)

@@ -149,12 +149,14 @@ class LocalExecutor(ChangeExecutor):
     def _await_votes(self, change: MembershipChange, deadline: Deadline) -> None:
         """Wait until all new nodes are voters and have caught up; report their progress."""
         new_nodes = [*change.added, *change.replaced]
-        said: dict[str, str] = {}
+        reported: set[str] = set()
         progress = StartProgress(deadline, self._notify)
         while True:
             members = self._effects.members()
-            waiting = self._report_stages(new_nodes, members, said)
+            waiting = self._report_learners(new_nodes, members, reported)
             if not waiting and members.quiet and self._effects.have_caught_up(new_nodes):
+                for name in new_nodes:  # Not earlier: a new voter can fall behind again.
+                    self._notify(f"{name} has caught up, and votes")
                 return
             failed = self._effects.unrecoverable(waiting)
             if failed:
@@ -192,19 +194,15 @@ class LocalExecutor(ChangeExecutor):
                     record.voter = True
                     record.incarnation = member.incarnation
 
-    def _report_stages(self, names: list[str], members: Members, said: dict[str, str]) -> list[str]:
-        """Report when new nodes run, and when they vote; return those that are not voters yet.
-
-        ``said`` has what was last reported about each node.
-        """
+    def _report_learners(self, names: list[str], members: Members, reported: set[str]) -> list[str]:
+        """Report once that each new node runs; return the nodes that are not voters yet."""
         waiting = []
         for name in names:
             latest = max(members.of(name), key=lambda member: member.incarnation, default=None)
             votes = latest is not None and latest.stays_voter and len(members.of(name)) == 1
             if not votes:
                 waiting.append(name)
-            stage = "has caught up, and votes" if votes else "runs, and copies the data"
-            if latest is not None and (votes or latest.joined) and said.get(name) != stage:
-                said[name] = stage
-                self._notify(f"{name} {stage}")
+                if latest is not None and latest.joined and name not in reported:
+                    reported.add(name)
+                    self._notify(f"{name} runs, and copies the data")
         return waiting

@@ -83,6 +83,8 @@ def test_every_verb_has_a_page_with_examples(verb: str, capsys: Captured) -> Non
         (["frobnicate"], "unknown command 'frobnicate'"),
         (["statsu"], "unknown command 'statsu'; did you mean 'status'?"),
         (["elect", "x"], "unknown command 'elect'; did you mean 'lock'?"),
+        (["backup"], "unknown command 'backup'; did you mean 'snapshot save'?"),
+        (["restore"], "unknown command 'restore'; did you mean 'snapshot restore'?"),
         (["--file", "x"], "a command is missing"),
         (["--frob", "up"], "unrecognized arguments: --frob"),
         (["isolate"], "the following arguments are required: NODES"),

@@ -280,7 +280,20 @@ def test_logs_and_events_show_node_output(running) -> None:
 
     code, out, _ = running("logs", "n1,n2", "-n", "1")
     assert code == 0
-    assert [line.split(" | ")[0] for line in out.splitlines()] == ["n1", "n2"]
+    assert sorted(line.split(" | ")[0] for line in out.splitlines()) == ["n1", "n2"]
+
+
+def test_get_suggests_the_key_of_a_redis_client_only_on_a_terminal(running, monkeypatch):
+    running("set", "redis/0/colour", "blue")
+    assert running("get", "colour") == (1, "", "")
+
+    monkeypatch.setattr("orchestrator.cli.commands.data._is_terminal", lambda: True)
+
+    code, out, err = running("get", "colour")
+    assert (code, out) == (1, "")
+    assert "get redis/0/colour" in err
+    assert running("get", "size") == (1, "", "")
+    assert running("get", "k" * 1024) == (1, "", "")
 
 
 def test_closed_output_pipe_exits_141_silently(running) -> None:
