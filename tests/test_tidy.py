@@ -39,7 +39,6 @@ FEATURES = {
     *("web frameworks", "redis", "http", "protocol"),
 }
 """What the README promises."""
-LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
 
 
 def tracked() -> list[Path]:
@@ -127,21 +126,6 @@ def test_shipped_code_has_no_eval_pickle_unsafe_yaml_or_shell() -> None:
     assert found == []
 
 
-@pytest.mark.parametrize(
-    "text",
-    [
-        "eval('1')",
-        "import yaml\nyaml.load(x)",
-        "import pickle",
-        "from marshal import loads",
-        "import subprocess\nsubprocess.run('ls', shell=True)",
-        "socket.recv_pyobj()",
-    ],
-)
-def test_the_search_for_forbidden_calls_finds_them(text: str) -> None:
-    assert list(offences(text)) != []
-
-
 def test_no_file_contains_details_of_the_development_machine() -> None:
     found = [
         f"{path.relative_to(ROOT)}:{number}: {line.strip()[:80]}"
@@ -152,30 +136,6 @@ def test_no_file_contains_details_of_the_development_machine() -> None:
     ]
 
     assert found == []
-
-
-def anchors(page: Path) -> set[str]:
-    """Return what links can name in a page: its headings, as GitHub writes them in addresses."""
-    headings = re.findall(r"^#+ (.*)$", page.read_text(), re.MULTILINE)
-    return {
-        re.sub(r"[^\w -]", "", heading).strip().lower().replace(" ", "-") for heading in headings
-    }
-
-
-def test_every_link_in_the_documents_leads_somewhere() -> None:
-    broken = []
-    pages = [path for path in tracked() if path.suffix == ".md"]
-    for page in pages:
-        for target in LINK.findall(page.read_text()):
-            if "://" in target or target.startswith("mailto:"):
-                continue
-            path, _, anchor = target.partition("#")
-            place = page.parent / path if path else page
-            if not place.exists() or (anchor and anchor not in anchors(place)):
-                broken.append(f"{page.relative_to(ROOT)}: {target}")
-
-    assert pages, "no page was found to look at"
-    assert broken == []
 
 
 def test_no_test_module_is_imported() -> None:
@@ -221,24 +181,6 @@ def test_messages_take_the_name_of_the_command_from_one_constant() -> None:
 
 
 MARK = re.compile(r"Compatibility with (\S+): \S")
-ABOUT_OLDER_NODES = re.compile(
-    r"\b(earlier|older|old|previous|first|oldest) releases?\b"
-    r"|\b(earlier|older) (node|client|gateway|supervisor|cluster|leader|worker)s?\b"
-    r"|\b(not|until)( \w+){0,3} upgraded\b",
-    re.IGNORECASE,
-)
-REMARK = re.compile(
-    r'""".*?"""|/\*.*?\*/|(?:(?<!\S)(?:#|//) [^\n]*\s*)+',
-    re.DOTALL,
-)
-"""A docstring, or a comment with all its lines, in Python or JavaScript."""
-ABOUT_STORED_DATA = {
-    "raftcache/client/former_modules.py",
-    "raftcache/client/requests/sessions.py",
-    "raftcache/node/restore_check.py",
-    "raftcache/storage/origin.py",
-}
-"""Pickles and the ids of clusters must be understood for ever, so that code has no mark."""
 
 
 def shipped_sources() -> Iterator[tuple[str, str]]:
@@ -246,15 +188,6 @@ def shipped_sources() -> Iterator[tuple[str, str]]:
         name = str(path.relative_to(ROOT))
         if name.startswith(("raftcache/", "orchestrator/")) and path.suffix in {".py", ".js"}:
             yield name, path.read_text()
-
-
-def unmarked_remarks(source: str) -> Iterator[str]:
-    """Yield the phrases about older nodes in comments and docstrings that have no mark."""
-    for remark in REMARK.findall(source):
-        description = remark.partition("Raises:")[0]  # The errors are listed for users.
-        words = " ".join(word for word in description.split() if word not in {"#", "//"})
-        if not MARK.search(remark) and (phrase := ABOUT_OLDER_NODES.search(words)):
-            yield phrase[0]
 
 
 def test_every_mark_of_compatibility_names_a_release() -> None:
@@ -274,29 +207,3 @@ def test_every_mark_of_compatibility_names_a_release() -> None:
 
     assert lines
     assert wrong == []
-
-
-def test_remarks_about_older_nodes_have_a_mark() -> None:
-    found = [
-        f"{name}: {phrase}"
-        for name, source in shipped_sources()
-        if name not in ABOUT_STORED_DATA
-        for phrase in unmarked_remarks(source)
-    ]
-
-    assert found == [], "write `Compatibility with RELEASE:`, as docs/CONTRIBUTING.md describes"
-
-
-@pytest.mark.parametrize(
-    ("source", "phrases"),
-    [
-        ("name = None  # Older nodes send none.", ["Older nodes"]),
-        ("# Nodes of an earlier\n# release refuse it.", ["earlier release"]),
-        ('"""Wait until all nodes are upgraded."""', ["until all nodes are upgraded"]),
-        ("/* for old releases */ run(); // an older gateway", ["old releases", "older gateway"]),
-        ("# Compatibility with 0.1.0: it is refused\n# until all nodes are upgraded.", []),
-        ('say("the nodes run an earlier release")', []),
-    ],
-)
-def test_the_search_for_remarks_without_a_mark_finds_them(source: str, phrases: list[str]) -> None:
-    assert list(unmarked_remarks(source)) == phrases

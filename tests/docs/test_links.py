@@ -31,7 +31,9 @@ def links(page: Path) -> list[tuple[Path, str]]:
 
 
 @pytest.mark.parametrize(
-    "page", [*PAGES, ROOT / "CHANGELOG.md"], ids=lambda page: str(page.relative_to(ROOT))
+    "page",
+    [*PAGES, ROOT / "CHANGELOG.md", *sorted(ROOT.glob("benchmarks/**/*.md"))],
+    ids=lambda page: str(page.relative_to(ROOT)),
 )
 def test_every_link_has_a_target(page: Path) -> None:
     assert [link for link in links(page) if not exists(*link)] == []
