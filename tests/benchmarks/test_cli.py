@@ -1,6 +1,7 @@
 """The subcommands of benchmarks/run, their aliases and their shared options."""
 
 import re
+from unittest.mock import Mock
 
 import pytest
 
@@ -21,6 +22,14 @@ def test_every_module_with_options_is_a_subcommand():
     assert {" ".join(path.relative_to(folder).with_suffix("").parts) for path in paths} == {
         *COMMANDS
     }
+
+
+def test_a_missing_package_is_reported_with_the_command_that_installs_it(monkeypatch, capsys):
+    missing = Mock(side_effect=ModuleNotFoundError(name="pytest"))
+    monkeypatch.setattr("benchmarks.cli.import_module", missing)
+
+    assert main(["jobs", "speed"]) == 69
+    assert "pytest is missing; run `tests/install.sh`" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("name", COMMANDS)
