@@ -7,7 +7,7 @@ from raftcache.store.apply import transaction_view
 from raftcache.store.collections.actions import Ranks, RemoveRange
 from raftcache.store.collections.values import pages_of
 from raftcache.store.collections.work import CHUNK_WORK
-from raftcache.store.model.commands import EvictByPolicy
+from raftcache.store.model.commands import EvictByPolicy, Flush, Set
 from raftcache.store.state import open_transactions
 
 from .elements import Store, add_scores, pop, push, write
@@ -166,6 +166,27 @@ def test_read_only_transaction_sees_its_begin_and_delays_no_write(store):
     found, listed = execute(store, get(A), KEYS)
 
     assert (found["ttl_ms"], keys_in(listed)) == (100, [A, LIST])
+
+
+@pytest.mark.parametrize("operation", [put(B), delete(A), pop(LIST)])
+def test_read_only_transaction_refuses_a_write(store, operation):
+    begin(store, read_only=True)
+
+    [failure] = execute(store, operation)
+
+    assert failure["error"] == "bad_request"
+    assert step(store, "commit")["error"] == "conflict"
+    assert (keys_in(store(KEYS)), store.members(LIST)) == ([A, LIST], [b"x", b"y"])
+
+
+@pytest.mark.parametrize(("database", "error"), [(b"redis/0/", "conflict"), (b"redis/5/", None)])
+def test_large_flush_aborts_only_the_readers_of_its_database(store, database, error):
+    at(store.machine, store.now_ms, *(Set(b"%b%d" % (database, n), b"") for n in range(10_001)))
+    begin(store, read_only=True)
+
+    at(store.machine, store.now_ms, Flush(database, database + b"\xff", "nothing"))
+
+    assert step(store, "renew").get("error") == error
 
 
 def test_in_version_8_a_changed_collection_counts_once_when_its_key_is_removed():
