@@ -8,7 +8,7 @@ from ..raft.types import Index, ServerId
 from ..storage.files import Files
 from ..storage.recovery import Recovered
 from ..storage.snapshot_catalog import SnapshotCatalog
-from ..storage.wal import Batch, Wal
+from ..storage.wal import Wal, WalBatch
 from .messages.outbox import Outgoing
 
 CLIENT_SOCKET = 0
@@ -88,5 +88,5 @@ class Storage(Protocol):
     def release(self, index: Index) -> None:
         """Free the log up to ``index``, which snapshots replace."""
 
-    def submit(self, batch: Batch) -> int:
+    def submit(self, batch: WalBatch) -> int:
         """Queue a batch without waiting; return its ticket."""

@@ -17,7 +17,7 @@ from ..raft.lease import vote_delay_us
 from ..raft.messages import Message
 from ..raft.replication import waits_for_own_disk
 from ..raft.types import Entry, EntryKind
-from ..storage.wal import Batch
+from ..storage.wal import WalBatch
 from .context import NodeContext
 from .requests.router import RequestRouter
 from .scheduler import LOG_TIMERS, Task
@@ -79,7 +79,7 @@ class RaftDriver:
         # a leader sends in parallel with its own write (§10.2.1). A batch survives as a whole or
         # not at all.
         if ready.mark is not None:
-            batch = Batch(ready.hard_state, ready.entries, ready.base)
+            batch = WalBatch(ready.hard_state, ready.entries, ready.base)
             self._last_ticket = self._storage.submit(batch)
         # (2) A leader sends entries without waiting for its own disk.
         if ready.messages:

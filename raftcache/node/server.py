@@ -54,11 +54,11 @@ from .monitoring.alarm_log import ALARM_CHECK_MS, AlarmLog
 from .monitoring.events import EventBridge, EventSink
 from .monitoring.histograms import NodeMetrics
 from .raft_driver import RaftDriver
+from .requests.decoder import RequestDecoder
 from .requests.log_entries import EntryBuilder
 from .requests.router import RequestRouter
 from .requests.write_barriers import BARRIER_OP
 from .restore_check import RestoreCheck
-from .retransmissions.decoder import RequestDecoder
 from .retransmissions.forwarded import PROCESS_BITS, DuplicateFilter
 from .scheduler import AFTER_SENDING, BEFORE_SENDING, LOG_TIMERS, Task
 from .settings_file import SettingsFile

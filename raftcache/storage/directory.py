@@ -22,7 +22,7 @@ from .identity import IDENTITY_NAME, Identity, check_identity, read_identity, wr
 from .recovery import Recovered, Recovery
 from .snapshot_export import Seed, write_snapshot
 from .snapshot_file import snapshot_name, snapshot_position
-from .wal import Batch, Wal, encode_batches
+from .wal import Wal, WalBatch, encode_batches
 from .wal_format import (
     SECTOR_BYTES,
     SEGMENT_BYTES_MIN,
@@ -129,7 +129,7 @@ def bootstrap(
                 )
             identity = msgspec.structs.replace(identity, state="none")
         else:
-            begin = Batch(HardState(), [])
+            begin = WalBatch(HardState(), [])
             if seed is not None:
                 begin = _write_seed(files, directory, identity, seed)
             _make_first_segment(files, directory, identity, begin, _rounded(segment_bytes))
@@ -232,7 +232,7 @@ def _release(files: Files, directory: str, opened: Identity, lock: int) -> Calla
     return release
 
 
-def _write_first(wal: Wal, batch: Batch) -> None:
+def _write_first(wal: Wal, batch: WalBatch) -> None:
     """Make durable where the log restarts, before an entry can follow there."""
     try:
         wal.write([batch])
@@ -247,7 +247,7 @@ def _begin(files: Files, directory: str, identity: Identity, size: int) -> Ident
     for name in files.names(directory):
         if name not in (IDENTITY_NAME, LOCK_NAME):
             files.remove(join(directory, name))
-    _make_first_segment(files, directory, identity, Batch(HardState(), []), size)
+    _make_first_segment(files, directory, identity, WalBatch(HardState(), []), size)
     files.sync_directory(directory)
     begun = msgspec.structs.replace(identity, state="kept")
     write_identity(files, directory, begun)
@@ -315,7 +315,7 @@ def _has_more_frames(files: Files, path: str) -> bool:
     return bool(data[2 * SECTOR_BYTES :].rstrip(b"\0"))
 
 
-def _write_seed(files: Files, directory: str, identity: Identity, seed: Seed) -> Batch:
+def _write_seed(files: Files, directory: str, identity: Identity, seed: Seed) -> WalBatch:
     """Write a snapshot into a new node's directory: its cluster begins with this data.
 
     It keeps its log position, but gets the configuration of the new cluster.
@@ -326,11 +326,11 @@ def _write_seed(files: Files, directory: str, identity: Identity, seed: Seed) ->
     meta = msgspec.structs.replace(seed.meta, configuration=identity.configuration)
     write_snapshot(files, directory, identity.cluster_id, meta, seed.slices())
     position = (meta.last_included_index, meta.last_included_term)
-    return Batch(HardState(meta.last_included_term), [], position)
+    return WalBatch(HardState(meta.last_included_term), [], position)
 
 
 def _make_first_segment(
-    files: Files, directory: str, identity: Identity, begin: Batch, size: int
+    files: Files, directory: str, identity: Identity, begin: WalBatch, size: int
 ) -> None:
     """Make segment 1 with one frame, so that a log without any frame is known to be damaged."""
     header = SegmentHeader(

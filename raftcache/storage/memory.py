@@ -17,7 +17,7 @@ from ..raft.types import Index
 from .directory import check_owner, lock_directory, lost_memory_state, usable
 from .files import OS_FILES, UNLIMITED_BYTES, Files, closed_on_error
 from .identity import Identity, read_identity, write_identity
-from .wal import Batch
+from .wal import WalBatch
 
 MEMORY_DIRECTORY = "/memory"
 """Where snapshots are in :class:`MemoryFiles`."""
@@ -84,7 +84,7 @@ class MemoryLog:
         self.wanted = True
         self._release = release
 
-    def submit(self, batch: Batch) -> int:  # noqa: ARG002 - the core has its entries
+    def submit(self, batch: WalBatch) -> int:  # noqa: ARG002 - the core has its entries
         """Take a batch; return its ticket."""
         self.persisted += 1
         return self.persisted

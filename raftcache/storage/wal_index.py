@@ -10,7 +10,7 @@ import msgspec
 from ..raft.types import Entry, HardState, Index, Term
 
 
-class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class WalBatch(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The data of one ``Ready``, written atomically."""
 
     hard_state: HardState | None
@@ -46,7 +46,7 @@ class WalIndex:
     segments: list[SegmentSummary] = field(default_factory=list)
     """Oldest first; the last one is written to."""
 
-    def find_problem(self, batches: list[Batch]) -> str:
+    def find_problem(self, batches: list[WalBatch]) -> str:
         """Return why these batches can't come next, or an empty string."""
         term = self.hard_state.current_term
         last = self.last[0]
@@ -69,7 +69,7 @@ class WalIndex:
                     return "entries are not contiguous"
         return ""
 
-    def take(self, batch: Batch) -> None:
+    def take(self, batch: WalBatch) -> None:
         """Apply a batch for which :meth:`find_problem` finds none."""
         if batch.hard_state is not None:
             self.hard_state = batch.hard_state

@@ -23,7 +23,7 @@ from .wal_format import (
     looks_unwritten,
     segment_check,
 )
-from .wal_index import Batch, WalIndex
+from .wal_index import WalBatch, WalIndex
 
 
 @dataclass(slots=True)
@@ -163,7 +163,7 @@ class LogReplay:
         self._first_index = position[0] + 1
         self._entries.clear()
 
-    def take(self, batch: Batch) -> str:
+    def take(self, batch: WalBatch) -> str:
         """Apply a batch; return what is wrong with it, or an empty string."""
         problem = self.wal_index.find_problem([batch])
         if problem:

@@ -268,7 +268,7 @@ class Comparison(msgspec.Struct, frozen=True):
         return None
 
 
-class Transaction(Change, frozen=True, kw_only=True):
+class TransactionPart(Change, frozen=True, kw_only=True):
     """A transaction's part on one key; all its changes have one revision."""
 
     tests: tuple[Comparison, ...] = ()
@@ -410,7 +410,7 @@ def _txn(operation: Operation, *, answered: bool, conditional: bool) -> ModelSte
     if together is None:
         return Impossible()
     value, present, revision = together
-    return Transaction(
+    return TransactionPart(
         value=value,
         present=present,
         revision=revision,

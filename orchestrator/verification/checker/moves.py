@@ -30,7 +30,7 @@ from .model import (
     Delete,
     ModelStep,
     Read,
-    Transaction,
+    TransactionPart,
     Value,
     Write,
     parts_of,
@@ -241,7 +241,7 @@ class _Preparation:
 
     def _move(self, operation: Operation, return_ns: int, observation: Observation | None) -> Move:
         step = self._step(operation, observation, answered=observation is None)
-        changes = step.changes if isinstance(step, Transaction) else not isinstance(step, Read)
+        changes = step.changes if isinstance(step, TransactionPart) else not isinstance(step, Read)
         reads = operation.outcome == "failed" or not changes
         return Move(step, operation.call_ns, return_ns, reads)
 
@@ -260,7 +260,7 @@ class _Preparation:
             mod_rev = step.mod_rev if observation is None else observation.revision
             if mod_rev is not None:
                 changes |= {"mod_rev": mod_rev, "low": self._low(mod_rev)}
-        if isinstance(step, Transaction):
+        if isinstance(step, TransactionPart):
             changes["parts"] = tuple(self._masked(part) for part in step.parts)
         return replace(step, **changes) if changes else step
 

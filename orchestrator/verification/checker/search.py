@@ -56,7 +56,7 @@ from .model import (
     ModelStep,
     NotCounted,
     State,
-    Transaction,
+    TransactionPart,
     Value,
 )
 from .moves import Move, Moves, OptionalMove, moves_of
@@ -338,7 +338,8 @@ class SearchState:
 def _counts(step: ModelStep) -> bool:
     """Whether a step adds to a number."""
     return isinstance(step, Increment) or (
-        isinstance(step, Transaction) and any(isinstance(part, Increment) for part in step.parts)
+        isinstance(step, TransactionPart)
+        and any(isinstance(part, Increment) for part in step.parts)
     )
 
 
@@ -368,7 +369,7 @@ def _needs_another(step: ModelStep) -> bool:
     """Whether a step is possible with many numbers, but not with all, and does not say which."""
     if isinstance(step, NotCounted):
         return step.out_of_range
-    if isinstance(step, Transaction):
+    if isinstance(step, TransactionPart):
         return bool(step.tests) or _counts(step) or any(map(_needs_another, step.parts))
     if isinstance(step, Append | AddFloat):
         return True

@@ -13,7 +13,7 @@ from typing import Any
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET, OpenedState
 from raftcache.protocol.join import is_join_frame
 from raftcache.raft.configuration import Member, bootstrap_configuration
-from raftcache.storage.wal import Batch
+from raftcache.storage.wal import WalBatch
 
 from .invariants.bounds import Bounds
 from .invariants.durable_log import DurableLog
@@ -266,7 +266,7 @@ class SimulatedCluster:
 
     # Called by processes
 
-    def on_open(self, process: Process, opened: OpenedState) -> Callable[[list[Batch]], None]:
+    def on_open(self, process: Process, opened: OpenedState) -> Callable[[list[WalBatch]], None]:
         """Check the state that a process has recovered; return what records its later writes."""
         name = process.name
         recovered = opened.recovered

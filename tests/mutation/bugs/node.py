@@ -37,11 +37,11 @@ NODE_BUGS = (
         "Figure 2: votedFor is persistent",
         Edit(
             f"{_READY}:RaftDriver.run",
-            "batch = Batch(ready.hard_state, ready.entries, ready.base)",
+            "batch = WalBatch(ready.hard_state, ready.entries, ready.base)",
             "kept = ready.hard_state\n"
             "if kept is not None:\n"
             "    kept = type(kept)(kept.current_term)\n"
-            "batch = Batch(kept, ready.entries, ready.base)",
+            "batch = WalBatch(kept, ready.entries, ready.base)",
         ),
     ),
     bug(
@@ -49,8 +49,8 @@ NODE_BUGS = (
         "Figure 13, rule 7, on disk",
         Edit(
             f"{_READY}:RaftDriver.run",
-            "Batch(ready.hard_state, ready.entries, ready.base)",
-            "Batch(ready.hard_state, ready.entries)",
+            "WalBatch(ready.hard_state, ready.entries, ready.base)",
+            "WalBatch(ready.hard_state, ready.entries)",
         ),
     ),
     bug(

@@ -25,8 +25,8 @@ STORAGE_BUGS = (
         "Figure 2: the segment that had them may be freed",
         Edit(
             f"{_WAL}:Wal.write",
-            "payload = encode_batches([Batch(wal_index.hard_state, []), *batches])",
-            "payload = encode_batches([Batch(type(wal_index.hard_state)(), []), *batches])",
+            "payload = encode_batches([WalBatch(wal_index.hard_state, []), *batches])",
+            "payload = encode_batches([WalBatch(type(wal_index.hard_state)(), []), *batches])",
         ),
     ),
     bug(
@@ -34,8 +34,8 @@ STORAGE_BUGS = (
         "the last word counts, so the order on disk is the order of events",
         Edit(
             f"{_WAL}:Wal.write",
-            "payload = encode_batches([Batch(wal_index.hard_state, []), *batches])",
-            "payload = encode_batches([*batches, Batch(wal_index.hard_state, [])])",
+            "payload = encode_batches([WalBatch(wal_index.hard_state, []), *batches])",
+            "payload = encode_batches([*batches, WalBatch(wal_index.hard_state, [])])",
         ),
     ),
     bug(

@@ -11,7 +11,7 @@ from raftcache.raft.types import Entry, EntryKind, HardState
 from raftcache.storage.directory import bootstrap, open_directory
 from raftcache.storage.identity import Identity
 from raftcache.storage.recovery import Recovered
-from raftcache.storage.wal import Batch, Wal
+from raftcache.storage.wal import Wal, WalBatch
 from tests.support.disks import open_handles
 
 CLUSTER_ID = "0123456789abcdef0123456789abcdef"
@@ -46,12 +46,12 @@ def test_two_terms_in_one_frame_that_begins_a_segment_can_be_read_back() -> None
     """Group commit can put two elections into the first frame of a segment."""
     disk = new_disk()
     wal, _ = open_log(disk)
-    wal.write([Batch(HardState(1, "n1#1"), [Entry(1, 1, EntryKind.COMMANDS, b"x" * 2_000)])])
+    wal.write([WalBatch(HardState(1, "n1#1"), [Entry(1, 1, EntryKind.COMMANDS, b"x" * 2_000)])])
     wal.sync()
     wal.write(
         [
-            Batch(HardState(2, "n2#1"), [Entry(2, 2, EntryKind.COMMANDS, b"y" * 2_000)]),
-            Batch(HardState(3, None), []),
+            WalBatch(HardState(2, "n2#1"), [Entry(2, 2, EntryKind.COMMANDS, b"y" * 2_000)]),
+            WalBatch(HardState(3, None), []),
         ]
     )
     wal.sync()

@@ -7,7 +7,7 @@ from raftcache.storage.directory import bootstrap, open_directory
 from raftcache.storage.files import OS_FILES, Files
 from raftcache.storage.identity import Identity
 from raftcache.storage.recovery import Recovered
-from raftcache.storage.wal import Batch, Wal
+from raftcache.storage.wal import Wal, WalBatch
 from raftcache.storage.wal_format import (
     SECTOR_BYTES,
     decode_segment_header,
@@ -79,11 +79,11 @@ def batch(
     term: int | None = None,
     vote: str | None = None,
     base: tuple[int, int] | None = None,
-) -> Batch:
-    return Batch(None if term is None else HardState(term, vote), list(entries), base)
+) -> WalBatch:
+    return WalBatch(None if term is None else HardState(term, vote), list(entries), base)
 
 
-def append(wal: Wal, *batches: Batch) -> None:
+def append(wal: Wal, *batches: WalBatch) -> None:
     wal.write(list(batches))
     wal.sync()
 
@@ -91,7 +91,7 @@ def append(wal: Wal, *batches: Batch) -> None:
 DIRECTORY = "/nodes/n1"
 
 
-def written_disk(batches: list[Batch], *, segment_bytes: int = SEGMENT_BYTES) -> ScriptedDisk:
+def written_disk(batches: list[WalBatch], *, segment_bytes: int = SEGMENT_BYTES) -> ScriptedDisk:
     """Return a disk with a log of one frame per batch, after an unclean shutdown."""
     disk = ScriptedDisk()
     make(DIRECTORY, disk, segment_bytes=segment_bytes)

@@ -7,7 +7,7 @@ import pytest
 
 from raftcache.errors import CorruptRecord
 from raftcache.raft.types import HardState
-from raftcache.storage.wal import Batch, decode_batches, encode_batches
+from raftcache.storage.wal import WalBatch, decode_batches, encode_batches
 from raftcache.storage.wal_format import (
     HEADER_BYTES,
     FrameKind,
@@ -176,4 +176,4 @@ def test_each_segment_begins_with_the_term_and_vote() -> None:
         assert len(data) == SEGMENT_BYTES
         scan = scan_segment("", data, decode_segment_header(data[:512], ""))
         first = decode_batches(scan.frames[0][1])[0]
-        assert first == Batch(HardState(9, "n2#1"), [])
+        assert first == WalBatch(HardState(9, "n2#1"), [])

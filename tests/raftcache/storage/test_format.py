@@ -13,7 +13,7 @@ import pytest
 
 from raftcache.errors import WrongDirectory
 from raftcache.raft.types import Entry, EntryKind, HardState
-from raftcache.storage.wal import Batch, Wal
+from raftcache.storage.wal import Wal, WalBatch
 from tests.support.disks import ScriptedDisk
 from tests.support.paths import ROOT
 
@@ -50,10 +50,10 @@ RESTARTED = [Entry(10, 3, EntryKind.COMMANDS, b"set greeting bye")]
 
 def write_example(wal: Wal) -> None:
     """Write what the golden files hold: a vote, a replaced entry, a masked frame, a roll."""
-    append(wal, Batch(HardState(1, "n1#1"), ENTRIES[:2]))
-    append(wal, Batch(None, [entry(3, term=1)]))
-    append(wal, Batch(HardState(2, "n2#1"), ENTRIES[2:3]), Batch(None, ENTRIES[3:4]))
-    append(wal, Batch(None, ENTRIES[4:]))
+    append(wal, WalBatch(HardState(1, "n1#1"), ENTRIES[:2]))
+    append(wal, WalBatch(None, [entry(3, term=1)]))
+    append(wal, WalBatch(HardState(2, "n2#1"), ENTRIES[2:3]), WalBatch(None, ENTRIES[3:4]))
+    append(wal, WalBatch(None, ENTRIES[4:]))
 
 
 def example() -> ScriptedDisk:
@@ -63,7 +63,7 @@ def example() -> ScriptedDisk:
     wal, _ = reopen(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)
     write_example(wal)
     take(disk, 9, term=3, slices=SLICES)
-    append(wal, Batch(HardState(3), RESTARTED, (9, 3)))
+    append(wal, WalBatch(HardState(3), RESTARTED, (9, 3)))
     wal.close(clean=True)
     return disk
 

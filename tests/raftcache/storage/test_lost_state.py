@@ -10,7 +10,7 @@ from raftcache.raft.types import HardState
 from raftcache.storage.directory import bootstrap, open_directory, start_new_incarnation
 from raftcache.storage.identity import Identity, read_identity
 from raftcache.storage.memory import MemoryFiles, lock_for_memory, take_identity
-from raftcache.storage.wal import Batch
+from raftcache.storage.wal import WalBatch
 from tests.support.disks import PowerCut, ScriptedDisk
 
 from .builders import (
@@ -50,7 +50,7 @@ def open_any(disk: ScriptedDisk) -> tuple[int, HardState, int]:
 
 
 def test_new_incarnation_discards_all_earlier_state() -> None:
-    disk = written_disk([Batch(HardState(5, "n2#1"), [entry(1, term=5)])])
+    disk = written_disk([WalBatch(HardState(5, "n2#1"), [entry(1, term=5)])])
     take(disk, 1, term=5)
 
     start_new_incarnation(DIRECTORY, joined(), files=disk)
@@ -66,7 +66,7 @@ def test_starting_a_new_incarnation_is_atomic_under_power_cuts() -> None:
     outcomes = set()
     while True:
         change += 1
-        disk = written_disk([Batch(HardState(5, "n2#1"), [entry(1, term=5)])])
+        disk = written_disk([WalBatch(HardState(5, "n2#1"), [entry(1, term=5)])])
         disk.interrupt_at = change
         try:
             start_new_incarnation(DIRECTORY, joined(), files=disk)

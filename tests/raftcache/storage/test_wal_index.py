@@ -3,7 +3,7 @@
 import pytest
 
 from raftcache.raft.types import Entry, EntryKind
-from raftcache.storage.wal_index import Batch, SegmentSummary, WalIndex
+from raftcache.storage.wal_index import SegmentSummary, WalBatch, WalIndex
 from raftcache.storage.wal_reader import LogReplay
 
 from .builders import batch, entry
@@ -34,7 +34,7 @@ BEFORE = [batch(entry(1), entry(2), term=2), batch(term=3, base=(5, 2)), batch(e
         ([batch(base=(20, 3)), batch(entry(8))], False),
     ],
 )
-def test_index_and_replay_agree_on_valid_next_batches(batches: list[Batch], fits: bool) -> None:  # noqa: FBT001 - a table's column
+def test_index_and_replay_agree_on_valid_next_batches(batches: list[WalBatch], fits: bool) -> None:  # noqa: FBT001 - a table's column
     wal_index, replay = WalIndex(), LogReplay()
     for one in (wal_index, replay.wal_index):
         one.segments.append(SegmentSummary(1))

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from raftcache.storage import wal_writer as module
-from raftcache.storage.wal import Batch, Wal
+from raftcache.storage.wal import Wal, WalBatch
 from raftcache.storage.wal_writer import WalWriter
 
 from .builders import batch, entry, make, reopen
@@ -117,7 +117,7 @@ class _GatedWal:
         self._write = wal.write
         wal.write = self._gated
 
-    def _gated(self, batches: list[Batch]) -> None:
+    def _gated(self, batches: list[WalBatch]) -> None:
         self._busy.set()
         assert self._gate.wait(timeout=30)
         self.frames.append(len(batches))

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from raftcache.raft.configuration import Configuration
 from raftcache.raft.types import HardState, Index, ServerId, Term
 from raftcache.storage.recovery import Recovered
-from raftcache.storage.wal import Batch
+from raftcache.storage.wal import WalBatch
 
 
 def have_majority(configuration: Configuration, has: Callable[[ServerId], bool]) -> bool:
@@ -53,7 +53,7 @@ class DurableLog:
         self.base = base
         self.terms = [entry.term for entry in recovered.entries]
 
-    def add(self, batches: list[Batch]) -> None:
+    def add(self, batches: list[WalBatch]) -> None:
         """Add synced batches."""
         for batch in batches:
             if batch.hard_state is not None:

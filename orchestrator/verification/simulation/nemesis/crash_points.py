@@ -23,7 +23,7 @@ from raftcache.raft.messages import (
 from raftcache.raft.types import Role
 from raftcache.storage.snapshot_file import NEXT_SNAPSHOT_NAME
 from raftcache.storage.snapshot_receiver import INCOMING_PREFIX
-from raftcache.storage.wal import Batch
+from raftcache.storage.wal import WalBatch
 from raftcache.storage.wal_format import NEXT_NAME
 
 from ..aliases import alias_of
@@ -77,13 +77,13 @@ _overwrites = _if(lambda process: process.writer.overwrites)
 
 
 def _writes(
-    test: Callable[[Batch], object], by: Callable[[Process], bool] = lambda _: True
+    test: Callable[[WalBatch], object], by: Callable[[Process], bool] = lambda _: True
 ) -> When:
     """Return a condition: the process writes such a batch to its log."""
     return lambda process, batches: by(process) and any(map(test, batches))
 
 
-def _has_vote(batch: Batch) -> object:
+def _has_vote(batch: WalBatch) -> object:
     return batch.hard_state is not None and batch.hard_state.voted_for
 
 

@@ -10,7 +10,7 @@ from typing import Any, Protocol, TypeVar
 
 from raftcache.errors import DiskFailed, RaftCacheError
 from raftcache.raft.types import Index
-from raftcache.storage.wal import Batch, Wal
+from raftcache.storage.wal import Wal, WalBatch
 from raftcache.storage.wal_writer import GROUP_BYTES_MAX
 
 from ..profile import CALM, Profile
@@ -65,7 +65,9 @@ class SimulatedWriter(_IoThread):
         on_durable: called with batches that have just become durable.
     """
 
-    def __init__(self, wal: Wal, owner: Owner, on_durable: Callable[[list[Batch]], None]) -> None:
+    def __init__(
+        self, wal: Wal, owner: Owner, on_durable: Callable[[list[WalBatch]], None]
+    ) -> None:
         super().__init__(owner)
         self.persisted = 0
         self.queued_bytes = 0
@@ -76,8 +78,8 @@ class SimulatedWriter(_IoThread):
         self.overwrites = False
         """The present write replaces entries that were written before."""
         self._on_durable = on_durable
-        self._waiting: list[tuple[Batch, int]] = []
-        self._writing: list[Batch] = []
+        self._waiting: list[tuple[WalBatch, int]] = []
+        self._writing: list[WalBatch] = []
         self._finish: Callable[[], None] | None = None
         """Ends the present write."""
         self._submitted = 0
@@ -109,7 +111,7 @@ class SimulatedWriter(_IoThread):
         batches = [*self._writing, *(batch for batch, _ in self._waiting)]
         return min((batch.entries[0].index for batch in batches if batch.entries), default=0)
 
-    def submit(self, batch: Batch) -> int:
+    def submit(self, batch: WalBatch) -> int:
         """Add a batch; its ticket is 1, 2, 3 and so on."""
         size = sum(len(entry.data) for entry in batch.entries)
         self._submitted += 1
@@ -161,7 +163,7 @@ class SimulatedWriter(_IoThread):
             self._after(1, self._start)
 
     def _start(self) -> None:
-        group: list[Batch] = []
+        group: list[WalBatch] = []
         size = 0
         while self._waiting and size < GROUP_BYTES_MAX:
             batch, batch_bytes = self._waiting.pop(0)
@@ -187,7 +189,7 @@ class SimulatedWriter(_IoThread):
 
         self._after(delay_us, end)
 
-    def _sync(self, group: list[Batch], size: int) -> None:
+    def _sync(self, group: list[WalBatch], size: int) -> None:
         if self.paused:
             self._finish_after(1_000)
             return
@@ -235,7 +237,7 @@ class SimulatedWriter(_IoThread):
             self._after(RETRY_US, self._retry)
 
 
-def _overwrites(group: list[Batch], last_index: Index) -> bool:
+def _overwrites(group: list[WalBatch], last_index: Index) -> bool:
     for batch in group:
         if batch.base is not None:
             last_index = batch.base[0]

@@ -16,8 +16,7 @@ from typing import Any, Final
 from unittest.mock import patch
 
 from raftcache import limits
-from raftcache.node.requests import log_entries, router, watches
-from raftcache.node.retransmissions import decoder
+from raftcache.node.requests import decoder, log_entries, router, watches
 from raftcache.settings import Limits
 from raftcache.store import machine
 from raftcache.store.apply import flushes, message_batches, transaction_commit, watch_events

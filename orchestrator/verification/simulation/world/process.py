@@ -34,7 +34,7 @@ from raftcache.protocol.join import JoinAnswer
 from raftcache.raft.types import ServerId
 from raftcache.storage.memory import MemoryLog
 from raftcache.storage.recovery import Recovered
-from raftcache.storage.wal import Batch
+from raftcache.storage.wal import WalBatch
 
 from ..profile import Profile
 from .disk import SimulatedDisk
@@ -63,7 +63,7 @@ class World(Protocol):
     watched: dict[str, list[Callable[["Process", Any], None]]]
     """The callbacks for each point that processes report."""
 
-    def on_open(self, process: "Process", opened: OpenedState) -> Callable[[list[Batch]], None]:
+    def on_open(self, process: "Process", opened: OpenedState) -> Callable[[list[WalBatch]], None]:
         """Called with the recovered state; returns what to call with newly durable batches."""
 
     def on_event(self, name: str, kind: str, fields: dict[str, Any]) -> None:
@@ -100,11 +100,11 @@ class NodeEnvironment(NamedTuple):
 class SimulatedMemoryLog(MemoryLog):
     """A log in memory that reports its writes like one on a disk."""
 
-    def __init__(self, on_durable: Callable[[list[Batch]], None]) -> None:
+    def __init__(self, on_durable: Callable[[list[WalBatch]], None]) -> None:
         super().__init__(lambda: None)
         self._on_durable = on_durable
 
-    def submit(self, batch: Batch) -> int:
+    def submit(self, batch: WalBatch) -> int:
         """Add a batch; return its ticket."""
         self._on_durable([batch])
         return super().submit(batch)

@@ -13,7 +13,7 @@ from raftcache.raft.types import Entry, EntryKind, HardState, Index, Term
 from raftcache.storage.recovery import Recovered, list_segments
 from raftcache.storage.snapshot_catalog import SnapshotCatalog
 from raftcache.storage.wal_format import decode_segment_header, segment_name
-from raftcache.storage.wal_index import Batch
+from raftcache.storage.wal_index import WalBatch
 from tests.support.simulated_nodes import SNAPPY, fill
 
 from .helpers import faults_on
@@ -134,7 +134,7 @@ def test_snapshot_with_a_different_term_counts_as_a_log_restart(
 ) -> None:
     durable = DurableLog(lambda: 15)
     log = [Entry(index, 3, EntryKind.NOOP, b"") for index in range(1, 18)]
-    durable.add([Batch(HardState(3), log)])
+    durable.add([WalBatch(HardState(3), log)])
 
     identity = SimulatedCluster(1).up().process("n1").recovered.identity
     durable.reset(Recovered(identity, HardState(4), base=(15, term)))

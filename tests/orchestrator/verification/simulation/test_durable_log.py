@@ -5,7 +5,7 @@ import pytest
 from orchestrator.verification.simulation.invariants.durable_log import DurableLog, have_majority
 from raftcache.raft.configuration import Configuration
 from raftcache.raft.types import Entry, EntryKind, HardState
-from raftcache.storage.wal import Batch
+from raftcache.storage.wal import WalBatch
 
 
 @pytest.mark.parametrize(
@@ -32,8 +32,8 @@ def test_majority_is_more_than_half_of_both_sets_of_voters(voters, outgoing, exp
 )
 def test_entry_is_durable_in_a_snapshot_or_until_it_is_replaced(snapshot, index, term, expected):
     log = DurableLog(lambda: snapshot)
-    log.add([Batch(None, [Entry(number, 1, EntryKind.NOOP, b"") for number in (1, 2, 3)])])
-    log.add([Batch(None, [Entry(2, 2, EntryKind.NOOP, b"")])])
+    log.add([WalBatch(None, [Entry(number, 1, EntryKind.NOOP, b"") for number in (1, 2, 3)])])
+    log.add([WalBatch(None, [Entry(2, 2, EntryKind.NOOP, b"")])])
 
     assert log.has(index, term) is expected
 
@@ -41,15 +41,15 @@ def test_entry_is_durable_in_a_snapshot_or_until_it_is_replaced(snapshot, index,
 @pytest.mark.parametrize(
     ("batch", "message"),
     [
-        (Batch(HardState(1, "a"), []), "term on a disk never falls"),
-        (Batch(HardState(2, "b"), []), "vote on a disk never changes"),
-        (Batch(HardState(2), []), "vote on a disk never changes"),
-        (Batch(None, [], (6, 2)), "no snapshot reaches"),
+        (WalBatch(HardState(1, "a"), []), "term on a disk never falls"),
+        (WalBatch(HardState(2, "b"), []), "vote on a disk never changes"),
+        (WalBatch(HardState(2), []), "vote on a disk never changes"),
+        (WalBatch(None, [], (6, 2)), "no snapshot reaches"),
     ],
 )
 def test_write_that_loses_a_term_a_vote_or_entries_is_detected(batch, message):
     log = DurableLog(lambda: 5)
-    log.add([Batch(HardState(2, "a"), [], (5, 2))])
+    log.add([WalBatch(HardState(2, "a"), [], (5, 2))])
 
     with pytest.raises(AssertionError, match=message):
         log.add([batch])

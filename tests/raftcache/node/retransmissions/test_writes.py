@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import SimulatedCall
-from raftcache.node.retransmissions import decoder as repeated
+from raftcache.node.requests import decoder as repeated
 from raftcache.settings import Limits
 from raftcache.store.state.sessions import WINDOW
 from tests.support.simulated_nodes import counter, isolate, lose, open_session, ready

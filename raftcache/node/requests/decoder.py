@@ -8,7 +8,7 @@ Decoding large ones again would leave no time for new requests.
 from ...protocol.operations import any_write
 from ...protocol.requests import Request, decode_request
 from ...settings import Limits
-from .writes import idempotency_key_of
+from ..retransmissions.writes import idempotency_key_of
 
 LARGE_BYTES = 1024
 """Smaller requests are decoded almost as fast as they are found."""
