@@ -12,6 +12,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from ...limits import GATEWAYS_MAX
+from ...operations import UNSERVED_CHANNELS_MAX
 from ..context import NodeContext
 from ..messages.pending import Pending
 
@@ -46,6 +47,7 @@ class _Gateway:
     poll: _Waiting | None = None
     send: _Waiting | None = None
     sent_number: int = 0
+    unserved: list[str] = field(default_factory=list)
 
     def acknowledge(self, number: int) -> None:
         while self.lacks(number):
@@ -66,12 +68,16 @@ class SubscriptionRelay:
         self._complete_ms = 0
 
     def add(self, pending: Pending) -> None:
-        """Handle a gateway's poll, its subscription update, or its notice that it is stopping."""
+        """Handle a gateway's poll, update or unserved channels, or its notice that it stops."""
         arguments = pending.request.arguments
         name = arguments["gateway"]
         until_ms = min(self._node.now_ms + arguments["wait_ms"], pending.deadline_ms)
         waiting = _Waiting(pending, until_ms)
-        if "update" not in arguments:
+        if "unserved" in arguments:
+            if name in self._gateways:
+                self._gateways[name].unserved = arguments["unserved"]
+            self._node.replies.result(pending, {})
+        elif "update" not in arguments:
             self._add_poll(name, waiting)
         elif name in self._gateways:
             self._add_update(name, waiting)
@@ -103,6 +109,11 @@ class SubscriptionRelay:
         if not node.raft.is_leader or (not self._gateways and node.now_ms < elected_ms + SETTLE_MS):
             return None
         return len(self._gateways)
+
+    def unserved_channels(self) -> list[str]:
+        """Return some of the subscriptions to keyspace events that are never published."""
+        names = {name for gateway in self._gateways.values() for name in gateway.unserved}
+        return sorted(names)[:UNSERVED_CHANNELS_MAX]
 
     def end_all(self) -> None:
         """Forget all gateways, because this node no longer leads."""

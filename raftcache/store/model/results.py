@@ -5,10 +5,12 @@ arrays like the commands. A :class:`Failure` means that nothing was changed. A r
 to state that may change later.
 """
 
+from collections.abc import Sequence
 from typing import TypeAlias
 
 import msgspec
 
+from ...operations import DatabaseEvent, Notification
 from ..collections.actions import CollectionType
 from ..collections.outcome import Outcome, StreamOutcome
 
@@ -334,6 +336,8 @@ class Watch(msgspec.Struct, frozen=True, gc=False):
     """How long to wait for an event before an empty reply; 0: don't wait."""
     prev: bool
     """Events include the previous value."""
+    notify: frozenset[DatabaseEvent] = frozenset()
+    """The keyspace notifications that the result has in addition to the events."""
 
 
 class Event(msgspec.Struct, frozen=True, gc=False):
@@ -366,3 +370,4 @@ class WatchResult(msgspec.Struct, frozen=True, gc=False):
     """The events include the previous value."""
     size_bytes: int = 0
     """The size of the events."""
+    notifications: Sequence[Notification] = ()

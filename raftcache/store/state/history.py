@@ -26,6 +26,10 @@ CHANGED_KEYS_BYTES_MAX: Final = 8 * 1024 * 1024
 """The memory of :class:`ChangedKeys`. The oldest eighth is dropped when it is used up."""
 CHANGED_KEY_BYTES: Final = 64
 """The memory of one of its changes besides the key."""
+OF_COLLECTION: Final = 0x10
+OF_UNKNOWN_TYPE: Final = 0x20
+"""Flags that :class:`ChangedKeys` has in the kind of a write, unless it stored a string."""
+_WITHOUT_FLAGS: Final = 0x0F
 TIMES_VERSION: Final = 6
 """The first version of commands that keeps the times of revisions."""
 
@@ -203,6 +207,11 @@ class History:
         return not self._steps
 
 
+def type_flag(record: Record) -> int:
+    """Return the flag for the write of a record in :class:`ChangedKeys`."""
+    return 0 if type(record.value) is bytes else OF_COLLECTION
+
+
 def change_size(key: bytes, before: Record | None) -> int:
     """Return the size of a change, which the history limits."""
     return len(key) + (0 if before is None else len(before.value))
@@ -269,7 +278,12 @@ class ChangedKeys:
         """Return the keys that were set after a revision, in order, as far as they are kept."""
         first = bisect_right(self._revs, rev)
         changes = zip(self._keys[first:], self._kinds[first:], strict=True)
-        return [key for key, kind in changes if kind == SET]
+        return [key for key, kind in changes if kind & _WITHOUT_FLAGS == SET]
+
+    def between(self, from_rev: int, to_rev: int) -> Iterator[tuple[int, bytes, int]]:
+        """Return the revision, key and flagged kind of the kept changes of these revisions."""
+        part = slice(bisect_left(self._revs, from_rev), bisect_right(self._revs, to_rev))
+        return zip(self._revs[part], self._keys[part], self._kinds[part], strict=True)
 
     def find(self, span: Span, from_rev: int, to_rev: int) -> list[Change] | None:
         """Return the changes in ``span`` from one revision to another, without previous records.
@@ -283,7 +297,7 @@ class ChangedKeys:
         first = bisect_left(revs, from_rev)
         keys = self._keys[first : bisect_right(revs, to_rev)]
         return [
-            Change(revs[position], key, None, self._kinds[position])
+            Change(revs[position], key, None, self._kinds[position] & _WITHOUT_FLAGS)
             for position, key in enumerate(keys, first)
             if start <= key and (end is None or key < end)
         ]

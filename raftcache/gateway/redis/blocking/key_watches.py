@@ -94,7 +94,7 @@ class KeyWatches:
             changed = self._keys_in(scope)
         else:
             try:
-                events, next_rev = await watch.poll()
+                events, _, next_rev = await watch.poll()
             except Compacted:
                 watch.next_rev = 0
                 return

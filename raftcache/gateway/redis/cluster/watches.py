@@ -1,17 +1,27 @@
 """Follows the changes of keys at the leader, also through failovers and outages."""
 
 import asyncio
-from typing import Final
+from collections.abc import Collection
+from typing import Final, NamedTuple
 
 from ....client import raw
 from ....client.raw import Fields
 from ....errors import Compacted, RequestError
+from ....operations import DatabaseEvent, Notification
 from .backend import Backend
 
 POLL_TIMEOUT_MS: Final = 1_000
 """How long a long poll waits for changes. If a node hangs or is partitioned, a watch takes about
 this long to switch to another node."""
 RETRY_SECONDS: Final = 0.05
+
+
+class Changes(NamedTuple):
+    """What has happened in the revisions before ``next_rev``."""
+
+    events: list[Fields]
+    notifications: list[Notification]
+    next_rev: int
 
 
 class Watch:
@@ -35,15 +45,20 @@ class Watch:
         """
         return int((await self._request({}, 0))["next_rev"])
 
-    async def poll(self, timeout_ms: int = POLL_TIMEOUT_MS) -> tuple[list[Fields], int]:
-        """Return the events from ``next_rev`` on, and the revision after them.
+    async def poll(
+        self, timeout_ms: int = POLL_TIMEOUT_MS, notify: Collection[DatabaseEvent] = ()
+    ) -> Changes:
+        """Return the events from ``next_rev`` on, and the notifications that ``notify`` selects.
 
         Raises:
             Compacted: Some events are gone.
             RequestError: No node has answered.
         """
-        reply = await self._request({"from_rev": self.next_rev}, timeout_ms)
-        return reply["events"], reply["next_rev"]
+        fields: Fields = {"from_rev": self.next_rev}
+        if notify:
+            fields["notify"] = [*notify]
+        reply = await self._request(fields, timeout_ms)
+        return Changes(reply["events"], reply.get("notifications", []), reply["next_rev"])
 
     async def _request(self, fields: Fields, timeout_ms: int) -> Fields:
         seconds = self._backend.seconds + timeout_ms / 1_000

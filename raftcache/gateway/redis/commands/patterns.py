@@ -41,6 +41,19 @@ class Pattern:
         self.matches = re.compile(expression, re.DOTALL).fullmatch
 
 
+def may_start_with(pattern: bytes, start: bytes) -> bool:
+    """Return whether a pattern may match a name that begins with ``start``."""
+    tokens = _TOKEN.finditer(pattern)
+    for byte in start:
+        if (token := next(tokens, None)) is None:
+            return False
+        if token["star"]:
+            break
+        if not re.match(_one_byte(token), bytes([byte]), re.DOTALL):
+            return False
+    return True
+
+
 def check_length(pattern: bytes) -> None:
     """Refuse a pattern that is too long."""
     if len(pattern) > PATTERN_BYTES_MAX:

@@ -140,7 +140,7 @@ _TABLE: Final = (
     _server("role", 1, needs=Needs.QUORUM),
     _server("wait", 3),
     _server("client", -2, subcommands=_CLIENT),
-    _server("config", -2, needs=Needs.CLUSTER_SETTINGS, subcommands={b"GET": -3}),
+    _server("config", -2, needs=Needs.CLUSTER_SETTINGS, subcommands={b"GET": -3, b"SET": -4}),
     _server("slowlog", -2, subcommands={b"GET": -2, b"HELP": 2, b"LEN": 2, b"RESET": 2}),
     _server("command", -1, subcommands=_COMMAND),
     _server("sentinel", -2, ("no_multi",), needs=Needs.SENTINEL_MONITOR, subcommands=_SENTINEL),

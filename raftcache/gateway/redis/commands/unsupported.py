@@ -35,14 +35,19 @@ UNSUPPORTED: Final = {
 """The explanations by the names of the commands, in upper case."""
 
 
+def config_refusal(subcommand: str) -> ReplyError:
+    """Return the error for an attempt to change the configuration."""
+    return ReplyError(
+        f"ERR 'config|{subcommand}' is not supported, and nothing was changed: edit"
+        " cluster.yaml, and apply it with `up` (docs/reference/configuration.md)"
+    )
+
+
 def subcommand_refusal(arguments: Arguments, known: Iterable[bytes]) -> ReplyError:
     """Return the error for a subcommand that is not in the table."""
     name = shown(first_word(arguments[1]))
-    if arguments[0].upper() == b"CONFIG" and name.upper() in ("SET", "REWRITE"):
-        return ReplyError(
-            f"ERR 'config|{name.lower()}' is not supported, and nothing was changed: edit"
-            " cluster.yaml, and apply it with `up` (docs/reference/configuration.md)"
-        )
+    if arguments[0].upper() == b"CONFIG" and name.upper() == "REWRITE":
+        return config_refusal("rewrite")
     return ReplyError(f"ERR unknown subcommand '{name}'. Try {b', '.join(known).decode()}.")
 
 

@@ -1,0 +1,267 @@
+"""Keyspace notifications: comparisons with Redis, large changes, gaps, warnings and failovers."""
+
+from contextlib import ExitStack
+
+import pytest
+
+from raftcache import Client
+from raftcache.gateway.redis.pubsub.notifications import events_of, is_unserved
+from raftcache.gateway.redis.resp.replies import push
+from raftcache.monitoring.subscription_warnings import subscription_warnings
+from raftcache.status import Status
+from raftcache.store.apply import flushes
+from raftcache.store.state import history
+from tests.support.nodes import Nodes, write_settings
+from tests.support.redis_cluster import OK, read, run
+from tests.support.redis_gateway import RedisGateway, Wire, command
+from tests.support.waiting import BOUND_S, wait_until
+
+MIB = 1024 * 1024
+ALL_EVENTS = b"__keyevent@*"
+
+
+def subscribe(wire, pattern=ALL_EVENTS):
+    assert b"psubscribe" in wire.ask("PSUBSCRIBE", pattern)
+    return wire
+
+
+def received(subscriber):
+    """Return the messages for all earlier writes, which arrive before the reply to PING."""
+    subscriber.send(command("PING", "the end"))
+    messages = []
+    while b"the end" not in (message := subscriber.read()):
+        messages.append(message)
+    return messages
+
+
+def event(name, key, database=0):
+    channel = f"__keyevent@{database}__:{name}".encode()
+    return push(b"pmessage", ALL_EVENTS, channel, str(key).encode()).resp2
+
+
+def is_watch(request):
+    return request["op"] == "watch"
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.parametrize(
+    "subscription",
+    [
+        ("PSUBSCRIBE", "__key*__:*"),
+        ("PSUBSCRIBE", "__keyspace*:traefik*"),
+        ("PSUBSCRIBE", "__keyspace@1[0-5]__:?*"),
+        ("PSUBSCRIBE", "__keyspace@1__:*"),
+        ("PSUBSCRIBE", "*keyevent@?__:del"),
+        ("SUBSCRIBE", b"__keyspace@15__:\xff\0\r\n"),
+        ("SUBSCRIBE", "__keyspace@0__:"),
+        ("SUBSCRIBE", "__keyevent@10__:del"),
+    ],
+)
+def test_notifications_match_redis(gateway, real_redis, protocol, subscription):
+    def observe(port):
+        with Wire(port) as subscriber, Wire(port) as writer:
+            assert run(writer, "FLUSHALL; CONFIG SET notify-keyspace-events KEA") == [OK, OK]
+            subscriber.ask_all([("HELLO", protocol), subscription, ("SUBSCRIBE", "news")])
+            for database in (0, 1, 10, 15):
+                writer.ask("SELECT", database)
+                for key in ("traefik/rule", "", b"\xff\0\r\n"):
+                    writes = [("SET", key, 1), ("SET", key, 1), ("PUBLISH", "news", key)]
+                    writes += [("SETNX", key, 2), ("MSET", key, 3, "a", 4), ("DEL", key, "a", "b")]
+                    writer.ask_all([*writes, ("MULTI",), *writes, ("EXEC",)])
+            return received(subscriber)
+
+    expected = observe(real_redis)
+    assert any(b"__key" in message for message in expected)
+    assert observe(gateway.redis_port) == expected
+
+
+@pytest.mark.parametrize("flags", ["KEA", "Kg$xe", "Egx", "''", "Kmnd", "K?E", "", "KEA more"])
+def test_config_set_replies_like_redis_and_disables_nothing(wire, real_redis, flags):
+    text = f"CONFIG SET notify-keyspace-events {flags}"
+    with Wire(real_redis) as real:
+        assert run(wire, text) == run(real, text)
+    assert wire.ask("CONFIG", "GET", "notify-keyspace-events").endswith(b"\r\nAKE\r\n")
+
+
+@pytest.mark.parametrize(
+    ("commands", "events"),
+    [
+        ("INCR a; INCR a; APPEND a 1; SETRANGE a 0 1; GETDEL a", "set set set set del"),
+        ("RPUSH a 1 2; RPUSH a 3; BLPOP a 0; LPOP a 2", "changed changed changed del"),
+        ("HSET a f 1; HDEL a other; SET a 1", "changed set"),
+        ("SADD a 1; SADD a 1; DEL a; ZADD a 1 m", "changed del changed"),
+        ("MULTI; XADD a * f 1; SET a 1; DEL a; SADD a 1; EXEC", "changed set del changed"),
+        ("SET a 1; EXPIRE a 900; PERSIST a; GET a; EXPIRE a 0", "set del"),
+        ("SET a 1; FLUSHDB", "set del"),
+        ("SET a 1 PX 1", "set expired"),
+        ("SADD a 1; PEXPIRE a 1", "changed expired"),
+        ("""EVAL "redis.call('hset', 'a', 'f', 1)" 0""", "changed"),
+    ],
+)
+def test_each_change_is_one_event(gateway, wire, commands, events):
+    expected = [event(name, "a") for name in events.split()]
+    with subscribe(gateway.wire()) as subscriber:
+        run(wire, commands)
+        assert read(subscriber, len(expected)) + received(subscriber) == expected
+
+
+def test_native_writes_count_only_within_a_database(gateway, endpoints):
+    with subscribe(gateway.wire()) as subscriber, Client(endpoints, timeout=BOUND_S) as native:
+        for key in ("a", "redis/16/a", "redis/3", "redis/03/a", "other/3/a", "redis/3/a"):
+            native.set(key, "1")
+        native.namespace("redis/4/").set("b", "1")
+        assert received(subscriber) == [event("set", "a", 3), event("set", "b", 4)]
+
+
+def test_a_subscription_gets_exactly_the_changes_between_its_commands(gateway, endpoints, wire):
+    with RedisGateway(endpoints) as other, subscribe(other.wire(), "news") as subscriber:
+        for database in [*range(16)] * 2:
+            channel = b"__keyevent@%d__:set" % database
+            run(wire, f"SELECT {database}; SET before 1")
+            subscriber.ask("SUBSCRIBE", channel)
+            run(wire, "SET between 1; PUBLISH other 1")
+            assert subscriber.read() == push(b"message", channel, b"between").resp2
+            assert b"unsubscribe" in subscriber.ask("UNSUBSCRIBE")
+
+
+def test_a_general_pattern_neither_gets_nor_requests_notifications(cluster):
+    general = subscribe(cluster.connect(), "*")
+    with subscribe(cluster.connect()) as subscriber:
+        cluster.wire.ask("SET", "a", 1)
+        assert received(subscriber) == [event("set", "a")]
+        subscriber.ask("PUNSUBSCRIBE")
+    cluster.forget_requests()
+    cluster.wire.ask("SET", "a", 2)
+    assert received(general) == []
+    assert "notify" not in [*filter(is_watch, cluster.node.requests)][-1]
+
+
+def test_a_transaction_beyond_the_history_reports_every_key(gateway, wire):
+    keys = [f"key{number:05}" for number in range(12_000)]
+    sets = [("SET", key, 1) for key in keys]
+    wire.ask("SET", "b", 1)
+    with subscribe(gateway.wire()) as subscriber:
+        wire.ask_all([("MULTI",), ("SADD", "a", 1), ("DEL", "b"), *sets, ("EXEC",)])
+        expected = [event("changed", "a"), event("del", "b"), *(event("set", key) for key in keys)]
+        assert received(subscriber) == expected
+
+
+def test_large_values_do_not_displace_notifications(cluster):
+    subscriber = subscribe(cluster.connect())
+    cluster.delay(is_watch)
+    for _ in range(24):
+        assert cluster.wire.ask("SET", "a", bytes(MIB)) == OK
+    cluster.recover()
+    assert received(subscriber) == [event("set", "a")] * 24
+
+
+def test_a_large_flush_closes_only_the_subscribers_that_miss_deletions(cluster, monkeypatch):
+    monkeypatch.setattr(flushes, "LISTED_MAX", 2)
+    run(cluster.wire, "MSET a 1 b 2 c 3")
+    patterns = [
+        "__keyevent@0__:del",
+        "__keyspace@0__:c",
+        "__keyevent@0__:exp*",
+        "__keyspace@1*",
+        "*",
+    ]
+    subscribers = [subscribe(cluster.connect(), pattern) for pattern in patterns]
+    assert cluster.wire.ask("FLUSHDB") == OK
+    assert all(subscriber.is_closed() for subscriber in subscribers[:2])
+    assert [*map(received, subscribers[2:])] == [[], [], []]
+
+
+def test_a_gap_closes_only_subscribers_of_notifications(cluster, monkeypatch, caplog):
+    monkeypatch.setattr(history, "CHANGED_KEYS_BYTES_MAX", 1_000)
+    subscriber, general = subscribe(cluster.connect()), subscribe(cluster.connect(), "*")
+    cluster.wire.ask("MSET", *range(200))
+    cluster.wire.ask("PUBLISH", "news", 1)
+    assert subscriber.is_closed()
+    assert "too far behind" in caplog.text
+    assert len(received(general)) == 1
+    subscriber = subscribe(cluster.connect())
+    cluster.wire.ask("DEL", 0)
+    assert received(subscriber) == [event("del", 0)]
+
+
+def test_an_older_node_closes_only_subscribers_of_notifications(cluster, caplog):
+    cluster.refuse(lambda request: "notify" in request, "bad_request")
+    general = subscribe(cluster.connect(), "*")
+    assert subscribe(cluster.connect()).is_closed()
+    assert "upgrade all nodes" in caplog.text
+    cluster.wire.ask("PUBLISH", "news", 1)
+    assert len(received(general)) == 1
+
+
+@pytest.mark.parametrize(
+    ("topic", "event_count", "warns"),
+    [
+        ((b"__keyevent@0__:expired", False), 1, False),
+        ((b"__keyevent@0__:expire", False), 0, True),
+        ((b"__keyevent@16__:del", False), 0, True),
+        ((b"__keyevent@*__:del", False), 0, True),
+        ((b"__keyevent@*__:del", True), 16, False),
+        ((b"__keyevent@*__:h*", True), 0, True),
+        ((b"__keyspace@0__:keyevent*", True), 5, False),
+        ((b"__keyspace@?__:a", True), 50, False),
+        ((b"__sentinel__:*", True), 0, False),
+        ((b"app:keyevents:*", True), 0, False),
+        ((b"*:*", True), 0, False),
+    ],
+)
+def test_which_subscriptions_are_served(topic, event_count, warns):
+    assert (len(events_of(topic)), is_unserved(topic)) == (event_count, warns)
+
+
+def test_an_unpublished_event_is_reported_while_it_has_subscribers(cluster, caplog):
+    def warnings():
+        return subscription_warnings([Status.of(cluster.store.ask("status"))])
+
+    with subscribe(cluster.connect(), b"__keyevent@0__:hset\x1b" + b"\xff" * 100):
+        wait_until(warnings)
+        [warning] = warnings()
+        assert r"__keyevent@0__:hset\x1b\xff" in warning
+        assert "set, changed, del, expired, evicted" in warning
+        assert warning in caplog.text
+    wait_until(lambda: not warnings())
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+def test_every_evicted_key_is_reported(tmp_path):
+    with Nodes(tmp_path, 1, durability="memory") as nodes, ExitStack() as stack:
+        write_settings(nodes["n1"], cache={"max_bytes": MIB})
+        nodes.start()
+        gateway = stack.enter_context(RedisGateway(nodes.endpoints))
+        writer = stack.enter_context(gateway.wire())
+        wait_until(lambda: writer.ask("PUBLISH", "a", 1) == b":0\r\n")
+        subscriber = subscribe(stack.enter_context(gateway.wire()))
+        for key in range(200):
+            assert writer.ask("SET", key, bytes(20_000), "EX", 3_600) == OK
+        gone = [key for key in range(200) if writer.ask("DEL", key) == b":0\r\n"]
+
+        assert gone
+        evictions = [message for message in received(subscriber) if b"evicted" in message]
+        assert sorted(evictions) == sorted(event("evicted", key) for key in gone)
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+@pytest.mark.parametrize("fault", ["kill", "pause"])
+def test_notifications_arrive_once_and_in_order_through_a_failover(tmp_path, fault):
+    with Nodes(tmp_path) as nodes, ExitStack() as stack:
+        nodes.start()
+        gateways = [stack.enter_context(RedisGateway(nodes.endpoints)) for _ in range(2)]
+        writer = stack.enter_context(gateways[0].wire())
+        wait_until(lambda: writer.ask("PUBLISH", "a", 1) == b":0\r\n")
+        subscribers = [subscribe(stack.enter_context(gateway.wire())) for gateway in gateways]
+        leader = nodes[nodes.leader()]
+
+        for key in range(60):
+            writer.send(command("SADD", key, 1) + command("SET", key, 1))
+            if key == 30:
+                getattr(leader, fault)()
+            assert read(writer, 2) == [b":1\r\n", OK]
+
+        expected = [event(name, key) for key in range(60) for name in ("changed", "set")]
+        assert [*map(received, subscribers)] == [expected, expected]
