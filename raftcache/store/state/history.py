@@ -12,7 +12,7 @@ from array import array
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Iterator, Sequence
-from itertools import chain, pairwise
+from itertools import accumulate, chain, pairwise
 from typing import Final, TypeAlias
 
 import msgspec
@@ -26,6 +26,8 @@ CHANGED_KEYS_BYTES_MAX: Final = 8 * 1024 * 1024
 """The memory of :class:`ChangedKeys`. The oldest eighth is dropped when it is used up."""
 CHANGED_KEY_BYTES: Final = 64
 """The memory of one of its changes besides the key."""
+SEARCHED_CHANGES_MAX: Final = CHANGED_KEYS_BYTES_MAX // CHANGED_KEY_BYTES
+"""Further changes are kept only for readers that take them in pages."""
 OF_COLLECTION: Final = 0x10
 OF_UNKNOWN_TYPE: Final = 0x20
 """Flags that :class:`ChangedKeys` has in the kind of a write, unless it stored a string."""
@@ -243,6 +245,7 @@ class ChangedKeys:
         self._keys: list[bytes] = []
         self._kinds = bytearray()
         self._size_bytes = 0
+        self._unread_rev = self._extra_bytes = 0
 
     @property
     def oldest_rev(self) -> int | None:
@@ -263,10 +266,19 @@ class ChangedKeys:
         self._kinds += bytes([kind]) * len(keys)
         self._size_bytes += CHANGED_KEY_BYTES * len(keys) + sum(map(len, keys))
 
+    def keep_unread(self, rev: int, extra_bytes: int) -> None:
+        """Allow additional memory for the changes from ``rev`` on."""
+        self._unread_rev, self._extra_bytes = rev, extra_bytes
+
     def trim(self) -> None:
         """Drop whole revisions if they take too much memory. The last revision must be complete."""
         while self._size_bytes > CHANGED_KEYS_BYTES_MAX:
-            self.forget(self._revs[len(self._revs) // 8])
+            rev = self._revs[len(self._revs) // 8]
+            fits = self._size_bytes <= CHANGED_KEYS_BYTES_MAX + self._extra_bytes
+            if fits and rev >= self._unread_rev:
+                return
+            self.forget(rev)
+            report_progress()
 
     def forget(self, up_to: int) -> None:
         """Drop the changes up to this revision."""
@@ -279,6 +291,14 @@ class ChangedKeys:
         first = bisect_right(self._revs, rev)
         changes = zip(self._keys[first:], self._kinds[first:], strict=True)
         return [key for key, kind in changes if kind & _WITHOUT_FLAGS == SET]
+
+    def page_end(self, from_rev: int, bytes_max: int) -> int | None:
+        """Return the revision after a page of about this size; None if all changes fit in it."""
+        first = bisect_left(self._revs, from_rev)
+        keys = self._keys[first : first + bytes_max // CHANGED_KEY_BYTES]
+        sizes = [*accumulate(CHANGED_KEY_BYTES + len(key) for key in keys)]
+        last = first + bisect_left(sizes, bytes_max)
+        return self._revs[last] + 1 if last < len(self._revs) else None
 
     def between(self, from_rev: int, to_rev: int) -> Iterator[tuple[int, bytes, int]]:
         """Return the revision, key and flagged kind of the kept changes of these revisions."""
@@ -295,6 +315,8 @@ class ChangedKeys:
         if not revs or from_rev < revs[0]:
             return None
         first = bisect_left(revs, from_rev)
+        if len(revs) - first > SEARCHED_CHANGES_MAX:
+            return None
         keys = self._keys[first : bisect_right(revs, to_rev)]
         return [
             Change(revs[position], key, None, self._kinds[position] & _WITHOUT_FLAGS)

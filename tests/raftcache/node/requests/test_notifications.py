@@ -3,8 +3,9 @@
 import pytest
 
 from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.node.requests import notifications
 from raftcache.store.apply import transaction_commit
-from raftcache.store.state import flushed_keys
+from raftcache.store.state import flushed_keys, history
 from tests.support.simulated_nodes import ready
 
 from .watching import is_empty, start_watch, watches_of
@@ -51,6 +52,29 @@ def test_a_bulk_commit_whose_keys_are_forgotten_is_a_gap_in_its_database(monkeyp
     assert notifications_at(cluster, followers[0]) == [[1, 0, "set", None], [2, 0, "set", b"2"]]
 
 
+def test_unread_changes_are_kept_for_a_while_and_returned_in_pages(monkeypatch):
+    monkeypatch.setattr(history, "CHANGED_KEYS_BYTES_MAX", 500)
+    monkeypatch.setattr(notifications, "PAGE_BYTES", 500)
+    monkeypatch.setattr(notifications, "UNREAD_MS", 3_000)
+    cluster, leader, followers = ready()
+    start_watch(cluster, leader, **WATCH)
+    names = [b"%d" % number for number in range(30)]
+    keys = [prefix + name for prefix in (b"other/", b"redis/0/") for name in names]
+    keys.append(CHANNELS_PREFIX + b"news")
+    cluster.ask(leader, "batch", ops=[{"op": "set", "key": key, "value": b"1"} for key in keys])
+
+    pages = [{"next_rev": 1, "events": []}]
+    while not pages[-1]["events"]:
+        pages.append(cluster.ask(leader, "watch", from_rev=pages[-1]["next_rev"], **WATCH))
+
+    assert len(pages) > 5
+    assert [name for page in pages for *_, name in page.get("notifications", ())] == names
+    assert notifications_at(cluster, followers[0])[0][-1] is None
+    cluster.run_ms(4_000)
+    cluster.ask(leader, "set", key=b"a", value=b"1")
+    assert notifications_at(cluster, leader)[0][-1] is None
+
+
 def test_after_a_snapshot_only_an_overwritten_value_is_a_gap():
     cluster, leader, (follower, *_) = ready()
     for key in (b"redis/0/a", b"redis/0/a", b"redis/0/b"):
@@ -58,7 +82,7 @@ def test_after_a_snapshot_only_an_overwritten_value_is_a_gap():
     cluster.run_until(cluster.is_settled)
     assert cluster.ask(follower, "snapshot", admin=True)["ok"]
 
-    cluster.crash(follower)
+    cluster.stop(follower)
     cluster.start(follower)
 
     assert [name for *_, name in notifications_at(cluster, follower)] == [None, b"a", b"b"]

@@ -8,6 +8,7 @@ from raftcache import Client
 from raftcache.gateway.redis.pubsub.notifications import events_of, is_unserved
 from raftcache.gateway.redis.resp.replies import push
 from raftcache.monitoring.subscription_warnings import subscription_warnings
+from raftcache.node.requests import notifications
 from raftcache.status import Status
 from raftcache.store.apply import flushes
 from raftcache.store.state import history
@@ -92,6 +93,8 @@ def test_config_set_replies_like_redis_and_disables_nothing(wire, real_redis, fl
         ("SADD a 1; SADD a 1; DEL a; ZADD a 1 m", "changed del changed"),
         ("MULTI; XADD a * f 1; SET a 1; DEL a; SADD a 1; EXEC", "changed set del changed"),
         ("SET a 1; EXPIRE a 900; PERSIST a; GET a; EXPIRE a 0", "set del"),
+        ("MULTI; " + "LPUSH a 1; " * 6 + "SET a 1; EXEC", "changed " * 6 + "set"),
+        ("PFADD a 1; PFADD a 1; PFCOUNT a", "set"),
         ("SET a 1; FLUSHDB", "set del"),
         ("SET a 1 PX 1", "set expired"),
         ("SADD a 1; PEXPIRE a 1", "changed expired"),
@@ -173,6 +176,7 @@ def test_a_large_flush_closes_only_the_subscribers_that_miss_deletions(cluster, 
 
 def test_a_gap_closes_only_subscribers_of_notifications(cluster, monkeypatch, caplog):
     monkeypatch.setattr(history, "CHANGED_KEYS_BYTES_MAX", 1_000)
+    monkeypatch.setattr(notifications, "UNREAD_BYTES_MAX", 1_000)
     subscriber, general = subscribe(cluster.connect()), subscribe(cluster.connect(), "*")
     cluster.wire.ask("MSET", *range(200))
     cluster.wire.ask("PUBLISH", "news", 1)
