@@ -4,6 +4,7 @@ import json
 from contextlib import closing
 
 import pytest
+import redis
 
 from orchestrator.admin.data.redis_copy.optional_commands import Check
 from orchestrator.admin.data.redis_copy.server import RedisServer
@@ -28,6 +29,33 @@ def check(url, *options, code=0):
     return json.loads(out)
 
 
+@pytest.mark.parametrize(
+    ("flags", "named"),
+    [
+        ("Exe", []),
+        ("A", []),
+        ("Egx", ["rename_from"]),
+        ("Kx", ["leave out"]),
+        ("KEA", ["rename_from", "incrby", "hset"]),
+        ("Ehm", ["hset", "keymiss"]),
+    ],
+)
+def test_keyspace_events_that_will_differ_are_named(source, flags, named):
+    source.run(f"CONFIG SET notify-keyspace-events {flags}")
+    warnings = " ".join(check(source.url)["warnings"])
+    words = ["rename_from", "incrby", "hset", "keymiss", "leave out"]
+    assert [word for word in words if word in warnings] == named
+
+
+def test_a_subscription_to_an_unpublished_event_is_a_problem(source):
+    source.run("CONFIG SET notify-keyspace-events KEA")
+    with redis.from_url(source.url) as client, client.pubsub() as listener:
+        listener.subscribe("__keyevent@0__:hset", "__keyevent@0__:expired")
+        next(listener.listen())
+        found = problems(check(source.url, code=1))
+    assert found == {"keyspace_notifications": ["__keyevent@0__:hset"]}
+
+
 def test_own_commands_and_administration_are_no_problem(source):
     source.run("CONFIG RESETSTAT")
     source.fill()
@@ -36,10 +64,8 @@ def test_own_commands_and_administration_are_no_problem(source):
 
 def test_missing_commands_are_named(source):
     source.run("SETBIT bits 1 1", "XADD s * f 1", "XINFO STREAM s", "CLIENT TRACKING off")
-    source.run("CONFIG SET notify-keyspace-events Ex")
     assert problems(check(source.url, code=1)) == {
         "missing_command": ["CLIENT TRACKING", "SETBIT", "XINFO STREAM"],
-        "keyspace_notifications": ["notify-keyspace-events"],
     }
 
 

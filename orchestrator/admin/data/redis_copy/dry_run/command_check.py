@@ -7,12 +7,9 @@ from raftcache.gateway.redis.commands.table import COMMANDS
 from .....display import counted
 from ..findings import Findings, Problem
 from ..optional_commands import Check
-from ..server import RedisServer, Refusal, counters_of
+from ..server import RedisServer, counters_of
 
 MISSING_COMMAND: Final = Problem("missing_command", "commands in use that Raft Cache lacks")
-NOTIFICATIONS: Final = Problem(
-    "keyspace_notifications", "keyspace notifications are enabled, and Raft Cache sends none"
-)
 
 _ADMINISTRATION: Final = {
     *("ACL", "BGREWRITEAOF", "BGSAVE", "CLUSTER", "COMMANDLOG", "CONFIG", "DEBUG", "FAILOVER"),
@@ -115,6 +112,8 @@ def _may_be_from_import(name: str, statistics: Statistics, probes: set[str]) -> 
 
 def is_supported(name: str) -> bool:
     """Return whether the gateway has a command, such as ``GET`` or ``CLIENT LIST``."""
+    if name == "CONFIG SET":  # The statistics do not show whether it was for notifications.
+        return False
     first, _, subcommand = name.encode().partition(b" ")
     if (command := COMMANDS.get(first)) is None:
         return False
@@ -130,12 +129,3 @@ def check_blocking_pops(calls: dict[str, int], findings: Findings) -> None:
             "database. If a database holds jobs, add it to cache.never_evict, or move it to a job "
             "database with --map-db"
         )
-
-
-def check_notifications(server: RedisServer, findings: Findings) -> None:
-    """Report enabled keyspace notifications, which the command statistics do not reveal."""
-    reply = server.read("CONFIG", "GET", "notify-keyspace-events")
-    if isinstance(reply, Refusal) or not reply:
-        findings.unknown(Check.NOTIFICATIONS)
-    elif b"K" in reply[1] or b"E" in reply[1]:
-        findings.add(NOTIFICATIONS, None, reply[0], reply[1].decode())

@@ -7,8 +7,9 @@ from raftcache.common.redis_databases import job_databases_of
 from ..findings import Findings
 from ..server import RedisServer
 from .call_sizes import check_call_sizes
-from .command_check import Statistics, check_blocking_pops, check_commands, check_notifications
+from .command_check import Statistics, check_blocking_pops, check_commands
 from .eviction_check import EvictionCheck, Settings
+from .notifications import check_notifications
 from .policies import RedisPolicy, read_policy
 from .size_check import check_memory, suggest_sizes
 from .survey import Survey
