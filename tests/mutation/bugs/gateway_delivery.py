@@ -62,7 +62,11 @@ GATEWAY_DELIVERY_BUGS = (
     bug(
         "delivers a message again when two polls overlap",
         "a subscriber gets each message once",
-        in_gateway("pubsub.channels:Channels._poll", 'event["rev"] < watch.next_rev', "False"),
+        in_gateway(
+            "pubsub.channels:Channels._deliver_all",
+            "(rev := _revision(change)) < watch.next_rev",
+            "(rev := _revision(change)) < 0",
+        ),
     ),
     bug(
         "confirms a subscription before earlier messages are delivered",
@@ -72,9 +76,7 @@ GATEWAY_DELIVERY_BUGS = (
     bug(
         "keeps a subscriber connected that has missed messages",
         "a subscriber learns of a gap by the end of its connection",
-        in_gateway(
-            "pubsub.channels:Channels._closing_after_gap", "subscriber.link.hang_up()", "pass"
-        ),
+        in_gateway("pubsub.channels:Channels._close", "subscriber.link.hang_up()", "pass"),
     ),
     bug(
         "confirms a subscription without the gateways that a new leader does not know",

@@ -82,7 +82,7 @@ def test_after_a_snapshot_only_an_overwritten_value_is_a_gap():
     cluster.run_until(cluster.is_settled)
     assert cluster.ask(follower, "snapshot", admin=True)["ok"]
 
-    cluster.stop(follower)
+    cluster.kill(follower)
     cluster.start(follower)
 
     assert [name for *_, name in notifications_at(cluster, follower)] == [None, b"a", b"b"]
