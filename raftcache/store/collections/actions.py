@@ -376,7 +376,7 @@ class AutoClaim(_Array, frozen=True, tag=38):
     """Claim or remove up to ``limit`` pending entries from ``start`` on, like ``XAUTOCLAIM``.
 
     ``count`` includes the ``deleted`` entries. ``cursor`` is the first pending entry that was not
-    examined, or None. ``remaining`` is what is left of ``examined_max``.
+    examined, or None.
     """
 
     group: Name
@@ -446,7 +446,10 @@ class ListGroupDetails(_Array, frozen=True, tag=12):
 
 
 class Preview(_Array, frozen=True, tag=13):
-    """Return the outcome of a write if it would change nothing. Otherwise ``updated`` is 1."""
+    """Return the outcome of a write if it would change nothing. Otherwise ``updated`` is 1.
+
+    It is also 1 if only a search of more than ``ELEMENTS_MAX`` pending entries could tell.
+    """
 
     write: Deliver | AutoClaim
 

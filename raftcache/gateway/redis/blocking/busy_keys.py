@@ -5,6 +5,7 @@ the key is forgotten.
 """
 
 import time
+from collections.abc import Hashable
 from typing import Final
 
 from ....client.raw import Fields
@@ -16,10 +17,10 @@ KEYS_MAX: Final = 1_000
 
 
 class BusyKeys:
-    """The lists and sorted sets that had elements after their last blocking pop at this gateway."""
+    """The keys or consumer groups that had elements after their last pop at this gateway."""
 
     def __init__(self) -> None:
-        self._lengths: dict[bytes, tuple[int, float]] = {}
+        self._lengths: dict[Hashable, tuple[int, float]] = {}
         """Each length with its expiry, the oldest first."""
 
     def note(self, pop: Fields, result: Fields) -> None:
@@ -29,12 +30,17 @@ class BusyKeys:
             del keys[(result.get("position") or 0) + 1 :]
         for key in keys:
             self._lengths.pop(key, None)
-        if length := result.get("length"):
-            self._lengths[keys[-1]] = length, time.monotonic() + FRESH_SECONDS
+        self.remember(keys[-1], result.get("length") or 0)
+
+    def remember(self, key: Hashable, length: int) -> None:
+        """Record how many elements are left."""
+        self._lengths.pop(key, None)
+        if length:
+            self._lengths[key] = length, time.monotonic() + FRESH_SECONDS
         if len(self._lengths) > KEYS_MAX:
             del self._lengths[next(iter(self._lengths))]
 
-    def length_of(self, key: bytes) -> int:
+    def length_of(self, key: Hashable) -> int:
         """Return how many elements a key probably has, or 0 if that is unknown."""
         length, expires_at = self._lengths.get(key, (0, 0))
         return length if length and time.monotonic() < expires_at else 0

@@ -32,6 +32,7 @@ class _Scope(NamedTuple):
 class KeyWatches:
     """Calls ``on_change`` when a watched key in ``keys`` may have received elements.
 
+    It calls ``on_removal`` when a key was deleted, or replaced by a string.
     The owner keeps ``keys`` up to date. A key is watched while it ``is_needed``.
     """
 
@@ -41,11 +42,13 @@ class KeyWatches:
         keys: Collection[bytes],
         is_needed: Callable[[bytes], bool],
         on_change: Callable[[bytes], None],
+        on_removal: Callable[[bytes], None],
     ) -> None:
         self._backend = backend
         self._keys = keys
         self._is_needed = is_needed
         self._on_change = on_change
+        self._on_removal = on_removal
         self._tasks: dict[_Scope, asyncio.Task[None]] = {}
 
     def watch(self, key: bytes) -> None:
@@ -100,6 +103,9 @@ class KeyWatches:
                 return
             watch.next_rev = max(watch.next_rev, next_rev)
             changed = [event["key"] for event in events if event.get("type")]
+            for event in events:
+                if not event.get("type"):
+                    self._on_removal(event["key"])
         for key in dict.fromkeys(changed):
             if key in self._keys:
                 self._on_change(key)

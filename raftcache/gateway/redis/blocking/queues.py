@@ -6,6 +6,9 @@ for. A command keeps its place until it ends, because another gateway may take t
 On a busy key (``busy_keys``), a new command gets its turn without a read, unless it would overtake
 another command.
 
+The consumers of a group poll by themselves. A write wakes only the first consumer of each group,
+which wakes the next consumers when it leaves. So one entry does not cause a thousand requests.
+
 In Redis, a write and the pops that it unblocks are one atomic step. Here they are separate
 requests, so a later command on these keys waits for the pops (:meth:`Queues.serve`).
 """
@@ -14,8 +17,9 @@ import asyncio
 import contextlib
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
+from itertools import islice
 
 from ....client.raw import Fields, error_of
 from ....errors import RequestError
@@ -24,7 +28,7 @@ from ..cluster.backend import OPERATIONS_MAX, Backend
 from ..cluster.deadline import Deadline
 from ..cluster.watches import RETRY_SECONDS
 from ..commands.effects import SMALL_OPERATIONS
-from ..commands.waits import Blocking, BlockingPop
+from ..commands.waits import Blocking, BlockingDelivery, BlockingPop
 from .busy_keys import BusyKeys
 from .key_watches import KeyWatches
 
@@ -56,9 +60,9 @@ class Waiter:
 
 
 class Queues:
-    """The waiters of one gateway."""
+    """The waiters of one gateway. ``undelivered`` estimates the entries for a key and a group."""
 
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Backend, undelivered: Callable[[bytes, bytes], int]) -> None:
         self.answered = 0.0
         """When the cluster has last answered a read."""
         self.busy_keys = BusyKeys()
@@ -68,6 +72,9 @@ class Queues:
         """The pops that are not blocked."""
         self._readers: dict[bytes, dict[Waiter, None]] = {}
         """The waiters in ``_by_key`` that only read, and take no element."""
+        self._consumers: dict[bytes, dict[bytes, dict[Waiter, None]]] = {}
+        """The waiters in ``_by_key`` that are consumers, by key and by consumer group."""
+        self._undelivered = undelivered
         self._sources: dict[bytes, Counter[bytes]] = {}
         """Maps the target key of each waiting move to the source keys."""
         self._has_removed = asyncio.Event()
@@ -76,7 +83,9 @@ class Queues:
         """For each key, how many elements are promised to commands that may now pop."""
         self._is_due = False
         self._is_examining = False
-        self._watches = KeyWatches(backend, self._by_key, self._has_blocked, self._on_change)
+        self._watches = KeyWatches(
+            backend, self._by_key, self._has_blocked, self._on_change, self._wake_consumers
+        )
 
     def add(self, waiter: Waiter) -> None:
         """Put a command at the end of the queues of its keys."""
@@ -93,6 +102,10 @@ class Queues:
             else:
                 self._promised[busy] += waiter.command.most
                 waiter.turn = busy
+        elif isinstance(waiter.command, BlockingDelivery):
+            for key in waiter.command.keys:
+                groups = self._consumers.setdefault(key, {})
+                groups.setdefault(waiter.command.group, {})[waiter] = None
         else:
             for key in waiter.command.keys:
                 self._readers.setdefault(key, {})[waiter] = None
@@ -142,9 +155,34 @@ class Queues:
             _subtract(self._sources[command.target], command.keys[0], 1)
             if not self._sources[command.target]:
                 del self._sources[command.target]
+        if isinstance(command, BlockingDelivery):
+            for key in {*command.keys}:
+                self._remove_consumer(waiter, command, key)
         self.end_turn(waiter)
         self._has_removed.set()
         self._has_removed = asyncio.Event()
+
+    def _remove_consumer(self, waiter: Waiter, command: BlockingDelivery, key: bytes) -> None:
+        """Remove a consumer. If it was the first, wake as many others as may find entries."""
+        groups = self._consumers[key]
+        queue = groups[command.group]
+        was_first = next(iter(queue)) is waiter
+        del queue[waiter]
+        if was_first:
+            for other in islice(queue, self._undelivered(key, command.group) // command.most or 1):
+                other.changed.set()
+        if not queue:
+            del groups[command.group]
+        if not groups:
+            del self._consumers[key]
+
+    def _wake_consumers(self, key: bytes) -> None:
+        for queue in self._consumers.get(key, {}).values():
+            next(iter(queue)).changed.set()
+
+    def _has_pops(self, key: bytes) -> bool:
+        consumers = sum(map(len, self._consumers[key].values())) if key in self._consumers else 0
+        return len(self._by_key.get(key, ())) > len(self._readers.get(key, ())) + consumers
 
     def count_workers(self) -> Iterator[WaitingCount]:
         """Yield how many pops wait for each key."""
@@ -159,9 +197,7 @@ class Queues:
 
     def may_change(self, key: bytes) -> bool:
         """Return whether a waiting command may pop from this key or move an element to it."""
-        return key in self._sources or len(self._by_key.get(key, ())) > len(
-            self._readers.get(key, ())
-        )
+        return key in self._sources or self._has_pops(key)
 
     async def serve(self, keys: Iterable[bytes], before: float) -> None:
         """Wait until the pops that arrived by the time ``before`` have taken their elements.
@@ -211,10 +247,10 @@ class Queues:
         return any(waiter.is_blocked for waiter in self._by_key[key])
 
     def _on_change(self, key: bytes) -> None:
-        readers = self._readers.get(key, {})
-        for reader in readers:
+        for reader in self._readers.get(key, ()):
             reader.changed.set()
-        if len(readers) < len(self._by_key[key]):
+        self._wake_consumers(key)
+        if self._has_pops(key):
             self._changed[key] = None
             self._examine_soon()
 

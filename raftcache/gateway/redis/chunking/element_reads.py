@@ -20,12 +20,15 @@ from ....store.collections.actions import (
     ELEMENTS_MAX,
     Count,
     Find,
+    GroupListing,
+    ListGroupDetails,
     LookUp,
     Ranks,
     ReadAction,
     Sample,
     Slice,
 )
+from ....store.collections.consumer_groups.rows import rows_bytes
 from ..cluster.backend import Backend
 from ..cluster.deadline import Deadline
 from ..commands.collections.plans import seed
@@ -38,7 +41,7 @@ from ..resp.replies import Reply, unavailable
 ATTEMPTS: Final = 3
 """The maximum number of attempts. A read restarts if the leader loses the pinned snapshot."""
 
-_COLUMNS: Final = ("members", "values", "scores", "numbers")
+_COLUMNS: Final = ("members", "values", "scores", "numbers", "rows", "deleted")
 _LISTED_KEY_BYTES: Final = 400
 """The memory of a listed key besides its name."""
 _PAUSE_SECONDS: Final = 0.05
@@ -63,7 +66,7 @@ def payload_bytes(result: Fields) -> int:
     if "items" in result:
         return sum([len(item["key"]) for item in result["items"]])
     texts = chain(result.get("members") or (), filter(None, result.get("values") or ()))
-    return sum(map(len, texts))
+    return sum(map(len, texts)) + rows_bytes(result.get("rows"))
 
 
 class Collected:
@@ -120,6 +123,8 @@ class Reader:
             await self._sample(action)
         elif isinstance(action, Slice | Find):
             await self._slice(action)
+        elif isinstance(action, GroupListing):
+            await self._list(action)
         else:
             return await self._ask(action, last=True)
         return self._collected.result
@@ -133,6 +138,16 @@ class Reader:
                 return
             limit = None if action.limit is None else action.limit - count
             action = replace(action, offset=action.offset + count, limit=limit)
+
+    async def _list(self, action: GroupListing) -> None:
+        while True:
+            result = await self._ask(action, last=True)
+            count = self._add(result)
+            if not result["more"]:
+                return
+            action = replace(action, start=result["cursor"])
+            if not isinstance(action, ListGroupDetails) and action.limit is not None:
+                action = replace(action, limit=action.limit - count)
 
     async def _look_up(self, action: LookUp) -> None:
         while rest := action.members[self._collected.count :][: ELEMENTS_MAX + 1]:

@@ -1,7 +1,7 @@
 """Divides an operation that exceeds one chunk of a large transaction, and joins the results."""
 
 from collections.abc import Iterator
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, get_args
 
 from msgspec.structs import replace
 
@@ -9,6 +9,7 @@ from ....client.raw import Fields, error_of
 from ....errors import TooLarge
 from ....limits import RANGE_LIMIT_MAX, TRANSACTION_KEYS_MAX
 from ....store.collections.actions import (
+    Acknowledge,
     Count,
     Pop,
     PopRandom,
@@ -26,6 +27,7 @@ from ..commands.effects import is_truncated
 from ..commands.listing import key_count, page
 from ..commands.plans import Results
 from .element_reads import Collected, Reader, check_size, elements_bytes
+from .large_deliveries import Divisible, execute_in_pieces
 
 KEYS_PER_CHUNK: Final = 1_000
 """How many keys one request compares, lists or flushes."""
@@ -59,12 +61,17 @@ async def execute_divided(transaction: Transaction, operation: Fields) -> Fields
 
 async def _execute_group(transaction: Transaction, group: Fields) -> Fields:
     conditions = group.get("compare", [])
-    sizes = [_CONDITION_BYTES + len(condition["key"]) for condition in conditions]
+    sizes = [_CONDITION_BYTES + _names_bytes(condition) for condition in conditions]
     for piece in _pieces(sizes, KEYS_PER_CHUNK, transaction.chunk_bytes):
         result = await transaction.execute_one(group | {"compare": conditions[piece], "do": []})
         if not result.get("succeeded"):
             return result
     return {"ok": True, "succeeded": True, "results": await transaction.execute_all(group["do"])}
+
+
+def _names_bytes(condition: Fields) -> int:
+    """Return the length of a condition's key, and of the name with which it compares."""
+    return len(condition["key"]) + (len(condition["to"]) if type(condition["to"]) is bytes else 0)
 
 
 async def _write_elements(transaction: Transaction, operation: Fields) -> Fields:
@@ -143,6 +150,10 @@ async def _pop(transaction: Transaction, operation: Fields) -> Fields:
             count_max = min(2 * count_max, elements_per_chunk(operation["type"]))
 
 
+async def _change_pending(transaction: Transaction, operation: Fields) -> Fields:
+    return await execute_in_pieces(transaction.execute_one, operation, transaction.chunk_bytes)
+
+
 async def _read_elements(transaction: Transaction, operation: Fields) -> Fields:
     counted = await transaction.execute_one(operation | {"action": Count()})
     if not counted["ok"]:
@@ -207,6 +218,7 @@ _DIVIDERS: Final[dict[object, Any]] = {
     "delete_range": _delete_range,
     RemoveRange: _remove_range,
     **dict.fromkeys((Pop, PopRandom), _pop),
-    **dict.fromkeys((Push, Put, PutScores, Remove), _write_elements),
+    **dict.fromkeys((Push, Put, PutScores, Remove, Acknowledge), _write_elements),
+    **dict.fromkeys(get_args(Divisible), _change_pending),
 }
 """The functions that split an operation, keyed by action type or operation name."""

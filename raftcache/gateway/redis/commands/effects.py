@@ -14,8 +14,10 @@ from ....errors import TooLarge
 from ....limits import RANGE_LIMIT_MAX
 from ....operations import REDIS_PREFIXES, WRITE_OPS
 from ....store.collections.actions import (
+    DELIVERIES,
     ELEMENTS_MAX,
     AddEntry,
+    DeleteConsumer,
     Increment,
     Pop,
     PopRandom,
@@ -58,8 +60,13 @@ def only_sets(operations: list[Fields]) -> bool:
 
 
 def is_pop(operation: Fields) -> bool:
-    """Return whether an operation removes elements and returns them."""
+    """Return whether an operation takes elements, so that its result may be too large.
+
+    The work of removing a consumer's pending entries counts like a result.
+    """
     action = operation.get("action")
+    if type(action) in DELIVERIES or type(action) is DeleteConsumer:
+        return not operation.get("quiet")
     return isinstance(action, Pop | PopRandom) and action.returns and not operation.get("quiet")
 
 

@@ -29,7 +29,7 @@ def command_in_script(arguments: Arguments, *, may_write: bool, is_read_only: bo
         command.plan or command.compute or command.replies_to_scripts or command.name == "select"
     ):
         raise ReplyError(NOT_IN_SCRIPTS)
-    if command.name == "xread" and asks_to_block(arguments):
+    if command.name in ("xread", "xreadgroup") and asks_to_block(arguments):
         name = arguments[0].decode()
         raise ReplyError(f"ERR {name} command is not allowed with BLOCK option from scripts")
     if command.writes and not may_write:

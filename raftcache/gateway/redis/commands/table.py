@@ -20,6 +20,7 @@ from .command import (
     computed,
     fits,
 )
+from .consumer_groups import claims, deliveries, inspection, management
 from .hyperloglogs import commands as hyperloglogs
 from .plans import Arguments, wrong_arity
 from .unsupported import refusal, subcommand_refusal
@@ -87,6 +88,10 @@ _TABLE: Final = (
     *sorted_sets.ROWS,
     *algebra.ROWS,
     *streams.ROWS,
+    *management.ROWS,
+    *deliveries.ROWS,
+    *claims.ROWS,
+    *inspection.ROWS,
     *blocking_pops.ROWS,
     Command("copy", -3, WRITE, *TWO_KEYS, keys.copy),
     Command("del", -2, WRITE, *ALL_KEYS, _DELETE, Execution.KEY_WRITE),

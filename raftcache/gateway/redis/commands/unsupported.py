@@ -8,13 +8,12 @@ from .plans import Arguments
 from .redaction import SHOWN_BYTES, first_word, harmless_arguments
 
 _MISSING: Final = {
-    "consumer groups": "XACK XAUTOCLAIM XCLAIM XGROUP XPENDING XREADGROUP",
     "sharded channels": "SPUBLISH SSUBSCRIBE SUNSUBSCRIBE",
     "geospatial indexes": """GEOADD GEODIST GEOHASH GEOPOS GEORADIUS GEORADIUSBYMEMBER
         GEORADIUSBYMEMBER_RO GEORADIUS_RO GEOSEARCH GEOSEARCHSTORE""",
     "bitmaps": "BITCOUNT BITOP BITPOS GETBIT SETBIT",
     "functions": "FCALL FCALL_RO FUNCTION",
-    "this command": "LCS MONITOR OBJECT SORT SORT_RO SWAPDB XINFO XSETID",
+    "this command": "LCS MONITOR OBJECT SORT SORT_RO SWAPDB",
 }
 _ADVICE: Final = {
     **{
@@ -48,6 +47,8 @@ def subcommand_refusal(arguments: Arguments, known: Iterable[bytes]) -> ReplyErr
     name = shown(first_word(arguments[1]))
     if arguments[0].upper() == b"CONFIG" and name.upper() == "REWRITE":
         return config_refusal("rewrite")
+    if arguments[0].upper() in (b"XGROUP", b"XINFO"):  # They have all subcommands of Redis.
+        known = [arguments[0].upper() + b" HELP"]
     return ReplyError(f"ERR unknown subcommand '{name}'. Try {b', '.join(known).decode()}.")
 
 

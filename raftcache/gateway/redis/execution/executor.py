@@ -10,6 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ....errors import RequestError
+from ..blocking.polls import is_poll
 from ..chunking import element_reads, element_writes, key_chunks, key_listing, key_reads, key_writes
 from ..cluster.backend import Backend
 from ..cluster.deadline import Deadline
@@ -41,8 +42,12 @@ def work_of(
 ) -> Plan | Waiting:
     """Return a plan that can share a request with other commands, or else a coroutine."""
     database = client.session.database
-    if execution is _ELEMENT_WRITE and element_writes.is_small(plan, database, arguments):
-        return plan
+    if execution is _ELEMENT_WRITE:
+        if is_poll(plan):
+            shared = client.gateway.waiters.polls.shared_plan(plan)
+            return shared or execute(client, execution, plan, arguments)
+        if element_writes.is_small(plan, database, arguments):
+            return plan
     if key_chunks.is_small(plan):
         return plan
     run = partial(execute, client, execution, plan, arguments)
@@ -73,6 +78,8 @@ async def _run(
     if execution in _CHUNKED:
         return await _CHUNKED[execution](backend, plan, deadline)
     match execution:
+        case Execution.ELEMENT_WRITE if is_poll(plan):
+            return await gateway.waiters.polls.run(plan, deadline, client.link)
         case Execution.ELEMENT_WRITE if plan.operations:
             return await element_writes.run(backend, plan, deadline, client.link.caller)
         case Execution.FLUSH:

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from ....common.progress import with_progress
 from ....limits import INT64_MAX
-from ..actions import Acknowledge, AutoClaim, Claim, Deliver, Preview
+from ..actions import ELEMENTS_MAX, Acknowledge, AutoClaim, Claim, Deliver, Preview
 from ..outcome import Outcome, StreamOutcome
 from ..reads import RankRange, check_count, check_size
 from ..sorted_tree import existing_keys, look_up
@@ -150,7 +150,7 @@ def auto_claim(stream: Collection, action: AutoClaim, now_ms: int) -> tuple[Coll
     chosen = Claim(action.group, action.consumer, ids, just_ids=action.just_ids)
     after, outcome = claim(stream, chosen, now_ms)
     work = outcome.work + scan.work
-    return after, replace(outcome, cursor=scan.cursor, remaining=scan.remaining, work=work)
+    return after, replace(outcome, cursor=scan.cursor, work=work)
 
 
 def _scan(stream: Collection, action: AutoClaim, now_ms: int) -> tuple[list[bytes], StreamOutcome]:
@@ -173,7 +173,6 @@ def _scan(stream: Collection, action: AutoClaim, now_ms: int) -> tuple[list[byte
     following = records.ids_in(available.narrowed(examined, 1))
     return due, stream.stream_outcome(
         cursor=following[0] if following else None,
-        remaining=action.examined_max - examined,
         work=examined // EXAMINED_PER_WORK,
     )
 
@@ -182,8 +181,11 @@ def preview(stream: Collection, action: Preview, now_ms: int, _room_bytes: int) 
     """Find out whether a write would change anything, without the work of changing it."""
     write = action.write
     if isinstance(write, AutoClaim):
-        due, outcome = _scan(stream, replace(write, limit=min(write.limit, 1)), now_ms)
-        return replace(outcome, updated=len(due))
+        examined_max = min(write.examined_max, ELEMENTS_MAX)
+        search = replace(write, limit=min(write.limit, 1), examined_max=examined_max)
+        due, outcome = _scan(stream, search, now_ms)
+        is_incomplete = examined_max < write.examined_max and outcome.cursor is not None
+        return replace(outcome, updated=int(bool(due) or is_incomplete))
     draft = GroupDraft(stream, write.group)
     if write.after is None:
         remaining = entries_after(stream, draft.group.last_id).length

@@ -1,6 +1,7 @@
 """Parses the IDs of entries, and the options of the commands for streams."""
 
 import re
+from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from .....limits import INT64_MIN
@@ -11,15 +12,18 @@ from ..plans import SYNTAX_ERROR, Arguments, integer
 from .arguments import at_least
 
 FIRST_ID: Final = pack_id(0, 0)
-_LAST_ID: Final = pack_id(ID_PART_MAX, ID_PART_MAX)
+LAST_ID: Final = pack_id(ID_PART_MAX, ID_PART_MAX)
+RANGE_ENDS: Final = {b"-": FIRST_ID, b"+": LAST_ID}
 _ID: Final = re.compile(rb"\s*\+?(\d+)(?:-(?:\s*\+?(\d+)|(\*)))?")
 _ID_BYTES_MAX: Final = 127
 _INVALID_ID: Final = "ERR Invalid stream ID specified as stream command argument"
 
-_BLOCK_ENTRIES: Final = 100
+BLOCK_ENTRIES: Final = 100
 _BLOCK_BYTES: Final = 4096
 """With ``~``, Redis removes only whole blocks of this many entries, or this many bytes."""
-_DEFAULT_LIMIT: Final = 100 * _BLOCK_ENTRIES
+_DEFAULT_LIMIT: Final = 100 * BLOCK_ENTRIES
+_VALUE_COUNTS: Final = {b"COUNT": 1, b"BLOCK": 1, b"GROUP": 2, b"NOACK": 0, b"STREAMS": 1}
+"""How many values each option of a read needs."""
 
 
 def new_id(argument: bytes, missing_sequence: int = 0) -> tuple[int, int | None]:
@@ -44,7 +48,7 @@ def entry_id(argument: bytes, missing_sequence: int = 0) -> bytes:
 def by_id(start: bytes, end: bytes) -> Members:
     """Parse the bounds of a stream range: an ID, ``(ID`` for an exclusive bound, ``-`` or ``+``."""
     low, low_open = _end(start, 0)
-    if low_open and low == _LAST_ID:
+    if low_open and low == LAST_ID:
         raise ReplyError("ERR invalid start ID for the interval")
     high, high_open = _end(end, ID_PART_MAX)
     if high_open and high == FIRST_ID:
@@ -52,9 +56,17 @@ def by_id(start: bytes, end: bytes) -> Members:
     return Members(low, None if end == b"+" else high, low_open, high_open)
 
 
+def closed_range(start: bytes, end: bytes) -> tuple[bytes, bytes]:
+    """Parse the bounds of a range like :func:`by_id`, and return its lowest and highest ID."""
+    bounds = by_id(start, end)
+    low = int.from_bytes(bounds.low or FIRST_ID) + bounds.low_open
+    high = int.from_bytes(bounds.high or LAST_ID) - bounds.high_open
+    return low.to_bytes(len(FIRST_ID)), high.to_bytes(len(LAST_ID))
+
+
 def _end(argument: bytes, missing_sequence: int) -> tuple[bytes, bool]:
-    if argument in (b"-", b"+"):
-        return FIRST_ID if argument == b"-" else _LAST_ID, False
+    if argument in RANGE_ENDS:
+        return RANGE_ENDS[argument], False
     return entry_id(argument.removeprefix(b"("), missing_sequence), argument.startswith(b"(")
 
 
@@ -109,7 +121,7 @@ class WriteOptions:
         if not self._is_approximate:
             return RemoveRange(self._removed)
         limit = _DEFAULT_LIMIT if self._limit is None else self._limit or None
-        block = min(_BLOCK_ENTRIES, _BLOCK_BYTES // max(entry_bytes, 1))
+        block = min(BLOCK_ENTRIES, _BLOCK_BYTES // max(entry_bytes, 1))
         return RemoveRange(self._removed, limit, max(block, 1))
 
 
@@ -120,7 +132,7 @@ def _not_negative(option: bytes, argument: bytes) -> int:
 
 
 class ReadOptions(NamedTuple):
-    """The arguments of ``XREAD``.
+    """The arguments of ``XREAD`` and ``XREADGROUP``.
 
     ``timeout_ms`` is 0 to block indefinitely, and None if the command does not block.
     """
@@ -129,41 +141,62 @@ class ReadOptions(NamedTuple):
     ids: Arguments
     limit: int | None
     timeout_ms: int | None
+    group_and_consumer: Arguments
+    no_ack: bool
 
 
-def read_options(arguments: Arguments) -> ReadOptions:
-    """Parse ``[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]``."""
+def read_options(arguments: Arguments, *, for_group: bool = False) -> ReadOptions:
+    """Parse ``[options] STREAMS key [key ...] id [id ...]``."""
     limit = timeout_ms = None
-    for position in range(0, len(arguments), 2):
-        option = arguments[position].upper()
-        following = len(arguments) - position - 1
-        if option == b"COUNT" and following:
-            limit = max(integer(arguments[position + 1]), 0) or None
-        elif option == b"BLOCK" and following:
-            timeout_ms = _timeout_ms(arguments[position + 1])
-        elif option == b"STREAMS" and following % 2:
-            raise ReplyError(
-                "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be"
-                " specified."
-            )
-        elif option == b"STREAMS" and following:
-            middle = len(arguments) - following // 2
-            names = arguments[position + 1 : middle]
-            return ReadOptions(names, arguments[middle:], limit, timeout_ms)
-        elif option == b"NOACK" or (option == b"GROUP" and following > 1):
+    reader: Arguments = []
+    no_ack = False
+    for option, values in _split_options(arguments):
+        if option == b"COUNT":
+            limit = max(integer(values[0]), 0) or None
+        elif option == b"BLOCK":
+            timeout_ms = _timeout_ms(values[0])
+        elif option == b"STREAMS":
+            names, ids = _halves(values)
+            if for_group and not reader:
+                raise ReplyError("ERR Missing GROUP option for XREADGROUP")
+            return ReadOptions(names, ids, limit, timeout_ms, reader, no_ack)
+        elif not for_group:
             raise ReplyError(
                 f"ERR The {option.decode()} option is only supported by XREADGROUP. You called"
                 " XREAD instead."
             )
+        elif option == b"GROUP":
+            reader = values
         else:
-            break
+            no_ack = True
     raise ReplyError(SYNTAX_ERROR)
 
 
+def _split_options(arguments: Arguments) -> Iterator[tuple[bytes, Arguments]]:
+    """Yield the options of a read with their values, until an option is unknown or incomplete."""
+    end = 0
+    while end < len(arguments):
+        option, start = arguments[end].upper(), end + 1
+        count = _VALUE_COUNTS.get(option)
+        if count is None or start + count > len(arguments):
+            return
+        end = len(arguments) if option == b"STREAMS" else start + count
+        yield option, arguments[start:end]
+
+
+def _halves(values: Arguments) -> tuple[Arguments, Arguments]:
+    middle, is_odd = divmod(len(values), 2)
+    if is_odd:
+        raise ReplyError(
+            "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be"
+            " specified."
+        )
+    return values[:middle], values[middle:]
+
+
 def asks_to_block(command: Arguments) -> bool:
-    """Return whether ``XREAD`` has the option ``BLOCK``, with any value."""
-    options = (option.upper() for option in command[1:-1:2])
-    return next((option for option in options if option != b"COUNT"), None) == b"BLOCK"
+    """Return whether ``XREAD`` or ``XREADGROUP`` has the option ``BLOCK``, with any value."""
+    return any(option == b"BLOCK" for option, _ in _split_options(command[1:]))
 
 
 def _timeout_ms(argument: bytes) -> int:

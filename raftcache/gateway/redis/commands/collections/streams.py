@@ -56,10 +56,11 @@ def _added_id(results: Results) -> Reply:
     result = results[0]
     if unmet := result.get("unmet"):
         return ReplyError(_ADD_ERRORS[unmet])
-    return _shown(result["last_id"]) if result["count"] else None
+    return shown_id(result["last_id"]) if result["count"] else None
 
 
-def _shown(stored_id: bytes) -> bytes:
+def shown_id(stored_id: bytes) -> bytes:
+    """Return an ID as Redis writes it."""
     return b"%d-%d" % unpack_id(stored_id)
 
 
@@ -95,19 +96,23 @@ def xrange(database: Database, arguments: Arguments, *, reverse: bool = False) -
         limit = max(integer(value), 0)
 
     def reply(results: Results) -> Reply:
-        return NULL_ARRAY if limit == 0 and results[0]["last_id"] else _entries(results[0])
+        return NULL_ARRAY if limit == 0 and results[0]["last_id"] else entries_in(results[0])
 
     return reading(key, "stream", Slice(selection, reverse, limit=limit), reply)
 
 
-def _entries(result: Fields) -> list[Reply]:
+def entries_in(result: Fields) -> list[Reply]:
+    """Return the entries of a result. A pending entry that was deleted has no fields."""
     entries = zip(result.get("members") or (), result.get("values") or (), strict=True)
-    return [[_shown(stored_id), _unpack_fields(value)] for stored_id, value in entries]
+    return [
+        [shown_id(stored_id), NULL_ARRAY if value is None else _unpack_fields(value)]
+        for stored_id, value in entries
+    ]
 
 
 def xread(database: Database, arguments: Arguments) -> Plan:
     """``XREAD [COUNT count] [BLOCK milliseconds] STREAMS key ... id ...``, without waiting."""
-    names, ids, limit, _ = read_options(arguments[1:])
+    names, ids, limit, *_ = read_options(arguments[1:])
     starts: list[bytes | None] = []
     try:
         starts.extend(map(read_start, ids))
@@ -121,7 +126,7 @@ def xread(database: Database, arguments: Arguments) -> Plan:
 
 def _blocking_read(database: Database, arguments: Arguments) -> BlockingRead | None:
     """Return what ``XREAD`` waits for, or None if it has no ``BLOCK`` or has an invalid ID."""
-    names, ids, limit, timeout_ms = read_options(arguments[1:])
+    names, ids, limit, timeout_ms, *_ = read_options(arguments[1:])
     if timeout_ms is None:
         return None
     try:
@@ -143,7 +148,7 @@ def _reading_after(
     database: Database, names: Arguments, starts: list[bytes | None], limit: int | None
 ) -> Plan:
     def reply(results: Results) -> Reply:
-        streams = zip(names, map(_entries, results), strict=True)
+        streams = zip(names, map(entries_in, results), strict=True)
         return NestedMap([name, entries] for name, entries in streams if entries) or NULL_ARRAY
 
     operations = []

@@ -33,7 +33,15 @@ from .....store.apply.context import (
     empty_keyspace,
 )
 from .....store.apply.group_limits import exceeded_limit
-from .....store.collections.actions import Pop, PopRandom, Remove, RemoveEqual, RemoveRange
+from .....store.collections.actions import (
+    AutoClaim,
+    Claim,
+    Pop,
+    PopRandom,
+    Remove,
+    RemoveEqual,
+    RemoveRange,
+)
 from .....store.collections.outcome import RESULT_BYTES_MAX
 from .....store.collections.values import Collection
 from .....store.model.commands import COMMAND_VERSION, RejectedOperation
@@ -53,7 +61,13 @@ from .listings import Bounds, Listings, Reader
 from .many_elements import execute_in_chunks
 from .partial_copies import PartialCopies, collection_in, members_at_end
 from .store_commands import StoreCommands
-from .writes import as_removal_by_rank, merged, with_absolute_expiries_last, without_decisions
+from .writes import (
+    as_removal_by_rank,
+    as_unconditional_claim,
+    merged,
+    with_absolute_expiries_last,
+    without_decisions,
+)
 
 _STORE_LIMITS: Final = StoreLimits()
 _NO_KEYS: Final = empty_keyspace(_STORE_LIMITS)
@@ -384,6 +398,8 @@ class Scratch:
                 # A random pop would choose other members when it is divided.
                 if self._is_large and type(write.get("action")) is PopRandom:
                     write["action"] = Remove(result["members"] or [])
+                elif type(write.get("action")) in (Claim, AutoClaim):
+                    write["action"] = as_unconditional_claim(write["action"], result)
         return applied
 
     def _record(self, applied: list[Fields]) -> None:

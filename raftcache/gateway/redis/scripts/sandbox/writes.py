@@ -3,9 +3,11 @@
 from collections.abc import Callable, Container
 from typing import Final
 
+from msgspec.structs import replace
+
 from .....client.raw import Fields
 from .....limits import TTL_MS_MAX
-from .....store.collections.actions import Find, Ranks, RemoveRange
+from .....store.collections.actions import AutoClaim, Claim, Find, Ranks, RemoveRange
 from ...commands.effects import keys_of
 
 FINAL_VALUE_BYTES: Final = 256
@@ -31,6 +33,14 @@ def without_decisions(write: Fields) -> Fields:
     if write.keys().isdisjoint(_DECIDED):
         return write | {"quiet": True} if write["op"] == "collection" else write
     return {name: value for name, value in write.items() if name not in _DECIDED}
+
+
+def as_unconditional_claim(action: Claim | AutoClaim, result: Fields) -> Claim:
+    """Return a claim of exactly the entries in a result. More entries are idle at the commit."""
+    ids = [*(result.get("members") or ()), *(result.get("deleted") or ())]
+    if isinstance(action, Claim):
+        return replace(action, members=ids, min_idle_ms=0)
+    return Claim(action.group, action.consumer, ids, just_ids=action.just_ids)
 
 
 def as_removal_by_rank(removal: Fields, length: int, execute: Callable[[Fields], Fields]) -> Fields:
