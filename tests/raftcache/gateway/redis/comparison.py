@@ -45,6 +45,38 @@ def shape_of(reply):
     return reply[:1] if reply[:1] in b"$," and reply != b"$-1\r\n" else reply
 
 
+def in_steps(milliseconds, start_s=0):
+    return round((int(milliseconds[1:]) / 1000 - start_s) / TIME_STEP_S)
+
+
+def pending_entries(reply, start_s=0):
+    """Round the time of each pending entry, which precedes its number of deliveries."""
+    return [[*rest, in_steps(time, start_s), count] for *rest, time, count in reply[1:]]
+
+
+def stream_information(reply, start_s):
+    """Round the times in a reply to XINFO, and leave out the sizes of Redis' radix tree."""
+    head, *items = reply
+    if all(isinstance(item, list) for item in items):
+        return [head, *(stream_information(item, start_s) for item in items)]
+    fields = []
+    for encoded, value in zip(items[::2], items[1::2], strict=True):
+        match encoded.split()[1], value:
+            case b"groups" | b"consumers", list():
+                fields.append((encoded, stream_information(value, start_s)))
+            case b"pending", list():
+                fields.append((encoded, pending_entries(value, start_s)))
+            case b"idle", _:
+                fields.append((encoded, in_steps(value)))
+            case b"seen-time", _:
+                fields.append((encoded, in_steps(value, start_s)))
+            case b"radix-tree-keys" | b"radix-tree-nodes", _:
+                fields.append((encoded, value[:1]))
+            case _:
+                fields.append((encoded, value))
+    return [head, *fields]
+
+
 def comparable(reply, command, queued, start_s):
     """Normalize the parts of a reply that may vary: undefined order, random choices and times."""
     name = (command[4] if command[1:2] == [CALL] else command[0]).upper()
@@ -53,6 +85,10 @@ def comparable(reply, command, queued, start_s):
     if isinstance(reply, list):
         if name == b"EXEC":
             return [comparable(*pair, [], start_s) for pair in zip(reply[1:], queued, strict=True)]
+        if name == b"XINFO":
+            return stream_information(reply, start_s)
+        if name == b"XPENDING" and all(isinstance(item, list) for item in reply[1:]):
+            return pending_entries(reply)
         if name in SCANS:
             return [reply[1], in_order(reply[2], SCANS[name])]
         return in_order(reply, UNORDERED[name]) if name in UNORDERED else reply

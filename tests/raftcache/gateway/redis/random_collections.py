@@ -2,6 +2,7 @@
 
 from .comparison import CALL
 from .random_commands import FORMS, INTEGERS, ODD_NUMBERS, VALUES, RandomCommands
+from .random_groups import GROUP_FORMS, GroupArguments
 from .random_sets import SET_FORMS, SORTED_SET_FORMS, SetArguments
 from .random_streams import STREAM_FORMS, StreamArguments
 
@@ -35,7 +36,7 @@ FORMS_BY_TYPE["hash"] = [
     *["HRANDFIELD hash_key", "HRANDFIELD hash_key count", "HRANDFIELD hash_key count with_values"],
     *["HSCAN hash_key zero", "HSCAN hash_key zero scan_option"],
 ]
-FORMS_BY_TYPE |= {"set": SET_FORMS, "zset": SORTED_SET_FORMS, "stream": STREAM_FORMS}
+FORMS_BY_TYPE |= {"set": SET_FORMS, "zset": SORTED_SET_FORMS, "stream": STREAM_FORMS + GROUP_FORMS}
 READ_ALL |= {
     "list": [b"LRANGE", b"0", b"-1"],
     "hash": [b"HGETALL"],
@@ -56,7 +57,7 @@ MEMBERS = [*VALUES, *(b"m%d" % number for number in range(40)), b"long" * 40]
 OTHER_FORMS = [form for form in FORMS if not form.startswith(("SELECT", "rarely"))]
 
 
-class RandomCollections(SetArguments, StreamArguments, RandomCommands):
+class RandomCollections(SetArguments, StreamArguments, GroupArguments, RandomCommands):
     """Generates random commands for collections of the given types.
 
     ``others`` is the fraction of key and string commands. ``scripted`` is the fraction of the
@@ -82,8 +83,11 @@ class RandomCollections(SetArguments, StreamArguments, RandomCommands):
 
     def read_all(self):
         """Return the commands that read all keys completely."""
-        reads = [READ_ALL[name] for name in self._types]
-        return [[name, key, *rest] for key in self._keys for name, *rest in [*reads, [b"TYPE"]]]
+        reads = [*(READ_ALL[name] for name in self._types), [b"TYPE"]]
+        commands = [[name, key, *rest] for key in self._keys for name, *rest in reads]
+        if "stream" in self._types:
+            commands += [[b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"0"] for key in self._keys]
+        return commands
 
     def _key_for(self, name):
         return self.key() if self.random.random() < 0.1 else [self._one(*KEYS_BY_TYPE[name])]

@@ -12,7 +12,8 @@ from .comparison import Comparison
 from .random_collections import FORMS_BY_TYPE, RandomCollections
 
 MIXES = {name: {"types": [name]} for name in FORMS_BY_TYPE} | {
-    "all": {"types": [*FORMS_BY_TYPE], "others": 0.5}
+    "all": {"types": [*FORMS_BY_TYPE], "others": 0.5},
+    "groups": {"types": ["stream"], "others": 0.0},  # No string replaces a stream with its groups.
 }
 WAYS = {"singly": (400, 1, 0.0), "pipelines": (40, 30, 0.0), "scripts": (60, 6, 0.6)}
 """For each mode: the number of steps, the longest pipeline, and the fraction of scripts."""
