@@ -8,6 +8,7 @@ import json
 import re
 from contextlib import ExitStack, contextmanager
 from functools import cache
+from itertools import product
 
 import msgspec
 import pytest
@@ -16,7 +17,7 @@ from raftcache.client.requests.response_times import RoutingLimits
 from raftcache.errors import DefiniteError, IndefiniteError
 from raftcache.gateway.api.route_table import ROUTES
 from raftcache.gateway.redis.commands.table import COMMANDS
-from raftcache.store.collections.actions import AddEntry, Push, Put, PutScores
+from raftcache.store.collections.actions import AddEntry, CreateGroup, Deliver, Push, Put, PutScores
 from tests.support.lost_requests import TIMEOUTS_S, LossyNode, Prepared, check_lost_requests
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import wait_until
@@ -63,6 +64,11 @@ REDIS = [
     *("ZINTERSTORE x 2 zset set", "ZUNIONSTORE zset 2 zset set"),
     *("XADD stream 1-* b 2", "XDEL stream 1", "XTRIM stream MAXLEN 0", "XLEN stream"),
     *("XRANGE stream - +", "XREVRANGE stream + -", "XREAD STREAMS stream 0"),
+    *("XGROUP CREATE stream x 0", "XGROUP DELCONSUMER stream read c", "XSETID stream 2"),
+    *("XREADGROUP GROUP unread c STREAMS stream >", "XREADGROUP GROUP read c STREAMS stream >"),
+    "XREADGROUP GROUP unread c BLOCK 0 STREAMS stream stream > >",
+    *("XACK stream read 1", "XCLAIM stream read d 0 1", "XAUTOCLAIM stream read d 0 -"),
+    *("XPENDING stream read", "XINFO STREAM stream"),
     *("BLPOP x list 0", "BRPOP list 0", "BLMPOP 0 1 list LEFT", "BLMOVE list x LEFT LEFT 0"),
     *("BRPOPLPUSH list x 0", "BZPOPMIN zset 0", "BZPOPMAX zset 0", "BZMPOP 0 1 zset MIN"),
     "INCR a; INCR b",
@@ -80,6 +86,11 @@ COLLECTIONS = {
     "stream": AddEntry(msgspec.msgpack.encode([b"a", b"1"]), 1),
 }
 """The action that creates a collection of each type. The type is also the name of the key."""
+CONSUMER_GROUPS = [
+    CreateGroup(b"unread", bytes(16)),
+    CreateGroup(b"read", bytes(16)),
+    Deliver(b"read", b"c"),
+]
 SCRIPTS = {
     "EVAL": ["EVAL", WRITING, 1, "a"],
     "EVAL_RO": ["EVAL_RO", READING, 1, "a"],
@@ -149,7 +160,7 @@ def prepared_gateway(node):
         writes.append({"op": "set", "key": b"redis/2/only", "value": b"4"})
         writes += [
             {"op": "collection", "key": b"redis/0/" + kind.encode(), "type": kind, "action": action}
-            for kind, action in COLLECTIONS.items()
+            for kind, action in [*COLLECTIONS.items(), *product(["stream"], CONSUMER_GROUPS)]
         ]
         assert node.ask("txn", then=writes)["ok"]
         return gateway

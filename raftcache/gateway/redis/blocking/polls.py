@@ -90,7 +90,6 @@ class Polls:
         operations = plan.operations
         if len(operations) > 1:  # A nested group changes nothing if it exceeds a limit.
             operations = [{"op": "group", "compare": [], "do": operations}]
-        link.protect_reply()
         try:
             [result] = await atomic.execute(self._backend, operations, deadline, link.caller)
         except RequestError as error:

@@ -20,9 +20,10 @@ def command_in_script(arguments: Arguments, *, may_write: bool, is_read_only: bo
     try:
         command = command_of(arguments, may_write=True)
     except ReplyError as error:
-        if arguments[0].upper() in COMMANDS:
+        row = COMMANDS.get(arguments[0].upper())
+        if row is not None and not _has_unknown_subcommand(row, arguments):
             raise ReplyError("ERR Wrong number of args calling Redis command from script") from None
-        if error.code is ErrorCode.UNKNOWN_COMMAND:
+        if row is not None or error.code is ErrorCode.UNKNOWN_COMMAND:
             raise ReplyError("ERR Unknown Redis command called from script") from None
         raise
     if "noscript" in command.flags or not (
@@ -37,3 +38,8 @@ def command_in_script(arguments: Arguments, *, may_write: bool, is_read_only: bo
     if command.writes and is_read_only:
         raise ReplyError("ERR Write commands are not allowed from read-only scripts.")
     return command
+
+
+def _has_unknown_subcommand(command: Command, arguments: Arguments) -> bool:
+    known = command.subcommands
+    return known is not None and len(arguments) > 1 and arguments[1].upper() not in known

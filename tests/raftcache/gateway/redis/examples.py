@@ -50,7 +50,11 @@ EXAMPLES = {
         BZPOPMIN key 0.01; BZMPOP 0.01 1 key MIN COUNT count""",
     "stream": """
         XADD new 1-1 pairs; XDEL key ids; XLEN key; XRANGE key - +; XREAD STREAMS key key 0 0
-        XREVRANGE key + -; XTRIM key MAXLEN 0""",
+        XREVRANGE key + -; XTRIM key MAXLEN 0; XSETID key 2""",
+    "consumer groups": """
+        XREADGROUP GROUP unread c STREAMS key key > 1-9; XACK key read ids; XPENDING key read
+        XCLAIM key read other 0 ids; XAUTOCLAIM key read other 0 - COUNT count; XINFO GROUPS key
+        XGROUP DELCONSUMER key read c""",
 }
 """The examples for each type of ``key``. :func:`arguments_of` fills in the lowercase words."""
 CASES = {
@@ -88,6 +92,12 @@ def arguments_of(words, shape):
 
 def setup_of(kind, shape):
     """Return the commands that store data of this shape, with sizes capped at the limits."""
+    if kind == "consumer groups":
+        entries = setup_of("stream", shape)
+        key = entries[0][1]
+        groups = [("XGROUP", "CREATE", key, group, 0) for group in ("read", "unread")]
+        read = "XREADGROUP", "GROUP", "read", "c", "COUNT", 1, "STREAMS", key, ">"
+        return *entries, *groups, *[read] * len(entries)
     item_bytes = min(shape.item_bytes, VALUE_BYTES - (8 if kind == "stream" else 0))
     shape = Shape(shape.count, item_bytes, min(shape.name_bytes, NAME_BYTES))
     key, *items = arguments_of(["key", "items"], shape)

@@ -45,11 +45,11 @@ READS = {
     b"+zset\r\n": lambda key, third: ["ZRANGE", key, *((0, 8), (9, 17), (18, -1))[third]],
     b"+hash\r\n": lambda key, _: ["HKEYS", key],
     b"+set\r\n": lambda key, _: ["SCARD", key],
-    b"+stream\r\n": lambda key, _: ["XLEN", key],
+    b"+stream\r\n": lambda key, third: ["XLEN", key] if third else ["XINFO", "GROUPS", key],
 }
 """For each type, a read that samples a key's contents without exceeding the reply size limit."""
 NAMES_A_LIMIT = re.compile(rb"(at most|limit is|more than|exceeds?|may have) (the )?\d|limits\.")
-DOUBLING = {"APPEND", "SETRANGE", "XREAD", "PUBLISH"}
+DOUBLING = {"APPEND", "SETRANGE", "XREAD", "XREADGROUP", "PUBLISH"}
 """Commands whose examples write or return up to twice their data, or use a longer key prefix."""
 
 

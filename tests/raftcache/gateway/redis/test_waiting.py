@@ -165,6 +165,10 @@ BLOCKING = {
     "bzpopmax": (SORTED_SETS, "BZPOPMAX k other 1"),
     "bzmpop": (SORTED_SETS, "BZMPOP 1 2 k other MIN"),
     "xread": ("XADD k 1-1 f job", "XREAD BLOCK 1000 STREAMS k 0"),
+    "xreadgroup": (
+        "XADD k 1-1 f job; XADD k 1-2 f job; XGROUP CREATE k g 0",
+        "XREADGROUP GROUP g c COUNT 1 BLOCK 1000 STREAMS k >",
+    ),
 }
 """For each blocking command, keys that two such commands never find empty."""
 

@@ -48,7 +48,7 @@ from .....store.model.commands import COMMAND_VERSION, RejectedOperation
 from .....store.model.records import UNIX_TIME, Record, Span, prefix_end
 from .....store.model.results import Failure
 from ...commands.databases import PREFIXES, unix_ms
-from ...commands.effects import counted_from, databases_named, first_uses
+from ...commands.effects import counted_from, databases_named, first_uses, is_pop
 from ...commands.plans import Results, condition
 from ...limits import SCRIPT_DATA_BYTES_MAX
 from ...resp.replies import LimitError
@@ -360,6 +360,8 @@ class Scratch:
         context.long_integers.clear()
 
     def _execute_any_size(self, operation: Fields) -> Fields:
+        if "do" in operation and any(map(is_pop, operation["do"])):  # ``XREADGROUP``
+            return execute_in_chunks(self._execute_any_size, operation)
         if "action" not in operation:
             return self._execute(operation)
         before = self._copy.records.get(operation["key"])
@@ -393,7 +395,7 @@ class Scratch:
                 applied += self._applied_writes(operation["do"], result["results"])
             elif name == "stat":
                 self._complete_stat(operation["key"], result)
-            elif name in WRITE_OPS and result.get("deleted", 1) and result.get("copied", True):
+            elif name in WRITE_OPS and result.get("deleted") != 0 and result.get("copied", True):
                 applied.append(write := without_decisions(operation))
                 # A random pop would choose other members when it is divided.
                 if self._is_large and type(write.get("action")) is PopRandom:

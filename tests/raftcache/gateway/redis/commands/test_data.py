@@ -333,7 +333,6 @@ def test_a_key_expires(r):
     [
         ("GEOADD", b"geospatial indexes"),
         ("bitpos", b"bitmaps"),
-        ("XREADGROUP", b"consumer groups"),
         ("SSUBSCRIBE", b"sharded channels"),
     ],
 )
