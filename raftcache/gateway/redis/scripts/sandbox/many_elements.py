@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from .....client.raw import Fields
 from .....errors import TooLarge
 from ...chunking.large_operations import execute_divided
+from ...commands.effects import is_pop, is_truncated
 from ...commands.plans import Results
 from ...limits import TRANSACTION_BYTES_MAX
 from ...resp.replies import LimitError, ReplyError
@@ -21,7 +22,12 @@ class _LocalTransaction:
     chunk_bytes: int = TRANSACTION_BYTES_MAX
 
     async def execute_one(self, operation: Fields) -> Fields:
-        return self.execute(operation)
+        try:
+            return self.execute(operation)
+        except LimitError as error:
+            if not is_pop(operation):
+                raise
+            return {"ok": False, "error": TooLarge.code, "message": error.text}  # Try fewer.
 
     async def execute_all(self, operations: list[Fields]) -> Results:
         return [*map(self.execute, operations)]
@@ -37,6 +43,8 @@ def execute_in_chunks(execute: Callable[[Fields], Fields], operation: Fields) ->
         execute_divided(_LocalTransaction(execute), operation).send(None)
     except StopIteration as end:
         result: Fields = end.value
+        if is_truncated([result]):
+            raise LimitError(result["message"]) from None
         return result
     except TooLarge as error:
         raise LimitError(f"ERR {error}") from None
