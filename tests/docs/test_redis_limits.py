@@ -5,6 +5,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from raftcache.store.collections.actions import ELEMENTS_MAX, NAME_BYTES_MAX
 
 from raftcache import limits as protocol
 from raftcache.common import redis_state
@@ -97,6 +98,8 @@ ROWS = {
 """Maps the first cell of each table row to the row's figures, in order, in bytes or seconds."""
 
 PHRASES = {
+    "Each name may have {} bytes": [NAME_BYTES_MAX],
+    "more than {} pending entries": [ELEMENTS_MAX],
     "A connection can watch {} keys": [limits.WATCHED_KEYS_MAX],
     "the {} most recently watched keys": [WATCH_TOKENS_MAX],
     "A lock lasts for at most {} minutes": [TRANSACTION_MINUTES],

@@ -101,7 +101,11 @@ def test_a_partial_copy_gives_the_same_outcomes(small_pages, seed):
     random = Random(seed)
     stream = original = random_stream(random)
     copy = partial.copy_of(execute("stream", original, a.ReadPages())[1])
-    for action in [*(random_write(random) for _ in range(30)), a.ListGroups(), a.ListGroupDetails()]:
+    for action in [
+        *(random_write(random) for _ in range(30)),
+        a.ListGroups(),
+        a.ListGroupDetails(),
+    ]:
         stream, expected = execute("stream", stream, action, now_ms=200)
         outcome = None
         while outcome is None:
@@ -136,7 +140,9 @@ def test_the_chunks_of_a_listing_have_each_row_once(small_pages, action):
         chunks.append(execute("stream", stream, rest, 1)[1])
 
     assert len(chunks) > 1
-    assert [row for chunk in chunks for row in chunk.rows] == execute("stream", stream, action)[1].rows
+    assert [row for chunk in chunks for row in chunk.rows] == execute("stream", stream, action)[
+        1
+    ].rows
 
 
 def test_removed_entries_are_counted_only_from_version_9_on():
@@ -203,7 +209,10 @@ def test_the_work_of_one_request_is_limited_even_if_it_returns_nothing():
     store = Store()
     store(on_stream(a.CreateGroup(b"g", creates_stream=True)))
     store(op="group", do=[on_stream(a.AddEntry(b"", 1))] * 1_000)
-    again = [on_stream(a.SetGroupId(b"g", NO_ID)), on_stream(a.Deliver(b"g", b"c")) | {"quiet": True}]
+    again = [
+        on_stream(a.SetGroupId(b"g", NO_ID)),
+        on_stream(a.Deliver(b"g", b"c")) | {"quiet": True},
+    ]
 
     [nested] = store(op="group", do=[{"op": "group", "do": again * 100}])["results"]
 
@@ -220,7 +229,9 @@ def test_actions_read_few_pages_of_a_large_stream_with_many_consumers(monkeypatc
         stream, _ = execute("stream", stream, a.Deliver(b"g", b"%d" % number, 100))
     decoded = []
     for module in (tree, sorted_tree):
-        monkeypatch.setattr(module, "items_of", lambda data: decoded.append(1) or pages.items_of(data))
+        monkeypatch.setattr(
+            module, "items_of", lambda data: decoded.append(1) or pages.items_of(data)
+        )
     middle = pack_id(1, 50_000)
 
     for action in (

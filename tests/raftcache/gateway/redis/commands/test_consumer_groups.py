@@ -3,9 +3,9 @@
 import pytest
 import redis
 
-from raftcache.store.collections.actions import ELEMENTS_MAX, NAME_BYTES_MAX
+from raftcache.store.collections.actions import ELEMENTS_MAX, NAME_BYTES_MAX, ListPending
 from tests.support.redis_cluster import is_write, run, send
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
 MANY = ELEMENTS_MAX + 50
 CALL = "return redis.call(unpack(ARGV))"
@@ -42,7 +42,11 @@ def test_commands_handle_more_entries_than_one_operation(r, wire, call, count, s
 
     assert call(r, "XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">") == [[b"s", entries]]
     assert call(r, "XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", 0) == [[b"s", entries]]
-    assert call(r, "XAUTOCLAIM", "s", "g", "b", 0, 0, "COUNT", count - 1) == [ids[-1], entries[:-1], []]
+    assert call(r, "XAUTOCLAIM", "s", "g", "b", 0, 0, "COUNT", count - 1) == [
+        ids[-1],
+        entries[:-1],
+        [],
+    ]
     pending = call(r, "XPENDING", "s", "g", "-", "+", count, "b")
     assert [(row[0], row[3]) for row in pending] == [(entry_id, 3) for entry_id in ids[:-1]]
     assert call(r, "XGROUP", "DELCONSUMER", "s", "g", "b") == count - 1
@@ -71,25 +75,38 @@ def test_a_name_has_a_limit_that_fails_the_whole_transaction(wire):
     assert exists == b":0\r\n"
 
 
+def await_all_idle(cluster):
+    """Let cluster time pass until all pending entries have been idle for 300 ms."""
+
+    def are_idle():
+        cluster.store.catch_up()
+        action = ListPending(b"g", min_idle_ms=300)
+        listed = cluster.store.ask("collection_read", key=b"redis/0/s", action=action)
+        return listed["count"] == listed["length"]
+
+    cluster.store.follows_real_time = True
+    wait_until(are_idle)
+
+
 def test_the_clock_of_the_gateway_does_not_make_entries_idle(cluster):
     run(cluster.wire, "XADD s 1 f job; XGROUP CREATE s g 0; XREADGROUP GROUP g a STREAMS s >")
 
     cluster.advance(5)
-    assert run(cluster.wire, "XCLAIM s g b 2000 1") == [b"*0\r\n"]
-    cluster.store.advance(2_500)
-    assert b"job" in run(cluster.wire, "XAUTOCLAIM s g b 2000 0")[0]
+    assert run(cluster.wire, "XCLAIM s g b 300 1") == [b"*0\r\n"]
+    await_all_idle(cluster)
+    assert b"job" in run(cluster.wire, "XAUTOCLAIM s g b 300 0")[0]
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("claim", ["XAUTOCLAIM s g b 2000 0", "XCLAIM s g b 2000 1 2"])
+@pytest.mark.parametrize("claim", ["XAUTOCLAIM s g b 300 0", "XCLAIM s g b 300 1 2"])
 def test_a_script_claims_only_the_entries_that_it_has_seen_idle(cluster, claim):
     fill = "XADD s 1 f old; XADD s 2 f new; XGROUP CREATE s g 0; XREADGROUP GROUP g a STREAMS s >"
-    run(cluster.wire, f"{fill}; XCLAIM s g a 0 1 IDLE 2000")
+    run(cluster.wire, f"{fill}; XCLAIM s g a 0 1 IDLE 300")
     cluster.delay(lambda request: is_write(request) and "collection" in repr(request))
 
     send(cluster.wire, f"EVAL '{CALL}' 0 {claim}")
     cluster.await_delayed()
-    cluster.store.advance(2_500)
+    await_all_idle(cluster)
     cluster.recover()
 
     reply = cluster.wire.read()
