@@ -5,7 +5,6 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from raftcache.store.collections.actions import ELEMENTS_MAX, NAME_BYTES_MAX
 
 from raftcache import limits as protocol
 from raftcache.common import redis_state
@@ -17,6 +16,7 @@ from raftcache.gateway.redis.scripts.sandbox import budget
 from raftcache.gateway.settings import HTTP_CONNECTIONS_MAX, Settings
 from raftcache.settings import DEFAULTS
 from raftcache.store.apply.context import StoreLimits
+from raftcache.store.collections.actions import ELEMENTS_MAX, NAME_BYTES_MAX
 from raftcache.store.state.open_transactions import WRITTEN_BYTES_MAX
 from raftcache.store.state.watch_tokens import WATCH_TOKENS_MAX
 from tests.support.paths import ROOT
