@@ -19,7 +19,20 @@ from orchestrator.progress import ProgressNotes
 from raftcache.client import Client
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.specs import RequestSpec
-from raftcache.store.collections.actions import AddEntry, Pop, Push, Remove
+from raftcache.store.collections.actions import (
+    AddEntry,
+    CreateConsumer,
+    CreateGroup,
+    DescribeStream,
+    DestroyGroup,
+    ListConsumers,
+    ListGroups,
+    ListPending,
+    Pop,
+    Push,
+    Remove,
+    RestorePending,
+)
 from tests.support.sample_collections import ACTIONS, read, write
 from tests.support.shell import BOUND_S, cluster_in, run_here
 
@@ -33,6 +46,7 @@ limits: {value: 16KiB, request: 64KiB}
 gateway: {http: auto}
 """
 LONG = [b"%0200d" % number for number in range(1_200)]
+HOUR_MS = 3_600_000
 
 
 @pytest.fixture(scope="module")
@@ -62,18 +76,32 @@ def ask(cache):
 
 @pytest.fixture
 def keys(ask, cache):
-    """Write a collection of each type, a long list, and a stream whose only entry is deleted."""
+    """Write a collection of each type, a long list, and a stream with deleted pending entries."""
     for kind in ACTIONS:
         write(ask, kind.encode(), kind)
     write(ask, b"long", "list", [Push(LONG[start : start + 200]) for start in range(0, 1_200, 200)])
     write(ask, b"empty", "stream", [AddEntry(b"", 7, 1), Remove([(7 << 64 | 1).to_bytes(16)])])
+    pending = [(number.to_bytes(16), b"ann", 2 * HOUR_MS, number) for number in range(1, 400)]
+    write(ask, b"empty", "stream", [CreateGroup(b"g", None, 1), RestorePending(b"g", pending)])
+    write(ask, b"empty", "stream", [CreateConsumer(b"g", b"bob", HOUR_MS)])
     cache.expire("long", 36_000)
     return [*cache.keys()]
 
 
+def contents(ask, keys):
+    """Return the elements of the keys, and the state of the group with idle times in hours."""
+    stream, groups, consumers, pending = (
+        ask("collection_read", key=b"empty", action=action)["rows"]
+        for action in (DescribeStream(), ListGroups(), ListConsumers(b"g"), ListPending(b"g"))
+    )
+    for row in consumers + pending:
+        row[2] = round(row[2] / HOUR_MS)
+    return [read(ask, key) for key in keys], stream, groups, consumers, pending
+
+
 @pytest.mark.feature("backup")
 def test_export_and_import_keep_elements_last_ids_and_times_to_live(cache, ask, keys, tmp_path):
-    before = [read(ask, key) for key in keys]
+    before = contents(ask, keys)
     path = str(tmp_path / "keys.jsonl")
 
     exported = json.loads(run_here("export", path, "--json")[1])
@@ -82,8 +110,8 @@ def test_export_and_import_keep_elements_last_ids_and_times_to_live(cache, ask, 
     imported = json.loads(run_here("import", path, "--json")[1])
 
     assert exported.get("keys") == imported.get("written") == len(keys), str([exported, imported])
-    assert len(Path(path).read_text().splitlines()) == len(keys) + 2
-    assert [read(ask, key) for key in keys] == before
+    assert len(Path(path).read_text().splitlines()) == len(keys) + 3
+    assert contents(ask, keys) == before
     assert [item.key for item in cache.range("", keys_only=True).items if item.ttl] == [b"long"]
 
 
@@ -113,6 +141,20 @@ def test_export_has_one_revision_of_a_key_that_changes(cache, ask, keys, monkeyp
     assert (
         found == {"pop": LONG, "failover": LONG[10:], "string": [b"text"], "deletion": []}[change]
     )
+
+
+def test_export_has_the_groups_of_the_same_revision_as_the_entries(ask, keys, monkeypatch):
+    before, send = contents(ask, keys), OneShotClient.send
+
+    def disturbed(client, spec, timeout=None):
+        if isinstance(spec.fields.get("action"), ListPending):
+            write(ask, b"empty", "stream", [DestroyGroup(b"g")])
+        return send(client, spec, timeout)
+
+    monkeypatch.setattr(OneShotClient, "send", disturbed)
+    assert run_here("export", "groups")[0] == run_here("import", "groups")[0] == 0
+
+    assert contents(ask, keys) == before
 
 
 def test_csv_refuses_collections_and_leaves_no_file(keys):
@@ -179,7 +221,7 @@ def test_routes_name_the_type_or_work(shell, keys):
 
 @pytest.mark.parametrize("source", ["running", "stopped", "memory"])
 def test_backup_restores_collections(shell, cache, ask, keys, tmp_path, source):
-    before = [read(ask, key) for key in keys]
+    before = contents(ask, keys)
     path = str(tmp_path / "backup")
 
     if source == "running":
@@ -194,7 +236,7 @@ def test_backup_restores_collections(shell, cache, ask, keys, tmp_path, source):
     shell.document("snapshot", "restore", path, "--wipe")
     shell.document("up")
 
-    assert [read(ask, key) for key in keys] == before
+    assert contents(ask, keys) == before
 
 
 @pytest.mark.usefixtures("keys")

@@ -12,6 +12,11 @@ from orchestrator.admin.data.files.rows import BadLine
 LIST = {"key": "k", "type": "list", "elements": ["a"]}
 FIRST = LIST | {"length": 2}
 STREAM = {"key": "k", "type": "stream", "elements": [["2-0", ["f", "v"]]]}
+GROUP = ["group", "g", "0-0", None]
+
+
+def groups(*records):
+    return {"key": "k", "type": "stream", "length": 1, "last_id": "2-0", "consumer_groups": records}
 
 
 def read(*lines):
@@ -42,6 +47,19 @@ def read(*lines):
         ([STREAM | {"last_id": f"{2**64}-0"}], "is no ID"),
         ([STREAM | {"elements": [["0-0", ["f", "v"]]]}], "is no ID"),
         ([STREAM | {"elements": [["1-0", ["f"]]]}], "needs fields"),
+        ([STREAM | {"entries_added": 0}], "can't be less than the length"),
+        ([STREAM | {"max_deleted_id": "x"}], "is no ID"),
+        ([LIST | {"consumer_groups": [GROUP]}], "only a stream has `consumer_groups`"),
+        ([STREAM | {"consumer_groups": [GROUP]}], "lines of their own"),
+        ([groups(GROUP)], "ends before the line with the `elements`"),
+        ([groups(GROUP), STREAM], "line 2: `groups_offset` is 0, but .* have 1 "),
+        ([STREAM | {"groups_offset": 1}], "have 0 records"),
+        ([groups(GROUP, GROUP)], "exactly one record"),
+        ([groups(["consumer", "g", "ann", 0])], "exactly one record"),
+        ([groups(GROUP[:3])], "each record"),
+        ([groups(GROUP, ["consumer", "g", "ann", 2**63])], "each record"),
+        ([groups(GROUP, ["consumer", "g", "n" * 1_025, 0])], "at most 1,024 bytes"),
+        ([groups(GROUP, ["pending", "g", "0-0", "ann", 0, 1])], "is no ID"),
     ],
 )
 def test_mistake_is_named(lines, message):

@@ -10,6 +10,7 @@ import msgspec
 from raftcache.common.stream_entries import fields_of, id_text
 from raftcache.store.collections.actions import CollectionType
 from raftcache.store.collections.streams import pack_id
+from raftcache.store.collections.values import NO_ID
 
 from .parts import Part
 from .rows import from_base64, to_base64
@@ -80,6 +81,11 @@ def parse_id(text: str) -> bytes:
     if not 0 < max(numbers) < 2**64:
         raise ValueError(f"{text[:50]!r} is no ID of an entry, such as 1700000000000-0")
     return pack_id(*numbers)
+
+
+def parse_id_or_zero(text: str) -> bytes:
+    """Like :func:`parse_id`, but also accept 0-0, which precedes all entries."""
+    return NO_ID if text == "0-0" else parse_id(text)
 
 
 def _write_score(score: float) -> float | str:

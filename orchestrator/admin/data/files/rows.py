@@ -38,12 +38,12 @@ class Row(msgspec.Struct, frozen=True, order=True, gc=False):
     @property
     def is_last(self) -> bool:
         """Whether it completes its key."""
-        return self.part is None or self.part.end == self.part.length
+        return self.part is None or self.part.is_last
 
     @property
     def size(self) -> int:
         """The bytes of the key, and of the value or the elements."""
-        return len(self.key) + (sum(map(len, self.part.strings)) if self.part else len(self.value))
+        return len(self.key) + (self.part.size if self.part else len(self.value))
 
     @property
     def queue(self) -> bytes:

@@ -11,7 +11,10 @@ from itertools import count, repeat
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
+from ..files.group_records import Group
+from ..files.parts import Part
 from ..files.rows import Row
 from .sides import Chunk
 
@@ -35,6 +38,9 @@ class Fingerprint(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The monotonic time at which the key expires."""
     was_kept: bool
     """Whether the destination already had a key with this name, and kept it."""
+    groups_digest: int | None = None
+    counters_digest: int | None = None
+    """These two digests of a stream are None if its server is too old or hides the data."""
 
 
 _decode: Final = msgspec.msgpack.Decoder(list[Fingerprint]).decode
@@ -49,7 +55,7 @@ class Fingerprinter:
 
     def __init__(self, database: int) -> None:
         self._database = database
-        self._sum = 0
+        self._sum = self._groups_sum = self._counters_sum = 0
 
     def completed_by(self, chunk: Chunk, kept: Container[bytes] = ()) -> Iterator[Fingerprint]:
         """Add a chunk's rows, and yield a fingerprint for each key that is now complete.
@@ -58,11 +64,31 @@ class Fingerprinter:
         """
         for row in chunk.rows:
             self._sum += _digest(row)
+            if row.part and row.part.groups:
+                self._add_groups(row.part)
             if row.is_last:
                 deadline = None if row.ttl_ms is None else chunk.read_at + row.ttl_ms / 1_000
                 digest = self._sum & _DIGEST_MASK
-                yield Fingerprint(self._database, row.key, digest, deadline, row.key in kept)
-                self._sum = 0
+                key = Fingerprint(self._database, row.key, digest, deadline, row.key in kept)
+                yield self._with_stream_digests(key, row.part) if row.part else key
+                self._sum = self._groups_sum = self._counters_sum = 0
+
+    def _add_groups(self, part: Part) -> None:
+        """Add the records of consumer groups, without their idle times, which keep growing."""
+        for record in part.groups:
+            if isinstance(record, Group):
+                self._counters_sum += hash(_encode(record))
+                self._groups_sum += hash(_encode(replace(record, entries_read=None)))
+            else:
+                self._groups_sum += hash(_encode(replace(record, idle_ms=0)))
+
+    def _with_stream_digests(self, key: Fingerprint, last: Part) -> Fingerprint:
+        if last.counters or last.groups_offset:
+            key = replace(key, groups_digest=self._groups_sum & _DIGEST_MASK)
+        if last.counters:
+            digest = self._counters_sum + hash(_encode(last.counters))
+            key = replace(key, counters_digest=digest & _DIGEST_MASK)
+        return key
 
 
 def _digest(row: Row) -> int:

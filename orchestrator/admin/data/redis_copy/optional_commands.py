@@ -34,7 +34,7 @@ class Check(Enum):
     FUNCTIONS = "functions", _READING, ("FUNCTION LIST",)
     FIELD_TTLS = "expiring hash fields", _READING, ("HPTTL",)
     STREAMS = "the consumer groups and last IDs of streams", _ALL, ("XINFO STREAM",)
-    GROUP_NAMES = "the names of consumer groups", _READING, ("XINFO GROUPS",)
+    GROUPS = "the state of consumer groups", _ALL, ("XINFO GROUPS", "XINFO CONSUMERS", "XPENDING")
     EVICTIONS = "whether the export has evicted other keys", Procedure.EXPORT, ("INFO stats",)
     COMMANDS_IN_USE = "the commands in use", Procedure.DRY_RUN, ("INFO commandstats",)
     CALL_SIZES = (

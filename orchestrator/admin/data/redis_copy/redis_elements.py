@@ -105,9 +105,14 @@ def _read_page(
         reply = accepted(server.read("LRANGE", name, position, end - 1))
         return part_of(kind, reply), end if reply else None
     page = part_of(kind, accepted(server.read("XRANGE", name, position, "+", "COUNT", wanted)))
-    if page.last_id in {b"", _HIGHEST_ID}:
-        return page, None
-    return page, id_text((int.from_bytes(page.last_id) + 1).to_bytes(len(_HIGHEST_ID)))
+    return page, id_after(page.last_id) if page.members else None
+
+
+def id_after(entry_id: bytes) -> str | None:
+    """Return the next possible ID of a stream, or None after the highest ID."""
+    if entry_id == _HIGHEST_ID:
+        return None
+    return id_text((int.from_bytes(entry_id) + 1).to_bytes(len(_HIGHEST_ID)))
 
 
 class SpooledCollection:

@@ -5,8 +5,6 @@ from hashlib import sha256
 from itertools import chain, starmap
 from typing import Any, Final
 
-from raftcache.common.stream_entries import fields_of, id_text
-
 from ....display import shorten
 from ....errors import CheckFailed
 from ..files.parts import Part
@@ -16,9 +14,11 @@ from .optional_commands import Check
 from .redis_elements import LENGTH_COMMANDS
 from .resp import RedisCommand
 from .server import RedisServer, RedisUnavailable, Refusal
+from .stream_commands import StreamCommands
 
 _STAGING_MS: Final = 3_600_000
 """A staging key outlives its last addition, and its collection's time to live, by this time."""
+_MISSING_KEY_ERRORS: Final = ("no such key", "NOGROUP", "requires the key to exist")
 
 
 def check_destination(server: RedisServer, findings: Findings) -> None:
@@ -51,6 +51,9 @@ class RedisWriter:
         """The collections that may have a staging key in the selected database."""
         self._existing: set[bytes] = set()
         """The collections whose remaining parts are skipped, because Redis has their names."""
+        self._streams = StreamCommands(server)
+        self._first_groups: dict[bytes, bytes] = {}
+        """The first consumer group of each unfinished stream. An eviction would remove it."""
 
     def close(self) -> None:
         """Delete the staging keys of unfinished collections, if Redis can still be reached."""
@@ -64,7 +67,7 @@ class RedisWriter:
         self._server.read("PING")  # Unlike a write, it reconnects after an idle timeout.
         if refusal := self._server.select(database):
             raise self._server.refused(f"SELECT {database}", refusal)
-        self._begin([row.key for row in rows if row.part and not row.part.offset])
+        self._begin([row.key for row in rows if row.part and row.part.is_first])
         wanted = [row for row in rows if row.key not in self._existing]
         # A pipeline continues after an error, so nothing is renamed before these have succeeded.
         self._stage([(row, row.part) for row in wanted if row.part])
@@ -95,14 +98,27 @@ class RedisWriter:
         lengths = self._send(
             [(LENGTH_COMMANDS[part.type], _staging_name(name)) for name, part in newest.items()]
         )
+        without_groups = self._streams_that_lost_groups(parts)
         for (name, part), length in zip(newest.items(), lengths, strict=True):
-            if length != part.end:
+            if length != part.end or name in without_groups:
                 shown = shorten(name.decode(errors="replace"))
                 raise CheckFailed(
                     f"{self._server.address} has evicted or lost the unfinished copy of the "
                     f"{part.type} {shown!r}, so that key was not written",
                     hint="raise maxmemory in Redis",
                 )
+
+    def _streams_that_lost_groups(self, parts: list[tuple[Row, Part]]) -> set[bytes]:
+        """Find evictions before the first entry of a stream, which its length does not show."""
+        for row, part in parts:
+            if part.is_first and part.groups:
+                self._first_groups[row.key] = part.groups[0].group
+        names = [row.key for row, part in parts if part.is_last and part.groups_offset]
+        replies = self._send(
+            [("XPENDING", _staging_name(name), self._first_groups.pop(name)) for name in names]
+        )
+        pairs = zip(names, replies, strict=True)
+        return {name for name, reply in pairs if isinstance(reply, Refusal)}
 
     def _staging_commands(self, row: Row, part: Part) -> list[RedisCommand]:
         """Return the commands that add a part to the staging key of its collection.
@@ -111,7 +127,8 @@ class RedisWriter:
         a ``volatile-`` policy, which would then evict the staging key instead of other keys.
         """
         name = _staging_name(row.key)
-        commands = _additions(name, part)
+        additions = self._streams.additions if part.type == "stream" else _additions
+        commands = [*additions(name, part)]
         if row.ttl_ms is not None or not self._may_evict_expiring_keys:
             commands.append(("PEXPIRE", name, (row.ttl_ms or 0) + _STAGING_MS))
         return commands
@@ -134,9 +151,13 @@ class RedisWriter:
         replies = self._server.send_all(commands)
         for command, reply in zip(commands, replies, strict=True):
             # A staging key may have expired or been evicted. The comparison finds out which.
-            if isinstance(reply, Refusal) and "no such key" not in reply.message:
+            if isinstance(reply, Refusal) and not _is_about_missing_key(reply):
                 raise self._server.refused(command[0], reply)
         return replies
+
+
+def _is_about_missing_key(refusal: Refusal) -> bool:
+    return any(text in refusal.message for text in _MISSING_KEY_ERRORS)
 
 
 def _may_evict_expiring_keys(server: RedisServer) -> bool:
@@ -166,14 +187,4 @@ def _additions(name: bytes, part: Part) -> list[RedisCommand]:
         return [("RPUSH" if part.type == "list" else "SADD", name, *part.members)]
     if part.type == "zset":
         return [("ZADD", name, *chain(*zip(part.values, part.members, strict=True)))]
-    elements = zip(part.members, part.values, strict=True)
-    if part.type == "hash":
-        return [("HSET", name, *chain(*elements))]
-    commands: list[RedisCommand] = [
-        ("XADD", name, id_text(entry_id), *(fields_of(value) or (b"value", value)))
-        for entry_id, value in elements
-    ]
-    if part.lacks_last_entry:
-        last_id = id_text(part.last_id)
-        commands += [("XADD", name, last_id, "", ""), ("XDEL", name, last_id)]
-    return commands
+    return [("HSET", name, *chain(*zip(part.members, part.values, strict=True)))]

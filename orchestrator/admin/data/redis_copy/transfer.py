@@ -167,6 +167,10 @@ class Transfer:
         """Describe how a key differs from what was copied, or return "" if it is equal."""
         if copied.digest != key.digest:
             return "different value"
+        if _are_known_to_differ(copied.groups_digest, key.groups_digest):
+            return "different consumer groups"
+        if _are_known_to_differ(copied.counters_digest, key.counters_digest):
+            return "different counters of the stream"
         if copied.deadline is None or key.deadline is None:
             is_equal = copied.deadline == key.deadline
         else:
@@ -222,3 +226,7 @@ class Transfer:
         if chunk.rows and (part := chunk.rows[-1].part) and part.end < part.length:
             progress += f", and {part.end:,} of {part.length:,} elements of a {part.type}"
         self._notes.say(progress)
+
+
+def _are_known_to_differ(digest: int | None, other: int | None) -> bool:
+    return digest is not None and other is not None and digest != other

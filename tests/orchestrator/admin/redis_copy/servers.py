@@ -1,7 +1,10 @@
 """Real Redis servers with sample data, and an independent way to compare their contents."""
 
+import io
 from contextlib import contextmanager
 
+from orchestrator.admin.data.redis_copy.resp import read_replies
+from orchestrator.admin.data.redis_copy.transfer import Transfer
 from tests.support.redis_gateway import Wire, redis_server
 
 DAY_MS = 86_400_000
@@ -45,8 +48,21 @@ class Server(Wire):
             items = self.strings("HGETALL", name)
             value = dict(zip(items[::2], items[1::2], strict=True))
         if kind == b"+stream\r\n":
-            value += self.ask("XINFO", "STREAM", name).split(b"last-generated-id")[1].split()[1]
+            value = value, self._stream_state(name)
         return kind, value, round(int(self.ask("PTTL", name)[1:]) / DAY_MS)
+
+    def _stream_state(self, name):
+        """Return the IDs, counters and groups of a stream, with idle times in days."""
+        state = [self.ask("XINFO", "STREAM", name).split(b"last-generated-id")[1]]
+        for group in self._array("XINFO", "GROUPS", name):
+            consumers = self._array("XINFO", "CONSUMERS", name, group[1])
+            pending = self._array("XPENDING", name, group[1], "-", "+", 2**31)
+            state += [group, *(consumer[:4] for consumer in consumers)]
+            state += [(*names, round(idle / DAY_MS), count) for *names, idle, count in pending]
+        return state
+
+    def _array(self, *command):
+        return read_replies(io.BytesIO(self.ask(*command)), 1, AssertionError)[0]
 
     def fill(self):
         """Write keys of all types and with unusual contents to database 0."""
@@ -69,6 +85,7 @@ class Server(Wire):
             ("ZADD", "long-zset", "-inf", "low", *(n / 3 for n in range(2 * LONG))),
             *(f"XADD long-stream {n // 3 + 1}-* f {n}" for n in range(LONG)),
             f"XADD long-stream {2**64 - 1}-{2**64 - 1} f last",
+            *("XGROUP CREATE long-stream g 0", "XREADGROUP GROUP g ann STREAMS long-stream >"),
         )
 
 
@@ -76,6 +93,11 @@ class Server(Wire):
 def running_redis(folder, *options, file=None):
     with redis_server(folder, *options, file=file) as port, Server(port) as server:
         yield server
+
+
+def after_the_copy(monkeypatch, action):
+    copy = Transfer.copy
+    monkeypatch.setattr(Transfer, "copy", lambda *arguments: (copy(*arguments), action()))
 
 
 def problems(document):

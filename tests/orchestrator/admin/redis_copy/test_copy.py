@@ -6,13 +6,12 @@ from orchestrator.admin.data import client
 from orchestrator.admin.data.redis_copy.cluster_side import ClusterWriter
 from orchestrator.admin.data.redis_copy.redis_writer import RedisWriter
 from orchestrator.admin.data.redis_copy.server import RedisServer
-from orchestrator.admin.data.redis_copy.transfer import Transfer
 from orchestrator.errors import TryAgain
 from raftcache.client import Client
 from tests.support.shell import cluster_in
 from tests.support.waiting import BOUND_S, wait_until
 
-from .servers import DAY_MS, LONG, problems
+from .servers import DAY_MS, LONG, after_the_copy, problems
 
 pytestmark = pytest.mark.processes
 
@@ -37,11 +36,6 @@ def cache(shell):
         cache.session()  # Wait until the node accepts the newest command version.
         cache.delete_range("")
         yield cache
-
-
-def after_the_copy(monkeypatch, action):
-    copy = Transfer.copy
-    monkeypatch.setattr(Transfer, "copy", lambda *arguments: (copy(*arguments), action()))
 
 
 def test_round_trip_with_a_read_only_user_is_equal(shell, source, target, monkeypatch):
@@ -113,7 +107,7 @@ def test_everything_that_is_not_copied_is_named(shell, source, cache):
         *(
             "PFADD visitors a",
             "XADD s * f 1",
-            "XGROUP CREATE s g 0",
+            f"XGROUP CREATE s {'g' * 1_025} 0",
             "XGROUP CREATE t g 0 MKSTREAM",
         ),
         *("SET twice first", "SELECT 1", "SET twice second", "SELECT 16", "SET a 1"),
@@ -122,12 +116,11 @@ def test_everything_that_is_not_copied_is_named(shell, source, cache):
         "name_too_long": ["n" * 2297],
         "value_too_large": ["large", "large-end"],
         "functions": ["library"],
-        "consumer_group": ["s", "t"],
-        "unused_stream": ["t"],
+        "consumer_group": ["s"],
         "name_conflict": ["twice"],
         "no_database": ["database 16"],
     }
-    assert (cache.count(), cache.get("redis/0/twice")) == (4, b"first")
+    assert (cache.count(), cache.get("redis/0/twice")) == (5, b"first")
 
 
 def test_comparison_says_which_side_has_changed(shell, source, cache, monkeypatch):

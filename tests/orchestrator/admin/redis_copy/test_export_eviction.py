@@ -27,6 +27,10 @@ COLLECTIONS = {
     "zset": ["ZADD key 1 a 2 b 3 c 4 d 5 e"],
     "stream": [*(f"XADD key {n}-0 f 1" for n in range(1, 5)), "XDEL key 4-0"],
     "empty stream": ["XADD key MAXLEN 0 7-7 f 1"],
+    "consumer groups": [
+        *("XADD key 1-0 f 1", "XGROUP CREATE key g 0", "XGROUP CREATE key h 0"),
+        "XREADGROUP GROUP g ann STREAMS key >",
+    ],
 }
 JOBS = 3_000
 JOB_BYTES = 1_000

@@ -18,7 +18,8 @@ OPTIONAL = sorted({*WITHOUT_CHECK, *(command for check in Check for command in c
 REQUIRED = {
     *("SCAN", "TYPE", "PTTL", "STRLEN", "LLEN", "HLEN", "SCARD", "ZCARD", "XLEN", "GET"),
     *("LRANGE", "HGETALL", "SMEMBERS", "ZRANGE", "XRANGE", "HSCAN", "SSCAN", "ZSCAN"),
-    *("SET", "RPUSH", "HSET", "SADD", "ZADD", "XADD", "XDEL", "DEL"),
+    *("SET", "RPUSH", "HSET", "SADD", "ZADD", "XADD", "DEL"),
+    *("XCLAIM", "XGROUP", "XSETID", "XTRIM"),
     *("PEXPIRE", "PERSIST", "RENAMENX"),
 }
 

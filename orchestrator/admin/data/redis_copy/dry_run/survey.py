@@ -10,10 +10,13 @@ from raftcache.common.job_systems.names import CACHE_TYPES, JobNames
 from raftcache.operations import PINNED_SUFFIX, REDIS_PREFIXES
 from raftcache.settings import LimitSettings
 from raftcache.sizing import DEADLINE_BYTES, RECORD_BYTES
+from raftcache.store.collections.actions import CreateGroup
 from raftcache.store.collections.execute import execute
 
 from .....display import counted, shorten
 from .....units import format_size, write_size
+from ...files.group_records import Group
+from ...files.parts import Part
 from ...files.rows import Row
 from ..cluster_side import VALUE_BYTES_MAX
 from ..findings import Findings
@@ -149,6 +152,16 @@ class Survey:
         return amounts
 
 
+def _part_bytes(part: Part) -> int:
+    actions = part.actions()
+    if part.groups and not isinstance(part.groups[0], Group):  # It continues an earlier part.
+        actions.insert(0, CreateGroup(part.groups[0].group, creates_stream=True))
+    collection = None
+    for action in actions:
+        collection, _ = execute(part.type, collection, action)
+    return len(collection or b"")
+
+
 def _memory_bytes(database: int, row: Row) -> int:
     """Return how many bytes of ``cache.max_bytes`` a row would use.
 
@@ -156,10 +169,7 @@ def _memory_bytes(database: int, row: Row) -> int:
     """
     size = len(row.value)
     if row.part is not None:
-        collection = None
-        for action in row.part.actions():
-            collection, _ = execute(row.part.type, collection, action)
-        size = len(collection or b"")
+        size = _part_bytes(row.part)
     if row.is_last:
         size += RECORD_BYTES + len(REDIS_PREFIXES[database]) + len(row.key)
         size += 0 if row.ttl_ms is None else DEADLINE_BYTES
