@@ -23,6 +23,7 @@ class StreamCommands:
     def __init__(self, server: RedisServer) -> None:
         self._has_counters = not server.is_older_than(redis="7.0", valkey="7.0")
         self._creates_consumers = not server.is_older_than(redis="6.2", valkey="6.2")
+        self._allows_low_last_id = server.is_older_than(redis="7.2", valkey="7.2")
 
     def additions(self, name: bytes, part: Part) -> Iterator[RedisCommand]:
         """Yield the commands that add a part to the stream ``name``."""
@@ -59,8 +60,10 @@ class StreamCommands:
 
     def _finish(self, name: bytes, part: Part) -> Iterator[RedisCommand]:
         if self._has_counters and part.counters:
-            # One XSETID refuses a deleted ID above the last ID, although a stream can have both.
+            # Only Redis 7.0 can have a last ID below a deleted ID, and that takes two commands.
             deleted_id = part.counters.max_deleted_id
+            if not self._allows_low_last_id:
+                deleted_id = min(deleted_id, part.last_id)
             highest_id = max(deleted_id, part.last_id)
             yield "XSETID", name, id_text(highest_id), "MAXDELETEDID", id_text(deleted_id)
         yield "XSETID", name, id_text(part.last_id), *self._entries_added(part)

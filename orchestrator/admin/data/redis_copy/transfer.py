@@ -223,7 +223,11 @@ class Transfer:
             yield chunk
 
     def _report(self, progress: str, chunk: Chunk) -> None:
-        if chunk.rows and (part := chunk.rows[-1].part) and part.end < part.length:
+        part = chunk.rows[-1].part if chunk.rows else None
+        if part and part.groups:
+            count = part.groups_offset + len(part.groups)
+            progress += f", and {count:,} groups, consumers and pending entries of a stream"
+        elif part and not part.is_last:
             progress += f", and {part.end:,} of {part.length:,} elements of a {part.type}"
         self._notes.say(progress)
 
