@@ -73,6 +73,18 @@ def test_round_trip_through_a_file_is_equal(shell, source, target, tmp_path, mon
     assert shell.document("export", target.url)["kept"] == 1
 
 
+def test_dry_run_accepts_groups_and_counts_their_memory(shell, source, tmp_path):
+    settings = tmp_path / "cluster.yaml"
+    settings.write_text("cache: {max_bytes: 1MiB}\ngateway: {redis: auto}")
+    dry_run = "import", source.url, "--dry-run", "--file", str(settings)
+    source.run(*STREAMS["long"], "XGROUP CREATE s late 0")
+    assert problems(shell.document(*dry_run)) == {}
+
+    source.run(f"XREADGROUP GROUP late {'n' * NAME_BYTES_MAX} STREAMS s >")
+
+    assert problems(shell.document(*dry_run, code=1)) == {"too_little_memory": ["cache.max_bytes"]}
+
+
 @pytest.mark.parametrize("change", CHANGES)
 def test_comparison_notices_a_changed_group(shell, source, monkeypatch, change):
     source.run(*QUEUE)

@@ -65,11 +65,11 @@ def test_own_commands_and_administration_are_no_problem(source):
 def test_missing_commands_are_named(source):
     source.run("SETBIT bits 1 1", "XADD s * f 1", "XINFO STREAM s", "CLIENT TRACKING off")
     assert problems(check(source.url, code=1)) == {
-        "missing_command": ["CLIENT TRACKING", "SETBIT", "XINFO STREAM"],
+        "missing_command": ["CLIENT TRACKING", "SETBIT"],
     }
 
 
-@pytest.mark.parametrize("command", ["XINFO STREAM s", "XINFO GROUPS s", "FUNCTION LIST"])
+@pytest.mark.parametrize("command", ["OBJECT ENCODING s", "FUNCTION LIST"])
 def test_scans_and_earlier_dry_runs_hide_no_call_of_a_program(source, command):
     source.run("XADD s * f 1", "SCAN 0", command)
     for _ in range(2):

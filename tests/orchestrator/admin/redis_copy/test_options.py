@@ -78,7 +78,8 @@ def test_impossible_mapping_is_refused(mappings):
 
 def test_subcommands_are_checked():
     assert all(map(is_supported, ["GET", "CLIENT", "CLIENT LIST", "SCRIPT LOAD", "MEMORY USAGE"]))
-    assert not any(map(is_supported, ["SORT", "CLIENT TRACKING", "SCRIPT DEBUG", "XINFO STREAM"]))
+    assert not any(map(is_supported, ["SORT", "CLIENT TRACKING", "SCRIPT DEBUG", "PFDEBUG"]))
+    assert all(map(is_supported, ["XINFO", "XINFO STREAM", "XGROUP CREATE", "PFADD"]))
 
 
 @pytest.mark.parametrize("magic", [b"REDIS0010", b"VALKEY080"])

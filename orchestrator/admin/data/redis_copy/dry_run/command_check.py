@@ -20,8 +20,6 @@ _ADMINISTRATION: Final = {
 """Operators, monitors and replicas send these commands. A program rarely depends on them."""
 _RESET: Final = "CONFIG RESETSTAT"
 """Users send this command before they repeat a dry run, and Redis counts it."""
-_BEFORE_XINFO_STREAM: Final = ("TYPE", "XLEN", "XRANGE", "PTTL")
-"""An import sends all these commands before each of its calls of ``XINFO STREAM``."""
 _BLOCKING_POPS: Final = (
     *("BLMOVE", "BLMPOP", "BLPOP", "BRPOP", "BRPOPLPUSH", "BZMPOP", "BZPOPMAX", "BZPOPMIN"),
 )
@@ -92,7 +90,7 @@ def check_commands(server: RedisServer, statistics: Statistics, findings: Findin
 def _may_be_from_import(name: str, statistics: Statistics, probes: set[str]) -> bool:
     """Return whether an earlier import or dry run may have sent all calls of a command.
 
-    Redis' statistics also count the commands that the import itself sends, such as ``XINFO``.
+    Redis' statistics also count the commands that the import itself sends, such as ``HPTTL``.
     """
     calls = statistics.calls
     # Without INFO, a copy asks for the functions, and for the times to live of each part of a hash.
@@ -101,13 +99,7 @@ def _may_be_from_import(name: str, statistics: Statistics, probes: set[str]) -> 
     hashes_read = calls.get("HGETALL", 0) + calls.get("HSCAN", 0)
     if name == "HPTTL" and statistics.refused_infos and calls[name] <= hashes_read:
         return True
-    if "SCAN" not in calls:
-        return False
-    if name in probes:
-        return True
-    streams_read_max = min(calls.get(command, 0) for command in _BEFORE_XINFO_STREAM)
-    # Redis 6 does not count subcommands separately.
-    return name in {"XINFO", "XINFO STREAM"} and calls[name] <= streams_read_max
+    return "SCAN" in calls and name in probes
 
 
 def is_supported(name: str) -> bool:
