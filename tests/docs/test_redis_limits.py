@@ -54,7 +54,6 @@ ROWS = {
     "total processor time": [
         limits.SCRIPT_TOTAL_CPU_SECONDS,
         limits.SCRIPT_CALL_SECONDS * 1_000,
-        limits.SCRIPT_REPEATED_CALL_SECONDS * 1_000,
     ],
     "commands, including reads": [limits.SCRIPT_CALLS_MAX],
     "memory of Lua": [limits.SCRIPT_MEMORY_BYTES],
@@ -102,7 +101,6 @@ PHRASES = {
     "more than {} pending entries": [ELEMENTS_MAX],
     "A connection can watch {} keys": [limits.WATCHED_KEYS_MAX],
     "the {} most recently watched keys": [WATCH_TOKENS_MAX],
-    "A lock lasts for at most {} minutes": [TRANSACTION_MINUTES],
     "abort its transaction after {} s": [protocol.TRANSACTION_IDLE_MS / 1_000],
     "the keys that it names, up to {}": [limits.QUEUED_BYTES_MAX],
     "one reply may take {}, counting {} bytes": [

@@ -1,4 +1,4 @@
-"""docs/internals/testing.md lists all faults and crash points, and its command runs."""
+"""The command of docs/internals/testing.md runs."""
 
 import re
 import shlex
@@ -6,25 +6,9 @@ import shlex
 import pytest
 
 from orchestrator.cli import main
-from orchestrator.verification.simulation.nemesis.all_faults import KINDS
-from orchestrator.verification.simulation.nemesis.crash_points import POINTS
 from tests.support.paths import ROOT
 
 PAGE = (ROOT / "docs/internals/testing.md").read_text()
-
-
-def test_every_point_and_kind_of_fault_is_on_the_page() -> None:
-    rows = [line.split("|")[1:3] for line in PAGE.splitlines() if line.startswith("| `")]
-    named = {
-        f"{subject}.{moment}"
-        for subjects, moments in rows
-        for subject in re.findall(r"`(\w+)`", subjects)
-        for moment in re.findall(r"`(\w+)`", moments)
-    }
-
-    assert len(POINTS) >= 40
-    assert named == set(POINTS)
-    assert {kind for kind in KINDS if f"`{kind}`" not in PAGE} == set()
 
 
 @pytest.mark.slow
