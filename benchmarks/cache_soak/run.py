@@ -13,9 +13,11 @@ from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.render.sizes import disk_bytes, disk_gib, memory_bytes
 from orchestrator.hosting.temporary import NODES, TemporaryCluster
+from orchestrator.verification.chaos.jobs.consumer_group import ConsumerGroup
 from orchestrator.verification.chaos.jobs.gateways import GATEWAYS, Gateways
 from orchestrator.verification.chaos.jobs.large_transactions import LargeTransactions
 from orchestrator.verification.chaos.scenario import JOB_DATABASE
+from orchestrator.verification.checker.consumer_group import check_consumer_group
 from orchestrator.verification.checker.large_transactions import check_large_transactions
 from raftcache.errors import RequestError
 from raftcache.settings import KIB, MIB
@@ -25,6 +27,7 @@ from . import backups, volumes
 from .backlog import REFUSALS, Backlog
 from .clients import HOLDERS, PATIENCE_SECONDS, WATCHERS, Holder, Holders, Watcher, Worker, Writer
 from .collector import Collector
+from .consumer_group import StreamConsumer, StreamProducer
 from .findings import Findings
 from .jobs import Jobs
 from .result import Fault, Result
@@ -141,6 +144,7 @@ class Soak:
             for name, db in zip(GATEWAYS, (0, JOB_DATABASE), strict=True)
         ]
         self._transactions = transactions = LargeTransactions()
+        self._group = group = ConsumerGroup()
         producer, consumer = (gateways.connect(name, JOB_DATABASE) for name in GATEWAYS)
         self._backlog = Backlog(producer, consumer, findings)
         self._workers: list[Worker] = [
@@ -149,6 +153,11 @@ class Soak:
             *self._jobs.pushers,
             *(
                 TransactionWriter(gateways.connect(name, JOB_DATABASE), findings, transactions)
+                for name in GATEWAYS
+            ),
+            StreamProducer(gateways.connect(GATEWAYS[0], JOB_DATABASE), findings, group),
+            *(
+                StreamConsumer(gateways.connect(name, JOB_DATABASE), findings, group)
                 for name in GATEWAYS
             ),
             *(Holder(endpoints, findings, holders) for _ in range(HOLDERS)),
@@ -161,6 +170,8 @@ class Soak:
         """Run to the end, or to the first violation."""
         try:
             with self._measured():
+                with closing(self._gateways.connect(GATEWAYS[0], JOB_DATABASE)) as connection:
+                    self._group.create(connection)
                 with _running([self._backlog, *self._jobs.poppers]):
                     self._await_more(REFUSALS, 0)
                     self._apply_load()
@@ -229,7 +240,12 @@ class Soak:
         self._jobs.check()
         with closing(self._gateways.connect(GATEWAYS[0], JOB_DATABASE)) as connection:
             self._transactions.observe(connection)
-        for violation in check_large_transactions(self._transactions.history):
+            self._group.drain(connection)
+        self.findings.count("stream entries delivered", self._group.history.count_delivered())
+        for violation in (
+            *check_large_transactions(self._transactions.history),
+            *check_consumer_group(self._group.history),
+        ):
             self.findings.violation(violation)
 
     def _inject_faults(self) -> None:

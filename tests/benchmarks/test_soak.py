@@ -45,6 +45,7 @@ def test_a_full_cache_under_faults_stays_within_its_bounds_and_loses_nothing(tmp
     assert result["counts"]["collections read and compared"] > 0
     assert result["counts"]["backlog pushes refused"] > 0
     assert result["counts"]["job elements popped"] >= result["counts"]["job elements pushed"] > 0
+    assert result["counts"]["stream entries delivered"] > result["counts"]["stream entries added"]
     for usage in (result["memory"], result["disk"]):
         assert [max(peaks) > 16 for peaks in usage["peaks_mib"].values()] == [True] * 3
     assert (tmp_path / "soak.svg").read_text().count("<polyline") == 6

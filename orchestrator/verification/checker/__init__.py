@@ -16,6 +16,7 @@
 - ``work_queue``: what became of the jobs of a work queue.
 - ``redis_jobs``: what became of elements and messages that were sent through Redis gateways.
 - ``large_transactions``: whether their large transactions were applied once or not at all.
+- ``consumer_group``: what became of the entries of a stream that a consumer group has read.
 - ``collection_model``, ``collection_search``: lists, hashes, sets and sorted sets.
 
 Nothing here imports ``raftcache``: a checker that shared code with the product would share its

@@ -9,7 +9,7 @@ Elements and messages have unique names, and all times are seconds of one clock.
 
 import math
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import combinations
 from typing import Final, Literal
 
@@ -70,13 +70,18 @@ class JobHistory(msgspec.Struct):
 
 def check_redis_jobs(history: JobHistory) -> list[str]:
     """Return a sentence for each kind of violation, with the first names that show it."""
+    damaged = [("an element or a message was damaged", name) for name in history.damaged]
+    violations = (*_of_elements(history), *_of_messages(history), *damaged)
+    return describe_violations(violations, len(history.sent))
+
+
+def describe_violations(violations: Iterable[tuple[str, str]], total: int) -> list[str]:
+    """Summarize pairs of a kind of violation and a name, in one sentence for each kind."""
     found: defaultdict[str, dict[str, None]] = defaultdict(dict)
-    for what, name in (*_of_elements(history), *_of_messages(history)):
+    for what, name in violations:
         found[what][name] = None
-    if history.damaged:
-        found["an element or a message was damaged"] = dict.fromkeys(history.damaged)
     return [
-        f"{what} ({len(names):,} of {len(history.sent):,}: {', '.join([*names][:_SHOWN_MAX])})"
+        f"{what} ({len(names):,} of {total:,}: {', '.join([*names][:_SHOWN_MAX])})"
         for what, names in found.items()
     ]
 

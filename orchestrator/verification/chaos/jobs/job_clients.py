@@ -74,7 +74,7 @@ class JobClient:
         self._gateway = gateway
         self.connection = connection
         self._history = history
-        self._chance = chance
+        self.chance = chance
         self.stop = Event()
         self.has_filled = Event()
         """Set when the cache has refused a push of this client."""
@@ -86,7 +86,7 @@ class JobClient:
             while not self.stop.is_set():
                 with suppress(RequestError):
                     step(self)
-                self.stop.wait(self._chance.uniform(0, PAUSE_S_MAX))
+                self.stop.wait(self.chance.uniform(0, PAUSE_S_MAX))
         finally:
             self.connection.close()
 
@@ -95,9 +95,9 @@ class JobClient:
 
         Then fill the remaining memory with smaller and smaller elements, and pause.
         """
-        size = draw_job_bytes(self._chance)
+        size = draw_job_bytes(self.chance)
         while self._push(size) and not self.stop.is_set():
-            size = draw_job_bytes(self._chance)
+            size = draw_job_bytes(self.chance)
         while size > JOB_BYTES_MIN and not self.stop.is_set():
             self._push(size := max(JOB_BYTES_MIN, size // 2))
         self.stop.wait(FULL_PAUSE_S)
@@ -105,18 +105,18 @@ class JobClient:
     def publish(self) -> None:
         """Publish a message, which must also work in a full cache."""
         name = next(self._names)
-        command = ("PUBLISH", CHANNEL, value_of(name, draw_job_bytes(self._chance)))
+        command = ("PUBLISH", CHANNEL, value_of(name, draw_job_bytes(self.chance)))
         self._send(name, command, is_element=False, is_message=True)
 
     def pop(self) -> None:
         """Wait for an element."""
-        self._take(self._blocking_pop(self._chance.choice(("0.05", "1"))), lambda: None)
+        self._take(self._blocking_pop(self.chance.choice(("0.05", "1"))), lambda: None)
 
     def pop_and_leave(self) -> None:
         """Disconnect during a blocking pop. A reply that was in flight counts as a delivery."""
 
         def leave() -> None:
-            time.sleep(self._chance.choice((0, 0.002, 0.05)))
+            time.sleep(self.chance.choice((0, 0.002, 0.05)))
             self.connection.stop_sending()
 
         try:
@@ -126,18 +126,18 @@ class JobClient:
 
     def move(self) -> None:
         """Move an element to the second list with ``BLMOVE``, or pop an element with a script."""
-        if self._chance.random() < 0.5:
+        if self.chance.random() < 0.5:
             value = self.connection.send(("BLMOVE", *LISTS, "RIGHT", "LEFT", "0.05"))
         else:
             value = self.connection.send(
-                ("EVAL", _TAKE_SCRIPT, 2, self._chance.choice(LISTS), DONE)
+                ("EVAL", _TAKE_SCRIPT, 2, self.chance.choice(LISTS), DONE)
             )
         if value is not None:
             receive(self._history, value)
 
     def subscribe(self) -> None:
         """Receive messages until the gateway closes the connection."""
-        self.connection.send((self._chance.choice(("SUBSCRIBE", "PSUBSCRIBE")), CHANNEL))
+        self.connection.send((self.chance.choice(("SUBSCRIBE", "PSUBSCRIBE")), CHANNEL))
         subscription = Subscription(time.monotonic())
         self._history.subscriptions.append(subscription)
         while True:
@@ -146,7 +146,7 @@ class JobClient:
 
     def _blocking_pop(self, timeout: str) -> Words:
         commands = (("BRPOP", *LISTS), ("BLPOP", *LISTS[::-1]), ("BZPOPMIN", SORTED))
-        return (*self._chance.choice(commands), timeout)
+        return (*self.chance.choice(commands), timeout)
 
     def _take(self, command: Words, meanwhile: Callable[[], None]) -> None:
         asked_s = time.monotonic()
@@ -163,10 +163,10 @@ class JobClient:
         value = value_of(name, size)
         commands: tuple[Words, ...] = (
             ("LPUSH", LISTS[0], value),
-            ("ZADD", SORTED, self._chance.randrange(100), value),
+            ("ZADD", SORTED, self.chance.randrange(100), value),
             ("EVAL", _PUSH_SCRIPT, 1, LISTS[0], value, CHANNEL),
         )
-        [command] = self._chance.choices(commands, (4, 1, 1))
+        [command] = self.chance.choices(commands, (4, 1, 1))
         try:
             self._send(name, command, is_element=True, is_message=command[0] == "EVAL")
         except OverQuota:

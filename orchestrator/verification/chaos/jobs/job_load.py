@@ -16,6 +16,7 @@ import msgspec
 from raftcache.client.requests.sessions import TTL_S
 from raftcache.errors import RequestError
 
+from ...checker.consumer_group import check_consumer_group
 from ...checker.large_transactions import check_large_transactions
 from ...checker.redis_jobs import (
     Delivery,
@@ -27,6 +28,7 @@ from ...checker.redis_jobs import (
 from ..injection.record import Fault
 from ..load.redis_connection import RedisConnection, Words
 from ..scenario import JOB_DATABASE, LINK_FAULTS, Load
+from .consumer_group import ConsumerGroup
 from .gateways import ANSWER_S, GATEWAYS, Gateways
 from .job_clients import DONE, LISTS, SORTED, JobClient, receive
 from .large_transactions import LargeTransactions
@@ -40,7 +42,7 @@ _Step: TypeAlias = Callable[[JobClient], None]
 _TAKING: Final = (JobClient.pop, JobClient.pop, JobClient.pop_and_leave, JobClient.move)
 _ERRORS: Final[Mapping[str, tuple[str, ...]]] = {
     **dict.fromkeys(("fill", "move"), ("OOM", "UNCERTAIN", "UNAVAILABLE the script")),
-    "transact": ("OOM", "UNCERTAIN"),
+    **dict.fromkeys(("transact", "produce"), ("OOM", "UNCERTAIN")),
 }
 """The allowed error replies per step.
 
@@ -57,6 +59,7 @@ class JobVerdict(msgspec.Struct, frozen=True):
     violations: tuple[str, ...] = ()
     doubts: tuple[str, ...] = ()
     transactions: int = 0
+    stream_entries: int = 0
 
 
 class JobLoad:
@@ -70,6 +73,7 @@ class JobLoad:
         self.gateways = Gateways(endpoints, logs)
         self.history = JobHistory()
         self._transactions = LargeTransactions()
+        self._group = ConsumerGroup()
 
     def start(self) -> None:
         """Start gateways, subscribers and producers. Start consumers once the cache is full."""
@@ -77,14 +81,24 @@ class JobLoad:
             return
         self.gateways.start()
         with self._connect() as connection, suppress(RequestError):
-            self._transactions.write(connection)  # Its keys would not fit into the full cache.
+            # These keys would not fit into the full cache.
+            self._group.create(connection)
+            self._transactions.write(connection)
         self._start_clients(JobClient.subscribe, JobClient.publish, JobClient.fill)
         _await_with_progress(self._was_full, self._count_added, ANSWER_S)
-        self._start_clients(*_TAKING, self.transact)
+        self._start_clients(*_TAKING, self.transact, self.produce, self.consume)
 
     def transact(self, client: JobClient) -> None:
         """Let a client run a large transaction."""
         self._transactions.observe_and_write(client.connection, client.stop)
+
+    def produce(self, client: JobClient) -> None:
+        """Let a client add an entry to the stream."""
+        self._group.add(client.connection)
+
+    def consume(self, client: JobClient) -> None:
+        """Let a client work in the consumer group."""
+        self._group.consume(client.connection, client.chance)
 
     def stop(self) -> None:
         """Stop the clients and the gateways. Repeated calls are harmless."""
@@ -106,6 +120,7 @@ class JobLoad:
         else:
             violations = [*self.gateways.stop(), *check_redis_jobs(history)]
             violations += check_large_transactions(self._transactions.history)
+            violations += check_consumer_group(self._group.history)
         violations += sorted({*self._unexpected_errors()})
         return JobVerdict(
             len({delivery.name for delivery in history.deliveries}),
@@ -113,6 +128,7 @@ class JobLoad:
             tuple(f"Redis jobs: {violation}" for violation in violations),
             () if self._was_full() else ("the elements did not fill the cache",),
             len(self._transactions.history.sent),
+            self._group.history.count_delivered(),
         )
 
     def _start_clients(self, *steps: _Step) -> None:
@@ -151,7 +167,7 @@ class JobLoad:
     def _finish(self) -> None:
         """Drain the queues. Stopping the gateways requeues any pops left unacknowledged."""
         history = self.history
-        self._stop_clients(JobClient.fill, JobClient.move, self.transact)
+        self._stop_clients(JobClient.fill, JobClient.move, self.transact, self.produce)
         history.deliveries += [
             Delivery(name.decode()) for name in self._ask(("LRANGE", DONE, 0, -1))
         ]
@@ -159,7 +175,7 @@ class JobLoad:
         self._stop_clients(JobClient.publish)
         missing = partial(missing_elements, history)
         _await_with_progress(lambda: not missing(), missing, LOST_S)
-        self._stop_clients(*_TAKING)
+        self._stop_clients(*_TAKING, self.consume)
         for client in self._doing(JobClient.subscribe):
             client.stop.set()
         for name in GATEWAYS:
@@ -171,6 +187,7 @@ class JobLoad:
             history.deliveries += [Delivery(receive(history, value)) for value in values]
         with self._connect() as connection:
             self._transactions.observe(connection)
+            self._group.drain(connection)
 
     def _await_messages(self) -> None:
         """Wait until each subscriber has received a message that was sent after this call."""

@@ -98,6 +98,7 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
     """How many elements of ``load.redis_jobs`` were delivered, like ``messages``."""
     messages: int = 0
     large_transactions: int = 0
+    stream_entries: int = 0
     coverage: Coverage = Coverage()
 
     @property
@@ -122,6 +123,8 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
             f" All {self.elements:,} elements were delivered, and subscribers got"
             f" {self.messages:,} messages once and in order. Each of"
             f" {self.large_transactions:,} large transactions was applied once or not at all."
+            f" A consumer group processed {self.stream_entries:,} entries, got no new entry twice,"
+            " and lost no pending entry and no acknowledgement."
         )
         return (
             "No acknowledged write was lost, none was applied twice, and all "
@@ -187,6 +190,7 @@ def judge(
         elements=redis_jobs.elements,
         messages=redis_jobs.messages,
         large_transactions=redis_jobs.transactions,
+        stream_entries=redis_jobs.stream_entries,
         coverage=coverage,
     )
 

@@ -2,6 +2,7 @@
 # two gateways. Some clients leave while they wait. Each accepted element must be delivered, and twice
 # only if its gateway was killed or paused. A subscriber must get each message once, and in order.
 # Large transactions lock the same database, and must be applied once or not at all.
+# A consumer group must get no new entry twice, and lose no pending entry and no acknowledgement.
 
 name: redis-jobs
 about: No element or message may be lost while nodes and gateways fail and the cache is full.
