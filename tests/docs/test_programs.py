@@ -72,6 +72,28 @@ def test_readme_program_with_pyzmq_runs(raft_cluster: RaftCluster, capsys) -> No
     assert capsys.readouterr().out == "hello\n"
 
 
+def test_the_consumer_group_of_the_guide_processes_new_and_abandoned_entries(
+    raft_cluster: RaftCluster, capsys
+) -> None:
+    [shown] = [text for text in programs(ROOT / "docs/guides/jobs.md") if "xreadgroup" in text]
+    program = shown.replace("redis://127.0.0.1:7479", raft_cluster.redis_url)
+
+    def run_program() -> Any:
+        names: dict[str, Any] = {}
+        exec(program, names)  # noqa: S102 - our own page
+        return names["jobs"]
+
+    with run_program() as jobs:
+        abandoned = jobs.xadd("mails", {"to": "grace"})
+        jobs.xreadgroup("senders", "dead", {"mails": ">"})
+        jobs.xclaim("mails", "senders", "dead", 0, [abandoned], idle=60_000)
+    with run_program() as jobs:
+        assert jobs.xlen("mails") == jobs.xpending("mails", "senders")["pending"] == 0
+
+    printed = capsys.readouterr().out.splitlines()
+    assert printed == ["sending to ada", "sending to grace", "sending to ada"]
+
+
 def test_every_call_that_replaces_another_works(raft_cluster: RaftCluster) -> None:
     page = (ROOT / "docs/guides/migration.md").read_text(encoding="utf-8")
     cells = [line.split(" | ")[1] for line in page.splitlines() if line.startswith("| ")]

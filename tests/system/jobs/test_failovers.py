@@ -81,7 +81,7 @@ def run_jobs_until(jobs: JobSystem, end: threading.Event) -> None:
             return
 
 
-@pytest.fixture(params=SYSTEMS)
+@pytest.fixture(params=[*SYSTEMS, "taskiq"])
 def jobs(request, raft_cluster, tmp_path):
     with (
         RedisGateway(raft_cluster.endpoints, timeout_ms=REQUEST_TIMEOUT_MS) as other_gateway,
