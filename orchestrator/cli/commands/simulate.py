@@ -91,9 +91,9 @@ def run_simulate(call: CommandCall) -> int:
     leader, disk, directory, member and operator. These profiles test limits: small_limits,
     full_cache, overload (too many clients), and bounded (heavy writes, a finite disk). These
     profiles choose what clients use: sessions, watch, edits (appends, copies, groups and WATCH
-    tokens), jobs (a work queue), collections (with tiny pages), scripts (write barriers and
-    flushes), and transactions (large transactions). Exit codes: 0 all guarantees held; 1 a
-    guarantee was violated; 64 usage; 130 interrupted.
+    tokens), jobs (a work queue), collections (with tiny pages), consumer_groups, scripts (write
+    barriers and flushes), and transactions (large transactions). Exit codes: 0 all guarantees held;
+    1 a guarantee was violated; 64 usage; 130 interrupted.
 
     Examples:
         bin/cluster simulate                     # one minute on all cores

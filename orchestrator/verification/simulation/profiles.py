@@ -44,8 +44,9 @@ _MIXES = (
     ("set", "get", "get", "get", "range", "range_at_rev"),
     ("batch", "batch", "range", "delete", "set", "range_at_rev"),
 )
+_UNTRACKED_KINDS = ("untracked", "edit", "job", "collection", "consumer_group")
 _TRACKED_WRITES = (
-    *(kind for kind in SESSION_KEYS if kind not in {"untracked", "edit", "job", "collection"}),
+    *(kind for kind in SESSION_KEYS if kind not in _UNTRACKED_KINDS),
     *("lock", "fenced", "txn") * 2,
 )
 """All operations of clients with sessions. Locks need `fenced` operations to be of use."""
@@ -306,6 +307,15 @@ PROFILES: Final[dict[str, Draw]] = {
         narrow=one_of(False, False, True),
         cache_bytes=lambda random, profile: random.choice((*[profile.cache_bytes] * 2, 16_000)),
         eviction=one_of("none", "allkeys-lru"),
+    ),
+    "consumer_groups": _variant(
+        draw_sessions,
+        clients=0,
+        sessions=one_of(3, 6),
+        watchers=1,
+        deeds=("consumer_group",),
+        page_items=one_of(3, 4, 6),
+        narrow=one_of(False, False, True),
     ),
     "scripts": _variant(
         draw_snapshots,

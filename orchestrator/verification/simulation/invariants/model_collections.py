@@ -7,9 +7,12 @@ far below all limits, and its numbers are exact in any floating-point type.
 
 import re
 from collections.abc import Callable, Iterator
+from copy import deepcopy
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from raftcache.store.collections import actions as a
+
+from .model_groups import NO_ID, ModelGroup, StreamDraft, execute_on_groups
 
 Element: TypeAlias = tuple[bytes, Any]
 Fields: TypeAlias = dict[str, Any]
@@ -23,6 +26,10 @@ class ModelCollection(NamedTuple):
     type: str
     elements: tuple[Element, ...]
     last_id: bytes | None = None
+    removed: int = 0
+    """How many entries a stream has lost."""
+    max_deleted_id: bytes = NO_ID
+    groups: tuple[tuple[bytes, ModelGroup], ...] = ()
 
 
 class _Draft:
@@ -32,6 +39,7 @@ class _Draft:
         self.type = type_name
         self.elements = [] if before is None else [*before.elements]
         self.last_id = None if before is None else before.last_id
+        self.dropped: list[bytes] = []
         self.existed = before is not None
         self.is_written = False
         """Whether the collection counts as changed even if its elements are the same."""
@@ -62,6 +70,7 @@ class _Draft:
 
     def drop(self, positions: list[int]) -> Fields:
         """Remove these elements, and return their count."""
+        self.dropped += [self.elements[position][0] for position in positions]
         self.elements = [kept for at, kept in enumerate(self.elements) if at not in positions]
         return {"count": len(positions)}
 
@@ -88,17 +97,55 @@ class _Draft:
 
 
 def execute(
-    type_name: str, before: ModelCollection | None, action: a.Action
+    type_name: str, before: ModelCollection | None, action: a.Action, now_ms: int | None = None
 ) -> tuple[ModelCollection | None, Fields]:
-    """Return the new value and the outcome of an action. An unchanged value is ``before``."""
+    """Return the new value and the outcome of an action. An unchanged value is ``before``.
+
+    ``now_ms`` is None before the command version of consumer groups, which counts removed entries.
+    """
+    if type(action) in a.GROUP_ACTIONS:
+        return _on_groups(before, action, now_ms or 0)
     draft = _Draft(type_name, before)
     fields = _ACTIONS[type(action)](draft, action)
     draft.sort()
     exists = draft.elements or draft.last_id is not None
     after = ModelCollection(type_name, tuple(draft.elements), draft.last_id) if exists else None
+    if after is not None and type_name == "stream" and now_ms is not None:
+        after = _with_removals(before or after, draft, action)
     is_same = after == before and not draft.is_written
     outcome = {"length": len(draft.elements), "count": 0, "last_id": draft.last_id} | fields
     return before if is_same else after, outcome
+
+
+def _with_removals(stream: ModelCollection, draft: _Draft, action: a.Action) -> ModelCollection:
+    """Return a stream with the entries of a draft. Only ``Remove`` counts as a deletion."""
+    deleted = draft.dropped if isinstance(action, a.Remove) else []
+    return stream._replace(
+        elements=tuple(draft.elements),
+        last_id=draft.last_id,
+        removed=stream.removed + len(draft.dropped),
+        max_deleted_id=max([stream.max_deleted_id, *deleted]),
+    )
+
+
+def _on_groups(
+    before: ModelCollection | None, action: a.Action, now_ms: int
+) -> tuple[ModelCollection | None, Fields]:
+    old = before or ModelCollection("stream", ())
+    length, groups = len(old.elements), deepcopy(dict(old.groups))
+    draft = StreamDraft(
+        dict(old.elements), old.last_id, length + old.removed, old.max_deleted_id, groups, now_ms
+    )
+    fields = execute_on_groups(draft, action)
+    after = old._replace(
+        last_id=draft.last_id,
+        removed=draft.added - length,
+        max_deleted_id=draft.max_deleted_id,
+        groups=tuple(sorted(groups.items())),
+    )
+    outcome = {"length": length, "count": 0, "last_id": draft.last_id} | fields
+    is_written = isinstance(action, a.SetLastId) and "unmet" not in fields
+    return before if after == old and not is_written else after, outcome
 
 
 def _is_within(value: Any, bounds: a.Scores | a.Members) -> bool:

@@ -450,9 +450,9 @@ class ModelStore:
 
     def _execute(self, command: Any, key: bytes) -> ModelCollection | None:
         """Record the outcome of a command's action, and return the new value of the key."""
-        after, outcome = execute(
-            command.collection_type, self._collection(key, command.collection_type), command.action
-        )
+        before = self._collection(key, command.collection_type)
+        now_ms = self.time_ms if self._version >= actions.CONSUMER_GROUPS_VERSION else None
+        after, outcome = execute(command.collection_type, before, command.action, now_ms)
         hidden = ("members", "values", "scores") if _is_quiet(command, outcome) else ()
         self._outcomes.append(outcome | dict.fromkeys(hidden))
         return after

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from ...generator import Fields, Request, RequestGenerator
 from .collection_requests import COLLECTIONS, CollectionRequests
+from .group_requests import STREAMS, GroupRequests
 from .jobs import JobRequests
 
 REGISTERS = tuple(f"register-{number}" for number in range(3))
@@ -74,6 +75,7 @@ SESSION_KEYS: Final = {
     "edit": UNTRACKED,
     "job": (),
     "collection": COLLECTIONS,
+    "consumer_group": STREAMS,
 }
 """The same for clients with a session."""
 SESSION_READS = (*BOUND, LOCK, LOCK, LOCK, *FENCED, *WITH_TTL, COUNTED_WITH_TTL)
@@ -99,6 +101,7 @@ class SimulatedRequests(RequestGenerator):
         """The revision at which this client created each key."""
         self._jobs = JobRequests(random)
         self.collections = CollectionRequests(random)
+        self.groups = GroupRequests(random)
 
     def without_session(self, kind: str, new_value: Callable[[], str]) -> Request:
         """Return a request of a kind in ``PLAIN_KEYS``."""
@@ -141,6 +144,8 @@ class SimulatedRequests(RequestGenerator):
             return self._jobs.draw(new_value())
         if kind == "collection":
             return self.collections.write(new_value(), self._on_whole_collection)
+        if kind == "consumer_group":
+            return self.groups.write(self._on_whole_stream)
         if kind == "fenced" and not self.lock_rev:
             kind = "lock"
         key = random.choice(SESSION_KEYS[kind])
@@ -158,6 +163,7 @@ class SimulatedRequests(RequestGenerator):
         """Also remember values and the revisions of creation."""
         super().learn(op, request, reply)
         self.collections.learn(request, reply)
+        self.groups.learn(request, reply)
         if op == "claim_job":
             self._jobs.learn(reply)
         self._newest_rev = max(self._newest_rev, reply.get("store_rev", 0))
@@ -213,6 +219,14 @@ class SimulatedRequests(RequestGenerator):
         if number < 0.15:
             return "delete_range", {"prefix": "loose-list", **random.choice(_DELETIONS)}
         return _edit(random, COLLECTIONS) if number < 0.7 else self._untracked_write(COLLECTIONS)
+
+    def _on_whole_stream(self) -> Request:
+        """Return a write that is meant for any key. It usually copies or renames a stream."""
+        random = self.random
+        if random.random() < 0.3:
+            return _edit(random, STREAMS)
+        key, target = random.sample(STREAMS, 2)
+        return "copy", {"key": key, "target": target, "move": random.random() < 0.3}
 
     def _untracked_write(self, keys: Sequence[str] = UNTRACKED) -> Request:
         """Return a write to one key."""

@@ -70,7 +70,7 @@ class SessionClient(SimulatedClient):
         self._ack = 0
         self._numbered: dict[tuple[int, int], _Numbered] = {}
         """All mutations by session and number, since late answers must be equal too."""
-        self._has_collections = "collection" in self._kinds
+        self._has_collections = not {"collection", "consumer_group"}.isdisjoint(self._kinds)
         self._collection_reads: list[tuple[dict[str, Any], dict[str, Any]]] = []
         """Requests with their replies."""
         self.think()
@@ -186,10 +186,12 @@ class SessionClient(SimulatedClient):
         operation.node = self._send("get", request, answered)
 
     def _read_collection(self) -> None:
-        request = self._requests.collections.read()
+        has_groups = "consumer_group" in self._kinds
+        requests = self._requests.groups if has_groups else self._requests.collections
+        request = requests.read()
 
         def answered(reply: dict[str, Any]) -> None:
-            self._requests.collections.learn(request, reply)
+            requests.learn(request, reply)
             if reply["ok"] or reply["error"] == "wrong_type":
                 self._collection_reads.append((request, reply))
 

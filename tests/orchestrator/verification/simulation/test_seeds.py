@@ -23,7 +23,7 @@ from .helpers import run_and_check
 pytestmark = pytest.mark.sampled
 
 SHORTER = RunOptions(changes={"events": 2_000})
-TESTED_ELSEWHERE = {"swarm", "no_faults", "watch", "overload", "bounded"}
+TESTED_ELSEWHERE = {"swarm", "no_faults", "watch", "overload", "bounded", "consumer_groups"}
 
 
 @pytest.mark.parametrize("seed", range(1, 1 + scaled(60)))
