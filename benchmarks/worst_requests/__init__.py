@@ -28,6 +28,8 @@ from raftcache.store.apply.transactions import DELETED_MAX
 from raftcache.store.collections import actions
 from raftcache.store.long_double import sum_bytes_max
 
+from .consumer_groups import GroupCase, group_cases, request_with
+
 Fields: TypeAlias = dict[str, Any]
 Send: TypeAlias = Callable[[Fields], Fields]
 """Sends a request that must succeed, and returns its reply."""
@@ -280,6 +282,18 @@ def _on_collections(size: int) -> Iterator[Case]:
         yield Case(request["op"], f"a long {kind}, {title}", partial(filled, kind, request))
 
 
+def _on_consumer_groups(size: int) -> Iterator[Case]:
+    """Yield the cases on a stream with consumer groups."""
+
+    def prepared(case: GroupCase, send: Send) -> Fields:
+        for request in case.state(size):
+            send(request)
+        return request_with(case.actions)
+
+    for case in group_cases(size):
+        yield Case("collection", f"consumer groups, {case.title}", partial(prepared, case))
+
+
 def _without_keys(size: int) -> Iterator[Case]:
     """Yield the other cases. Changes of the members and of the leader are refused."""
     member = {"id": "n9", "peer": _NAME, "client": _NAME}
@@ -331,5 +345,5 @@ def _constant(request: Fields, _send: Send) -> Fields:
 def worst_cases(size: int = min(GROUP_OPS_MAX, DELETED_MAX)) -> list[Case]:
     """Return all cases, with at most ``size`` operations in a request, and as many keys."""
     steps = [case for step in _STEPS for case in _cases_of(step, size)]
-    others = (_on_all_keys, _on_transactions, _on_jobs, _on_collections, _without_keys)
+    others = (_on_all_keys, _on_transactions, _on_jobs, _on_collections, _on_consumer_groups, _without_keys)
     return steps + [case for cases in others for case in cases(size)]
