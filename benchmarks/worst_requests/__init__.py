@@ -345,5 +345,12 @@ def _constant(request: Fields, _send: Send) -> Fields:
 def worst_cases(size: int = min(GROUP_OPS_MAX, DELETED_MAX)) -> list[Case]:
     """Return all cases, with at most ``size`` operations in a request, and as many keys."""
     steps = [case for step in _STEPS for case in _cases_of(step, size)]
-    others = (_on_all_keys, _on_transactions, _on_jobs, _on_collections, _on_consumer_groups, _without_keys)
+    others = (
+        _on_all_keys,
+        _on_transactions,
+        _on_jobs,
+        _on_collections,
+        _on_consumer_groups,
+        _without_keys,
+    )
     return steps + [case for cases in others for case in cases(size)]

@@ -41,6 +41,7 @@ def group_cases(size: int) -> list[GroupCase]:
     again = a.Deliver(_GROUP, b"old", size, _START)
     return [
         GroupCase("long names", _new, [a.Deliver(_LONG_NAME, _LONG_NAME, size // 3)]),
+        GroupCase("a new group", _new, [a.CreateGroup(b"new", _START), a.Deliver(b"new", b"")]),
         GroupCase("many consumers", _new, [a.Deliver(_GROUP, name, 1) for name in names]),
         GroupCase("repeated deliveries", _delivered, [again] * few),
         GroupCase("scans for idle entries", _delivered, [a.Preview(scan), scan] * (few // 2)),

@@ -5,6 +5,7 @@ an entry that is not applied write them. So the lengths of values are followed t
 commands. Conditions and deletions are ignored: an estimate may be too high.
 
 The copy of a collection shares its pages, so it rewrites nothing, but counts with its whole size.
+A delivery to a consumer group stores a pending entry for each stream entry that it will find.
 """
 
 import re
@@ -16,9 +17,11 @@ import msgspec
 
 from ...common.progress import with_progress
 from ...limits import INT64_MIN
-from ...store.collections.actions import Put
+from ...store.collections.actions import ELEMENTS_MAX, Put
+from ...store.collections.consumer_groups import costs
 from ...store.collections.execute import growth
 from ...store.collections.pages import PAGE_BYTES
+from ...store.collections.values import Collection
 from ...store.long_double import TEXT_BYTES_MAX, sum_bytes_max
 from ...store.model.commands import Append, CollectionMove, CollectionWrite, Copy, IncrFloat, Memory
 
@@ -44,6 +47,13 @@ class Lengths(msgspec.Struct):
     newly_grown: set[bytes] = set()
     """The keys that have grown since :class:`Rewrites` last added up the sources of moves."""
     moves: list[CollectionMove] = []
+    offered: dict[bytes, int] = {}
+    """How many more entries a delivery from each stream may find."""
+
+    def offer(self, key: bytes, count: int) -> None:
+        """Record that a delivery from a stream may find this many more entries."""
+        if count:
+            self.offered[key] = self.offered.get(key, 0) + count
 
     def grow(self, key: bytes, size: int) -> None:
         """Record that the collection of a key may grow by this much."""
@@ -66,6 +76,7 @@ class Lengths(msgspec.Struct):
             self.moves.append(op)
         elif type(op) is CollectionWrite:
             self.grow(op.key, growth(op.collection_type, op.action))
+            self.offer(op.key, costs.entries_offered(op.action))
             values = op.action.values if type(op.action) is Put else []
             if any(sum_bytes_max(value) > _SUM_BYTES for value in with_progress(values)):
                 self.unknown.add(op.key)
@@ -87,6 +98,8 @@ class Lengths(msgspec.Struct):
             self.appended[key] = self.appended.get(key, 0) + length
         for key, size in later.grown.items():
             self.grow(key, size)
+        for key, count in later.offered.items():
+            self.offer(key, count)
         self.moves += later.moves
         self.unknown |= later.unknown
 
@@ -117,8 +130,11 @@ class Rewrites:
             elif type(op) is Copy:
                 self._copy(op)
                 self.lengths.unknown.add(op.target)
+                self.lengths.offer(op.target, ELEMENTS_MAX)
             elif type(op) is CollectionWrite and op.adds_floats():
                 self._sum_in_hash(op)
+            elif type(op) is CollectionWrite and costs.stores_many_pending(op.action):
+                self._store_pending(op)
             else:
                 if type(op) is IncrFloat:
                     self._sum(op)
@@ -140,6 +156,16 @@ class Rewrites:
         more_growth = TEXT_BYTES_MAX + PAGE_BYTES if is_unknown else 0
         self.more_growth += more_growth
         self.lengths.grow(op.key, op.growth(self._store) + more_growth)
+
+    def _store_pending(self, op: CollectionWrite) -> None:
+        self._length(op.key)  # It examines the earlier commands.
+        record = self._store.find(op.key)
+        stream = record.value if record and isinstance(record.value, Collection) else None
+        offered = sum([lengths.offered.get(op.key, 0) for lengths in self._all])
+        size = costs.growth(op.action, stream, offered)
+        if offered:
+            self.more_growth += size - costs.growth(op.action, stream)
+        self.lengths.grow(op.key, size)
 
     def _append(self, op: Append) -> None:
         if op.offset is None:

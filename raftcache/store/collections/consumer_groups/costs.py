@@ -26,6 +26,9 @@ _CHANGED_PAGES: Final = 4
 """A delivery changes a page for each kind of key, and each of these pages may be split."""
 _FEW_ENTRIES: Final = 100
 """Up to this limit, a delivery is assumed to find its entries. Earlier writes may add them."""
+_SMALL_DELIVERY: Final = 4
+"""This many pending entries need only a small multiple of the size of their request."""
+_STORING_PENDING: Final = actions.DELIVERIES | {actions.RestorePending}
 
 
 def pending_work(action: Any, count: int) -> int:
@@ -36,8 +39,25 @@ def pending_work(action: Any, count: int) -> int:
     return work
 
 
-def growth(action: Any, before: Collection | None) -> int:
-    """Estimate how many bytes of memory an action adds to the stream ``before``."""
+def stores_many_pending(action: Any) -> bool:
+    """Return whether the pending entries that an action stores may be far larger than it is."""
+    if type(action) is actions.Deliver:
+        return action.limit is None or action.limit > _SMALL_DELIVERY
+    return type(action) in _STORING_PENDING
+
+
+def entries_offered(action: Any) -> int:
+    """Return how many more entries a delivery may find after an action."""
+    if type(action) in {actions.CreateGroup, actions.SetGroupId} and action.last_id is not None:
+        return actions.ELEMENTS_MAX
+    return int(type(action) is actions.AddEntry)
+
+
+def growth(action: Any, before: Collection | None, offered: int = 0) -> int:
+    """Estimate how many bytes of memory an action adds to the stream ``before``.
+
+    ``offered`` is the sum of :func:`entries_offered` for the actions that are applied before it.
+    """
     if type(action) not in STORING:
         return 0
     if type(action) is actions.SetLastId:
@@ -46,7 +66,7 @@ def growth(action: Any, before: Collection | None) -> int:
         count = 2 * len(action.elements)  # Each entry may have a new consumer.
         consumer_bytes = max([len(row[1]) for row in action.elements], default=0)
     else:
-        count = 1 + _pending_max(action, before)
+        count = 1 + _pending_max(action, before, offered)
         consumer_bytes = len(getattr(action, "consumer", b""))
     name_bytes = len(action.group) + consumer_bytes
     payload = count * (_RECORD_BYTES + 2 * name_bytes)
@@ -55,7 +75,7 @@ def growth(action: Any, before: Collection | None) -> int:
     return COLLECTION_BYTES + payload + new_pages * (pages.PAGE_BYTES + _RECORD_BYTES + name_bytes)
 
 
-def _pending_max(action: Any, stream: Collection | None) -> int:
+def _pending_max(action: Any, stream: Collection | None, offered: int) -> int:
     """Return how many pending entries an action may add, or give to another consumer."""
     if type(action) not in {actions.Deliver, actions.AutoClaim}:
         return len(getattr(action, "members", ()))
@@ -67,4 +87,4 @@ def _pending_max(action: Any, stream: Collection | None) -> int:
         group = group_of(stream, action.group)
         is_claim = type(action) is actions.AutoClaim
         available = group.pending if is_claim else entries_after(stream, group.last_id).length
-    return min(limit, actions.ELEMENTS_MAX, max(available, _FEW_ENTRIES))
+    return min(limit, actions.ELEMENTS_MAX, max(available + offered, _FEW_ENTRIES))

@@ -15,7 +15,18 @@ from raftcache.protocol.refusals import Refused
 from raftcache.protocol.replies import ReplyHeader, encode_reply
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
-from raftcache.store.collections.actions import Increment, Pop, Push, Put, PutScores, Remove
+from raftcache.store.collections.actions import (
+    AddEntry,
+    CreateGroup,
+    Deliver,
+    Increment,
+    Pop,
+    Push,
+    Put,
+    PutScores,
+    Remove,
+    SetGroupId,
+)
 from raftcache.store.machine import StateMachine
 from raftcache.store.model.commands import (
     COMMAND_VERSION,
@@ -194,6 +205,36 @@ def test_an_operation_on_collections_stays_within_the_reservation_after_any_othe
         for requests in ([{"op": "batch", "ops": steps}], steps):
             leader.write({"op": "batch", "ops": [{"op": "delete_range", "prefix": ""}, *stored]})
             leader.write(*requests)
+
+
+def on_stream(action, key="a"):
+    return {"op": "collection", "key": key, "type": "stream", "action": action}
+
+
+ENTRIES = [on_stream(AddEntry(b"", 0))] * 500
+DELIVERY = on_stream(Deliver(b"group", b"consumer" * 100))
+FULL_GROUP = [*ENTRIES, on_stream(CreateGroup(b"group", bytes(16)))]
+COPY = {"op": "copy", "key": "a", "target": "b"}
+DELIVERIES = {
+    "alone": (FULL_GROUP, [DELIVERY]),
+    "small": (FULL_GROUP, [on_stream(Deliver(b"group", bytes(1_024), 4))] * 20),
+    "after additions": (FULL_GROUP[-2:], [*ENTRIES, DELIVERY]),
+    "after a rewind": (
+        [*ENTRIES, on_stream(CreateGroup(b"group"))],
+        [on_stream(SetGroupId(b"group", bytes(16))), DELIVERY],
+    ),
+    "after a copy": (FULL_GROUP, [COPY, DELIVERY | {"key": "b"}]),
+    "before copies": (FULL_GROUP, [DELIVERY, COPY, COPY | {"target": "c"}]),
+}
+
+
+@pytest.mark.parametrize(("stored", "steps"), DELIVERIES.values(), ids=DELIVERIES)
+def test_the_pending_entries_of_a_delivery_stay_within_the_reservation(stored, steps):
+    for requests in ([{"op": "batch", "ops": steps}], steps):
+        leader = Leader()
+        leader.write({"op": "batch", "ops": stored})
+
+        assert leader.write(*requests)["ok"]
 
 
 def test_ordinary_sums_in_a_hash_do_not_reserve_the_longest_number():
