@@ -9,6 +9,7 @@ from .bug import Bug
 from .bugs.bounds import BOUND_BUGS
 from .bugs.collections import COLLECTION_BUGS
 from .bugs.conditions import CONDITION_BUGS
+from .bugs.consumer_groups import CONSUMER_GROUP_BUGS
 from .bugs.detection import DETECTION_BUGS
 from .bugs.elections import ELECTION_BUGS
 from .bugs.gateway_delivery import GATEWAY_DELIVERY_BUGS
@@ -63,6 +64,7 @@ BUGS: Sequence[Bug] = (
     *_in("scripts", SCRIPT_BUGS),
     *_in("transactions", LARGE_TRANSACTION_BUGS),
     *_in("collections", COLLECTION_BUGS),
+    *_in("consumer_groups", CONSUMER_GROUP_BUGS),
     *_in("watch", WATCH_BUGS),
     *_in("overload", RETRY_BUGS),
     *_in("bounded", BOUND_BUGS),

@@ -37,7 +37,7 @@ class Acknowledgement(NamedTuple):
     entry_id: str
     asked_s: float
     answered_s: float = math.inf
-    count: int | None = None
+    removed: int | None = None
     """The reply, or None if the outcome is unknown."""
 
 
@@ -100,9 +100,9 @@ def _of_acknowledgements(
     deliveries: Sequence[EntryDelivery], acknowledgements: Sequence[Acknowledgement]
 ) -> Iterator[str]:
     """Check that the entry stopped being pending once, and during an acknowledgement."""
-    possible_s = [each.asked_s for each in acknowledgements if each.count != 0]
+    possible_s = [each.asked_s for each in acknowledgements if each.removed != 0]
     certain_s = min((each.answered_s for each in acknowledgements), default=math.inf)
-    successful = [each for each in acknowledgements if each.count]
+    successful = [each for each in acknowledgements if each.removed]
     if not possible_s or certain_s < min(possible_s):
         yield "a pending entry was lost"
     pending_s = [each.asked_s for each in deliveries] + [each.asked_s for each in successful]

@@ -1,4 +1,4 @@
-"""A gateway that is killed when a node's reply contains ``FATAL``, before it passes the reply on."""
+"""A gateway that is killed when a node's reply contains ``FATAL``, before it can answer."""
 
 import signal
 import sys

@@ -129,9 +129,7 @@ class JobClient:
         if self.chance.random() < 0.5:
             value = self.connection.send(("BLMOVE", *LISTS, "RIGHT", "LEFT", "0.05"))
         else:
-            value = self.connection.send(
-                ("EVAL", _TAKE_SCRIPT, 2, self.chance.choice(LISTS), DONE)
-            )
+            value = self.connection.send(("EVAL", _TAKE_SCRIPT, 2, self.chance.choice(LISTS), DONE))
         if value is not None:
             receive(self._history, value)
 

@@ -380,7 +380,8 @@ class ModelStore:
             self._string(command.key)
         record = self.keys.get(command.key)
         value, mod_rev = (None, 0) if record is None else record[:2]
-        if command.if_mod_rev not in {None, mod_rev} or command.if_value not in {None, value}:
+        has_other_value = command.if_value is not None and command.if_value != value
+        if command.if_mod_rev not in {None, mod_rev} or has_other_value:
             raise RefusedError
 
     def _set(self, command: Any) -> None:

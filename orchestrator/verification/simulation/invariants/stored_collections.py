@@ -6,7 +6,12 @@ from typing import Any
 from raftcache.store.collections import pages
 from raftcache.store.collections.consumer_groups import records
 from raftcache.store.collections.tree import leaves_of
-from raftcache.store.collections.values import COLLECTION_BYTES, NO_REMOVALS, REMOVALS_BYTES, Collection
+from raftcache.store.collections.values import (
+    COLLECTION_BYTES,
+    NO_REMOVALS,
+    REMOVALS_BYTES,
+    Collection,
+)
 
 from .model_collections import ModelCollection
 from .model_groups import ModelGroup, ModelPending
@@ -18,7 +23,9 @@ def as_model(value: Any) -> Any:
         return value
     roots = (value.root, value.by_score, value.groups)
     trees: list[list[Any]] = [[*leaves_of(root)] for root in roots]
-    items, by_score, of_groups = ([i for page in tree for i in pages.items_of(page.data)] for tree in trees)
+    items, by_score, of_groups = (
+        [i for page in tree for i in pages.items_of(page.data)] for tree in trees
+    )
     size = sum(len(p.data) + len(p.first) + pages.PAGE_BYTES for tree in trees for p in tree)
     size += COLLECTION_BYTES + (REMOVALS_BYTES if value.removals and not items else 0)
     assert value.size == size, f"a {value.type} counts as {value.size} bytes, and has {size}"

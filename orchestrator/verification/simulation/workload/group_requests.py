@@ -94,7 +94,9 @@ class GroupRequests:
         start = self._optional(self._id()) or bytes(16)
         if self._maybe():
             limits = (random.randint(1, 3), random.randint(1, 6))
-            return a.AutoClaim(*self._names(), start, random.choice(IDLE_MS), self._maybe(), *limits)
+            return a.AutoClaim(
+                *self._names(), start, random.choice(IDLE_MS), self._maybe(), *limits
+            )
         no_ack = random.random() < 0.1
         return a.Deliver(*self._names(), self._limit(), self._optional(start), no_ack)
 

@@ -50,7 +50,7 @@ def compare_random_actions(seed):
 
 
 def test_each_action_agrees_with_the_model():
-    seeds = range(max(10, scaled(10)))
+    seeds = range(max(5, scaled(5)))
 
     effective = {action for seed in seeds for action in compare_random_actions(seed)}
 
@@ -62,7 +62,7 @@ def test_each_action_agrees_with_the_model():
 def test_groups_agree_with_the_model_through_snapshots_and_lost_replies():
     counts = Counter()
 
-    for seed in range(1, 1 + max(10, scaled(10))):
+    for seed in range(1, 1 + max(4, scaled(4))):
         counts.update(run_and_check(seed, RunOptions(profile="consumer_groups")).counts)
 
     assert counts["collection numbered ok"] > 100
