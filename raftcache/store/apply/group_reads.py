@@ -16,6 +16,7 @@ from ..collections.values import Collection
 from ..model.commands import CollectionRead
 from ..model.results import Failure
 from .context import ExecutionContext
+from .result_limits import refusal_bytes
 
 READS_TOO_LARGE: Final = Failure(
     "too_large",
@@ -46,7 +47,8 @@ def read_too_much(context: ExecutionContext, ops: Sequence[Any]) -> bool:
             return True
         try:
             _, outcome = execute(op.collection_type, value, op.action, remaining, context.now_ms)
-        except RefusedActionError:
+        except RefusedActionError as refused:
+            remaining -= refusal_bytes(op, refused.code)
             continue  # A refused read returns no elements.
         remaining -= result_bytes(outcome)
         if outcome.more:

@@ -13,6 +13,7 @@ Unless noted otherwise, these limits are part of command version 7.
 
 from typing import Any, Final
 
+from ..collections.actions import DELIVERIES, DeleteConsumer, Preview
 from ..collections.outcome import RESULT_BYTES_MAX
 from ..model.commands import IdempotentCommand
 from ..model.results import Failure
@@ -30,12 +31,20 @@ SEARCH_DIVISOR: Final = 16
 """To limit a batch's duration, a list search is charged the list's size divided by this number."""
 RETRY_REPLY_BYTES_MAX: Final = 2 * RESULT_BYTES_MAX
 """The most bytes of cached replies that one command returns. No session can cache this much."""
+COSTLY_TO_REFUSE: Final = DELIVERIES | {DeleteConsumer, Preview}
+"""These actions of version 9 may do most of their work before they turn out to be too large."""
 
 RESULTS_FULL: Final = Failure(
     "results_full",
     "earlier operations of this session or batch have returned or searched too many elements: "
     "nothing was changed; raise `ack`, and send this operation again with a new `seq`",
 )
+
+
+def refusal_bytes(command: object, error: str) -> int:
+    """Return what a refused command is charged, so that a request has few such refusals."""
+    is_costly = error == "too_large" and type(getattr(command, "action", None)) in COSTLY_TO_REFUSE
+    return BATCH_BYTES_MAX if is_costly else 0
 
 
 def refuse_rest(context: ExecutionContext) -> Failure:
