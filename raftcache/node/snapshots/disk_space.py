@@ -6,6 +6,7 @@ snapshots and their log protect against a damaged file, and stay as long as ther
 """
 
 from collections.abc import Mapping
+from functools import partial
 from typing import NamedTuple
 
 from ...errors import RaftCacheError
@@ -72,6 +73,9 @@ class DiskSpace:
         self._runner = setup.runner
         self.sizing = sizing
         self._stored = self._catalog.sizes()
+        self._in_use: Mapping[Index, int] = {}
+        self._closing: dict[Index, int] = {}
+        """The older snapshots that are no longer in use, until the worker has closed them."""
         self._released: Index = 0
         self._jobs = 0
         self._rest_ticks = 0
@@ -79,7 +83,7 @@ class DiskSpace:
     @property
     def is_freeing(self) -> bool:
         """Whether files are being removed."""
-        return self._jobs > 0 or self._node.storage.is_releasing
+        return self._jobs > 0 or bool(self._closing) or self._node.storage.is_releasing
 
     @property
     def may_free(self) -> bool:
@@ -93,22 +97,24 @@ class DiskSpace:
         return self.is_freeing or self.may_free
 
     @property
+    def has_older_in_use(self) -> bool:
+        """Whether the end of a transfer will free space."""
+        return any(map(self._is_older, self._in_use))
+
+    @property
     def has_closed_segment(self) -> bool:
         """Whether the log has a file that another snapshot would free."""
         return self._node.storage.size_bytes > self.sizing.segment_bytes
 
-    def measure(
-        self, state_bytes: int, begun: UnfinishedFile | None, in_use: Mapping[Index, int]
-    ) -> Space:
+    def measure(self, state_bytes: int, begun: UnfinishedFile | None) -> Space:
         """Return the space that is left: the lesser of what the settings and the device allow.
 
         Args:
             state_bytes: the size of a snapshot that contains the whole log.
             begun: the snapshot that is being taken or received.
-            in_use: the sizes of open snapshots, which take space even after they are removed.
         """
         storage = self._node.storage
-        usage = self._usage(state_bytes, begun, in_use)
+        usage = self._usage(state_bytes, begun)
         free = self._quota_left(usage)
         # A leader may send a larger snapshot than this node would take.
         reserved = usage.needed if begun else max(usage.needed, self.sizing.snapshot_bytes)
@@ -130,9 +136,8 @@ class DiskSpace:
         queued_snapshot = begun.submitted_bytes - begun.written_bytes if begun else 0
         return Space(free - queued_log - queued_snapshot, room - queued_log, is_short)
 
-    def _usage(
-        self, state_bytes: int, begun: UnfinishedFile | None, in_use: Mapping[Index, int]
-    ) -> _Usage:
+    def _usage(self, state_bytes: int, begun: UnfinishedFile | None) -> _Usage:
+        in_use = {**self._closing, **self._in_use}
         files = {**self._stored, **in_use}
         newest = max(self._stored, default=0)
         newest_bytes = files.get(newest, 0)
@@ -179,6 +184,21 @@ class DiskSpace:
     def count(self, stored: StoredSnapshot) -> None:
         """Count a new snapshot."""
         self._stored[stored.meta.last_included_index] = stored.size_bytes
+
+    def count_in_use(self, in_use: Mapping[Index, int]) -> None:
+        """Count the snapshots that are being sent, which take space even after they are removed."""
+        for index, size_bytes in self._in_use.items():
+            if index not in in_use and self._is_older(index):
+                self._closing[index] = size_bytes
+                # Jobs run in order, so this job ends after the job that closes the file.
+                self._runner.submit(lambda: None, partial(self._on_closed, index))
+        self._in_use = in_use
+
+    def _on_closed(self, index: Index, _: object) -> None:
+        self._closing.pop(index, None)
+
+    def _is_older(self, index: Index) -> bool:
+        return index < max(self._stored, default=0)
 
     def on_stored(self, stored: StoredSnapshot) -> None:
         """Count the snapshot that the state rests on, and remove those that are too many."""

@@ -66,8 +66,20 @@ def finish_job(setup):
 )
 def test_space_is_measured_exactly(stored, state, begun, in_use, storage, expected):
     disk, _, _ = disk_with(stored, **storage)
+    disk.count_in_use(in_use)
 
-    assert disk.measure(state, begun and UnfinishedFile(*begun), in_use) == expected
+    assert disk.measure(state, begun and UnfinishedFile(*begun)) == expected
+
+
+def test_a_removed_snapshot_counts_until_the_worker_has_closed_it():
+    disk, _, setup = disk_with({2: 400})
+    disk.count_in_use({1: 300})
+
+    disk.count_in_use({})
+    assert (disk.measure(500, None).free_bytes, disk.is_freeing) == (FREE - 800, True)
+    finish_job(setup)
+
+    assert (disk.measure(500, None).free_bytes, disk.is_freeing) == (FREE - 500, False)
 
 
 @pytest.mark.parametrize(("count", "left"), [(3, 2), (2, 1), (1, 1)])

@@ -8,7 +8,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import Profile
 from raftcache.node.requests import router
-from raftcache.node.snapshots import flow_control
+from raftcache.node.snapshots import download, flow_control
 from raftcache.raft.messages import AppendEntries
 from tests.support.simulated_nodes import alarms, commit_index, elected, keep_copies
 
@@ -314,6 +314,38 @@ def test_completed_download_does_not_hold_up_writes_that_need_its_space() -> Non
     assert writer.write(60, timeout_ms=1_000) == {"ok"}
 
     assert not cluster.ask(leader, "snapshot_read", admin=True, index=part["index"])["ok"]
+
+
+def test_log_gets_the_space_of_a_download_only_after_its_file_is_closed() -> None:
+    sizes = {"snapshots_kept": 1, "cache_bytes": 184 * KIB, "pace_bytes": 4_096 * KIB}
+    writer, cluster, leader, _ = started(msgspec.structs.replace(ALONE, **sizes))
+    writer.write(15)
+    assert cluster.ask(leader, "snapshot_read", admin=True)["ok"]
+
+    assert writer.write(30) == {"ok"}
+
+    assert writer.disk_peak <= writer.sizing.disk_bytes
+
+
+def test_incoming_snapshot_waits_for_the_space_of_a_download(monkeypatch) -> None:
+    monkeypatch.setattr(download, "PART_BYTES", KIB)
+    profile = msgspec.structs.replace(SMALL, snapshots_kept=1, cache_bytes=184 * KIB)
+    writer, cluster, _, (_, away) = started(profile)
+    writer.write(30)
+    assert cluster.ask(away, "snapshot", admin=True)["ok"]
+    assert cluster.ask(away, "snapshot_read", admin=True)["ok"]
+    writer.write(1)
+    assert cluster.ask(away, "snapshot", admin=True)["ok"]
+    keep_copies(cluster, lambda _, target, __: target == away, lost=True)
+    writer.write(40)
+
+    keep_copies(cluster, lambda *_: False)
+
+    def is_installed() -> bool:
+        assert cluster.hosts[away].disk.used_bytes <= writer.sizing.disk_bytes
+        return cluster.published[away, "snapshot_installed"] > 0
+
+    cluster.run_until(is_installed, within_ms=20_000)
 
 
 def test_leader_without_room_for_a_snapshot_transfers_to_a_node_that_has_some() -> None:
