@@ -5,6 +5,7 @@ import shutil
 from contextlib import closing, nullcontext
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -32,6 +33,7 @@ from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.progress import ProgressNotes
 from raftcache.client import Client, Set
 from raftcache.errors import RaftCacheError
+from raftcache.node.snapshots.download import PART_BYTES
 from raftcache.raft.configuration import Member, bootstrap_configuration
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.identity import read_identity
@@ -261,6 +263,24 @@ def test_snapshot_restores_into_a_cluster_of_another_size(tmp_path: Path) -> Non
         restored.kill(leader)
         with Client(restored.client_endpoints, timeout=BOUND_S) as client:
             assert client.get("key-0001") == b"changed"
+
+
+@pytest.mark.processes
+def test_a_save_leaves_the_files_of_a_node_to_that_node(tmp_path: Path, monkeypatch) -> None:
+    """A node can't count the disk space of a removed snapshot that another process keeps open."""
+    open_file = Mock(wraps=OS_FILES.open)
+    with TemporaryCluster(1, prefix="raftcache-test-") as site:
+        site.up()
+        with Client(list(site.endpoints.values()), timeout=BOUND_S) as client:
+            for number in range(3):
+                client.set(f"key-{number}", bytes(PART_BYTES))
+        monkeypatch.setattr(OS_FILES, "open", open_file)
+
+        saved = save_snapshot(site.cluster.paths, tmp_path / "saved.snapshot")
+
+        folders = {Path(call.args[0]).resolve().parent for call in open_file.call_args_list}
+        assert saved.contents.keys == 3
+        assert site.cluster.paths.data(saved.node).resolve() not in folders
 
 
 def no_quorum(paths: Paths, target: Path) -> NoQuorum | None:
