@@ -20,7 +20,7 @@ KEYEVENT_CHANNELS: Final[dict[DatabaseEvent, bytes]] = {
     for event in KEY_EVENTS
 }
 
-_asks_by_name: Final = re.compile(rb"^__|keyspace|keyevent").search
+_asks_by_name: Final = re.compile(rb"__|keyspace|keyevent|^\*:(set|del|expired|evicted)\Z").search
 _names_keyevent: Final = re.compile(rb"[_*?]+keyevent").match
 
 

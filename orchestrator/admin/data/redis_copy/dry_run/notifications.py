@@ -18,7 +18,7 @@ _ALL_CLASSES: Final = "g$lshzxet"
 _DIFFERENCES: Final = {
     "g": (
         "expire and persist are not published; rename_from and move_from become `del`; rename_to,"
-        " move_to and copy_to become `set` or `changed`; a flush publishes `del`"
+        " move_to and copy_to become `set` or `changed`; a small flush publishes `del`"
     ),
     "$": "append, setrange, incrby and the other events of strings become `set`",
     "l": "lpush, rpop and the other events of lists become `changed`",
@@ -59,7 +59,7 @@ def _differences(flags: str) -> list[str]:
 def _check_subscriptions(server: RedisServer, findings: Findings) -> None:
     findings.could_not_check(
         "the patterns of subscribers. A pattern gets all matching keyspace notifications if it"
-        " begins with __ or contains keyspace or keyevent, and otherwise none"
+        " contains __, keyspace or keyevent, or has the form *:expired, and otherwise none"
     )
     channels = server.read("PUBSUB", "CHANNELS", "__keyevent@*")
     if isinstance(channels, Refusal):

@@ -82,6 +82,15 @@ def test_the_role_read_cannot_use_any_command_that_writes(secured):
         assert wire.ask_all([("PFCOUNT", "1"), ("PFCOUNT", "1", "2")]) == [b":0\r\n"] * 2
 
 
+def test_the_role_read_gets_keyspace_notifications(secured):
+    with secured.wire() as subscriber, secured.wire() as writer:
+        assert subscriber.ask("AUTH", TOKENS["read"]) == OK
+        assert subscriber.ask("CONFIG", "SET", "notify-keyspace-events", "KEA") == OK
+        subscriber.ask("SUBSCRIBE", "__keyspace@0__:route")
+        writer.ask_all([("AUTH", TOKENS["write"]), ("SET", "route", 1)])
+        assert subscriber.read().endswith(b"\r\nset\r\n")
+
+
 def test_a_revoked_token_stops_working_on_open_connections(secured, tmp_path):
     with secured.wire() as wire:
         assert wire.ask("AUTH", TOKENS["write"]) == OK

@@ -53,6 +53,9 @@ def is_watch(request):
         ("PSUBSCRIBE", "__keyspace@1[0-5]__:?*"),
         ("PSUBSCRIBE", "__keyspace@1__:*"),
         ("PSUBSCRIBE", "*keyevent@?__:del"),
+        ("PSUBSCRIBE", "*:del"),
+        ("PSUBSCRIBE", "*@1__:*"),
+        ("PSUBSCRIBE", "*__key*"),
         ("SUBSCRIBE", b"__keyspace@15__:\xff\0\r\n"),
         ("SUBSCRIBE", "__keyspace@0__:"),
         ("SUBSCRIBE", "__keyevent@10__:del"),
@@ -95,6 +98,10 @@ def test_config_set_replies_like_redis_and_disables_nothing(wire, real_redis, fl
         ("SET a 1; EXPIRE a 900; PERSIST a; GET a; EXPIRE a 0", "set del"),
         ("MULTI; " + "LPUSH a 1; " * 6 + "SET a 1; EXEC", "changed " * 6 + "set"),
         ("PFADD a 1; PFADD a 1; PFCOUNT a", "set"),
+        (
+            "XGROUP CREATE a g $ MKSTREAM; XREADGROUP GROUP g c STREAMS a >; XACK a g 1",
+            "changed",
+        ),
         ("SET a 1; FLUSHDB", "set del"),
         ("SET a 1 PX 1", "set expired"),
         ("SADD a 1; PEXPIRE a 1", "changed expired"),
@@ -158,20 +165,13 @@ def test_large_values_do_not_displace_notifications(cluster):
     assert received(subscriber) == [event("set", "a")] * 24
 
 
-def test_a_large_flush_closes_only_the_subscribers_that_miss_deletions(cluster, monkeypatch):
+@pytest.mark.parametrize("flush", ["FLUSHDB", "FLUSHALL"])
+def test_a_large_flush_publishes_nothing_as_in_redis(cluster, monkeypatch, flush):
     monkeypatch.setattr(flushes, "LISTED_MAX", 2)
     run(cluster.wire, "MSET a 1 b 2 c 3")
-    patterns = [
-        "__keyevent@0__:del",
-        "__keyspace@0__:c",
-        "__keyevent@0__:exp*",
-        "__keyspace@1*",
-        "*",
-    ]
-    subscribers = [subscribe(cluster.connect(), pattern) for pattern in patterns]
-    assert cluster.wire.ask("FLUSHDB") == OK
-    assert all(subscriber.is_closed() for subscriber in subscribers[:2])
-    assert [*map(received, subscribers[2:])] == [[], [], []]
+    subscriber = subscribe(cluster.connect())
+    run(cluster.wire, f"SET d 1; {flush}; SET a 1; DEL a b")
+    assert received(subscriber) == [event("set", "d"), event("set", "a"), event("del", "a")]
 
 
 def test_a_gap_closes_only_subscribers_of_notifications(cluster, monkeypatch, caplog):
@@ -188,15 +188,6 @@ def test_a_gap_closes_only_subscribers_of_notifications(cluster, monkeypatch, ca
     assert received(subscriber) == [event("del", 0)]
 
 
-def test_an_older_node_closes_only_subscribers_of_notifications(cluster, caplog):
-    cluster.refuse(lambda request: "notify" in request, "bad_request")
-    general = subscribe(cluster.connect(), "*")
-    assert subscribe(cluster.connect()).is_closed()
-    assert "upgrade all nodes" in caplog.text
-    cluster.wire.ask("PUBLISH", "news", 1)
-    assert len(received(general)) == 1
-
-
 @pytest.mark.parametrize(
     ("topic", "event_count", "warns"),
     [
@@ -211,6 +202,9 @@ def test_an_older_node_closes_only_subscribers_of_notifications(cluster, caplog)
         ((b"__sentinel__:*", True), 0, False),
         ((b"app:keyevents:*", True), 0, False),
         ((b"*:*", True), 0, False),
+        ((b"*:expired", True), 80, False),
+        ((b"*:settings", True), 0, False),
+        ((b"orders:*:expired", True), 0, False),
     ],
 )
 def test_which_subscriptions_are_served(topic, event_count, warns):
