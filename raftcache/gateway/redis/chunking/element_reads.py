@@ -52,7 +52,9 @@ def elements_bytes(result: Fields) -> int:
     """Return an estimate of the memory that the elements or keys in a result use."""
     if "results" in result:
         return sum(map(elements_bytes, result["results"]))
-    count = sum([len(result.get(name) or ()) for name in _COLUMNS])
+    columns = filter(None, map(result.get, _COLUMNS))
+    # In the result of a deletion of keys, `deleted` is a number.
+    count = sum([len(column) for column in columns if not isinstance(column, int)])
     listed_bytes = _LISTED_KEY_BYTES * len(result.get("items", ()))
     return ELEMENT_OVERHEAD_BYTES * count + listed_bytes + payload_bytes(result)
 
