@@ -11,6 +11,8 @@ from typing import Final, Self
 from .common.program import PROGRAM
 
 CACHE_IS_FULL: Final = "the cache is full"
+JOB_MEMORY_IS_FULL: Final = "the memory for jobs is full"
+JOB_MEMORY_IS_ALMOST_FULL: Final = "the memory for jobs is almost full"
 _WORKERS_WAIT: Final = "workers wait for memory"
 _SEPARATOR: Final = ": "
 
@@ -59,9 +61,9 @@ def memory_problem_of(alarm: str) -> str | None:
     """
     match Alarm.of(alarm):
         case Alarm.OVER_QUOTA:
-            return CACHE_IS_FULL if CACHE_IS_FULL in alarm else "the memory for jobs is full"
+            return CACHE_IS_FULL if CACHE_IS_FULL in alarm else JOB_MEMORY_IS_FULL
         case Alarm.JOBS_ALMOST_FULL:
-            return "the memory for jobs is almost full"
+            return JOB_MEMORY_IS_ALMOST_FULL
         case Alarm.WORKERS_WAIT:
             return _WORKERS_WAIT
         case _:
@@ -115,8 +117,8 @@ def data_is_gone(lost: Sequence[str], voters: int) -> str:
     return _alarm(
         Alarm.DATA_IS_GONE,
         f"{', '.join(lost)} lost their state, too many of {voters} voters: nobody can tell what "
-        "was committed. Put their directories back and start them. If that is impossible, create "
-        "a new cluster from what another node has (docs/operate/troubleshooting.md)",
+        "was committed. Put their directories back and start them or, if that is impossible, "
+        "create a new cluster from what another node has (docs/operate/troubleshooting.md)",
     )
 
 
@@ -142,8 +144,8 @@ def never_evict_differs(missing: Sequence[str]) -> str:
     """Return the alarm for a node that lacks these prefixes, which other nodes protect."""
     return _alarm(
         Alarm.NEVER_EVICT_DIFFERS,
-        f"its cache.never_evict lacks {', '.join(missing)}, unlike that of another node. While it "
-        "leads, these keys can be evicted. Give all nodes the same setting",
+        f"its cache.never_evict lacks {', '.join(missing)}, unlike that of another node, so these "
+        "keys can be evicted while it leads. Give all nodes the same setting",
     )
 
 
@@ -165,9 +167,7 @@ def over_quota(reason: str) -> str:
 def jobs_almost_full(percent: int, reason: str) -> str:
     """Return the alarm for job databases that use more than ``percent`` of their memory."""
     return _alarm(
-        Alarm.JOBS_ALMOST_FULL,
-        f"more than {percent}% of the memory for jobs is used. New jobs are refused at 100%, "
-        f"because {reason}",
+        Alarm.JOBS_ALMOST_FULL, f"more than {percent}% of the memory for jobs is used: {reason}"
     )
 
 

@@ -65,6 +65,13 @@ class Console:
                 line += word
         self.say(line)
 
+    def say_problems(self, problems: Sequence[str]) -> None:
+        """Print the paragraph with which a screen begins if the user must know something."""
+        for problem in problems:
+            self.say_wrapped(self.paint(problem, "yellow"))
+        if problems:
+            self.say()
+
     def say_warning(self, warning: str) -> None:
         """Print a warning as a paragraph. Its further lines are to be copied, and stay whole."""
         text, *lines = warning.splitlines()

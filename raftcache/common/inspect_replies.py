@@ -199,6 +199,22 @@ class FailureReason(msgspec.Struct):
     retried: int = 0
 
 
+class GroupInfo(msgspec.Struct, frozen=True):
+    """A consumer group of the stream that Redis calls ``key``."""
+
+    database: int
+    key: bytes
+    group: bytes
+    lag: int
+    """The entries that were not delivered yet. It is exact, also after deletions."""
+    pending: int
+    consumers: int
+    last_served_ms: int | None = None
+    """How long ago a consumer last took or acknowledged entries, if the node remembers that."""
+    unserved_ms: int = 0
+    """How long it is known to have had a lag or pending entries without being served."""
+
+
 class QueueInfo(msgspec.Struct, frozen=True):
     """The jobs of a work queue. Each is counted in one state."""
 
@@ -214,3 +230,8 @@ class QueueInfo(msgspec.Struct, frozen=True):
     reasons: list[FailureReason]
     """The most frequent errors among the newest jobs that have an error."""
     has_more_reasons: bool
+    # Compatibility with 0.4.0: its nodes do not report the following fields.
+    last_served_ms: int | None = None
+    """How long ago a job was last claimed, or None if the node remembers no claim."""
+    unserved_ms: int | None = None
+    """How long jobs are known to have waited without any job being claimed."""

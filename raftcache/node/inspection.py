@@ -39,10 +39,11 @@ from ..common.job_keys import (
 from ..common.progress import with_progress
 from ..operations import PINNED_SUFFIX
 from ..settings import Limits
+from ..store.machine import StateMachine
 from ..store.model.records import EPHEMERAL_INDEX_BYTES, Record, Span, prefix_end
 from ..store.state.keyspace import Keyspace
 from .context import NodeContext
-from .jobs.backlog import BacklogReport
+from .jobs.backlog import BacklogReport, with_served_times
 from .lock_holders import lock_holders
 from .messages.pending import Pending
 
@@ -73,7 +74,7 @@ def answer_inspect(node: NodeContext, pending: Pending) -> None:
         case "memory":
             found = _memory(keyspace, prefix, after, node.limits, time_ms)
         case "queues":
-            found = _queues(keyspace, after, time_ms)
+            found = _queues(node.store, after, time_ms)
         case "backlog":
             found = _backlog(node, prefix, time_ms)
         case "sessions":
@@ -205,7 +206,8 @@ def _sessions(keyspace: Keyspace, after: int, time_ms: int) -> dict[str, Any]:
     return {"items": items, "next": None}
 
 
-def _queues(keyspace: Keyspace, after: bytes, time_ms: int) -> dict[str, Any]:
+def _queues(store: StateMachine, after: bytes, time_ms: int) -> dict[str, Any]:
+    keyspace = store.keyspace
     items: list[QueueInfo] = []
     work = 0
     for prefix in keyspace.jobs.prefixes.keys_in(Span(after + b"\0", None)):
@@ -213,7 +215,8 @@ def _queues(keyspace: Keyspace, after: bytes, time_ms: int) -> dict[str, Any]:
             return {"items": items, "next": after}
         errors = [*islice(keyspace.keys_in(_span(prefix + ERRORS), reverse=True), ERRORS_READ)]
         if named := queue_name(prefix):
-            items.append(_queue(keyspace, prefix, named, errors, time_ms))
+            queue = _queue(keyspace, prefix, named, errors, time_ms)
+            items.append(with_served_times(store, queue, time_ms))
         after = prefix
         work += _ROW_WORK + 2 * len(errors)
     return {"items": items, "next": None}

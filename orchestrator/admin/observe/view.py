@@ -123,12 +123,16 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
     def assess(self, *, gateway_problem: str = "") -> Health:
         """Return the judgement. ``gateway_problem`` says why the gateway is not ready."""
         has_lost_supervisor = self.supervisor_running is False
-        return assess(
+        health = assess(
             [node.observation for node in self.nodes],
             None if self.leader is None else Leader(self.leader, self.term or 0),
             is_local=self.supervisor_running is not None,
             other_problem="supervisord does not answer" if has_lost_supervisor else gateway_problem,
         )
+        if gateway_problem and health.leader and not has_lost_supervisor:
+            problem = f"Redis and HTTP clients are not served: {gateway_problem}"
+            return msgspec.structs.replace(health, problems=(problem, *health.problems))
+        return health
 
     @property
     def health(self) -> str:

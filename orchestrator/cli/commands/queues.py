@@ -6,14 +6,13 @@ from collections.abc import Iterator
 from contextlib import closing
 from textwrap import wrap
 
-import msgspec
-
 from raftcache.client.locks.lease_queue import Queue
 from raftcache.client.queues.job_steps import FailedRecord
-from raftcache.common.inspect_replies import QueueInfo
+from raftcache.common.inspect_replies import GroupInfo, QueueInfo
 from raftcache.common.program import PROGRAM
 from raftcache.limits import INT64_MAX
 from raftcache.monitoring.inspection import topics
+from raftcache.monitoring.inspection.queue_table import rows_of
 from raftcache.monitoring.inspection.steps import Collection, as_json
 from raftcache.status import CollectionLength
 
@@ -27,7 +26,7 @@ from ..console import Console, columns, has_width, one_line
 from ..fence import FENCE, open_client
 from ..target import hint_for
 from .inspect import collect, show
-from .inspect.tables import is_called, print_backlog, queue_command
+from .inspect.tables import is_called, print_queue_table, queue_command
 
 _DONE = {"retry": "retried", "discard": "discarded", "clear": "deleted"}
 _ROWS = 100
@@ -66,14 +65,15 @@ _NO_EXCEPTION = "none: its workers have ended, or have released it"
     request_timeout(),
 )
 def run_queue(call: CommandCall) -> int:
-    """List work queues or a queue's failed jobs, retry or discard failed jobs, or delete all jobs.
+    """List all queues or a queue's failed jobs, retry or discard failed jobs, or delete all jobs.
 
     `error` is the last exception. `clear` also deletes jobs that wait or are claimed. On a
     terminal, it asks first, as does `discard` without IDs. Exit code 1 if there is no such queue,
     or if an ID is not that of a failed job.
 
     NAME can also be a list or a sorted set in a job database, such as `celery`. The command then
-    shows its length, its waiting workers, and when it was last served.
+    shows its length, its waiting workers, and when it was last served. For a stream, it shows the
+    lag, the pending entries and the consumers of each consumer group.
 
     Examples:
         bin/cluster queue
@@ -120,8 +120,10 @@ def _show_listed(call: CommandCall) -> int:
         steps = topics.queues(os.fsencode(name))
         report: topics.Queues = collect(call, "queues", steps)
         listed = [*(report.longest or ()), *report.idle]
-        if backlog := [item for item in listed if is_called(item.key, name)]:
-            return _show_backlog(call, backlog)
+        backlog = [item for item in listed if is_called(item.key, name)]
+        groups = [group for group in report.groups if is_called(group.key, name)]
+        if backlog or groups:
+            return _show_backlog(call, backlog, groups)
         queues = [queue for queue in report.queues if is_called(queue.name, name)]
         if queues and name != "list":
             return _show_work_queue(call, queues)
@@ -131,15 +133,18 @@ def _show_listed(call: CommandCall) -> int:
     raise CheckFailed("there is no such queue", hint="\n".join(hints))
 
 
-def _show_backlog(call: CommandCall, backlog: list[CollectionLength]) -> int:
+def _show_backlog(
+    call: CommandCall, backlog: list[CollectionLength], groups: list[GroupInfo]
+) -> int:
+    rows = rows_of([*backlog, *groups])
     if action := call.options.action:
         raise CheckFailed(
             f"nothing was {_DONE[action]}: `{action}` is only for work queues, and this is a key "
-            f"in the Redis database {backlog[0].database}",
+            f"in the Redis database {rows[0].database}",
             hint="use the tools of its job system, which also update the other keys of the jobs",
         )
-    print_backlog(call.console, backlog)
-    call.console.document(backlog=as_json(backlog))
+    print_queue_table(call.console, rows)
+    call.console.document(backlog=as_json(backlog), groups=as_json(groups))
     return EXIT_OK
 
 
@@ -160,7 +165,7 @@ def _queues_of(namespace: bytes) -> Collection[topics.Queues]:
     if not namespace:
         return report
     queues = [queue for queue in report.queues if queue.namespace == namespace]
-    return msgspec.structs.replace(report, queues=queues, longest=[], idle=[], warnings=[])
+    return topics.Queues(report.node, queues, longest=[]).with_table()
 
 
 def _list_failed(call: CommandCall, admin: QueueAdmin) -> int:

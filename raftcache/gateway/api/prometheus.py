@@ -6,7 +6,9 @@ with ``raftcache_up`` 0 and without other metrics, so that they become stale.
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from heapq import nlargest
 from itertools import accumulate
+from operator import attrgetter
 from typing import Final, TypeAlias, TypeVar
 
 import msgspec
@@ -21,9 +23,11 @@ from prometheus_client.core import (
 from prometheus_client.registry import Collector
 
 from ...alarms import Alarm
+from ...common.inspect_replies import GroupInfo
 from ...common.job_systems.queues import needs_workers
 from ...metrics import BOUNDS_SECONDS, CommandCounts, Durations, counter_descriptions
 from ...monitoring.health.observations import Observation, alarms_of, state_of
+from ...monitoring.inspection.queue_table import printable_name
 from ...operations import WRITE_OPS
 from ...status import CollectionLength, Status
 
@@ -32,6 +36,8 @@ T = TypeVar("T")
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 NAMED_COLLECTIONS: Final = 20
 """This many of the longest lists, and of the longest sorted sets, have a series with their key."""
+NAMED_GROUPS: Final = 200
+"""This many consumer groups have series."""
 KEY_LABEL_BYTES: Final = 200
 Read: TypeAlias = Callable[[Status], T | None]
 """Returns a value of a status; None if the node does not report it."""
@@ -195,7 +201,7 @@ _COUNTERS: Final[Sequence[tuple[str, str, Read[float]]]] = (
 _HISTOGRAMS: Final[Sequence[tuple[str, str, Read[Durations]]]] = (
     (
         "raftcache_request_duration_seconds",
-        "From the arrival of a request to its reply, without watches.",
+        "From the arrival of a read or a write to its reply, without watches.",
         lambda status: status.metrics.latency,
     ),
     (
@@ -207,6 +213,29 @@ _HISTOGRAMS: Final[Sequence[tuple[str, str, Read[Durations]]]] = (
         "raftcache_fsync_duration_seconds",
         "How long it took to make log entries durable.",
         lambda status: status.metrics.sync,
+    ),
+)
+
+_GROUP_GAUGES: Final[Sequence[tuple[str, str, Callable[[GroupInfo], float]]]] = (
+    (
+        "raftcache_group_lag",
+        "Entries of a stream that were not delivered to this consumer group yet.",
+        lambda group: group.lag,
+    ),
+    (
+        "raftcache_group_pending",
+        "Entries that were delivered to this consumer group, and are not acknowledged.",
+        lambda group: group.pending,
+    ),
+    (
+        "raftcache_group_consumers",
+        "Consumers of this consumer group, whether they run or not.",
+        lambda group: group.consumers,
+    ),
+    (
+        "raftcache_group_unserved_seconds",
+        "Time for which this consumer group has had entries, and took or acknowledged no entry.",
+        lambda group: group.unserved_ms / 1_000,
     ),
 )
 
@@ -365,10 +394,27 @@ def _by_labels(items: Sequence[CollectionLength]) -> dict[tuple[str, str, str], 
     found: dict[tuple[str, str, str], CollectionLength] = {}
     for kind in sorted({item.type for item in items}):
         for item in [item for item in items if item.type == kind][:NAMED_COLLECTIONS]:
-            text = item.key[:KEY_LABEL_BYTES].decode(errors="backslashreplace")
-            key = "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
+            key = printable_name(item.key, KEY_LABEL_BYTES)
             found.setdefault((str(item.database), kind, key), item)
     return found
+
+
+class _GroupCollector(Collector):
+    """Converts consumer groups. If they are too many, it keeps the longest unserved groups."""
+
+    def __init__(self, groups: Sequence[GroupInfo]) -> None:
+        self._by_labels: dict[tuple[str, ...], GroupInfo] = {}
+        for group in nlargest(NAMED_GROUPS, groups, key=attrgetter("unserved_ms", "lag")):
+            names = (printable_name(name, KEY_LABEL_BYTES) for name in (group.key, group.group))
+            self._by_labels.setdefault((str(group.database), *names), group)
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield the gauges of the groups."""
+        for name, text, read in _GROUP_GAUGES:
+            gauge = GaugeMetricFamily(name, text, labels=["database", "key", "group"])
+            for labels, group in self._by_labels.items():
+                gauge.add_metric(labels, read(group))
+            yield gauge
 
 
 class _CommandCollector(Collector):
@@ -409,10 +455,12 @@ def exposition(
     redis: Mapping[str, int] | None = None,
     commands: Sequence[CommandCounts] = (),
     longest: Sequence[CollectionLength] = (),
+    groups: Sequence[GroupInfo] = (),
 ) -> bytes:
     """Return the metrics of these nodes and of this process in the text format of Prometheus."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(_Collector(nodes, redis or {}, longest))
+    registry.register(_GroupCollector(groups))
     if redis:
         registry.register(_CommandCollector(commands))
     ProcessCollector(registry=registry)

@@ -13,7 +13,7 @@ from aiohttp.web import Response
 from ...client import RequestError
 from ...common.build import running_build
 from ...common.names import natural_key
-from ...monitoring.inspection.topics import backlog
+from ...monitoring.inspection.topics import backlog, groups
 from ...status import Status
 from ..http import responses
 from ..http.call import RouteCall
@@ -53,12 +53,14 @@ async def metrics(context: Context, _: RouteCall) -> Response:
     answered = {node: status for node, status in nodes.items() if status is not None}
     found = await collect(context, backlog(answered))
     longest = [*(found.longest or ()), *found.idle]
+    consumer_groups = await collect(context, groups(answered))
     body = prometheus.exposition(
         nodes,
         is_gateway=True,
         redis=context.redis_metrics(),
         commands=context.redis_commands(),
         longest=longest,
+        groups=consumer_groups.items,
     )
     return responses.content(body, prometheus.CONTENT_TYPE)
 

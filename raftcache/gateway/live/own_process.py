@@ -5,6 +5,7 @@ import time
 from typing import Any, Final
 
 from ...common.build import running_build
+from ...common.program import PROGRAM
 from ..settings import Settings
 from .processes import process_state
 
@@ -31,6 +32,7 @@ class OwnProcess:
         address = settings.redis or settings.http
         return {
             "address": address and f"{scheme}://{address.host}:{address.port}",
+            "start_command": None if settings.is_remote else f"{PROGRAM} start",
             "build": running_build(),
             "uptime_ms": round((now - self._started) * 1_000),
             "memory_bytes": process_state(os.getpid()).memory_bytes,

@@ -1,5 +1,6 @@
 """The judgement of a cluster at one moment. None always means that something is not known."""
 
+from collections.abc import Sequence
 from typing import Literal, TypeAlias
 
 import msgspec
@@ -72,6 +73,15 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
     nodes: tuple[NodeHealth, ...]
     warnings: tuple[str, ...] = ()
     """Risks in the use of the cluster, which do not change the verdict."""
+    problems: tuple[str, ...] = ()
+    """What fails for the users of the cluster, the worst problem first."""
+    evictions: str = ""
+    """The recent evictions in words. They are normal in a cache, so they are not a problem."""
+
+    def headlines(self, queue_problems: Sequence[str]) -> list[str]:
+        """Return what a screen says first. Without a leader, no queue can have a worker."""
+        lines = [*self.problems, *(queue_problems if self.leader else ()), self.evictions]
+        return [*filter(None, lines)]
 
     def node(self, name: str) -> NodeHealth:
         """Return the judgement of one node."""

@@ -18,6 +18,7 @@ from ...common.inspect_replies import (
     LOCK_KEY,
     SLOW_MS,
     CommandTotals,
+    GroupInfo,
     KeyCount,
     KeySize,
     MemoryPage,
@@ -34,9 +35,14 @@ from ...common.inspect_replies import (
 from ...status import CollectionLength, Status
 from ..job_warnings import job_warnings
 from .gateway_reports import command_totals, slow_commands
-from .steps import Ask, Collection, PageReader, ask_all, ask_statuses
+from .queue_table import QueueRow, problems_in, rows_of
+from .steps import Ask, Collection, PageReader, Reply, ask_all, ask_statuses
 
 LARGEST_KEYS: Final = 10
+GROUP_PAGES_MAX: Final = 10
+"""How many pages of consumer groups are read."""
+SUMMARIZED_QUEUES: Final = 1_000
+"""About how many work queues a summary examines."""
 _SIZE: Final = attrgetter("size_bytes")
 _CONNECT_SECONDS: Final = 0.1
 """After this time the nodes have counted the connections of the one who asks."""
@@ -64,7 +70,7 @@ class Memory(msgspec.Struct, kw_only=True):
 
 
 class Queues(msgspec.Struct, frozen=True):
-    """The work queues of all namespaces."""
+    """The work queues of all namespaces, the backlog of the job databases, and consumer groups."""
 
     node: str
     queues: list[QueueInfo]
@@ -73,6 +79,23 @@ class Queues(msgspec.Struct, frozen=True):
     idle: list[CollectionLength] = []
     """The empty queues of the job databases for which workers wait."""
     warnings: list[str] = []
+    groups: list[GroupInfo] = []
+    has_more_groups: bool = False
+    table: list[QueueRow] = []
+    """All of these queues in the same form."""
+    problems: list[str] = []
+
+    def with_table(self) -> "Queues":
+        """Return the report with the ``table`` and the ``problems`` that follow from its queues."""
+        table = rows_of([*self.queues, *(self.longest or ()), *self.idle, *self.groups])
+        return msgspec.structs.replace(self, table=table, problems=problems_in(table))
+
+
+class Groups(msgspec.Struct):
+    """Consumer groups, and whether further groups exist that were not read."""
+
+    items: list[GroupInfo] = []
+    has_more: bool = False
 
 
 class Backlog(msgspec.Struct, frozen=True):
@@ -147,20 +170,56 @@ def _rank(report: Memory, folders: list[Usage], limit: int) -> None:
 
 
 def queues(name: bytes = b"") -> Collection[Queues]:
-    """List the queues that have ever had a job, and the :func:`backlog` of the job databases."""
+    """List the work queues that have ever had a job, the :func:`backlog` and :func:`groups`."""
     statuses, _ = yield from ask_statuses()
     reader = PageReader(statuses)
     work_queues = yield from reader.items("queues", "after", QueueInfo)
-    found = yield from backlog(statuses, name)
-    warnings = [*job_warnings(statuses.values())]
-    return Queues(reader.node, work_queues, found.longest, found.idle, warnings)
+    return (yield from _with_redis_queues(Queues(reader.node, work_queues), statuses, name))
+
+
+def queue_summary(statuses: dict[str, Status]) -> Collection[Queues]:
+    """Like :func:`queues`, with a bounded number of requests. It may leave out work queues."""
+    reader = PageReader(statuses)
+    work_queues = []
+    if any(status.jobs and status.jobs.waiting for status in statuses.values()):
+        work_queues = yield from reader.items("queues", "after", QueueInfo, SUMMARIZED_QUEUES)
+    return (yield from _with_redis_queues(Queues(reader.node, work_queues), statuses))
+
+
+def _with_redis_queues(
+    report: Queues, statuses: Mapping[str, Status], name: bytes = b""
+) -> Collection[Queues]:
+    collections = yield from backlog(statuses, name)
+    consumer_groups = yield from groups(statuses, name)
+    return msgspec.structs.replace(
+        report,
+        longest=collections.longest,
+        idle=collections.idle,
+        warnings=[*job_warnings(statuses.values())],
+        groups=consumer_groups.items,
+        has_more_groups=consumer_groups.has_more,
+    ).with_table()
+
+
+def groups(statuses: Mapping[str, Status], name: bytes = b"") -> Collection[Groups]:
+    """Read the consumer groups. If streams have this name, read only their groups."""
+    found = Groups()
+    with_groups = {node: each for node, each in statuses.items() if each.jobs and each.jobs.streams}
+    after = b""
+    for _ in range(GROUP_PAGES_MAX if with_groups else 0):
+        page = yield from _ask_oldest_node(with_groups, "groups", prefix=name, after=after)
+        if page is None:
+            return Groups(found.items, has_more=True)
+        found.items += msgspec.convert(page["items"], list[GroupInfo])
+        found.has_more |= page["has_more"]
+        if not (after := page["next"]):
+            break
+    found.has_more |= bool(after)
+    return found
 
 
 def backlog(statuses: Mapping[str, Status], name: bytes = b"") -> Collection[Backlog]:
-    """Read the backlog of the job databases. It includes keys with this name, however short.
-
-    The node that has run longest is asked first, because it remembers the most served keys.
-    """
+    """Read the backlog of the job databases. It includes keys with this name, however short."""
     counted = {
         node: status.jobs.collections
         for node, status in statuses.items()
@@ -168,17 +227,29 @@ def backlog(statuses: Mapping[str, Status], name: bytes = b"") -> Collection[Bac
     }
     if counted and not any(counted.values()):  # There is no job database.
         return Backlog([])
-    newest_rev = max((statuses[node].store_rev for node in counted), default=0)
-    request = {"op": "inspect", "topic": "backlog", "prefix": name}
-    found = Backlog()
-    for node in sorted(counted, key=lambda node: _by_uptime(statuses[node])):
-        reply = (yield Ask(request, [node]))[node]
-        if reply and reply.get("items") is not None:
-            found = msgspec.convert(reply, Backlog)
-            if reply["store_rev"] >= newest_rev:
-                break
+    candidates = {node: statuses[node] for node in counted}
+    reply = yield from _ask_oldest_node(candidates, "backlog", prefix=name)
+    found = msgspec.convert(reply or {}, Backlog)
     if found.longest:
         found.longest.sort(key=lambda item: (-item.length, item.database, item.key))
+    return found
+
+
+def _ask_oldest_node(
+    statuses: Mapping[str, Status], topic: str, **fields: bytes
+) -> Collection[Reply | None]:
+    """Return a page of a topic, if possible from a node that is up to date.
+
+    The node that has run longest is asked first, because it remembers the most served keys.
+    """
+    newest_rev = max((status.store_rev for status in statuses.values()), default=0)
+    found = None
+    for node in sorted(statuses, key=lambda node: _by_uptime(statuses[node])):
+        reply = (yield Ask({"op": "inspect", "topic": topic, **fields}, [node]))[node]
+        if reply and reply.get("items") is not None:
+            found = reply
+            if reply["store_rev"] >= newest_rev:
+                break
     return found
 
 

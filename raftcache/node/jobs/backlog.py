@@ -5,6 +5,8 @@ from collections.abc import Iterator
 
 import msgspec
 
+from ...common.inspect_replies import QueueInfo
+from ...common.job_keys import JOBS, job_key
 from ...common.job_systems.queues import POLLED_SUFFIXES, marker_of, queue_of_waiter
 from ...operations import REDIS_PREFIXES
 from ...status import CollectionLength
@@ -84,3 +86,19 @@ class BacklogReport:
             changed_ms = times.time_of(record.mod_rev) or self._time_ms
             served_ms = min(self._served.known_since(key), changed_ms)
         return max(served_ms, times.time_of(record.create_rev) or 0)
+
+
+def with_served_times(store: StateMachine, queue: QueueInfo, time_ms: int) -> QueueInfo:
+    """Add to a work queue when it was last served, and how long its jobs have had no worker."""
+    keyspace = store.keyspace
+    free_ms = keyspace.jobs.first_due_ms(queue.prefix)
+    for job_id in keyspace.jobs.ready(queue.prefix, 1):
+        state = keyspace.get(job_key(queue.prefix, JOBS, job_id))
+        free_ms = keyspace.times.time_of(state.mod_rev) if state else None
+    served_ms = store.served_times.time_of(queue.prefix)
+    since_ms = store.served_times.known_since(queue.prefix) if served_ms is None else served_ms
+    return msgspec.structs.replace(
+        queue,
+        last_served_ms=None if served_ms is None else time_ms - served_ms,
+        unserved_ms=0 if free_ms is None else max(0, time_ms - max(since_ms, free_ms)),
+    )

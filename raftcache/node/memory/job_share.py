@@ -3,13 +3,13 @@
 from typing import Any, Final
 
 from ...alarms import jobs_almost_full, workers_wait
-from ...common.sizes import format_size
 from ...operations import JobWrite
 from ...settings import JOB_SHARE_SETTING
 from ...store.model.commands import RESERVING
 from ..context import NodeContext
 from .dry_runs import DryRuns
 from .exemptions import storing_parts
+from .explanation import explain_job_share
 from .job_reserve import RESERVE_PERCENT, JobReserve
 
 WARNING_PERCENT: Final = 80
@@ -49,12 +49,7 @@ class JobShare:
     @property
     def why_full(self) -> str:
         """The error message for writes that are refused because the job databases are full."""
-        limits = self._node.limits
-        return (
-            f"the job databases may use only {format_size(limits.job_bytes_max)} "
-            f"({JOB_SHARE_SETTING}: {limits.max_job_percent}). Start more workers, remove "
-            "finished jobs and results, or raise that setting or cache.max_bytes"
-        )
+        return explain_job_share(self._node.store.keyspace, self._node.limits)
 
     def note_refusal(self, kind: JobWrite | None) -> None:
         """Record that a write of this kind was refused, at either limit."""

@@ -35,6 +35,8 @@ Reply: TypeAlias = tuple[str, str, int]
 _OF_READS = (GetResult, RangeResult, MixedRangeResult, StatResult, CollectionStatResult)
 _SLOW_SECONDS: Final = SLOW_MS / 1_000
 _MEASURED_OPS: Final = OPERATIONS.keys() - BACKGROUND_OPS
+_USER_OPS: Final = {name for name in _MEASURED_OPS if OPERATIONS[name].scope == "keys"}
+"""Only these count for the latency. Idle clients and gateways also keep their sessions alive."""
 
 
 class NodeMetrics:
@@ -73,7 +75,8 @@ class NodeMetrics:
             self.requests[op, result] += times
             if now_s is not None and op in _MEASURED_OPS:
                 seconds = max(0.0, now_s - arrival_ms / 1_000)
-                self.latency.observe(seconds, times)
+                if op in _USER_OPS:
+                    self.latency.observe(seconds, times)
                 if seconds >= _SLOW_SECONDS:
                     has_slow = True
         return has_slow

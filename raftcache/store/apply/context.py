@@ -30,6 +30,7 @@ from ..state.containers import OrderedKeys
 from ..state.keyspace import Keyspace
 from ..state.open_transactions import ALL_PAGES
 from ..state.pinned_snapshots import PinnedSnapshots
+from ..state.recent_evictions import RecentEvictions
 from ..state.served_times import ServedTimes
 
 ITEM_OVERHEAD_BYTES: Final = 64
@@ -70,6 +71,7 @@ class AccessStats:
     misses: int = 0
     expired: int = 0
     evicted: int = 0
+    recent_evictions: RecentEvictions = field(default_factory=RecentEvictions)
     counts_logged_reads: bool = True
     """Whether reads within the log count. All servers execute them, so only the leader counts."""
     on_read: Callable[[bytes, Record], None] | None = None

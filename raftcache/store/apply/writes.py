@@ -358,6 +358,7 @@ def evict_all(context: ExecutionContext, commands: Sequence[AnyEvict]) -> list[S
             results.append(_NOT_EVICTED)
     keyspace.remove_each(keys, EVICT)
     context.stats.evicted += len(keys)
+    context.stats.recent_evictions.add(len(keys), keyspace.time_ms)
     return results
 
 

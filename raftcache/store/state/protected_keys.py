@@ -8,9 +8,25 @@ totals only if the scan has already passed its key.
 from collections.abc import Sequence
 from itertools import compress
 from operator import add
+from typing import Final
 
+import msgspec
+
+from ...operations import REDIS_PREFIXES
 from ..model.records import RecordColumns, Span, prefix_end
 from .backlog import BacklogIndex
+
+DATABASE_PART: Final = slice(len(REDIS_PREFIXES[0]))
+"""This prefix of a key is long enough to identify its database."""
+
+
+class DatabaseTotals(msgspec.Struct):
+    """The number and the size of the protected keys in one job database."""
+
+    database: int
+    keys: int = 0
+    timed_keys: int = 0
+    payload: int = 0
 
 
 class ProtectedKeys:
@@ -22,8 +38,11 @@ class ProtectedKeys:
         """Index 0 is for keys without a deadline, and index 1 for keys with a deadline."""
         self.backlog = BacklogIndex(prefixes)
         self.job_prefixes = tuple(self.backlog.databases)
-        self.job_counts, self.job_payload = [0, 0], 0
-        """The part of these totals that is in the job databases."""
+        self.job_totals = {
+            prefix[DATABASE_PART]: DatabaseTotals(database)
+            for prefix, database in self.backlog.databases.items()
+        }
+        """The part of these totals that is in each job database."""
         self.uncounted = [
             Span(prefix, prefix_end(prefix))
             for prefix in sorted({*prefixes})
@@ -36,8 +55,10 @@ class ProtectedKeys:
         self.counts[timed] += sign
         self.payloads[timed] += sign * size
         if key.startswith(self.job_prefixes):
-            self.job_counts[timed] += sign
-            self.job_payload += sign * size
+            totals = self.job_totals[key[DATABASE_PART]]
+            totals.keys += sign
+            totals.timed_keys += sign * timed
+            totals.payload += sign * size
 
     def is_in_one_job_database(self, keys: Sequence[bytes]) -> bool:
         """Return whether sorted keys are all in the same job database."""
@@ -49,12 +70,14 @@ class ProtectedKeys:
         """Like :meth:`count`, for added records in a job database. It also updates the backlog."""
         sizes = [*map(add, map(len, keys), map(len, columns.values))]
         timed_sizes = [*compress(sizes, columns.deadlines_ms)]
-        for counts in (self.counts, self.job_counts):
-            counts[True] += len(timed_sizes)
-            counts[False] += len(sizes) - len(timed_sizes)
+        self.counts[True] += len(timed_sizes)
+        self.counts[False] += len(sizes) - len(timed_sizes)
         self.payloads[True] += sum(timed_sizes)
         self.payloads[False] += sum(sizes) - sum(timed_sizes)
-        self.job_payload += sum(sizes)
+        totals = self.job_totals[keys[0][DATABASE_PART]]
+        totals.keys += len(sizes)
+        totals.timed_keys += len(timed_sizes)
+        totals.payload += sum(sizes)
         for key, value in zip(keys, columns.values, strict=True):
             if type(value) is not bytes:
                 self.backlog.count(key, value, 1)

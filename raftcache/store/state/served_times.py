@@ -1,8 +1,8 @@
-"""When the lists and sorted sets of the Redis databases were last served.
+"""When queues were last served.
 
-A key is *served* when a command removes elements from it. Each node records the time while it
-applies the command, so no extra log entry is needed. The times are only for monitoring, and are
-excluded from snapshots and digests.
+A list or a sorted set is *served* when a command removes elements from it, and a work queue when a
+job is claimed. Each node records the time while it applies the command, so no extra log entry is
+needed. The times are only for monitoring, and are excluded from snapshots and digests.
 """
 
 from collections import OrderedDict, defaultdict
@@ -10,12 +10,11 @@ from typing import Final
 
 from ...checksum import crc32
 from ...operations import REDIS_PREFIXES
+from .protected_keys import DATABASE_PART
 
 KEYS_MAX: Final = 2_000
-"""How many keys of each database are remembered."""
-_DATABASE: Final = slice(len(REDIS_PREFIXES[0]))
-"""This prefix of a key is long enough to identify its database."""
-_DATABASES: Final = frozenset(prefix[_DATABASE] for prefix in REDIS_PREFIXES)
+"""How many keys are remembered for each Redis database, and for all other keys together."""
+_DATABASES: Final = frozenset(prefix[DATABASE_PART] for prefix in REDIS_PREFIXES)
 
 
 class ServedTimes:
@@ -29,9 +28,7 @@ class ServedTimes:
 
     def record(self, key: bytes, time_ms: int) -> None:
         """Record that a key was served."""
-        database = key[_DATABASE]
-        if database not in _DATABASES:
-            return
+        database = _database_of(key)
         times = self._times[database]
         checksum = crc32(key)
         times[checksum] = time_ms
@@ -40,12 +37,14 @@ class ServedTimes:
             _, self._forgotten_ms[database] = times.popitem(last=False)
 
     def time_of(self, key: bytes) -> int | None:
-        """Return when elements were last removed from a key.
-
-        Return None if no element was removed since the time that :meth:`known_since` returns.
-        """
-        return self._times[key[_DATABASE]].get(crc32(key))
+        """Return when a key was last served; None: not since :meth:`known_since`."""
+        return self._times[_database_of(key)].get(crc32(key))
 
     def known_since(self, key: bytes) -> int:
         """Return the time since which the record of removals is complete for a key's database."""
-        return self._forgotten_ms.get(key[_DATABASE], self._start_ms)
+        return self._forgotten_ms.get(_database_of(key), self._start_ms)
+
+
+def _database_of(key: bytes) -> bytes:
+    database = key[DATABASE_PART]
+    return database if database in _DATABASES else b""

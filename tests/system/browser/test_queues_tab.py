@@ -11,7 +11,7 @@ from raftcache.gateway.live.jobs import CHANGED_AT_ONCE, ROWS
 from raftcache.node.inspection import REASONS_SHOWN
 from tests.support.job_keys import push_job
 from tests.support.shell import Shell
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
 from .page import LivePage
 
@@ -116,5 +116,23 @@ def test_many_queues_scroll_and_errors_cannot_reorder_text(page: LivePage, cache
     page.open_tab("Queues")
 
     page.see("#failed-jobs .error", "a\\xe2\\x80\\xaeb\\x1b")
-    page.see("#work-queues td", "q79")
-    assert page.tab.locator("#work-queues").bounding_box()["height"] < 768
+    page.see("#all-queues td", "q79")
+    assert page.tab.locator("#all-queues").bounding_box()["height"] < 768
+
+
+def test_a_queue_without_a_worker_comes_first(page: LivePage, cache: Client, shell: Shell) -> None:
+    page.tab.set_viewport_size({"width": 390, "height": 664})
+    queue = cache.queue(MARKUP)
+    queue.put_many(["job"] * 3)
+    problem = f"{MARKUP}: 3 jobs, no worker for "
+
+    page.see("#verdict.warn #problems", problem)
+    wait_until(lambda: shell("status")[1].startswith(problem), "status begins with the queue")
+    assert shell.status("ok")["ok"]
+    page.open_tab("Queues")
+    page.see("#all-queues tr", "no worker")
+    assert page.tab.locator("#all-queues").bounding_box()["y"] < 200
+
+    page.open_tab("Cluster")
+    queue.clear()
+    page.see("#verdict.good", "OK")

@@ -16,17 +16,19 @@ from raftcache.common.inspect_replies import (
     Usage,
 )
 from raftcache.common.program import PROGRAM
+from raftcache.monitoring.inspection.queue_table import QueueRow, in_largest_unit
 from raftcache.monitoring.inspection.topics import Clients, ClientSession, Hot, Memory, Queues, Slow
-from raftcache.status import CollectionLength
 
 from ....display import counted, describe_collection, shell_word
 from ....units import format_size
-from ...console import Console, one_line
+from ...console import Console, has_width, one_line
 
 _BAR_WIDTH = 12
 _NAME_CHARACTERS = 70
 _HINTS = 10
 _UNKNOWN = "(dim)unknown"
+_GROUP_LEGEND = "For a consumer group, `waiting` is its lag, and `workers` are its consumers."
+_LENGTH_LEGEND = "A length in parentheses may count scheduled, running or finished jobs."
 
 
 def print_memory(console: Console, report: Memory, _limit: int) -> None:
@@ -190,49 +192,60 @@ def _session_rows(session: ClientSession) -> list[list[str]]:
 
 
 def print_queues(console: Console, report: Queues, limit: int) -> None:
-    """Print the work queues, and the backlog in the job databases."""
-    backlog = [*(report.longest or ()), *report.idle][:limit]
-    if report.queues:
-        _print_work_queues(console, report)
-    if backlog:
-        if report.queues:
-            console.say()
-        title = "the longest lists and sorted sets in job databases"
-        console.say(console.paint(title, "bold"))
-        print_backlog(console, backlog)
-    elif report.longest is None:
+    """Print the table of queues and the errors of work queues. ``limit`` is for Redis' queues."""
+    console.say_problems(report.problems)
+    left_out = {*[row for row in report.table if row.database is not None][limit:]}
+    if report.table:
+        print_queue_table(console, [row for row in report.table if row not in left_out])
+    elif report.longest is not None:
+        console.say("the job databases have no backlog" if report.warnings else "no queues")
+    if left_out:
+        console.say(f"{len(left_out):,} more; --limit or --json shows them")
+    if report.has_more_groups:
+        console.say(f"not all consumer groups were read: `{PROGRAM} queue NAME` finds any stream")
+    if report.longest is None:
         note = "the lists in job databases are not counted yet: try again in a few seconds"
         console.say(console.paint(note, "yellow"))
-    elif not report.queues:
-        console.say("the job databases have no backlog" if report.warnings else "no queues")
+    _print_errors(console, report)
     for warning in report.warnings:
         console.say_warning(warning)
 
 
-def print_backlog(console: Console, backlog: list[CollectionLength]) -> None:
-    """Print lists and sorted sets, of which the first is the longest."""
-    rows = [
-        [
-            f"{item.length:,}",
-            _bar(item.length, backlog[0].length),
-            _count(item.waiting_workers),
-            _last_served(item),
-            item.type,
-            str(item.database),
-            _cell(item.key),
-        ]
-        for item in backlog
-    ]
-    head = ["length", "", "waiting workers", "last served", "type", "database", "key"]
-    console.table(head, rows, "rlrrlrl")
+def print_queue_table(console: Console, queues: list[QueueRow]) -> None:
+    """Print queues of any type, without the columns that no queue has."""
+    rows = [*map(_queue_cells, queues)]
+    head = [title for title in rows[0] if any(row[title] != "-" for row in rows)]
+    sides = "".join("l" if title in ("type", "queue") else "r" for title in head)
+    optional = [title for title in ("oldest", "delayed") if title in head and has_width()]
+    console.table(head, [[row[title] for title in head] for row in rows], sides, optional=optional)
+    if any(queue.type == "group" for queue in queues):
+        console.say_wrapped(console.paint(_GROUP_LEGEND, "dim"))
+    if not all(queue.needs_workers for queue in queues):
+        console.say_wrapped(console.paint(_LENGTH_LEGEND, "dim"))
 
 
-def _last_served(item: CollectionLength) -> str:
-    if item.last_served_ms is not None:
-        return f"{_span(item.last_served_ms)} ago"
-    if item.unserved_ms is None:
+def _queue_cells(queue: QueueRow) -> dict[str, str]:
+    group = "" if queue.group is None else f" (group {_text(queue.group)})"
+    return {
+        "waiting": f"{queue.waiting:,}" if queue.needs_workers else f"(dim)({queue.waiting:,})",
+        "delayed": _count(queue.delayed, "-"),
+        "pending": _count(queue.pending, "-"),
+        "failed": f"(red){queue.failed:,}" if queue.failed else _count(queue.failed, "-"),
+        "workers": _count(queue.workers, "-"),
+        "oldest": _span(queue.oldest_ms, "-"),
+        "last served": ("(yellow)" if queue.is_stalled else "") + _last_served(queue),
+        "type": queue.type,
+        "db": _count(queue.database, "-"),
+        "queue": f"(){_queue_name(queue)}{group}",
+    }
+
+
+def _last_served(queue: QueueRow) -> str:
+    if queue.last_served_ms is not None:
+        return f"{_span(queue.last_served_ms)} ago"
+    if queue.unserved_ms is None:
         return _UNKNOWN
-    return f"not in {_span(item.unserved_ms)}" if item.length else "-"
+    return f"not in {_span(queue.unserved_ms)}" if queue.waiting and queue.needs_workers else "-"
 
 
 def is_called(key: bytes, name: str) -> bool:
@@ -240,11 +253,7 @@ def is_called(key: bytes, name: str) -> bool:
     return name in (os.fsdecode(key), _text(key))
 
 
-def _print_work_queues(console: Console, report: Queues) -> None:
-    """Print the jobs of each queue by their states, and the errors."""
-    longest = max(queue.waiting for queue in report.queues)
-    head = ["waiting", "", "delayed", "claimed", "failed", "oldest", "queue"]
-    console.table(head, [_queue_row(queue, longest) for queue in report.queues], "rlrrrrl")
+def _print_errors(console: Console, report: Queues) -> None:
     for queue in report.queues:
         rows = [
             [f"{reason.failed:,}", f"{reason.retried:,}", _error(reason.error)]
@@ -271,19 +280,6 @@ def queue_command(name: str, namespace: str) -> str:
     options = f"--namespace={shell_word(namespace)} " * bool(namespace)
     options += "-- " * name.startswith("-")
     return f"{PROGRAM} queue {options}{shell_word(name)}"
-
-
-def _queue_row(queue: QueueInfo, longest: int) -> list[str]:
-    has_jobs = queue.waiting or queue.delayed or queue.claimed
-    return [
-        f"{queue.waiting:,}",
-        _bar(queue.waiting, longest),
-        f"{queue.delayed:,}",
-        f"{queue.claimed:,}",
-        f"(red){queue.failed:,}" if queue.failed else "0",
-        _span(queue.oldest_ms) if has_jobs else "-",
-        f"(){_queue_name(queue)}",
-    ]
 
 
 def print_settings(console: Console, report: dict[str, Any], _limit: int) -> None:
@@ -324,7 +320,7 @@ def _error(error: str | None) -> str:
     return "(dim)no exception recorded" if error is None else f"(){one_line(error.encode())}"
 
 
-def _queue_name(queue: QueueInfo | QueueName) -> str:
+def _queue_name(queue: QueueInfo | QueueName | QueueRow) -> str:
     return _text(queue.name) + _namespace(queue.namespace)
 
 
@@ -332,8 +328,8 @@ def _namespace(prefix: bytes) -> str:
     return f" in {_text(prefix)}" if prefix else ""
 
 
-def _count(count: int | None) -> str:
-    return _UNKNOWN if count is None else f"{count:,}"
+def _count(count: int | None, if_none: str = _UNKNOWN) -> str:
+    return if_none if count is None else f"{count:,}"
 
 
 def _bar(part: int, whole: int) -> str:
@@ -349,11 +345,7 @@ def _percent(part: int, whole: int) -> str:
 
 
 def _span(milliseconds: int | None, if_none: str = _UNKNOWN) -> str:
-    """Return a duration in the largest unit of which it has at least two."""
     if milliseconds is None:
         return if_none
-    seconds = milliseconds // 1_000
-    for unit, length in (("d", 86_400), ("h", 3_600), ("m", 60)):
-        if seconds >= 2 * length:
-            return f"{seconds // length}{unit}"
-    return f"{seconds}s"
+    count, unit = in_largest_unit(milliseconds)
+    return f"{count}{unit[0]}"

@@ -14,7 +14,7 @@ from raftcache.monitoring.health.model import Health, NodeHealth
 from ....hosting.config.spec import GATEWAY
 from ....hosting.supervision.gateway import GatewayView
 from ....units import format_size
-from .usage import Usage, panels
+from .usage import Usage, format_number, panels
 
 HISTORY = 120
 """How many past rates are drawn."""
@@ -40,6 +40,8 @@ _HELP = (
     "behind   committed log entries that the node lacks",
     "ops/s    operations that it executes; those of a batch count one by one",
     "p99      99 % of its requests were answered within this time",
+    "waiting  jobs for workers, or the lag of a group; (7): length of another key",
+    "workers  workers that wait for a list, or the consumers of a group",
     "others   sessions that wait for a lock, or share a semaphore",
     "-        not known",
 )
@@ -48,7 +50,8 @@ _SCALE_CHARACTERS = len("ops/s   0 to 1,000,000, last 60 s")
 _VERDICT_STYLES = {"ok": "good", "degraded": "warning", "unknown": "warning"}
 _NODE_STYLES = {"ready": "", "down": "bad"}
 _PANEL_GAP = "   "
-_PANEL_WIDTH_MAX = 60
+_PANELS_WIDTH_MAX = 123
+_PROBLEM_LINES_MAX = 2
 _EVENT_LINES_MIN = 3
 """The table of nodes scrolls rather than leaving less room."""
 
@@ -115,16 +118,17 @@ class Screen(msgspec.Struct, kw_only=True):
         return [*top, *map(Part, wrapped[-room:] or ["  none yet"])]
 
     def _usage(self, width: int, height: int) -> list[Part]:
-        """Return as many pairs of panels as there is room for. They share it equally."""
-        half = min(_PANEL_WIDTH_MAX, (width - len(_PANEL_GAP)) // 2)
-        pairs = panels(self.usage)[: max(0, height // 3)]
+        """Return as many groups of panels as there is room for. They share it equally."""
+        width = min(width, _PANELS_WIDTH_MAX)
+        groups = panels(self.usage)[: max(0, height // 3)]
         parts: list[Part] = []
-        for number, pair in enumerate(pairs):
-            room = (height - len(parts)) // (len(pairs) - number) - 1
-            columns = [panel.lines(half, room) for panel in pair]
+        for number, group in enumerate(groups):
+            room = (height - len(parts)) // (len(groups) - number) - 1
+            share = (width - len(_PANEL_GAP) * (len(group) - 1)) // len(group)
+            columns = [panel.lines(share, room) for panel in group]
             head, *rows = (
-                f"{left:{max(1, half)}}{_PANEL_GAP}{right}"
-                for left, right in zip_longest(*columns, fillvalue="")
+                _PANEL_GAP.join(cell.ljust(share) for cell in cells).rstrip()
+                for cells in zip_longest(*columns, fillvalue="")
             )
             parts += [Part(""), Part(head, "bold"), *map(Part, rows)]
         return parts
@@ -135,18 +139,25 @@ class Screen(msgspec.Struct, kw_only=True):
         style = _VERDICT_STYLES.get(health.verdict, "bad")
         verdict = wrap(f"{self.cluster}: {health.verdict}, {health.summary}", width)
         rates = (
-            f"{_number(load.operations)} operations/s ({_number(load.reads)} reads, "
-            f"{_number(load.writes)} writes)"
+            f"{format_number(load.operations)} operations/s ({format_number(load.reads)} reads, "
+            f"{format_number(load.writes)} writes)"
         )
         latency = f"latency p50 {_time(load.p50_ms)}, p99 {_time(load.p99_ms)}"
         return [
+            *self._problems(width),
             *(Part(line, style) for line in verdict),
             Part(health.tolerance, style),
             Part(f"{time.strftime('%H:%M:%S')}   {rates}"),
-            Part(f"{_number(load.keys)} keys   {latency}"),
+            Part(f"{format_number(load.keys)} keys   {latency}"),
             Part(_cache(load)),
             Part(_sparkline(self.history, self.interval_seconds, width), "good"),
         ]
+
+    def _problems(self, width: int) -> list[Part]:
+        queues = self.usage.queues
+        text = "; ".join(self.health.headlines(queues.problems if queues else ()))
+        lines = wrap(text, width, max_lines=_PROBLEM_LINES_MAX, placeholder="…")
+        return [Part(line, "warning") for line in lines]
 
     def _nodes(self, width: int, height: int) -> list[Part]:
         """Return the table. If it is too long, return the part around the chosen node."""
@@ -186,9 +197,9 @@ class Screen(msgspec.Struct, kw_only=True):
             node.id,
             node.word,
             (node.role or "-").replace("_", "-"),
-            _number(node.term),
-            _number(node.lag),
-            _number(load.operations),
+            format_number(node.term),
+            format_number(node.lag),
+            format_number(load.operations),
             _time(load.p99_ms),
             *_resources(load.cpu_percent, load.memory_bytes),
         )
@@ -226,11 +237,7 @@ def _cache(load: Load) -> str:
     if used is not None and limit:
         fill += f" of {format_size(limit)} ({used / limit:.0%})"
     hits = "-" if load.hit_percent is None else f"{load.hit_percent:g}%"
-    return f"cache {fill}   hit ratio {hits}   {_number(load.evictions)} evictions/s"
-
-
-def _number(value: float | None) -> str:
-    return "-" if value is None else f"{value:,.0f}"
+    return f"cache {fill}   hit ratio {hits}   {format_number(load.evictions)} evictions/s"
 
 
 def _time(ms: float | None) -> str:

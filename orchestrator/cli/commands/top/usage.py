@@ -1,20 +1,17 @@
-"""Asks the nodes for queues, backlog, locks and hot keys, and lays them out as small tables."""
+"""Asks the nodes for queues, locks and hot keys, and lays them out as small tables."""
 
 import os
-import time
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import Any
 
 import msgspec
 
-from raftcache.client.requests.steps import Pause, run_steps
 from raftcache.common.inspect_replies import KeyCount
-from raftcache.errors import RequestError
 from raftcache.monitoring.inspection import topics
-from raftcache.monitoring.inspection.steps import ANSWER_SECONDS, Ask
+from raftcache.monitoring.inspection.queue_table import QueueRow
 
 from ....admin.observe.probe import Prober
+from ....admin.observe.reports import try_report
 from ...console import one_line
 
 _SAMPLE_SECONDS = 1.0
@@ -61,30 +58,16 @@ def collect(prober: Prober, answering: Callable[[], Sequence[str]]) -> Usage:
 
     Hot keys are found by sampling, so the call takes at least ``_SAMPLE_SECONDS``.
     """
-
-    def perform(step: Ask | Pause) -> object:
-        if isinstance(step, Pause):
-            time.sleep(step.seconds)
-            return None
-        return prober.ask(step.nodes or answering(), step.request, ANSWER_SECONDS)
-
-    def report(steps: Any) -> Any:
-        try:
-            return run_steps(steps, perform)
-        except RequestError:
-            return None
-
-    hot = report(topics.hot(_SAMPLE_SECONDS, _HOT_KEYS))
-    return Usage(report(topics.queues()), report(topics.clients()), hot)
+    hot = try_report(prober, answering, topics.hot(_SAMPLE_SECONDS, _HOT_KEYS))
+    queues = try_report(prober, answering, topics.queues())
+    return Usage(queues, try_report(prober, answering, topics.clients()), hot)
 
 
-def panels(usage: Usage) -> list[tuple[Panel, Panel]]:
-    """Return the tables, in pairs that stand side by side."""
+def panels(usage: Usage) -> list[tuple[Panel, ...]]:
+    """Return the tables, in groups that stand side by side."""
+    queues = None if usage.queues is None else [*map(_queue, usage.queues.table)]
     return [
-        (
-            Panel(("queues", "waiting", "claimed", "failed"), _queues(usage.queues)),
-            Panel(("Redis backlog", "db", "length"), _backlog(usage.queues)),
-        ),
+        (Panel(("queues", "type", "db", "waiting", "pending", "failed", "workers"), queues),),
         (
             Panel(("locks", "holder", "others"), _locks(usage.clients)),
             Panel(("hot keys", "reads/s", "writes/s"), _hot_keys(usage.hot)),
@@ -92,22 +75,20 @@ def panels(usage: Usage) -> list[tuple[Panel, Panel]]:
     ]
 
 
-def _queues(report: topics.Queues | None) -> list[Row] | None:
-    if report is None:
-        return None
-    return [
-        (
-            _name(queue.namespace + queue.name),
-            *(f"{count:,}" for count in (queue.waiting, queue.claimed, queue.failed)),
-        )
-        for queue in sorted(report.queues, key=lambda queue: (-queue.failed, -queue.waiting))
-    ]
+def _queue(queue: QueueRow) -> Row:
+    group = "" if queue.group is None else f" ({_name(queue.group)})"
+    return (
+        _name(queue.namespace + queue.name) + group,
+        queue.type,
+        format_number(queue.database),
+        f"{queue.waiting:,}" if queue.needs_workers else f"({queue.waiting:,})",
+        *map(format_number, (queue.pending, queue.failed, queue.workers)),
+    )
 
 
-def _backlog(report: topics.Queues | None) -> list[Row] | None:
-    if report is None or report.longest is None:
-        return None
-    return [(_name(item.key), str(item.database), f"{item.length:,}") for item in report.longest]
+def format_number(value: float | None) -> str:
+    """Return a whole number, or a dash if it is not known."""
+    return "-" if value is None else f"{value:,.0f}"
 
 
 def _locks(report: topics.Clients | None) -> list[Row] | None:

@@ -25,12 +25,16 @@ export function drawHeader(page, view) {
 }
 
 /* A recording may lack the field `warnings`. */
-function drawWarnings(page, { warnings = [] }) {
+function drawWarnings(page, { nodes, warnings = [] }) {
   const text = warnings.map((warning) => `Warning: ${warning.replaceAll("`", '"')}`).join("\n");
   write(byId("job-warning"), text).hidden = !text;
-  const badge = set(byId("warning-badge"), { title: text });
+  const hasUnprotectedJobs = nodes.some((node) => node.isUp && node.status?.jobs?.unprotected?.length);
+  const badge = write(set(byId("warning-badge"), { title: text }), hasUnprotectedJobs ? "Jobs at risk" : "Warning");
   badge.hidden = !text;
-  badge.onclick = () => page.tabs.show("queues");
+  badge.onclick = () => {
+    page.tabs.show("queues");
+    byId("job-warning").scrollIntoView({ block: "center" });
+  };
 }
 
 /* The verdict is about the nodes. Failed jobs need attention even if it is OK. */
@@ -47,11 +51,20 @@ function sentenceOf(page, { summary, tolerance }) {
   return page.outage || "Waiting for the gateway to report the state of the cluster.";
 }
 
-function drawVerdict({ verdict, leader, may_fail }, sentence) {
-  const sign = signOfVerdict(verdict);
+/* The problems of users come first. With a problem, the banner is not green, even if all nodes are well. */
+function drawVerdict({ verdict, leader, may_fail, problems = [], evictions = "", queues }, sentence) {
+  const allProblems = [...problems, ...(queues?.problems ?? [])];
+  const needsAttention = verdict === "ok" && allProblems.length > 0;
+  const sign = signOfVerdict(needsAttention ? "degraded" : verdict);
+  const headlines = [...allProblems, evictions].filter(Boolean);
   const banner = byId("verdict");
-  if (banner.dataset.verdict !== verdict || !byId("verdict-icon").firstChild) byId("verdict-icon").replaceChildren(icon(sign.icon));
-  set(banner, { class: sign.tone, title: sentence, "data-verdict": verdict, "data-leader": leader?.id ?? "", "data-may-fail": may_fail ?? "" });
-  write(byId("verdict-word"), verdict === "ok" ? "OK" : verdict[0].toUpperCase() + verdict.slice(1));
+  if (banner.dataset.icon !== sign.icon) byId("verdict-icon").replaceChildren(icon(sign.icon));
+  set(banner, {
+    class: sign.tone, title: [...headlines, sentence].join("\n"),
+    "data-icon": sign.icon, "data-verdict": verdict, "data-leader": leader?.id ?? "", "data-may-fail": may_fail ?? "",
+  });
+  const word = verdict === "ok" ? "OK" : verdict[0].toUpperCase() + verdict.slice(1);
+  write(byId("verdict-word"), needsAttention ? "Backlog" : word);
+  write(byId("problems"), headlines.length ? `${headlines.join("; ")}.` : "");
   write(byId("summary"), sentence);
 }

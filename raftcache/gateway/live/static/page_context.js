@@ -21,6 +21,7 @@ export class PageContext {
     this.recording = new Recording();
     this.connectionState = "connecting";
     this.confirm = confirm;
+    this.queues = null; // the latest report of the queues; events have no names of keys
     this.access = new Access();
     this.access.listeners.push(() => this.changed());
     this.player = new Player(() => this.changed());
@@ -47,6 +48,8 @@ export class PageContext {
 
   /* Returns why the present state of the cluster is not known; "" while events arrive. */
   get outage() {
+    const command = this.recording.members.at(-1)?.gateway?.start_command;
+    if (this.connectionState === "lost" && command) return `The connection to the gateway is lost. If it is down, run "${command}".`;
     return NOT_CONNECTED[this.connectionState] ?? "";
   }
 
@@ -62,7 +65,8 @@ export class PageContext {
     const { recording, player } = this;
     if (this.isPast) return recording.at(Math.max(recording.first_ms, Math.min(player.time(), recording.last_ms)));
     const now = player.time();
-    return recording.at(now, !this.outage && !recording.isSampled(now));
+    const view = recording.at(now, !this.outage && !recording.isSampled(now));
+    return { ...view, queues: view.leader ? this.queues : null };
   }
 
   /* Calls a function whenever tab, token, connection or the way of playing have changed. */

@@ -17,7 +17,7 @@ export const TRAFFIC_CHARTS = [
 ];
 
 export const BACKLOG_CHARTS = [
-  { title: "Backlog of queues", format: count, least: WHOLE_STEPS, fields: { "waiting jobs": "waiting_jobs", failed: "failed_jobs" } },
+  { title: "Backlog of native queues", format: count, least: WHOLE_STEPS, fields: { "waiting jobs": "waiting_jobs", failed: "failed_jobs" } },
   { title: "Backlog of the job databases", format: count, least: WHOLE_STEPS, fields: { "in lists": "list_elements", "in sorted sets": "sorted_set_elements" } },
 ];
 

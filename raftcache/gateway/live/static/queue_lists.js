@@ -1,80 +1,125 @@
-/* The Queues tab: work queues, their failed jobs, and the backlog in the job databases. */
+/* The Queues tab: one table of all queues, and the errors and failed jobs of work queues. */
 
-import { bar, errorText, grid, keyText, load, nothing, Panel, queueText } from "./cache_panel.js";
+import { errorText, grid, keyText, load, nothing, Panel, queueText } from "./cache_panel.js";
 import { byId, element, write } from "./dom.js";
 import { FailedJobs } from "./failed_jobs.js";
 import { count, duration, UNKNOWN } from "./format.js";
 import { Poll } from "./requests.js";
 import { button } from "./widgets.js";
 
-const [QUEUES_SHOWN, LONGEST_SHOWN] = [500, 20];
+const QUEUES_SHOWN = 500;
 const IDLE_SHARE = 10;
+const TYPES = { native: "native queue", list: "list", zset: "sorted set", group: "consumer group" };
+const FIGURES = { waiting: "Waiting", delayed: "Delayed", pending: "Pending", failed: "Failed", workers: "Workers", oldest_ms: "Oldest", unserved_ms: "Last served" };
+const GROUP_FIGURES = { waiting: "Lag", workers: "Consumers" };
 
-/* A long table must not push the failed jobs and the backlog out of sight. */
+/* A long table must not push the failed jobs and the charts out of sight. */
 const scrolling = (label, table) => element("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": label }, table);
 
 export class QueueLists {
   constructor(place, page) {
-    const left = element("div");
-    place.append(left);
-    this.queues = new Panel(left, "work-queues", "Work queues");
+    this.page = page;
+    this.queues = new Panel(byId("queue-table"), "all-queues", "Queues");
     this.failed = new FailedJobs(place, page, () => this.poll.now());
-    this.backlog = new Panel(left, "backlog", "Longest lists and sorted sets");
-    const isShown = () => page.tab === "queues" && !page.isRecording;
-    this.poll = new Poll((isCurrent) => this.load(page, isCurrent), isShown, IDLE_SHARE);
+    this.errors = new Panel(place, "queue-errors", "Errors of native queues");
+    // The banner names the queues without a worker, so the other tabs need the report too.
+    const isWanted = () => !page.isRecording && (page.tab === "queues" || (!page.isPast && mayHaveBacklog(page.view())));
+    this.poll = new Poll((isCurrent) => this.load(isCurrent), isWanted, IDLE_SHARE);
     let before = false;
+    const update = () => {
+      const wanted = isWanted() && `${page.tab === "queues"} ${page.access.token}`;
+      if (wanted && wanted !== before) this.poll.now();
+      if (!wanted) page.queues = null;
+      before = wanted;
+    };
+    page.onEvents(update);
     page.onChange(() => {
-      const shown = isShown() && `${page.access.token}`;
-      if (shown && shown !== before) this.poll.now();
-      before = shown;
-      place.hidden = page.isRecording;
-      write(byId("queues-note"), page.isRecording ? "A recording has no keys." : "The lists below do not follow the time bar.").hidden = !page.isPast;
+      update();
+      place.hidden = byId("queue-table").hidden = page.isRecording;
+      write(byId("queues-note"), page.isRecording ? "A recording has no keys." : "Only the charts follow the time bar.").hidden = !page.isPast;
     });
   }
 
-  async load(page, isCurrent) {
-    const isKnown = await load(page, this.queues, "queues", (report) => this.describe(report), isCurrent);
+  async load(isCurrent) {
+    const isKnown = await load(this.page, this.queues, "queues", (report) => this.describe(report), isCurrent);
     if (!isCurrent()) return isKnown;
-    if (isKnown) return this.failed.load();
-    this.backlog.say("Not known.", true);
-    this.backlog.show();
+    if (isKnown) return this.page.tab !== "queues" || this.failed.load();
+    this.page.queues = null;
+    this.errors.show(nothing("Not known."));
     return false;
   }
 
-  describe({ queues, longest, idle }) {
-    const sorted = [...queues].sort((a, b) => b.failed - a.failed || b.waiting - a.waiting);
-    this.failed.take(sorted);
-    this.drawBacklog(longest && [...longest.slice(0, LONGEST_SHOWN), ...idle]);
-    if (!queues.length) return ["", nothing("There are no work queues.")];
-    const shown = sorted.slice(0, QUEUES_SHOWN);
-    const select = (queue) => button(count(queue.failed), () => this.failed.select(queue.prefix),
+  describe(report) {
+    this.page.queues = report;
+    const workQueues = [...report.queues].sort((a, b) => b.failed - a.failed || b.waiting - a.waiting);
+    this.failed.take(workQueues);
+    this.drawErrors(workQueues.slice(0, QUEUES_SHOWN));
+    const shown = report.table.slice(0, QUEUES_SHOWN);
+    if (!shown.length) return [omissionsOf(report), nothing("There are no queues.")];
+    const fields = Object.keys(FIGURES).filter((field) => shown.some((queue) => queue[field] !== null));
+    const headings = [["Queue", "name"], ["Type", "type"], ...fields.map((field) => [FIGURES[field], "number"])];
+    const rows = shown.map((queue) => [nameOf(queue), typeOf(queue), ...fields.map((field) => this.cell(queue, field))]);
+    return [omissionsOf(report), scrolling("Queues", grid(headings, rows)), element("p", { class: "hint legend" }, legendOf(shown))];
+  }
+
+  /* A narrow screen has no headings. It shows the label of each figure that the queue has. */
+  cell(queue, field) {
+    const figure = this.figure(queue, field);
+    if (figure === UNKNOWN) return figure;
+    const label = (queue.type === "group" && GROUP_FIGURES[field]) || FIGURES[field];
+    return element("span", { "data-label": label }, figure);
+  }
+
+  figure(queue, field) {
+    if (field === "unserved_ms") return lastServed(queue);
+    if (field === "oldest_ms") return duration(queue.oldest_ms);
+    if (field === "waiting" && !queue.needs_workers) return `(${count(queue.waiting)})`;
+    if (field !== "failed" || !queue.failed) return count(queue[field]);
+    return button(count(queue.failed), () => this.failed.select(queue.prefix),
       { class: "badge bad", "aria-label": `${count(queue.failed)} failed in ${queueText(queue)}` });
+  }
+
+  drawErrors(queues) {
     const reason = (queue, text) => element("span", {}, element("span", { class: "mono" }, queueText(queue)), ` ${text}`);
-    const reasons = shown.flatMap((queue) => [
+    const reasons = queues.flatMap((queue) => [
       ...queue.reasons.map((failure) => [reason(queue, errorText(failure.error) ?? "(no exception recorded)"), count(failure.failed), count(failure.retried)]),
       ...(queue.has_more_reasons ? [[reason(queue, "(not all errors are counted)"), "", ""]] : []),
     ]);
-    return [
-      shown.length < queues.length ? `The ${shown.length} of ${count(queues.length)} queues with the most failed and waiting jobs.` : "",
-      scrolling("Work queues", grid([["Queue", "name mono"], ["Waiting", "number"], ["Delayed", "number extra"], ["Claimed", "number"], ["Failed", "number"], ["Oldest", "number"]],
-        shown.map((queue) => [queueText(queue), count(queue.waiting), count(queue.delayed), count(queue.claimed), queue.failed ? select(queue) : "0", duration(queue.oldest_ms)]))),
-      reasons.length ? scrolling("Errors", grid([["Errors", "reason"], ["Failed", "number"], ["Retrying", "number"]], reasons)) : null,
-    ];
-  }
-
-  drawBacklog(longest) {
-    this.backlog.say("In the job databases, which cache.never_evict names. A busy worker does not count as waiting.");
-    if (!longest?.length) return this.backlog.show(nothing(longest ? "There are none." : "The nodes are counting them."));
-    const name = (item) => bar(element("span", { class: "mono" }, keyText(item.key)), item.length, longest[0].length);
-    const headings = [
-      ["Key", "name"], ["Database", "number extra"], ["Type", "number extra"], ["Length", "number"], ["Waiting workers", "number"], ["Last served", "number"],
-    ];
-    const row = (item) => [name(item), String(item.database), item.type, count(item.length), count(item.waiting_workers), lastServed(item)];
-    this.backlog.show(grid(headings, longest.map(row)));
+    const headings = [["Error", "reason"], ["Failed", "number"], ["Retrying", "number"]];
+    this.errors.show(reasons.length ? scrolling("Errors", grid(headings, reasons)) : nothing("There are no errors."));
   }
 }
 
-function lastServed({ length, last_served_ms, unserved_ms }) {
+function mayHaveBacklog({ leader }) {
+  const jobs = leader?.status?.jobs;
+  return Boolean(jobs?.waiting || jobs?.streams || jobs?.collections?.some((totals) => totals.elements));
+}
+
+function nameOf(queue) {
+  const group = queue.group === null ? "" : ` (group ${keyText(queue.group)})`;
+  const name = element("span", { class: "mono" }, queueText(queue) + group);
+  return queue.is_stalled ? element("span", {}, name, " ", element("span", { class: "badge warn" }, "no worker")) : name;
+}
+
+const typeOf = ({ type, database }) => TYPES[type] + (database === null ? "" : `, database ${database}`);
+
+function lastServed({ waiting, needs_workers, last_served_ms, unserved_ms }) {
   if (last_served_ms !== null) return `${duration(last_served_ms)} ago`;
-  return length && unserved_ms !== null ? `not in ${duration(unserved_ms)}` : UNKNOWN;
+  return waiting && needs_workers && unserved_ms !== null ? `not in ${duration(unserved_ms)}` : UNKNOWN;
+}
+
+function omissionsOf({ table, longest, has_more_groups }) {
+  return [
+    table.length > QUEUES_SHOWN && `The ${QUEUES_SHOWN} most urgent of ${count(table.length)} queues.`,
+    !longest && "The nodes are still counting the lists and sorted sets.",
+    has_more_groups && "Not all consumer groups were read.",
+  ].filter(Boolean).join(" ");
+}
+
+function legendOf(queues) {
+  return [
+    queues.some((queue) => queue.type === "group") && "For a consumer group, Waiting is its lag, and Workers are its consumers.",
+    queues.some((queue) => queue.type === "list") && "The workers of a list count only while they wait for a job.",
+    queues.some((queue) => !queue.needs_workers) && "A length in parentheses may count scheduled, running or finished jobs.",
+  ].filter(Boolean).join(" ");
 }

@@ -69,17 +69,24 @@ function describeNodes(nodes) {
   return [`${nodes.length} nodes`, fields];
 }
 
-function overviewOf({ leader, summary, may_fail, load }) {
-  const { keys, cache_bytes, cache_bytes_max, hit_percent, waiting_jobs, failed_jobs, list_elements } = load;
+function overviewOf({ leader, summary, may_fail, load, queues }) {
+  const { keys, cache_bytes, cache_bytes_max, hit_percent, evictions } = load;
   return Object.entries({
     leader: leader ? `${leader.id}, term ${leader.term ?? UNKNOWN}` : summary ? "none" : UNKNOWN,
     "may fail": may_fail === null ? UNKNOWN : counted(may_fail, "node"),
     keys: count(keys),
     fill: cache_bytes_max ? share(cache_bytes, cache_bytes_max) : UNKNOWN,
     "hit ratio": percent(hit_percent),
-    queues: typeof waiting_jobs === "number" ? `${count(waiting_jobs)} waiting, ${count(failed_jobs)} failed` : UNKNOWN,
-    "job lists": typeof list_elements === "number" ? counted(list_elements, "element") : UNKNOWN,
+    evictions: typeof evictions === "number" ? `${count(evictions)} per second` : UNKNOWN,
+    queues: describeQueues(load, queues),
   });
+}
+
+/* The past has no report of the queues. There, all elements of the lists in job databases count as waiting. */
+function describeQueues({ waiting_jobs, failed_jobs, list_elements }, report) {
+  if (typeof waiting_jobs !== "number") return UNKNOWN;
+  const reported = report?.table.filter((queue) => queue.needs_workers).reduce((sum, queue) => sum + queue.waiting, 0);
+  return `${count(reported ?? waiting_jobs + (list_elements ?? 0))} waiting, ${count(failed_jobs)} failed`;
 }
 
 /* Returns what explains the signs of the picture. */

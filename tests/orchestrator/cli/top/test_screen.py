@@ -24,7 +24,7 @@ USAGE = Usage(
             for name, failed in [*((b"q%d" % number, 0) for number in range(50)), (b"mail", 17)]
         ],
         [CollectionLength(15, b"celery", "list", 5_000)],
-    ),
+    ).with_table(),
     Clients(
         [
             ClientSession(place, f"web{place}", 0, 0, [Place("lock", b"report", b"", place)], 1, [])
@@ -107,8 +107,9 @@ def test_the_screen_shows_queues_locks_hot_keys_and_the_scale_of_the_load(height
     lines = [" ".join(line.split()) for line in shown(judged(3), height=height, usage=USAGE)]
 
     assert "ops/s ▃▁█ 0 to 3, last 2 s" in lines
-    assert any(line.startswith("queues (51) waiting claimed failed") for line in lines)
-    assert "mail 1,200 4 17 celery 15 5,000" in lines
+    assert any(line.startswith("queues (52) type db waiting pending failed") for line in lines)
+    assert "mail native - 1,200 4 17 -" in lines
+    assert "celery list 15 5,000 - - -" in lines or height == 24
     assert "report web1 1 user:\\x1b1 400 0" in lines
     assert "queue mail 0 45" in lines or height == 24
     assert "event 99" in lines
@@ -131,3 +132,13 @@ def test_the_help_explains_every_key():
     text = "\n".join(shown(judged(3), shows_help=True))
 
     assert all(f"\n{key}    {words}\n" in text for key, _, words in KEYS)
+
+
+def test_the_screen_begins_with_the_problems_of_users():
+    health = judged(3, n1={"alarms": ["over_quota: the cache is full"]})
+    celery = CollectionLength(15, b"celery", "list", 300, unserved_ms=95_000)
+
+    first, second, *_ = shown(health, usage=Usage(Queues("n1", [], [celery]).with_table()))
+
+    assert first == "writes are refused: the cache is full; celery: 300 jobs, no worker for 95 s"
+    assert second.startswith("demo: degraded, n1 leads")

@@ -4,6 +4,7 @@ import pytest
 
 from raftcache.metrics import BOUNDS_SECONDS
 from raftcache.monitoring.health.load import LoadMeter, LoadStats, quantile_ms
+from raftcache.node.monitoring.histograms import NodeMetrics
 from raftcache.status import statuses_of
 
 from .clusters import judged
@@ -83,3 +84,11 @@ def test_hits_are_those_of_all_nodes_and_evictions_count_once():
     assert (load.hit_percent, load.evictions, load.expiries) == (75, 3, 0)
     assert (load.cache_bytes, load.cache_bytes_max) == (5, 8)
     assert measured(before, dict.fromkeys(before, counted(2, 100, 100, 4))).hit_percent is None
+
+
+def test_the_upkeep_of_sessions_has_no_latency():
+    metrics = NodeMetrics(clock=lambda: 1.0)
+
+    metrics.on_replies({("session_keepalive", "ok", 0): 5, ("get", "ok", 0): 2})
+
+    assert sum(metrics.measured().latency.counts) == 2

@@ -1,10 +1,8 @@
 """Reports of waiting workers, of the time since a queue's last pop, and of evictable jobs."""
 
-import msgspec
 import pytest
 
 from raftcache.gateway.api.prometheus import exposition
-from raftcache.monitoring.inspection import topics
 from raftcache.node.jobs import cache_databases
 from raftcache.node.jobs.waiting_workers import GATEWAYS_MAX, VALID_MS, WaitingWorkers
 from raftcache.node.requests.subscription_relay import SETTLE_MS, SILENCE_MS
@@ -13,47 +11,16 @@ from raftcache.store.collections.actions import Put
 from raftcache.store.state.served_times import KEYS_MAX, ServedTimes
 from tests.raftcache.store.elements import Store, add_scores, pop, push, write
 from tests.support.job_keys import CACHE_KEYS, JOB_KEYS, SIDEKIQ_JOB
-from tests.support.simulated_nodes import SNAPPY, fill, ready
+from tests.support.simulated_nodes import fill
 
-from .simulated import collect
+from .job_cluster import Jobs, about
 
 CELERY = b"redis/15/celery"
-
-
-class Jobs:
-    """A simulated cluster in which database 15 is a job database."""
-
-    def __init__(self):
-        self.cluster, self.leader, _ = ready(SNAPPY)
-        self.protect("redis/15/")
-
-    def protect(self, *prefixes):
-        for server in (process.server for process in self.cluster.running):
-            server.limits = msgspec.structs.replace(server.limits, never_evict=prefixes)
-        self.cluster.run_ms(2_000)
-
-    def write(self, request):
-        assert self.cluster.ask(self.leader, **request)["ok"]
-
-    def report(self, gateway, *waiting):
-        for name in self.cluster.names:
-            assert self.cluster.ask(name, "redis_workers", instance=gateway, waiting=waiting)["ok"]
-
-    def queues(self):
-        return collect(self.cluster, topics.queues())
-
-    def workers(self):
-        report = self.queues()
-        return {item.key: item.waiting_workers for item in report.longest + report.idle}
 
 
 @pytest.fixture
 def jobs():
     return Jobs()
-
-
-def about(milliseconds):
-    return pytest.approx(milliseconds, abs=1_200)
 
 
 def creation_of(key, key_type, element):

@@ -36,6 +36,7 @@ def test_other_keys_make_room_and_then_writes_are_refused(policy):
     assert "cache.never_evict" in replies[-1]["message"]
     assert keys(cluster, leader) == [b"jobs/%02d" % number for number in range(20)]
     assert cluster.ask(leader, "status")["sizes"]["evictable_bytes"] == 0
+    assert cluster.ask(leader, "status")["recent_evictions"] == 10
 
 
 def test_changed_setting_applies_to_the_keys_that_exist():

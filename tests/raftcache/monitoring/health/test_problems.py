@@ -1,0 +1,58 @@
+"""What screens say before the verdict."""
+
+import pytest
+
+from raftcache import alarms
+from raftcache.status import RECENT_MINUTES
+from raftcache.store.state.recent_evictions import RecentEvictions
+
+from .clusters import judged
+
+ALMOST_FULL = alarms.jobs_almost_full(80, "database 15")
+
+
+@pytest.mark.parametrize(
+    ("raised", "problems"),
+    [
+        ([alarms.slow_write(300)], ()),
+        ([alarms.over_quota(alarms.CACHE_IS_FULL)], ("writes are refused: the cache is full",)),
+        ([ALMOST_FULL], ("the memory for jobs is almost full",)),
+        (
+            [ALMOST_FULL, alarms.workers_wait("it"), alarms.over_quota("database 15")],
+            ("writes are refused: the memory for jobs is full", "workers wait for memory"),
+        ),
+        ([alarms.SOLE_VOTER], ("reads and writes wait for a second node",)),
+    ],
+)
+def test_the_problems_of_users_are_named_although_a_node_is_down(raised, problems):
+    assert judged(3, n1={"alarms": raised}, n2="killed").problems == problems
+
+
+def test_a_full_disk_refuses_writes_only_at_the_leader():
+    full = {"alarms": [alarms.DISK_FULL]}
+
+    assert judged(3, n2=full).problems == ()
+    assert judged(3, n1=full).problems[0].startswith("writes are refused: the disk is full")
+
+
+def test_workers_are_not_blamed_without_a_quorum():
+    health = judged(3, n2="killed", n3="killed")
+
+    assert health.headlines(["no worker"]) == ["requests are not served"]
+
+
+def test_evictions_are_shown_last_and_do_not_change_the_verdict():
+    health = judged(3, n1={"recent_evictions": 1_200})
+
+    assert health.verdict == "ok"
+    assert health.headlines(["no worker"]) == ["no worker", "1,200 keys evicted in the last 5 min"]
+
+
+def test_evictions_count_only_while_they_are_recent():
+    recent_ms = RECENT_MINUTES * 60_000
+    evictions = RecentEvictions()
+    for time_ms in range(0, 2 * recent_ms, 1_000):
+        evictions.add(1, time_ms)
+
+    assert evictions.count(2 * recent_ms - 1) == RECENT_MINUTES * 60
+    assert evictions.count(3 * recent_ms) == 0

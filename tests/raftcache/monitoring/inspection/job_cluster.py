@@ -1,0 +1,42 @@
+"""A simulated cluster for the tests of reports about queues."""
+
+import msgspec
+import pytest
+
+from raftcache.monitoring.inspection import topics
+from tests.support.simulated_nodes import SNAPPY, ready
+
+from .simulated import collect
+
+
+class Jobs:
+    """A simulated cluster in which database 15 is a job database."""
+
+    def __init__(self):
+        self.cluster, self.leader, _ = ready(SNAPPY)
+        self.protect("redis/15/")
+
+    def protect(self, *prefixes):
+        for server in (process.server for process in self.cluster.running):
+            server.limits = msgspec.structs.replace(server.limits, never_evict=prefixes)
+        self.cluster.run_ms(2_000)
+
+    def write(self, request):
+        assert self.cluster.ask(self.leader, **request)["ok"]
+
+    def report(self, gateway, *waiting):
+        for name in self.cluster.names:
+            assert self.cluster.ask(name, "redis_workers", instance=gateway, waiting=waiting)["ok"]
+
+    def queues(self):
+        return collect(self.cluster, topics.queues())
+
+    def workers(self):
+        report = self.queues()
+        return {item.key: item.waiting_workers for item in report.longest + report.idle}
+
+
+def about(milliseconds):
+    return pytest.approx(milliseconds, abs=1_200)
+
+
