@@ -44,6 +44,7 @@ from ..store.model.records import EPHEMERAL_INDEX_BYTES, Record, Span, prefix_en
 from ..store.state.keyspace import Keyspace
 from .context import NodeContext
 from .jobs.backlog import BacklogReport, with_served_times
+from .jobs.consumer_groups import GroupReport
 from .lock_holders import lock_holders
 from .messages.pending import Pending
 
@@ -77,6 +78,8 @@ def answer_inspect(node: NodeContext, pending: Pending) -> None:
             found = _queues(node.store, after, time_ms)
         case "backlog":
             found = _backlog(node, prefix, time_ms)
+        case "groups":
+            found = GroupReport(node.store, time_ms).page(prefix, after)
         case "sessions":
             found = _sessions(keyspace, arguments["after_session"], time_ms)
         case "locks":

@@ -16,8 +16,12 @@ Decide: TypeAlias = Callable[[bytes, bytes | None], bytes | None]
 
 def rank_of(root: Node, key: bytes) -> int:
     """Return the number of keys before ``key``."""
-    path, items = _page_for(root, [key], 0)
-    return first_rank(path) + bisect_left(items[::2], key)
+    path, leaf = leaf_at_key(root, key)
+    if isinstance(leaf, Gap):
+        raise GapError(missing_pages(root, [key]))
+    # A page with one element may be very large, and is not read.
+    keys = [leaf.first] if leaf.count == 1 else items_of(leaf.data)[::2]
+    return first_rank(path) + bisect_left(keys, key)
 
 
 def look_up(root: Node | None, keys: Sequence[bytes]) -> Iterator[tuple[bytes, int, bytes]]:

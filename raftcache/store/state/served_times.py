@@ -1,8 +1,9 @@
 """When queues were last served.
 
-A list or a sorted set is *served* when a command removes elements from it, and a work queue when a
-job is claimed. Each node records the time while it applies the command, so no extra log entry is
-needed. The times are only for monitoring, and are excluded from snapshots and digests.
+A list or a sorted set is *served* when a command removes elements from it, a work queue when a job
+is claimed, and a consumer group when entries are delivered, claimed or acknowledged. Each node
+records the time while it applies the command, so no extra log entry is needed. The times are only
+for monitoring, and are excluded from snapshots and digests.
 """
 
 from collections import OrderedDict, defaultdict
@@ -43,6 +44,16 @@ class ServedTimes:
     def known_since(self, key: bytes) -> int:
         """Return the time since which the record of removals is complete for a key's database."""
         return self._forgotten_ms.get(_database_of(key), self._start_ms)
+
+
+def group_key(stream: bytes, group: bytes) -> bytes:
+    """Return the key under which the time of a consumer group is recorded."""
+    return b"%b\0%b" % (stream, group)
+
+
+def group_start_key(stream: bytes, group: bytes) -> bytes:
+    """Return the key for the time at which a consumer group was created or moved to another ID."""
+    return b"%b\1%b" % (stream, group)
 
 
 def _database_of(key: bytes) -> bytes:

@@ -1,6 +1,7 @@
 """What a node reports about the senders and the workers of real job systems."""
 
 import pytest
+import redis
 
 from tests.support.nodes import Nodes, write_settings
 from tests.support.redis_gateway import RedisGateway
@@ -51,3 +52,24 @@ def test_the_workers_at_two_gateways_are_counted(system, nodes, tmp_path):
             jobs.start(name, f"{gateway.redis_url}/15")
 
         wait_until(lambda: len(WORKERS) in workers_of_served_queues(), "both workers wait")
+
+
+@pytest.mark.parametrize("way", ["command", "transaction", "script"])
+def test_each_way_to_read_serves_a_consumer_group(way, nodes):
+    read = ("XREADGROUP", "GROUP", "billing", "first", "COUNT", 2, "STREAMS", "orders", ">")
+    with RedisGateway(nodes.endpoints) as gateway, redis.from_url(gateway.redis_url) as client:
+        client.xgroup_create("new", "billing", mkstream=True)
+        client.rename("new", "orders")
+        for number in range(5):
+            client.xadd("orders", {"number": number})
+        ways = {
+            "command": lambda: client.execute_command(*read),
+            "transaction": lambda: client.pipeline().execute_command(*read).execute(),
+            "script": lambda: client.eval("return redis.call(unpack(ARGV))", 0, *read),
+        }
+
+        ways[way]()
+
+    [group] = nodes.done("n1", "inspect", topic="groups")["items"]
+    assert (group["lag"], group["pending"], group["consumers"]) == (3, 2, 1)
+    assert group["last_served_ms"] is not None

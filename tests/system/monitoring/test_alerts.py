@@ -5,6 +5,7 @@ import re
 import subprocess
 
 import pytest
+import yaml
 
 from raftcache.gateway.api.prometheus import exposition
 from tests.support.paths import ROOT
@@ -56,6 +57,8 @@ CHANGES = {
     ),
     "backlog at its limit": ({"backlog_unserved_seconds,key=celery": "600x30"}, []),
     "backlog not served": ({"backlog_unserved_seconds,key=celery": "601x30"}, ["BacklogNotServed"]),
+    "group at its limit": ({"group_unserved_seconds,key=a,group=b": "600x30"}, []),
+    "group not served": ({"group_unserved_seconds,key=a,group=b": "601x30"}, ["BacklogNotServed"]),
     "alarm": ({"alarms": "1x30"}, ["NodeAlarm"]),
     "two alarms": ({"alarms": "2x30", "over_quota": "1x30"}, ["NodeAlarm", "RefusesWrites"]),
     "no leader": ({"has_leader": "0x30"}, ["NoLeader"]),
@@ -142,10 +145,36 @@ def test_exactly_the_expected_alerts_fire(tmp_path):
         }
         for name, series, alerts in situations()
     ]
+    run_promtool(tests, tmp_path)
+
+
+def run_promtool(tests, tmp_path):
     path = tmp_path / "tests.yml"
     path.write_text(json.dumps({"rule_files": [str(DOCS / "alerts.yml")], "tests": tests}))
 
     subprocess.run([program("promtool", "system"), "test", "rules", path], check=True)
+
+
+@pytest.mark.slow
+def test_the_alert_for_a_consumer_group_has_its_figures(tmp_path):
+    labels = {"job": "raftcache", "database": "0", "key": 'a"b', "group": "billing"}
+    selector = ",".join(f"{name}={json.dumps(value)}" for name, value in labels.items())
+    values = {"unserved_seconds": 660, "lag": 300, "pending": 7, "consumers": 2}
+    groups = yaml.safe_load((DOCS / "alerts.yml").read_text())["groups"]
+    [rule] = [rule for each in groups for rule in each["rules"] if "_group_" in rule["expr"]]
+    texts = {
+        "summary": 'The consumer group billing of a"b in database 0 took or acknowledged no entry '
+        "for 11m 0s.",
+        "description": "Lag: 300, pending entries: 7, consumers: 2.",
+    }
+    alert = {"exp_labels": labels | rule["labels"], "exp_annotations": rule["annotations"] | texts}
+    series = [
+        {"series": f"raftcache_group_{name}{{{selector}}}", "values": f"{value}x5"}
+        for name, value in values.items()
+    ]
+    check = {"eval_time": "3m", "alertname": rule["alert"], "exp_alerts": [alert]}
+
+    run_promtool([{"interval": "1m", "input_series": series, "alert_rule_test": [check]}], tmp_path)
 
 
 def test_every_alert_is_tested():

@@ -22,7 +22,8 @@ class Jobs:
         self.cluster.run_ms(2_000)
 
     def write(self, request):
-        assert self.cluster.ask(self.leader, **request)["ok"]
+        reply = self.cluster.ask(self.leader, **request)
+        assert reply["ok"], reply
 
     def report(self, gateway, *waiting):
         for name in self.cluster.names:
@@ -38,5 +39,3 @@ class Jobs:
 
 def about(milliseconds):
     return pytest.approx(milliseconds, abs=1_200)
-
-

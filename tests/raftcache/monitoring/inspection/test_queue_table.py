@@ -80,8 +80,7 @@ def test_a_work_queue_is_unserved_from_its_first_free_job_until_a_claim():
 
     session = jobs.cluster.ask(jobs.leader, "session_open", ttl_ms=60_000)["session"]
     jobs.cluster.run_ms(3_000)
-    jobs.write(
-        {"op": "claim_job", "prefix": MAIL, "token": b"t", "max_attempts": 9, "session": session}
-    )
+    claim = {"op": "claim_job", "prefix": MAIL, "token": b"t", "max_attempts": 9}
+    jobs.write({**claim, "session": session, "seq": 1})
     [row] = jobs.queues().table
     assert row.last_served_ms == row.unserved_ms == about(0)

@@ -1,0 +1,85 @@
+"""The ``groups`` topic of ``inspect``: the backlog of the consumer groups of all databases."""
+
+from collections.abc import Iterable
+from itertools import islice
+from typing import Any, Final
+
+from ...common.inspect_replies import GroupInfo
+from ...operations import REDIS_PREFIXES
+from ...store.collections.consumer_groups.counters import entries_after
+from ...store.collections.consumer_groups.listings import group_rows
+from ...store.collections.consumer_groups.records import ids_in
+from ...store.collections.consumer_groups.rows import GroupRow
+from ...store.collections.streams import unpack_id
+from ...store.collections.values import Collection
+from ...store.machine import StateMachine
+from ...store.model.records import Record, Span
+from ...store.state.served_times import group_key, group_start_key
+
+PAGE_GROUPS: Final = 200
+"""A page ends after the stream with which it has this many groups. No stream lists more groups."""
+
+
+class GroupReport:
+    """Describes consumer groups at the cluster time ``time_ms``."""
+
+    def __init__(self, store: StateMachine, time_ms: int) -> None:
+        self._keyspace = store.keyspace
+        self._served = store.served_times
+        self._time_ms = time_ms
+
+    def page(self, name: bytes, after: bytes) -> dict[str, Any]:
+        """Return the groups of the next streams. If streams have this name, skip all others."""
+        items: list[GroupInfo] = []
+        has_more = False
+        for examined, key in enumerate(self._streams(name, after)):
+            if max(examined, len(items)) >= PAGE_GROUPS:
+                return {"items": items, "has_more": has_more, "next": after}
+            groups = [*islice(self._groups_of(key), PAGE_GROUPS + 1)]
+            items += groups[:PAGE_GROUPS]
+            has_more |= len(groups) > PAGE_GROUPS
+            after = key
+        return {"items": items, "has_more": has_more, "next": None}
+
+    def _streams(self, name: bytes, after: bytes) -> Iterable[bytes]:
+        index = self._keyspace.table.streams
+        if name and (named := index.keys & {prefix + name for prefix in REDIS_PREFIXES}):
+            return sorted(key for key in named if key > after)
+        return index.ordered.keys_in(Span(after + b"\0", None))
+
+    def _groups_of(self, key: bytes) -> Iterable[GroupInfo]:
+        record = self._keyspace.get(key)
+        if record is None or not isinstance(stream := record.value, Collection):  # It was flushed.
+            return
+        prefix = next(filter(key.startswith, REDIS_PREFIXES))
+        for row in group_rows(stream):
+            served_ms = self._served.time_of(group_key(key, row.name))
+            since_ms = max(
+                self._served.known_since(key) if served_ms is None else served_ms,
+                self._served.time_of(group_start_key(key, row.name)) or 0,
+                self._has_entries_since(record, stream, row),
+            )
+            yield GroupInfo(
+                database=REDIS_PREFIXES.index(prefix),
+                key=key.removeprefix(prefix),
+                group=row.name,
+                lag=row.undelivered,
+                pending=row.pending,
+                consumers=row.consumers,
+                last_served_ms=None if served_ms is None else self._time_ms - served_ms,
+                unserved_ms=self._time_ms - since_ms,
+            )
+
+    def _has_entries_since(self, record: Record, stream: Collection, row: GroupRow) -> int:
+        """Estimate the cluster time since which a group has had its lag, or else pending entries.
+
+        An ID has no cluster time. But the last entry is at least as old as the last change of the
+        stream, and the IDs tell how much older the group's next entry is.
+        """
+        times = self._keyspace.times
+        created_ms = times.time_of(record.create_rev) or 0
+        if not row.undelivered:
+            return created_ms if row.pending else self._time_ms
+        [next_id] = ids_in(entries_after(stream, row.last_id).narrowed(0, 1))
+        older_ms: int = unpack_id(stream.last_id or next_id)[0] - unpack_id(next_id)[0]
+        return max(created_ms, (times.time_of(record.mod_rev) or 0) - older_ms)
