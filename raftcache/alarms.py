@@ -13,6 +13,7 @@ from .common.program import PROGRAM
 CACHE_IS_FULL: Final = "the cache is full"
 JOB_MEMORY_IS_FULL: Final = "the memory for jobs is full"
 JOB_MEMORY_IS_ALMOST_FULL: Final = "the memory for jobs is almost full"
+DISK_IS_FULL: Final = "the disk is full, or file descriptors have run out"
 _WORKERS_WAIT: Final = "workers wait for memory"
 _SEPARATOR: Final = ": "
 
@@ -74,8 +75,10 @@ def _alarm(kind: Alarm, sentence: str) -> str:
     return f"{kind}{_SEPARATOR}{sentence}"
 
 
-DISK_FULL: Final = _alarm(Alarm.NO_SPACE, "the disk is full, or file descriptors have run out")
-DISK_SHORT: Final = _alarm(Alarm.NO_SPACE, "the disk has no room for the next snapshot")
+DISK_FULL: Final = _alarm(Alarm.NO_SPACE, f"{DISK_IS_FULL}. Free some space, or raise `ulimit -n`")
+DISK_SHORT: Final = _alarm(
+    Alarm.NO_SPACE, "the disk has no room for the next snapshot. Free some space"
+)
 SNAPSHOT_STALLED: Final = _alarm(
     Alarm.SLOW_DISK, "writes wait for a snapshot that does not advance: see the log"
 )
@@ -90,7 +93,8 @@ def slow_write(limit_ms: int) -> str:
     """Return the alarm for a disk that is too slow for a leader."""
     return _alarm(
         Alarm.SLOW_DISK,
-        f"a write took longer than {limit_ms} ms: this node does not lead while another could",
+        f"a write took longer than {limit_ms} ms: this node does not lead while another could. "
+        "See what else uses the disk",
     )
 
 
@@ -153,7 +157,7 @@ def not_restored(path: str) -> str:
     """Return the alarm for a node that was told to restore something, but has other data."""
     return _alarm(
         Alarm.NOT_RESTORED,
-        f"{path} was not restored, and the node has other data. Keep both. To restore it, stop all "
+        f"{path} was not restored, and the node has other data. Keep both: to restore it, stop all "
         "nodes and start them with empty folders; to keep the present data, start the node "
         "without `restore` (docs/operate/troubleshooting.md)",
     )

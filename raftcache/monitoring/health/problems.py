@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from ...alarms import DISK_FULL, Alarm, memory_problem_of, sentence_of
+from ...alarms import DISK_FULL, DISK_IS_FULL, Alarm, memory_problem_of
 from ...status import RECENT_MINUTES, Status
 from .model import Verdict
 
@@ -15,7 +15,7 @@ def problems_of(verdict: Verdict, leader: Status) -> Iterator[str]:
     if Alarm.SOLE_VOTER in alarms:
         yield "reads and writes wait for a second node"
     if DISK_FULL in leader.alarms:
-        yield f"writes are refused: {sentence_of(DISK_FULL)}"
+        yield f"writes are refused: {DISK_IS_FULL}"
     if Alarm.OVER_QUOTA in alarms:
         yield f"writes are refused: {memory_problem_of(alarms[Alarm.OVER_QUOTA])}"
         alarms.pop(Alarm.JOBS_ALMOST_FULL, None)

@@ -6,11 +6,11 @@ from typing import Any, Final
 
 from ...common.inspect_replies import GroupInfo
 from ...operations import REDIS_PREFIXES
-from ...store.collections.consumer_groups.counters import entries_after
 from ...store.collections.consumer_groups.listings import group_rows
-from ...store.collections.consumer_groups.records import ids_in
 from ...store.collections.consumer_groups.rows import GroupRow
+from ...store.collections.pages import items_of
 from ...store.collections.streams import unpack_id
+from ...store.collections.tree import page_at_rank
 from ...store.collections.values import Collection
 from ...store.machine import StateMachine
 from ...store.model.records import Record, Span
@@ -80,6 +80,13 @@ class GroupReport:
         created_ms = times.time_of(record.create_rev) or 0
         if not row.undelivered:
             return created_ms if row.pending else self._time_ms
-        [next_id] = ids_in(entries_after(stream, row.last_id).narrowed(0, 1))
+        next_id = _id_at(stream, stream.length - row.undelivered)
         older_ms: int = unpack_id(stream.last_id or next_id)[0] - unpack_id(next_id)[0]
         return max(created_ms, (times.time_of(record.mod_rev) or 0) - older_ms)
+
+
+def _id_at(stream: Collection, rank: int) -> bytes:
+    """Return the ID of an entry. A large entry has its own page, which is not read."""
+    assert stream.root is not None, "the stream has this entry"
+    _, page, first_rank = page_at_rank(stream.root, rank)
+    return page.first if rank == first_rank else items_of(page.data)[2 * (rank - first_rank)]

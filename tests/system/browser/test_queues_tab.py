@@ -130,7 +130,7 @@ def test_a_queue_without_a_worker_comes_first(page: LivePage, cache: Client, she
     wait_until(lambda: shell("status")[1].startswith(problem), "status begins with the queue")
     assert shell.status("ok")["ok"]
     page.open_tab("Queues")
-    page.see("#all-queues tr", "no worker")
+    page.see("#all-queues tr", "not served")
     assert page.tab.locator("#all-queues").bounding_box()["y"] < 200
 
     page.open_tab("Cluster")

@@ -98,7 +98,7 @@ function mayHaveBacklog({ leader }) {
 function nameOf(queue) {
   const group = queue.group === null ? "" : ` (group ${keyText(queue.group)})`;
   const name = element("span", { class: "mono" }, queueText(queue) + group);
-  return queue.is_stalled ? element("span", {}, name, " ", element("span", { class: "badge warn" }, "no worker")) : name;
+  return queue.is_stalled ? element("span", {}, name, " ", element("span", { class: "badge warn" }, "not served")) : name;
 }
 
 const typeOf = ({ type, database }) => TYPES[type] + (database === null ? "" : `, database ${database}`);
@@ -118,7 +118,7 @@ function omissionsOf({ table, longest, has_more_groups }) {
 
 function legendOf(queues) {
   return [
-    queues.some((queue) => queue.type === "group") && "For a consumer group, Waiting is its lag, and Workers are its consumers.",
+    queues.some((queue) => queue.type === "group") && "For a consumer group, Waiting is its lag, and Workers are its consumers, running or not.",
     queues.some((queue) => queue.type === "list") && "The workers of a list count only while they wait for a job.",
     queues.some((queue) => !queue.needs_workers) && "A length in parentheses may count scheduled, running or finished jobs.",
   ].filter(Boolean).join(" ");
