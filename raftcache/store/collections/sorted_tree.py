@@ -2,7 +2,7 @@
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from ...common.progress import report_progress, with_progress
 from . import splices
@@ -12,6 +12,8 @@ from .tree import GapError, Node, Path, first_rank, key_after, leaf_at_key, repl
 
 Decide: TypeAlias = Callable[[bytes, bytes | None], bytes | None]
 """Takes a key and its old value, and returns the new value. None means that the key is absent."""
+_SPLICED_KEYS_MAX: Final = 6
+"""With more keys, packing each page again is faster than editing its bytes."""
 
 
 def rank_of(root: Node, key: bytes) -> int:
@@ -97,6 +99,27 @@ def with_value(
     end = position if old is None else position + 2
     items[position:end] = () if value is None else (key, value)
     return replaced(path, pages_with(items, 2, fill=is_append)), old
+
+
+def with_values(root: Node | None, values: dict[bytes, bytes | None]) -> Node | None:
+    """Set or delete keys. The tree is the same as :func:`updated` would return."""
+    keys = sorted(values)
+    position = 0
+    while root is not None and position < len(keys) <= _SPLICED_KEYS_MAX:
+        path, leaf = leaf_at_key(root, keys[position])
+        end = _end_of_page(keys, position, key_after(path))
+        page = leaf if type(leaf) is Page else None
+        for key in keys[position:end]:
+            if page is None or not splices.can_splice(page, key):
+                page = None
+                break
+            page, _ = splices.with_value(page, key, values[key])
+        if page is None:
+            root = updated(root, keys[position:end], values.get)
+        elif page is not leaf:
+            root = with_page(path, page)
+        position = end
+    return updated(root, keys[position:], values.get)
 
 
 def with_key_replaced(root: Node | None, old_key: bytes, key: bytes, value: bytes) -> Node | None:

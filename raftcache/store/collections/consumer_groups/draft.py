@@ -1,6 +1,6 @@
 """Collects the changes of one action to one consumer group, and keeps its counts and its index."""
 
-from ..sorted_tree import updated, value_of
+from ..sorted_tree import value_of, with_values
 from ..values import Collection
 from .records import (
     CONSUMER,
@@ -80,4 +80,4 @@ class GroupDraft:
         changes[self._key] = encode(self.group)
         for name, consumer in self._consumers.items():
             changes[CONSUMER + self._name + name] = None if consumer is None else encode(consumer)
-        return self._stream.with_groups(updated(self._stream.groups, sorted(changes), changes.get))
+        return self._stream.with_groups(with_values(self._stream.groups, changes))
