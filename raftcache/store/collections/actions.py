@@ -339,6 +339,9 @@ class Deliver(_Array, frozen=True, tag=35):
     They become pending, unless ``no_ack`` is set. With ``after``, the consumer's pending entries
     after that ID are delivered again instead, and the value of a deleted entry is None. ``cursor``
     is the last returned ID, and ``remaining`` counts the entries that ``limit`` has left out.
+
+    ``others`` are further consumers of new entries. Each consumer in turn gets an equal share of
+    ``limit``. If the entries are large, the last of the ``others`` get nothing.
     """
 
     group: Name
@@ -346,13 +349,18 @@ class Deliver(_Array, frozen=True, tag=35):
     limit: Natural | None = None
     after: EntryId | None = None
     no_ack: bool = False
+    others: list[Name] = []
 
 
 class Acknowledge(_Array, frozen=True, tag=36):
-    """Remove pending entries, and return in ``count`` how many of them existed."""
+    """Remove pending entries, and return in ``count`` how many of them existed.
+
+    With ``reports_missing``, ``numbers`` has the positions of the IDs that have removed nothing.
+    """
 
     group: Name
     members: list[EntryId]
+    reports_missing: bool = False
 
 
 class Claim(_Array, frozen=True, tag=37):

@@ -36,6 +36,7 @@ def random_write(random):
     ]
     rare = [
         a.Deliver(group, consumer, 3, ids[0]),
+        a.Deliver(group, consumer, 10, others=NAMES),
         a.AutoClaim(group, consumer, ids[0], random.randrange(30), limit=3),
         a.RestorePending(group, [(entry_id, consumer, 5, 2) for entry_id in ids]),
         a.SetGroupId(group, ids[0]),
@@ -145,6 +146,16 @@ def test_the_chunks_of_a_listing_have_each_row_once(small_pages, action):
     ].rows
 
 
+def test_editing_pages_in_place_gives_the_same_tree_as_packing_them(small_pages):
+    random, root = Random(0), None
+    for _ in range(2_000):
+        keys = [bytes([random.randrange(226, 256)]) for _ in range(random.randint(1, 4))]
+        values = {key: random.choice([None, b"", key]) for key in keys}
+        expected = sorted_tree.updated(root, sorted(values), values.get)
+        root = sorted_tree.with_values(root, values)
+        assert [*tree.leaves_of(root)] == [*tree.leaves_of(expected)]
+
+
 def test_removed_entries_are_counted_only_from_version_9_on():
     store = Store(version=8)
     for action in [*[a.AddEntry(b"v", 1)] * 5, a.Remove([pack_id(1, 3)])]:
@@ -185,6 +196,7 @@ def test_every_write_that_mentions_a_group_needs_version_9(request_):
         a.Acknowledge(b"g", [b"short"]),
         a.CreateGroup(b"g" * (a.NAME_BYTES_MAX + 1), creates_stream=True),
         a.CreateConsumer(b"g", b"c", 2**63),
+        a.Deliver(b"g", b"c", 3, others=[b"d"]),
         a.RestorePending(b"g", [(NO_ID, b"c", -1, 1)]),
     ],
 )

@@ -23,6 +23,7 @@ from . import batches
 from .batches import PARTIAL_REFUSALS, Outcome
 from .database_locks import LockedError
 from .deadline import Deadline
+from .merged_consumers import MergedConsumers, may_merge
 from .quorum import Quorum
 
 BYTES_MAX: Final = 256 * 1024
@@ -39,6 +40,7 @@ LEFT_MS: Final = 500
 not dropped sooner, because a client may half-close right after sending and still read the
 replies."""
 
+_COUNT: Final = attrgetter("count")
 _OPERATIONS: Final = attrgetter("operations")
 _IS_DEFERRED: Final = attrgetter("is_deferred")
 _NEEDS_REVISIONS: Final = attrgetter("needs_revisions")
@@ -218,6 +220,8 @@ class CommandQueue(RequestQueue[Entry]):
             fields = batches.request_of_values(operations)
             if fields is not None and not any(map(_NEEDS_REVISIONS, batch)):
                 return "get_many", fields
+        elif len(batch) > 1 and may_merge(operations):
+            operations = MergedConsumers([*map(_OPERATIONS, batch)]).operations()
         return batches.request_of(
             operations, writes=self._writes, may_end_early=self._may_end_early
         )
@@ -288,6 +292,8 @@ class CommandQueue(RequestQueue[Entry]):
         """
         try:
             results = batches.results_of(op, reply)
+            if op == "group" and len(batch) > 1 and len(results) < sum(map(_COUNT, batch)):
+                results = MergedConsumers([*map(_OPERATIONS, batch)]).split(results)
             has_truncated = is_truncated(results)  # It also raises for a result without "ok".
         except Exception as error:  # noqa: BLE001 - the connections must get an answer
             failure = self._sender.failure(error)

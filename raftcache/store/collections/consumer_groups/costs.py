@@ -33,7 +33,7 @@ _STORING_PENDING: Final = actions.DELIVERIES | {actions.RestorePending}
 
 def pending_work(action: Any, count: int) -> int:
     """Return the work of changing pending entries, or refuse an action with too much work."""
-    name_bytes = 2 * (len(action.group) + len(action.consumer))
+    name_bytes = 2 * (len(action.group) + _consumer_bytes(action))
     work = count * (_PENDING_WORK + name_bytes // RESULT_BYTES_PER_WORK)
     check_size(work * RESULT_BYTES_PER_WORK)
     return work
@@ -67,12 +67,18 @@ def growth(action: Any, before: Collection | None, offered: int = 0) -> int:
         consumer_bytes = max([len(row[1]) for row in action.elements], default=0)
     else:
         count = 1 + _pending_max(action, before, offered)
-        consumer_bytes = len(getattr(action, "consumer", b""))
+        count += len(getattr(action, "others", ()))
+        consumer_bytes = _consumer_bytes(action)
     name_bytes = len(action.group) + consumer_bytes
     payload = count * (_RECORD_BYTES + 2 * name_bytes)
     new_pages = _CHANGED_PAGES + 3 * payload // pages.PAGE_BYTES_MAX
     new_pages += 8 * count // pages.PAGE_ITEMS_MAX
     return COLLECTION_BYTES + payload + new_pages * (pages.PAGE_BYTES + _RECORD_BYTES + name_bytes)
+
+
+def _consumer_bytes(action: Any) -> int:
+    """Return the length of the longest name of a consumer in an action."""
+    return max(map(len, (getattr(action, "consumer", b""), *getattr(action, "others", ()))))
 
 
 def _pending_max(action: Any, stream: Collection | None, offered: int) -> int:

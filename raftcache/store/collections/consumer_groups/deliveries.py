@@ -1,13 +1,14 @@
 """Delivers, claims and acknowledges the entries of a stream."""
 
 from collections.abc import Sequence
+from typing import Final
 
 from msgspec.structs import replace
 
 from ....common.progress import with_progress
 from ....limits import INT64_MAX
 from ..actions import ELEMENTS_MAX, Acknowledge, AutoClaim, Claim, Deliver, Preview
-from ..outcome import Outcome, StreamOutcome
+from ..outcome import RESULT_BYTES_MAX, RESULT_BYTES_PER_WORK, Outcome, StreamOutcome
 from ..reads import RankRange, check_count, check_size
 from ..sorted_tree import existing_keys, look_up
 from ..values import Collection
@@ -17,6 +18,9 @@ from .counters import entries_after, entries_read_after
 from .draft import GroupDraft
 from .records import ID_BYTES, Pending
 
+_SHARED_BYTES_MAX: Final = RESULT_BYTES_MAX // 4
+"""The limit for a delivery to several consumers. The others must not make the first fail."""
+
 
 def deliver(stream: Collection, action: Deliver, now_ms: int) -> tuple[Collection, Outcome]:
     """Deliver new entries, or a consumer's pending entries."""
@@ -25,21 +29,21 @@ def deliver(stream: Collection, action: Deliver, now_ms: int) -> tuple[Collectio
         return _deliver_again(stream, draft, action, action.after, now_ms)
     group = draft.group
     available = entries_after(stream, group.last_id)
-    taken = available.narrowed(0, action.limit)
-    count = taken.length
-    if not count:
+    share = available.length if action.limit is None else action.limit // (1 + len(action.others))
+    if not (share and available.length):
         return stream, stream.stream_outcome(members=[], values=[])
-    check_count(count)
+    ids, values = _read_shares(available.narrowed(0, action.limit), share, action)
+    count = len(ids)
     work = pending_work(action, count)
-    ids, values = _read_entries(taken)
     group.entries_read = entries_read_after(stream, group.entries_read, ids)
     group.last_id = ids[-1]
-    draft.see(action.consumer, now_ms)
-    if not action.no_ack:
-        is_rewound = ids[0] <= group.pending_id_max
-        earlier = records.find_pending(stream, action.group, ids) if is_rewound else {}
-        new = Pending(action.consumer, now_ms, 1)
-        for entry_id in with_progress(ids):
+    is_rewound = ids[0] <= group.pending_id_max and not action.no_ack
+    earlier = records.find_pending(stream, action.group, ids) if is_rewound else {}
+    consumers = with_progress([action.consumer, *action.others])
+    for start, consumer in zip(range(0, count, share), consumers, strict=False):
+        draft.see(consumer, now_ms)
+        new = Pending(consumer, now_ms, 1)
+        for entry_id in () if action.no_ack else with_progress(ids[start : start + share]):
             draft.set_pending(entry_id, earlier.get(entry_id), new)
     remaining = available.length - count
     return draft.finish(), stream.stream_outcome(
@@ -73,8 +77,10 @@ def _deliver_again(
     )
 
 
-def _read_entries(ranks: RankRange) -> tuple[list[bytes], list[bytes]]:
-    """Return the IDs and the values in a range, unless no result could hold them."""
+def _read_shares(ranks: RankRange, share: int, action: Deliver) -> tuple[list[bytes], list[bytes]]:
+    """Return the IDs and the values of the first share, and of further shares that are small."""
+    check_count(ranks.length)
+    work_bytes = RESULT_BYTES_PER_WORK * pending_work(action, 1)
     ids: list[bytes] = []
     values: list[bytes] = []
     size = 0
@@ -82,7 +88,10 @@ def _read_entries(ranks: RankRange) -> tuple[list[bytes], list[bytes]]:
         check_size(size)
         ids += page_ids
         values += page_values
-        size += sum(map(len, page_values))
+        size += sum(map(len, page_values)) + work_bytes * len(page_ids)
+        if size > _SHARED_BYTES_MAX and len(ids) >= share:
+            count = max(1, (len(ids) - len(page_ids)) // share) * share
+            return ids[:count], values[:count]
     return ids, values
 
 
@@ -103,9 +112,15 @@ def acknowledge(
     """Remove pending entries."""
     draft = GroupDraft(stream, action.group)
     found = records.find_pending(stream, action.group, action.members)
-    for entry_id in with_progress([*found]):
-        draft.set_pending(entry_id, found[entry_id], None)
-    return draft.finish() if found else stream, stream.outcome(len(found))
+    count = len(found)
+    missing = []
+    for position, entry_id in enumerate(with_progress(action.members)):
+        if entry_id in found:
+            draft.set_pending(entry_id, found.pop(entry_id), None)
+        else:
+            missing.append(position)
+    numbers = missing if action.reports_missing else None
+    return draft.finish() if count else stream, stream.outcome(count, numbers=numbers)
 
 
 def claim(stream: Collection, action: Claim, now_ms: int) -> tuple[Collection, StreamOutcome]:

@@ -116,6 +116,40 @@ def test_a_change_of_the_key_ends_the_wait_of_all_consumers(cluster, streams, ch
     assert [expected in consumer.read() for consumer in consumers] == [True, True]
 
 
+@pytest.mark.parametrize("change", ["DEL s", "SET s text", "FLUSHDB; SELECT 1"])
+def test_a_later_command_does_not_end_a_stream_before_its_consumer_blocks(cluster, change):
+    run(cluster.wire, GROUPS)
+    consumer = cluster.connect()
+    cluster.delay(lambda request: "collection_read" in repr(request))
+    send(consumer, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >")
+    cluster.await_delayed()
+
+    send(cluster.wire, change)
+    cluster.settle()
+    run(cluster.connect(), "SET unrelated 1")
+    cluster.recover()
+
+    assert consumer.read() == UNBLOCKED
+
+
+@pytest.mark.parametrize("size", [1, 1_000_000])
+def test_concurrent_consumers_own_exactly_the_entries_in_their_replies(cluster, size):
+    run(cluster.wire, GROUPS)
+    cluster.wire.ask_all([["XADD", "s", "1-*", "f", b"x" * size]] * 23)
+    consumers = [cluster.connect() for _ in range(12)]
+
+    def send_all():
+        for number, consumer in enumerate(consumers):
+            send(consumer, f"XREADGROUP GROUP g c{number} COUNT 2 STREAMS s >")
+
+    cluster.advance(0, send_all)
+    replies = [consumer.read() for consumer in consumers]
+
+    assert sorted(reply.count(b"\n1-") for reply in replies) == [1] + [2] * 11
+    for number, reply in enumerate(replies):
+        assert run(cluster.wire, f"XREADGROUP GROUP g c{number} STREAMS s 0") == [reply]
+
+
 def test_the_flush_of_a_large_database_ends_the_wait(cluster):
     run(cluster.wire, GROUPS)
     cluster.wire.ask_all([["SET", number, 1] for number in range(10_001)])
