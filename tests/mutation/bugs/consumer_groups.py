@@ -15,7 +15,7 @@ CONSUMER_GROUP_BUGS = (
     bug(
         "group: records only the first delivered entry as pending",
         "a delivered entry is pending until it is acknowledged",
-        Edit(_DELIVER, "with_progress(ids)", "ids[:1]"),
+        Edit(_DELIVER, "with_progress(ids[start : start + share])", "ids[:1]"),
     ),
     bug(
         "group: leaves an entry with its old consumer after a rewind",
