@@ -47,7 +47,7 @@ class Scheduler:
         end_us = self.now_us + duration_us
         while self._heap and self._heap[0][0] <= end_us:
             self.step()
-        self.now_us = end_us
+        self.now_us = max(self.now_us, end_us)  # An action may itself have let time pass.
 
 
 class Clock:

@@ -24,6 +24,10 @@ def test_nodes_keep_their_bounds_with_a_finite_disk_and_a_slow_snapshot_writer()
     assert any(FILLED in outcome.counts for outcome in outcomes) or not COVERS_THE_USUAL
 
 
+def test_a_write_that_needs_a_new_segment_waits_until_the_full_disk_has_room():
+    assert FILLED in run_and_check(4, BOUNDED).counts
+
+
 @pytest.mark.parametrize(
     ("bug", "finding"),
     [(BOUND_BUGS[0], "bytes of disk"), (BOUND_BUGS[3], "bytes for its log")],
