@@ -62,8 +62,6 @@ SCRIPT_TOTAL_CPU_SECONDS: Final = 12.0
 """The processor time of a script with its commands, plus one second for each MiB of its keys."""
 SCRIPT_CALL_SECONDS: Final = 0.000_25
 """The extra processor time that a script gets for each command that it calls."""
-SCRIPT_REPEATED_CALL_SECONDS: Final = 0.000_05
-"""The smaller extra time for a repeated command that changes nothing, under a database lock."""
 SCRIPT_CALLS_MAX: Final = 500_000
 """The maximum number of commands that a script calls.
 

@@ -15,7 +15,6 @@ from ...limits import (
     SCRIPT_CALL_SECONDS,
     SCRIPT_CALLS_MAX,
     SCRIPT_DATA_BYTES_MAX,
-    SCRIPT_REPEATED_CALL_SECONDS,
     SCRIPT_TOTAL_CPU_SECONDS,
     TRANSACTION_BYTES_MAX,
     TRANSACTION_COMMANDS_MAX,
@@ -27,6 +26,8 @@ SMALL_ROUND_TRIPS: Final = 64
 SMALL_BYTES: Final = 4 * MIB
 """The most data that an optimistic run may use, in addition to one value of the maximum size."""
 SMALL_CPU_SECONDS: Final = 0.25
+SCRIPT_REPEATED_CALL_SECONDS: Final = 0.000_05
+"""The extra time for a repeated command that changes nothing, under a database lock."""
 KEY_OVERHEAD_BYTES: Final = 256
 """The overhead per key in the scratch copy, even for a key that does not exist."""
 _REMEMBERED_READS: Final = 100_000
