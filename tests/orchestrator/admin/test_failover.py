@@ -17,6 +17,7 @@ from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.supervision.supervisor import Child
 from raftcache.monitoring.health.links import cuts_between
+from raftcache.monitoring.inspection.topics import Queues
 from tests.support.views import THREE_READY, FixedStatuses, node, view_of
 
 WON = {"term": 5, "reason": "election timeout", "votes": ["n2", "n3"], "won_ms": 1234.0}
@@ -145,7 +146,7 @@ def test_status_reports_a_removed_node_that_still_runs(capsys: pytest.CaptureFix
     whole = view_of(*THREE_READY.nodes[:2], seen)
     assert whole.size == 2
     console = Console("status", as_json=False)
-    status._report(console, whole, whole.assess(), None, [])
+    status._report(console, whole, whole.assess(), None, queues=Queues("n1", []), more=[])
     assert "bin/cluster remove n3   ends that" in capsys.readouterr().out
 
 
