@@ -20,10 +20,9 @@ class StreamProducer(RedisWorker):
         self._group = group
 
     def step(self) -> None:
-        """Add one entry."""
+        """Add a few entries."""
         self.stopping.wait(PAUSE_SECONDS)
-        self._group.add(self.connection)
-        self.findings.count("stream entries added")
+        self.findings.count("stream entries added", self._group.add(self.connection))
 
 
 class StreamConsumer(RedisWorker):

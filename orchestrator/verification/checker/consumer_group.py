@@ -32,7 +32,7 @@ class EntryDelivery(NamedTuple):
 
 
 class Acknowledgement(NamedTuple):
-    """An ``XACK`` of one delivered entry that was not refused."""
+    """An ``XACK`` of one delivered entry."""
 
     entry_id: str
     asked_s: float

@@ -7,8 +7,6 @@ from contextlib import closing
 from random import Random
 from typing import Any, Final
 
-from raftcache.errors import IndefiniteError
-
 from ...checker.consumer_group import Acknowledgement, DeliveryKind, EntryDelivery, GroupHistory
 from ...checker.redis_jobs import Sent
 from ..load.redis_connection import RedisConnection, Words
@@ -16,12 +14,15 @@ from .job_clients import send_recorded
 
 STREAM: Final = "orders"
 GROUP: Final = "workers"
-READ_MAX: Final = 5
+ADDED_AT_ONCE: Final = 8
+LENGTH_MAX: Final = 500
+"""Producers pause while the stream has this many entries."""
+READ_MAX: Final = 20
 ABANDONED_SHARE: Final = 0.2
 """Consumers leave this share of their entries pending."""
 IDLE_MS: Final = 1_000
 """A pending entry is claimed after this time."""
-_PADDING: Final = bytes(200)
+_PADDING: Final = bytes(50)
 _CLAIMING: Final = "claiming"
 _LEAVING: Final = "leaving"
 _START: Final = b"0-0"
@@ -36,16 +37,20 @@ class ConsumerGroup:
         self._consumers: dict[RedisConnection, str] = {}
 
     def create(self, connection: RedisConnection) -> None:
-        """Create the stream with its group and a first entry. This needs free memory."""
+        """Create the stream with its group and its first entries. This needs free memory."""
         connection.send(("XGROUP", "CREATE", STREAM, GROUP, 0, "MKSTREAM"))
         self.add(connection)
 
-    def add(self, connection: RedisConnection) -> None:
-        """Add one entry."""
-        name = f"entry{next(self._numbers)}"
+    def add(self, connection: RedisConnection) -> int:
+        """Add entries in one transaction, unless the stream is long. Return their number."""
+        if connection.send(("XLEN", STREAM)) >= LENGTH_MAX:
+            return 0
+        names = [f"entry{next(self._numbers)}" for _ in range(ADDED_AT_ONCE)]
         sent = Sent(is_element=True, is_message=False, sent_s=time.monotonic())
-        self.history.sent[name] = sent
-        send_recorded(connection, sent, ("XADD", STREAM, "*", name, _PADDING))
+        self.history.sent.update(dict.fromkeys(names, sent))
+        additions = [("XADD", STREAM, "*", name, _PADDING) for name in names]
+        send_recorded(connection, sent, ("MULTI",), *additions, ("EXEC",))
+        return len(names)
 
     def consume(self, connection: RedisConnection, chance: Random) -> None:
         """Usually process new entries. Otherwise leave during a read, or claim and trim."""
@@ -73,9 +78,7 @@ class ConsumerGroup:
         self._consumers[connection] = consumer
         if chance.random() < 0.3:
             self._read(connection, consumer, "reread")
-        for entry_id in ids:
-            if chance.random() > ABANDONED_SHARE:
-                self._acknowledge(connection, entry_id)
+        self._acknowledge(connection, [each for each in ids if chance.random() > ABANDONED_SHARE])
 
     def _read_and_leave(self, connection: RedisConnection, chance: Random) -> None:
         """Disconnect during a blocking read. Any entry in the lost reply must stay pending."""
@@ -91,8 +94,7 @@ class ConsumerGroup:
                 ("XAUTOCLAIM", STREAM, GROUP, _CLAIMING, idle_ms, cursor)
             )
             entries += [(entry_id, None) for entry_id in deleted]
-            for entry_id in self._record(entries, "claimed", _CLAIMING, asked_s):
-                self._acknowledge(connection, entry_id)
+            self._acknowledge(connection, self._record(entries, "claimed", _CLAIMING, asked_s))
             if cursor == _START:
                 return
 
@@ -114,15 +116,17 @@ class ConsumerGroup:
         self.history.deliveries.extend(deliveries)
         return [delivery.entry_id for delivery in deliveries]
 
-    def _acknowledge(self, connection: RedisConnection, entry_id: str) -> None:
-        recorded = self.history.acknowledgements
+    def _acknowledge(self, connection: RedisConnection, ids: Sequence[str]) -> None:
+        """Send a pipeline with an ``XACK`` for each entry. An error leaves the rest unknown."""
         asked_s = time.monotonic()
+        outcomes = {entry_id: Acknowledgement(entry_id, asked_s) for entry_id in ids}
         try:
-            count = connection.send(("XACK", STREAM, GROUP, entry_id))
-        except IndefiniteError:
-            recorded.append(Acknowledgement(entry_id, asked_s))
-            raise
-        recorded.append(Acknowledgement(entry_id, asked_s, time.monotonic(), count))
+            connection.write(*[("XACK", STREAM, GROUP, entry_id) for entry_id in ids])
+            for entry_id in ids:
+                removed = connection.read()
+                outcomes[entry_id] = Acknowledgement(entry_id, asked_s, time.monotonic(), removed)
+        finally:
+            self.history.acknowledgements.extend(outcomes.values())
 
 
 def _read_command(consumer: str, kind: DeliveryKind, options: Words) -> Words:

@@ -93,7 +93,7 @@ class JobLoad:
         self._transactions.observe_and_write(client.connection, client.stop)
 
     def produce(self, client: JobClient) -> None:
-        """Let a client add an entry to the stream."""
+        """Let a client add entries to the stream."""
         self._group.add(client.connection)
 
     def consume(self, client: JobClient) -> None:

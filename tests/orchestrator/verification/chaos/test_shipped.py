@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from orchestrator.verification.chaos.injection import faults, targets
+from orchestrator.verification.chaos.jobs.consumer_group import ADDED_AT_ONCE
 from orchestrator.verification.chaos.parser import read_scenario
 from orchestrator.verification.chaos.scenario import EDITS, REVERSIBLE_FAULTS, SHIPPED, shipped
 from orchestrator.verification.checker.history import ON_COLLECTIONS
@@ -81,6 +82,6 @@ def test_scenario_injects_its_faults_and_passes(run, name):
     has_redis_jobs = scenario.load.redis_jobs_bytes is not None
     assert (results.judgement.elements > 0) == (results.judgement.messages > 0) == has_redis_jobs
     assert (results.judgement.large_transactions > 1) == has_redis_jobs
-    assert (results.judgement.stream_entries > 1) == has_redis_jobs
+    assert (results.judgement.stream_entries > ADDED_AT_ONCE) == has_redis_jobs
     if any(one.action == "kill" and one.leader in one.targets for one in results.faults):
         assert results.elections
