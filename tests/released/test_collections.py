@@ -1,4 +1,4 @@
-"""How the client and the gateway of release 0.2.0 handle collections on upgraded nodes."""
+"""Collections during an upgrade, and in the client and the gateway of release 0.2.0."""
 
 import shutil
 import subprocess
@@ -10,6 +10,7 @@ import pytest
 
 from raftcache.client import Client
 from tests.support.paths import ROOT
+from tests.support.redis_cluster import OK, run
 from tests.support.redis_gateway import RedisGateway, Wire
 from tests.support.shell import Shell
 from tests.support.waiting import BOUND_S, wait_until
@@ -49,14 +50,14 @@ assert cache.delete("later")
 
 
 @pytest.fixture
-def old_source(tmp_path):
-    check_out(RELEASE, tmp_path / "old")
+def old_source(request, tmp_path):
+    check_out(getattr(request, "param", RELEASE), tmp_path / "old")
     return tmp_path / "old"
 
 
 @pytest.fixture
 def shell(old_source, tmp_path, monkeypatch):
-    """Start a cluster with release 0.2.0, then replace its source with the current source."""
+    """Start a cluster with a release, then replace its source with the current source."""
     folder = shutil.copytree(old_source, tmp_path / "cluster")
     shell = Shell(folder, YAML, root=folder)
     try:
@@ -104,3 +105,35 @@ def test_collections_begin_after_the_upgrade_and_old_programs_go_on(shell, old_s
     status = shell.status("ok")
     assert status["gateway"]["build"] != status["build"]
     check_old_gateway(state)
+
+
+def check_groups_are_refused(wire):
+    for text in (
+        "XGROUP CREATE s g 0",
+        "MULTI; XGROUP CREATE s g 0; EXEC",
+        """EVAL "redis.call('set', 'a', 1) redis.call('xgroup', 'create', 's', 'g', 0)" 0""",
+    ):
+        print(run(wire, text+"; EXISTS a; DEL a; XREADGROUP GROUP g c STREAMS s s > >; XACK s g 1; XINFO STREAM s"))
+
+
+@pytest.mark.parametrize("old_source", ["4d0cbda4"], indirect=True)
+def test_a_stream_gets_consumer_groups_when_the_last_node_is_upgraded(shell):
+    state = shell.remembered()
+    endpoints = [node["client"] for node in state["nodes"]]
+    with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
+        run(wire, "; ".join(["XADD s 1-* f job"] * 5))
+        check_groups_are_refused(wire)
+
+        succeed("restart n1", "wait", "transfer n1")
+        assert run(wire, "XDEL s 1-2; XTRIM s MAXLEN 3") == [b":1\r\n"] * 2
+        check_groups_are_refused(wire)
+        succeed("verify", "restart n2", "wait", "restart n3", "wait")
+
+        wait_until(lambda: run(wire, "XGROUP CREATE s g 0") == [OK])
+        assert wire.ask("XINFO", "GROUPS", "s").endswith(b"lag\r\n:3\r\n")
+        assert run(wire, "XREADGROUP GROUP g c STREAMS s >")[0].count(b"job") == 3
+        with Wire(int(state["redis"].rpartition(":")[2])) as old_gateway:
+            trim = "return redis.call('xtrim', 's', 'maxlen', 1)"
+            assert old_gateway.ask("EVAL", trim, 0) == b":2\r\n"
+        assert run(wire, "XACK s g 1-1 1-3 1-4") == [b":3\r\n"]
+    succeed("verify")
