@@ -107,13 +107,19 @@ def test_collections_begin_after_the_upgrade_and_old_programs_go_on(shell, old_s
     check_old_gateway(state)
 
 
+def await_equal_digests(endpoints):
+    with Client(endpoints, timeout=BOUND_S) as cache:
+        wait_until(lambda: len({cache.hash(endpoint)["digest"] for endpoint in endpoints}) == 1)
+
+
 def check_groups_are_refused(wire):
     for text in (
         "XGROUP CREATE s g 0",
         "MULTI; XGROUP CREATE s g 0; EXEC",
         """EVAL "redis.call('set', 'a', 1) redis.call('xgroup', 'create', 's', 'g', 0)" 0""",
     ):
-        print(run(wire, text+"; EXISTS a; DEL a; XREADGROUP GROUP g c STREAMS s s > >; XACK s g 1; XINFO STREAM s"))
+        *_, refusal, exists = run(wire, f"{text}; EXISTS a")
+        assert (b"upgrade" in refusal, exists) == (True, b":0\r\n"), refusal
 
 
 @pytest.mark.parametrize("old_source", ["4d0cbda4"], indirect=True)
@@ -127,7 +133,8 @@ def test_a_stream_gets_consumer_groups_when_the_last_node_is_upgraded(shell):
         succeed("restart n1", "wait", "transfer n1")
         assert run(wire, "XDEL s 1-2; XTRIM s MAXLEN 3") == [b":1\r\n"] * 2
         check_groups_are_refused(wire)
-        succeed("verify", "restart n2", "wait", "restart n3", "wait")
+        await_equal_digests(endpoints)
+        succeed("restart n2", "wait", "restart n3", "wait")
 
         wait_until(lambda: run(wire, "XGROUP CREATE s g 0") == [OK])
         assert wire.ask("XINFO", "GROUPS", "s").endswith(b"lag\r\n:3\r\n")
@@ -136,4 +143,4 @@ def test_a_stream_gets_consumer_groups_when_the_last_node_is_upgraded(shell):
             trim = "return redis.call('xtrim', 's', 'maxlen', 1)"
             assert old_gateway.ask("EVAL", trim, 0) == b":2\r\n"
         assert run(wire, "XACK s g 1-1 1-3 1-4") == [b":3\r\n"]
-    succeed("verify")
+    await_equal_digests(endpoints)

@@ -19,8 +19,11 @@ from .....store.apply.context import ExecutionContext, Handler, StagedChanges
 from .....store.collections.actions import (
     ELEMENTS_MAX,
     GROUP_ACTIONS,
+    CreateGroup,
+    DescribeStream,
     Ranks,
     ReadPages,
+    SetLastId,
     Slice,
     Wanted,
 )
@@ -33,6 +36,8 @@ from .....store.collections.tree import GapError, leaves_of
 from .....store.collections.values import Collection
 from .....store.model.commands import CollectionMove, CollectionPop, Copy
 from .....store.model.results import CopyResult
+from ...commands.consumer_groups.plans import NEEDS_UPGRADE, operation_on
+from ...resp.replies import LimitError
 from ..messages import FETCH_KEYS
 from .fetched import Fetched, LackingPages, NotFetchedError, OutdatedError, size_of
 from .key_templates import KeyTemplates
@@ -93,6 +98,7 @@ class PartialCopies:
         self._request_bytes = request_bytes
         self._read = read
         self._fetched_bytes = 0
+        self._has_group_support = False
         self._on_filled = on_filled
         self._originals: dict[bytes, _Original] = {}
         """The original collections, by their keys in the scratch copy. These keys differ from
@@ -140,6 +146,8 @@ class PartialCopies:
         return result
 
     def _complete(self, handler: Handler, context: ExecutionContext, command: Any) -> Any:
+        if type(command.action) in (CreateGroup, SetLastId):
+            self._check_support(command.key)
         if type(command.action) in GROUP_ACTIONS:  # The clock of the copy shows the Unix time.
             original = self._originals.get(command.key)
             context = replace(context, now_ms=0 if original is None else original.time_ms)
@@ -148,6 +156,17 @@ class PartialCopies:
                 return handler(context, command)
             except GapError as gap:
                 self._fill(context, _key_with_gap(context, command), gap.wanted)
+
+    def _check_support(self, key: bytes) -> None:
+        """Stop the script if the nodes do not know consumer groups.
+
+        Compatibility with 0.4.0: its nodes would skip the action, and commit the other writes.
+        """
+        if not (self._has_group_support or self._fetched.is_offline):
+            [result] = self._read([operation_on(key, DescribeStream())])
+            if problem := NEEDS_UPGRADE.get(result.get("error", "")):
+                raise LimitError(problem)
+            self._has_group_support = True
 
     def _fill(self, context: ExecutionContext, key: bytes, wanted: list[Wanted]) -> None:
         original, record = self._originals[key], context.view.get(key)
