@@ -20,13 +20,14 @@ from ...resp.replies import NULL_ARRAY, Reply, ReplyError
 from ..collections.plans import error_if_found
 from ..collections.stream_arguments import BLOCK_ENTRIES, closed_range
 from ..collections.streams import entries_in, shown_id
-from ..command import ONE_KEY, READ, Command, Execution
+from ..command import NO_KEYS, ONE_KEY, READ, Command, Execution
 from ..databases import Database, unix_ms
 from ..plans import SYNTAX_ERROR, Arguments, Plan, Results, integer
 from .plans import (
     NO_SUCH_KEY,
     checked_name,
     help_plan,
+    key_of_subcommand,
     no_group,
     no_key_or_group,
     on_stream,
@@ -199,6 +200,15 @@ def _add_details(groups: dict[bytes, dict[bytes, Any]], details: list[Any]) -> N
 
 
 ROWS: Final = (
-    Command("xinfo", -2, READ, 2, 2, 1, xinfo, Execution.ELEMENT_READ, subcommands=_SUBCOMMANDS),
+    Command(
+        "xinfo",
+        -2,
+        READ,
+        *NO_KEYS,
+        xinfo,
+        Execution.ELEMENT_READ,
+        subcommands=_SUBCOMMANDS,
+        find_keys=key_of_subcommand,
+    ),
     Command("xpending", -3, READ, *ONE_KEY, xpending, Execution.ELEMENT_READ),
 )

@@ -14,7 +14,7 @@ from .....store.collections.actions import (
 from ...resp.replies import Reply, ReplyError
 from ..collections.plans import count, error_if_found
 from ..collections.stream_arguments import FIRST_ID, RANGE_ENDS, entry_id
-from ..command import ONE_KEY, WRITE, Command, Execution
+from ..command import NO_KEYS, ONE_KEY, WRITE, Command, Execution
 from ..databases import Database
 from ..plans import SYNTAX_ERROR, Arguments, Plan, integer, ok
 from .plans import (
@@ -22,6 +22,7 @@ from .plans import (
     checked_name,
     error_if_group_exists,
     help_plan,
+    key_of_subcommand,
     no_group,
     on_stream,
     subcommand_syntax,
@@ -150,7 +151,14 @@ def xsetid(database: Database, arguments: Arguments) -> Plan:
 
 ROWS: Final = (
     Command(
-        "xgroup", -2, WRITE, 2, 2, 1, xgroup, Execution.ELEMENT_WRITE, subcommands=_SUBCOMMANDS
+        "xgroup",
+        -2,
+        WRITE,
+        *NO_KEYS,
+        xgroup,
+        Execution.ELEMENT_WRITE,
+        subcommands=_SUBCOMMANDS,
+        find_keys=key_of_subcommand,
     ),
     Command("xsetid", -3, WRITE, *ONE_KEY, xsetid),
 )

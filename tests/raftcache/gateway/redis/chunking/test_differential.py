@@ -22,6 +22,8 @@ pytestmark = [pytest.mark.processes, pytest.mark.feature("redis"), pytest.mark.s
 
 SHAPE = Shape(count=9)
 ROUNDS = 12
+UNWATCHED = {b"XACK", b"XAUTOCLAIM", b"XCLAIM", b"XGROUP", b"XREADGROUP", b"XSETID"}
+"""Only the gateway's WATCH notices these writes, as the reference says."""
 LEFT_OUT = {b"MULTI", b"EXEC", b"DISCARD"} | {
     name for name, row in COMMANDS.items() if row.is_for_scripts
 }
@@ -78,7 +80,7 @@ def test_random_transactions_beside_watched_writes(port, real_redis, seed, kind)
     with Comparison(port, real_redis, 2 + seed % 2, commands) as comparison:
         for _ in range(ROUNDS):
             comparison.send([[b"WATCH", *commands.key()]])
-            comparison.send(some(1), 1)
+            comparison.send([each for each in some(1) if each[0].upper() not in UNWATCHED], 1)
             comparison.send(in_multi(some(20)))
             comparison.send(reads_of(KEYS) if is_string else commands.read_all())
 

@@ -73,7 +73,15 @@ def test_without_tls_nothing_is_answered(secured):
 
 def test_the_role_read_cannot_use_any_command_that_writes(secured):
     writing = [
-        (name, *["1"] * (abs(row.arity) - 1)) for name, row in COMMANDS.items() if row.writes
+        (name, *["1"] * (abs(row.arity) - 1))
+        for name, row in COMMANDS.items()
+        if row.writes and not row.subcommands
+    ]
+    writing += [
+        (name, subcommand, *["1"] * (abs(arity) - 2))
+        for name, row in COMMANDS.items()
+        for subcommand, arity in (row.subcommands or {}).items()
+        if row.writes
     ]
     with secured.wire() as wire:
         assert wire.ask("AUTH", TOKENS["read"]) == OK
