@@ -69,6 +69,8 @@ def sample(kind, choice):
     match kind:
         case inspect.IntType():
             return max(1, kind.ge or 1)
+        case inspect.BytesType():
+            return b"x" * (kind.min_length or 1)
         case inspect.LiteralType(values=[value, *_]):
             return value
         case inspect.UnionType(types=types):
@@ -81,7 +83,7 @@ def sample(kind, choice):
             fields = {field.encode_name: sample(field.type, choice) for field in kind.fields}
             tagged = ({} if kind.tag is None else {kind.tag_field: kind.tag}) | fields
             return [*tagged.values()] if kind.array_like else tagged
-    others = {inspect.BoolType: True, inspect.FloatType: 0.5, inspect.BytesType: b"x"}
+    others = {inspect.BoolType: True, inspect.FloatType: 0.5}
     return None if isinstance(kind, inspect.NoneType) else others.get(type(kind), "x")
 
 
