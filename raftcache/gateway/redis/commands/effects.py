@@ -18,6 +18,7 @@ from ....store.collections.actions import (
     ELEMENTS_MAX,
     AddEntry,
     DeleteConsumer,
+    Deliver,
     Increment,
     Pop,
     PopRandom,
@@ -36,6 +37,12 @@ _WRITING: Final = WRITE_OPS | {"batch", "txn"}
 """The operations that write. The gateway uses ``batch`` and ``txn`` only for a chunked flush."""
 _DATABASES: Final = {prefix: number for number, prefix in enumerate(REDIS_PREFIXES)}
 _IS_OK: Final = itemgetter("ok")
+
+
+def takes_new_entries(operation: Fields) -> bool:
+    """Return whether an operation belongs to ``XREADGROUP`` with the ID ``>``."""
+    action = operation.get("action")
+    return type(action) is Deliver and action.after is None
 
 
 def flattened(operations: Iterable[Fields]) -> Iterator[Fields]:

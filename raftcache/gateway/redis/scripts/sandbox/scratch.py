@@ -64,6 +64,7 @@ from .store_commands import StoreCommands
 from .writes import (
     as_removal_by_rank,
     as_unconditional_claim,
+    is_idle_poll,
     merged,
     with_absolute_expiries_last,
     without_decisions,
@@ -390,6 +391,8 @@ class Scratch:
         for operation, result in zip(operations, results, strict=False):
             name = operation["op"]
             if not result["ok"] or not result.get("changed", True):
+                continue
+            if is_idle_poll(operation, result):
                 continue
             if name == "group":
                 applied += self._applied_writes(operation["do"], result["results"])

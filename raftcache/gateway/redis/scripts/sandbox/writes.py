@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from .....client.raw import Fields
 from .....limits import TTL_MS_MAX
 from .....store.collections.actions import AutoClaim, Claim, Find, Ranks, RemoveRange
-from ...commands.effects import keys_of
+from ...commands.effects import keys_of, takes_new_entries
 
 FINAL_VALUE_BYTES: Final = 256
 """The maximum length of a final value that is sent instead of the writes that produced it."""
@@ -33,6 +33,13 @@ def without_decisions(write: Fields) -> Fields:
     if write.keys().isdisjoint(_DECIDED):
         return write | {"quiet": True} if write["op"] == "collection" else write
     return {name: value for name, value in write.items() if name not in _DECIDED}
+
+
+def is_idle_poll(operation: Fields, result: Fields) -> bool:
+    """Return whether a consumer has found no entry, so that there is nothing to commit."""
+    return result.get("count") == 0 and (
+        takes_new_entries(operation) or type(operation.get("action")) is AutoClaim
+    )
 
 
 def as_unconditional_claim(action: Claim | AutoClaim, result: Fields) -> Claim:
