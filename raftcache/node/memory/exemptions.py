@@ -11,12 +11,14 @@ from typing import Any, Final
 from ...common.job_keys import DATA, JOBS, job_key, parse_key, parse_state
 from ...common.progress import with_progress
 from ...store.apply.context import REWRITTEN_BYTES_MAX
+from ...store.collections.actions import DELIVERIES
 from ...store.machine import StateMachine
 from ...store.model.commands import (
     ON_COLLECTIONS,
     RESERVING,
     ClaimJob,
     CollectionMove,
+    CollectionWrite,
     Copy,
     Delete,
     DeleteRange,
@@ -67,6 +69,14 @@ def takes_lock(command: Any, store: StateMachine) -> bool:
     parts = [*storing_parts(command)]
     others = [op for op in parts if not _is_lock(op)]
     return len(others) < len(parts) and all(op.growth(store) <= 0 for op in others)
+
+
+def only_delivers(command: Any) -> bool:
+    """Return whether a command stores nothing but the pending entries of consumer groups."""
+    return all(
+        type(op) is CollectionWrite and type(op.action) in DELIVERIES
+        for op in storing_parts(command)
+    )
 
 
 def retries_jobs(command: Any, store: StateMachine) -> bool:

@@ -162,3 +162,35 @@ def test_new_consumers_drain_a_backlog_in_a_full_job_database(connect, producer)
     assert pending(producer) == []
     entry = add(producer, bytes(30_000))
     assert read(connect(FIRST), "ada") == [entry]
+
+
+@pytest.mark.parametrize(
+    ("consumer", "streams"),
+    [("c" * 100, ("jobs", ">")), ("c" * 1_000, ("empty", "jobs", ">", ">"))],
+    ids=["one stream", "two streams"],
+)
+@pytest.mark.parametrize("database", [JOB_DATABASE, 0])
+def test_a_consumer_gets_fewer_entries_if_the_whole_backlog_does_not_fit(
+    gateways, database, consumer, streams
+):
+    command = ("XREADGROUP", "GROUP", "group", consumer, "STREAMS", *streams)
+    with ExitStack() as cleanup:
+        worker, producer = (
+            cleanup.enter_context(closing(gateways.connect(name, database))) for name in GATEWAYS
+        )
+        producer.send(("FLUSHALL",))
+        cleanup.callback(producer.send, ("FLUSHALL",))
+        for name in ("jobs", "empty"):
+            producer.send(("XGROUP", "CREATE", name, "group", 0, "MKSTREAM"))
+        producer.send(*[("XADD", "jobs", "1-*", "field", "")] * 12_000)
+        fill(producer)
+
+        delivered = []
+        for _ in range(3):
+            [(_, entries)] = worker.send(command)
+            ids = [entry_id for entry_id, _ in entries]
+            assert worker.send(("XACK", "jobs", "group", *ids)) == len(ids)
+            delivered += ids
+
+        assert delivered == [b"1-%d" % number for number in range(len(delivered))]
+        assert pending(producer) == []

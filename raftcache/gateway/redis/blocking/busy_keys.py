@@ -11,7 +11,7 @@ from typing import Final
 from ....client.raw import Fields
 
 FRESH_SECONDS: Final = 1.0
-"""How long a remembered length stays valid."""
+"""How long a remembered length stays valid by default."""
 KEYS_MAX: Final = 1_000
 """This also bounds the memory: only existing keys are remembered, each a few KiB at most."""
 
@@ -19,7 +19,8 @@ KEYS_MAX: Final = 1_000
 class BusyKeys:
     """The keys or consumer groups that had elements after their last pop at this gateway."""
 
-    def __init__(self) -> None:
+    def __init__(self, fresh_seconds: float | None = None) -> None:
+        self._fresh_seconds = fresh_seconds
         self._lengths: dict[Hashable, tuple[int, float]] = {}
         """Each length with its expiry, the oldest first."""
 
@@ -36,7 +37,7 @@ class BusyKeys:
         """Record how many elements are left."""
         self._lengths.pop(key, None)
         if length:
-            self._lengths[key] = length, time.monotonic() + FRESH_SECONDS
+            self._lengths[key] = length, time.monotonic() + (self._fresh_seconds or FRESH_SECONDS)
         if len(self._lengths) > KEYS_MAX:
             del self._lengths[next(iter(self._lengths))]
 

@@ -17,11 +17,13 @@ from ..chunking.element_writes import small_pop_count
 from ..cluster.backend import Backend
 from ..cluster.deadline import Deadline
 from ..commands.consumer_groups.plans import operation_on
+from ..commands.effects import takes_new_entries
 from ..commands.error_replies import reply_of
 from ..commands.plans import Plan, Results
 from ..links import Link
 from ..resp.replies import NULL_ARRAY, Reply
 from .busy_keys import BusyKeys
+from .smaller_deliveries import SmallerDeliveries, group_of
 
 _FIRST_ACTIONS: Final = frozenset({Deliver, AutoClaim, Preview})
 
@@ -40,6 +42,7 @@ class Polls:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._busy = BusyKeys()
+        self._smaller = SmallerDeliveries()
 
     def undelivered(self, key: bytes, group: bytes) -> int:
         """Return how many new entries a consumer group probably has, or 0 if that is unknown."""
@@ -90,8 +93,9 @@ class Polls:
         operations = plan.operations
         if len(operations) > 1:  # A nested group changes nothing if it exceeds a limit.
             operations = [{"op": "group", "compare": [], "do": operations}]
+        execute = partial(atomic.execute, self._backend, deadline=deadline, caller=link.caller)
         try:
-            [result] = await atomic.execute(self._backend, operations, deadline, link.caller)
+            [result] = await self._smaller.write(execute, operations, deadline)
         except RequestError as error:
             return reply_of(error, writes=True)
         return self._answer(plan, result.get("results") or [result] * len(plan.operations))
@@ -100,25 +104,21 @@ class Polls:
         """Return the reply of a write, and remember how many entries it has left."""
         delivered = results[-1].get("results") or results
         for operation, result in zip(_writes_of(plan), delivered, strict=False):
-            if _takes_new_entries(operation):
-                name = operation["key"], operation["action"].group
-                self._busy.remember(name, result["remaining"] if result.get("count") else 0)
+            if takes_new_entries(operation):
+                remaining = result["remaining"] if result.get("count") else 0
+                self._busy.remember(group_of(operation), remaining)
+                self._smaller.note_remaining(operation, remaining)
         return plan.answer(results)
 
     def _is_busy(self, plan: Plan) -> bool:
         return any(
-            _takes_new_entries(write) and self.undelivered(write["key"], write["action"].group)
+            takes_new_entries(write) and self.undelivered(*group_of(write))
             for write in _writes_of(plan)
         )
 
 
 def _writes_of(plan: Plan) -> list[Fields]:
     return plan.operations[-1].get("do") or plan.operations
-
-
-def _takes_new_entries(operation: Fields) -> bool:
-    action = operation["action"]
-    return type(action) is Deliver and action.after is None
 
 
 def _preview(operation: Fields) -> Fields:

@@ -488,6 +488,8 @@ class Backend:
         deadline.callers[0].lacks_memory = False
         if deadline.holds_up_others:  # A pop on a busy key. It reads its keys, and then waits.
             return False
+        if not deadline.waits_for_memory:
+            return False
         reservation = self.reservations.get(deadline)
         with reservation.suspended() if reservation else contextlib.nullcontext():
             await asyncio.sleep(max(seconds, MEMORY_RETRY_SECONDS))

@@ -64,6 +64,7 @@ class Deadline:
         "sender",
         "started_at",
         "waits_for_locks_until",
+        "waits_for_memory",
     )
 
     def __init__(self, seconds: float, callers: Callers = ()) -> None:
@@ -82,6 +83,8 @@ class Deadline:
         self.is_shared = False
         self.waits_for_locks_until: float | None = None
         """After this time, a write that a lock or a reservation delays gets ``MustWaitError``."""
+        self.waits_for_memory = True
+        """Whether a worker's write is retried until it fits. A consumer first asks for less."""
         self.started_at = now = monotonic()
         self.expires_at = now + seconds
 

@@ -5,6 +5,8 @@ import pytest
 
 from orchestrator.verification.simulation.profile import Profile
 from raftcache.common.job_keys import DATA, JOBS, encode_state, job_key
+from raftcache.node.memory.quota import reserve_bytes
+from raftcache.store.collections.actions import AddEntry, CreateGroup, Deliver
 from tests.support.simulated_nodes import alarms, elected, ready
 
 from .full_cache import limit, weight
@@ -149,3 +151,21 @@ def test_retried_jobs_leave_the_reserve_to_locks():
         assert cluster.ask(leader, "delete", key=b"lock")["ok"]
         assert cluster.ask(leader, "set", **lock, seq=2 * job_id + 2)["ok"]
         assert cluster.ask(leader, "delete", key=b"lock")["ok"]
+
+
+def test_consumers_use_the_reserve_and_leave_half_of_it_to_locks():
+    cluster, leader, _ = ready()
+
+    def on_stream(action):
+        return cluster.ask(leader, "collection", key=b"s", type="stream", action=action)
+
+    assert on_stream(CreateGroup(b"g", None, creates_stream=True))["ok"]
+    for _ in range(60):
+        assert on_stream(AddEntry(bytes(8 * KIB), 1))["ok"]
+    cache_bytes = weight(cluster, leader)
+    limit(cluster, "none", cache_bytes)
+
+    errors = [on_stream(Deliver(b"g", b"c" * 500, 1)).get("error") for _ in range(60)]
+
+    assert (errors[0], errors[-1]) == (None, "over_quota")
+    assert weight(cluster, leader) <= cache_bytes + reserve_bytes(cache_bytes) // 2

@@ -181,3 +181,30 @@ def test_a_consumer_is_a_worker_and_waits_for_memory(cluster, command):
     cluster.recover()
 
     assert consumer.read().endswith((b"job\r\n", b"job\r\n*0\r\n", b":1\r\n"))
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("streams", ["s >", "s t > >"])
+def test_an_idle_poll_in_a_script_writes_nothing(cluster, streams):
+    poll = f"EVAL 'return redis.call(unpack(ARGV))' 0 XREADGROUP GROUP g c STREAMS {streams}"
+    assert b"job" in run(cluster.wire, f"{GROUPS}; XADD s 1 f job; {poll}")[-1]
+    cluster.forget_requests()
+
+    assert run(cluster.wire, poll) == [b"$-1\r\n"]
+    assert "collection" not in repr(cluster.writes)
+
+
+def test_deliveries_stay_small_after_a_refusal_until_the_backlog_ends(cluster):
+    def delivered():
+        return run(cluster.wire, "XREADGROUP GROUP g c STREAMS s >")[0].count(b"job")
+
+    backlog = [["XADD", "s", "*", "f", "job"]] * 1_200
+    run(cluster.wire, GROUPS)
+    cluster.wire.ask_all(backlog)
+    cluster.answer(is_write, refusal("over_quota", "no"))
+    assert delivered() == 0
+    cluster.recover()
+
+    assert [delivered(), delivered()] == [1_000, 200]
+    cluster.wire.ask_all(backlog)
+    assert delivered() == 1_200
