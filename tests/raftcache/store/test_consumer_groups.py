@@ -1,5 +1,6 @@
 """Consumer groups in the store: versions, snapshots, memory, partial copies and bounded work."""
 
+from cProfile import Profile
 from random import Random
 
 import msgspec
@@ -259,5 +260,9 @@ def test_actions_read_few_pages_of_a_large_stream_with_many_consumers(monkeypatc
         a.DestroyGroup(b"g"),
     ):
         decoded.clear()
-        assert execute("stream", stream, action)[1].count
-        assert 0 < len(decoded) < 25, action
+        with Profile() as profile:
+            assert execute("stream", stream, action)[1].count
+        assert len(decoded) < 25, action
+        # Some actions edit packed pages without decoding them, so count all function calls too.
+        calls = sum(entry.callcount for entry in profile.getstats())
+        assert 0 < calls < 5_000, action
