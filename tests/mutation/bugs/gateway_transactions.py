@@ -110,7 +110,7 @@ GATEWAY_TRANSACTION_BUGS = (
         "gives up the commit of a script of a job database at its deadline",
         "a command in a job database waits through an outage",
         in_gateway(
-            "scripts.transactions:Transaction.time_out",
+            "scripts.transactions:ScriptTransaction.time_out",
             "self.is_committing and self.deadline.waits_through_outage",
             "False",
         ),

@@ -38,7 +38,7 @@ _CONDITION_BYTES: Final = 48
 """The encoding overhead of an element and of a condition in a request."""
 
 
-class Transaction(Protocol):
+class PieceExecutor(Protocol):
     """Executes the pieces of an operation. Nobody else changes their keys in between."""
 
     chunk_bytes: int
@@ -50,7 +50,7 @@ class Transaction(Protocol):
         """Return the results of any operations."""
 
 
-async def execute_divided(transaction: Transaction, operation: Fields) -> Fields:
+async def execute_divided(transaction: PieceExecutor, operation: Fields) -> Fields:
     """Execute an oversized operation in pieces, and combine their results into one result."""
     divide = _DIVIDERS.get(type(operation.get("action"))) or _DIVIDERS.get(operation["op"])
     if divide is None or "target" in operation:
@@ -59,7 +59,7 @@ async def execute_divided(transaction: Transaction, operation: Fields) -> Fields
     return result
 
 
-async def _execute_group(transaction: Transaction, group: Fields) -> Fields:
+async def _execute_group(transaction: PieceExecutor, group: Fields) -> Fields:
     conditions = group.get("compare", [])
     sizes = [_CONDITION_BYTES + _names_bytes(condition) for condition in conditions]
     for piece in _pieces(sizes, KEYS_PER_CHUNK, transaction.chunk_bytes):
@@ -74,7 +74,7 @@ def _names_bytes(condition: Fields) -> int:
     return len(condition["key"]) + (len(condition["to"]) if type(condition["to"]) is bytes else 0)
 
 
-async def _write_elements(transaction: Transaction, operation: Fields) -> Fields:
+async def _write_elements(transaction: PieceExecutor, operation: Fields) -> Fields:
     action = operation["action"]
     lists = {name: items for name in _LISTS if (items := getattr(action, name, None))}
     lengths = [map(len, items) for name, items in lists.items() if name != "scores"]
@@ -101,7 +101,7 @@ def _pieces(sizes: list[int], count_max: int, bytes_max: int) -> Iterator[slice]
         yield slice(start, None)
 
 
-async def _remove_range(transaction: Transaction, operation: Fields) -> Fields:
+async def _remove_range(transaction: PieceExecutor, operation: Fields) -> Fields:
     if operation["type"] != "zset":  # Trimming a stream takes little work, and has its own limit.
         return await transaction.execute_one(operation)
     action = operation["action"]
@@ -125,7 +125,7 @@ def remaining_removal(action: RemoveRange, count: int) -> RemoveRange:
     return replace(action, selection=Ranks(first, last))
 
 
-async def _pop(transaction: Transaction, operation: Fields) -> Fields:
+async def _pop(transaction: PieceExecutor, operation: Fields) -> Fields:
     action = operation["action"]
     popped = Collected()
     removed = 0
@@ -150,11 +150,11 @@ async def _pop(transaction: Transaction, operation: Fields) -> Fields:
             count_max = min(2 * count_max, elements_per_chunk(operation["type"]))
 
 
-async def _change_pending(transaction: Transaction, operation: Fields) -> Fields:
+async def _change_pending(transaction: PieceExecutor, operation: Fields) -> Fields:
     return await execute_in_pieces(transaction.execute_one, operation, transaction.chunk_bytes)
 
 
-async def _read_elements(transaction: Transaction, operation: Fields) -> Fields:
+async def _read_elements(transaction: PieceExecutor, operation: Fields) -> Fields:
     counted = await transaction.execute_one(operation | {"action": Count()})
     if not counted["ok"]:
         return counted
@@ -165,7 +165,7 @@ async def _read_elements(transaction: Transaction, operation: Fields) -> Fields:
     return await Reader(request, operation, 0, transaction.chunk_bytes).read(operation["action"])
 
 
-async def _list_keys(transaction: Transaction, operation: Fields) -> Fields:
+async def _list_keys(transaction: PieceExecutor, operation: Fields) -> Fields:
     """List keys. A limit of ``RANGE_LIMIT_MAX`` means all keys."""
     if operation.get("limit") != RANGE_LIMIT_MAX:
         return await transaction.execute_one(operation)
@@ -182,7 +182,7 @@ async def _list_keys(transaction: Transaction, operation: Fields) -> Fields:
         operation = operation | {"after": items[-1]["key"]}
 
 
-async def _delete_range(transaction: Transaction, operation: Fields) -> Fields:
+async def _delete_range(transaction: PieceExecutor, operation: Fields) -> Fields:
     options = {name: value for name, value in operation.items() if name != "prefix"}
     prefix = start = operation["prefix"]
     if _succeeded(await transaction.execute_one(key_count(prefix)))["count"] > TRANSACTION_KEYS_MAX:

@@ -27,13 +27,13 @@ from .large_runs import LargeRun
 from .messages import SMALL_CALLS, Escalated, Script
 from .scheduler import Scheduler
 from .steps import Responder
-from .transactions import TOO_LATE, Blocked, ScriptOutcome, Transaction, has_outcome
+from .transactions import TOO_LATE, Blocked, ScriptOutcome, ScriptTransaction, has_outcome
 
 WAITS_MAX: Final = 3
 """A script that has waited for this many locks, and for longer than the timeout of a command, asks
 for the lock itself. Successive large transactions could otherwise keep it waiting for ever."""
 
-NewTransactions: TypeAlias = Callable[[], list[Transaction]]
+NewTransactions: TypeAlias = Callable[[], list[ScriptTransaction]]
 """Creates a fresh transaction, and the commands pipelined behind it, for each attempt."""
 
 
@@ -78,14 +78,14 @@ class Attempts:
             await quorum.retry(attempt, deadline, writes=True)
         return outcomes
 
-    def _note_reply(self, transaction: Transaction, outcome: ScriptOutcome) -> None:
+    def _note_reply(self, transaction: ScriptTransaction, outcome: ScriptOutcome) -> None:
         task = transaction.steps[0].task
         if isinstance(outcome, list) and isinstance(task, Script) and task.keys:
             self._backend.job_writes.note_script_reply(transaction.caller, task.keys[0], outcome[0])
 
     async def _until_decided(
         self, make: NewTransactions
-    ) -> tuple[Transaction, list[ScriptOutcome]]:
+    ) -> tuple[ScriptTransaction, list[ScriptOutcome]]:
         """Return the first transaction of the last attempt, and the outcomes."""
         began, waits = monotonic(), 0
         refusal = None

@@ -20,7 +20,7 @@ from .cache import ScriptCache
 from .messages import Computed, Script
 from .sandbox import digest_of
 from .steps import CallServer, Step, step_of
-from .transactions import TOO_LATE, Rights, Transaction
+from .transactions import TOO_LATE, Rights, ScriptTransaction
 from .workers import Workers
 
 _NO_SCRIPT: Final = "NOSCRIPT No matching script. Please use EVAL."
@@ -99,7 +99,8 @@ class Scripts:
         await rights.workers.prepare()
         common = rights, deadline, first.caller
         outcomes = await self._attempts.outcomes(
-            deadline, lambda: [Transaction([step], frozenset(step.keys), *common) for step in steps]
+            deadline,
+            lambda: [ScriptTransaction([step], frozenset(step.keys), *common) for step in steps],
         )
         return [outcome[0] if isinstance(outcome, list) else outcome for outcome in outcomes]
 
@@ -151,7 +152,7 @@ class Scripts:
         await rights.workers.prepare()
         common = frozenset(keys), rights, deadline, first.caller, conditions
         [outcome] = await self._attempts.outcomes(
-            deadline, lambda: [Transaction([*steps], *common)]
+            deadline, lambda: [ScriptTransaction([*steps], *common)]
         )
         if isinstance(outcome, ReplyError):
             raise outcome.detached()

@@ -11,14 +11,14 @@ from ..commands.plans import Plan, guarded, ok
 from ..resp.replies import OK, Reply, Status
 from .barrier import WriteBarrier
 from .messages import Finished, Script, restore_actions
-from .transactions import Transaction
+from .transactions import ScriptTransaction
 
 CONFLICT: Final = Status(b"CONFLICT")
 
 
 async def commit_group(
     backend: Backend,
-    group: list[Transaction],
+    group: list[ScriptTransaction],
     finished: Finished,
     read_count: int,
     barrier: WriteBarrier,
@@ -54,7 +54,7 @@ async def commit_group(
     return await _send(backend, first.conditions, conditions, changes.writes, barrier, deadline)
 
 
-def _note_workers(backend: Backend, writers: list[Transaction], writes: list[Fields]) -> None:
+def _note_workers(backend: Backend, writers: list[ScriptTransaction], writes: list[Fields]) -> None:
     callers = [caller for writer in writers for caller in writer.deadline.callers]
     backend.job_writes.note_workers((*dict.fromkeys(callers),), writes)
     for writer in writers:

@@ -26,7 +26,7 @@ from .messages import (
     Stopped,
 )
 from .steps import Responder, sources_of, step_of, writable_keys
-from .transactions import Transaction, has_outcome
+from .transactions import ScriptTransaction, has_outcome
 from .workers import NoWorkerError, StoppedError
 
 GROUP_SECONDS: Final = 0.1
@@ -50,7 +50,7 @@ class GroupRun:
     """
 
     def __init__(
-        self, group: list[Transaction], responder: Responder, on_shortened: Callable[[], None]
+        self, group: list[ScriptTransaction], responder: Responder, on_shortened: Callable[[], None]
     ) -> None:
         self._group = group
         self._members = [*group]
@@ -150,7 +150,7 @@ class GroupRun:
         self._on_shortened()
 
 
-def _stop(group: list[Transaction], position: int, error: StoppedError) -> None:
+def _stop(group: list[ScriptTransaction], position: int, error: StoppedError) -> None:
     """Fail the transaction at ``position``, because one of its scripts or commands was stopped.
 
     The other transactions of the group can then run again.
@@ -165,7 +165,7 @@ def _stop(group: list[Transaction], position: int, error: StoppedError) -> None:
         transaction.set_outcome(reply)
 
 
-def stopped_reply(transaction: Transaction, error: StoppedError) -> ReplyError:
+def stopped_reply(transaction: ScriptTransaction, error: StoppedError) -> ReplyError:
     """Return an error that names what was stopped: a script, a transaction or a command."""
     text = error.text
     if len(transaction.steps) > 1:

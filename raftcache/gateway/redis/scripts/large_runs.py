@@ -37,7 +37,7 @@ from .messages import (
     restore_actions,
 )
 from .steps import Responder, Step, sources_of, writable_keys
-from .transactions import Transaction
+from .transactions import ScriptTransaction
 from .workers import StoppedError
 
 NewResponder: TypeAlias = Callable[[LargeTransaction], Responder]
@@ -46,7 +46,9 @@ NewResponder: TypeAlias = Callable[[LargeTransaction], Responder]
 class LargeRun:
     """Reruns a transaction until it has all the databases and locks that it needs."""
 
-    def __init__(self, backend: Backend, new_responder: NewResponder, script: Transaction) -> None:
+    def __init__(
+        self, backend: Backend, new_responder: NewResponder, script: ScriptTransaction
+    ) -> None:
         self._backend = backend
         self._new_responder = new_responder
         self._script = script

@@ -54,7 +54,7 @@ from .messages import (
 )
 from .prediction import Predictor
 from .steps import Responder, Step
-from .transactions import Batch, Blocked, ScriptOutcome, Transaction, has_outcome
+from .transactions import Blocked, ScriptBatch, ScriptOutcome, ScriptTransaction, has_outcome
 
 BATCH_SECONDS: Final = 0.05
 """The longest time that a batch collects transactions while the previous batch runs."""
@@ -83,15 +83,15 @@ class Scheduler:
         self._new_responder = new_responder
         self.pending_outcomes: set[asyncio.Future[ScriptOutcome]] = set()
         """The outcomes of the transactions that wait or run."""
-        self._waiting: deque[Transaction] = deque()
-        self._running: set[Batch] = set()
-        self._newest: Batch | None = None
+        self._waiting: deque[ScriptTransaction] = deque()
+        self._running: set[ScriptBatch] = set()
+        self._newest: ScriptBatch | None = None
         """The running batch that the next batch waits for."""
         self._is_start_due = False
         self._batching_delay = BatchingDelay()
         self._predictor = Predictor()
 
-    async def run(self, transaction: Transaction) -> None:
+    async def run(self, transaction: ScriptTransaction) -> None:
         """Wait until a transaction has an outcome, is escalated, or is blocked by other writes."""
         transaction.start_timer()
         self._waiting.append(transaction)
@@ -120,14 +120,14 @@ class Scheduler:
 
     def _start_batch(self) -> None:
         self._is_start_due = False
-        batch = Batch()
+        batch = ScriptBatch()
         self._fill(batch)
         if batch.waiting:
             self._running.add(batch)
             self._newest = batch
             self._backend.start(self._serve(batch))
 
-    def _fill(self, batch: Batch) -> None:
+    def _fill(self, batch: ScriptBatch) -> None:
         """Move waiting transactions into a batch.
 
         A transaction keeps waiting if it shares a key with another running batch, or with an
@@ -158,12 +158,12 @@ class Scheduler:
             self._is_start_due = True
             self._batching_delay.begin(count, seconds, self._start_batch)
 
-    def _stop_waiting_for(self, batch: Batch) -> None:
+    def _stop_waiting_for(self, batch: ScriptBatch) -> None:
         if self._newest is batch:
             self._newest = None
         self._start_soon()
 
-    def _shorten(self, batch: Batch, group: list[Transaction]) -> None:
+    def _shorten(self, batch: ScriptBatch, group: list[ScriptTransaction]) -> None:
         """Requeue the transactions that were removed from a slow group, for other batches."""
         while batch.waiting and batch.waiting[-1] not in group:
             self._waiting.appendleft(batch.waiting.pop())
@@ -171,7 +171,7 @@ class Scheduler:
         batch.keys = {key for member in members for key in member.keys}
         self._stop_waiting_for(batch)
 
-    async def _serve(self, batch: Batch) -> None:
+    async def _serve(self, batch: ScriptBatch) -> None:
         timer = asyncio.get_running_loop().call_later(BATCH_SECONDS, self._stop_waiting_for, batch)
         began, count = monotonic(), len(batch.waiting)
         try:
@@ -192,7 +192,7 @@ class Scheduler:
                 )
             self._stop_waiting_for(batch)
 
-    async def _attempt(self, batch: Batch, group: list[Transaction]) -> _Attempt:
+    async def _attempt(self, batch: ScriptBatch, group: list[ScriptTransaction]) -> _Attempt:
         """Fetch, run and commit once. Transactions that do not take part leave the group."""
         barrier = WriteBarrier(self._backend)
         responder = self._new_responder()
@@ -245,7 +245,7 @@ class Scheduler:
         return _Attempt.ABANDONED
 
     async def _acquire_if_contended(
-        self, batch: Batch, group: list[Transaction], barrier: WriteBarrier
+        self, batch: ScriptBatch, group: list[ScriptTransaction], barrier: WriteBarrier
     ) -> None:
         if not self._may_use_barrier(group):
             return
@@ -258,7 +258,7 @@ class Scheduler:
             self._fill(batch)
             group[:] = batch.next_group() or group
 
-    def _may_use_barrier(self, group: list[Transaction]) -> bool:
+    def _may_use_barrier(self, group: list[ScriptTransaction]) -> bool:
         """Return whether a group may delay other writes.
 
         A group that only reads uses a read-only large transaction instead, if the nodes allow that.
@@ -269,7 +269,11 @@ class Scheduler:
         )
 
     async def _run(
-        self, batch: Batch, group: list[Transaction], responder: Responder, expected: list[bytes]
+        self,
+        batch: ScriptBatch,
+        group: list[ScriptTransaction],
+        responder: Responder,
+        expected: list[bytes],
     ) -> Finished | None:
         """Run a group, and remove the transactions that did not run.
 
@@ -287,7 +291,9 @@ class Scheduler:
             self._predictor.note_details(finished.used)
         return finished
 
-    def _count_conflict(self, batch: Batch, group: list[Transaction], seconds: float) -> _Attempt:
+    def _count_conflict(
+        self, batch: ScriptBatch, group: list[ScriptTransaction], seconds: float
+    ) -> _Attempt:
         """Escalate the transactions that are unlikely to succeed in another optimistic run."""
         first = group[0]
         is_hopeless = len(group) == 1 and (
@@ -307,7 +313,7 @@ class Scheduler:
         return _Attempt.CONFLICT
 
 
-def _drop_abandoned(group: list[Transaction]) -> bool:
+def _drop_abandoned(group: list[ScriptTransaction]) -> bool:
     """Fail the transactions whose clients disconnected while waiting for a database lock.
 
     Return whether any transaction of the group now has an outcome.
@@ -321,7 +327,7 @@ def _drop_abandoned(group: list[Transaction]) -> bool:
     return any(map(has_outcome, group))
 
 
-def _remove_blocked(group: list[Transaction], writes: list[Fields]) -> None:
+def _remove_blocked(group: list[ScriptTransaction], writes: list[Fields]) -> None:
     """Handle a commit that must wait for a database lock, so that other scripts can continue.
 
     The transactions that wrote leave the scheduler, and wait outside it. If several transactions
@@ -339,7 +345,7 @@ def _remove_blocked(group: list[Transaction], writes: list[Fields]) -> None:
             transaction.leave_scheduler(Blocked(writes))
 
 
-def _deliver(group: list[Transaction], reports: list[list[Any]], outcome: Reply) -> None:
+def _deliver(group: list[ScriptTransaction], reports: list[list[Any]], outcome: Reply) -> None:
     """Give each transaction its part of the outcome of a commit."""
     for transaction, own in zip(group, reports, strict=True):
         if outcome is None or isinstance(outcome, ReplyError):
@@ -348,7 +354,7 @@ def _deliver(group: list[Transaction], reports: list[list[Any]], outcome: Reply)
             transaction.set_outcome([*map(Step.reply_to, transaction.steps, own)])
 
 
-def _fail(group: list[Transaction], error: RequestError) -> None:
+def _fail(group: list[ScriptTransaction], error: RequestError) -> None:
     """Deliver an error to a group.
 
     If nothing was written and a single transaction may be at fault, retry the first transaction
