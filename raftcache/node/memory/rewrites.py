@@ -17,7 +17,7 @@ import msgspec
 
 from ...common.progress import with_progress
 from ...limits import INT64_MIN
-from ...store.collections.actions import ELEMENTS_MAX, Put
+from ...store.collections.actions import ELEMENTS_MAX, AutoClaim, Put
 from ...store.collections.consumer_groups import costs
 from ...store.collections.execute import growth
 from ...store.collections.pages import PAGE_BYTES
@@ -49,11 +49,18 @@ class Lengths(msgspec.Struct):
     moves: list[CollectionMove] = []
     offered: dict[bytes, int] = {}
     """How many more entries a delivery from each stream may find."""
+    pending: dict[bytes, int] = {}
+    """How many more pending entries each stream may have."""
 
     def offer(self, key: bytes, count: int) -> None:
         """Record that a delivery from a stream may find this many more entries."""
         if count:
             self.offered[key] = self.offered.get(key, 0) + count
+
+    def add_pending(self, key: bytes, count: int) -> None:
+        """Record that a stream may have this many more pending entries."""
+        if count:
+            self.pending[key] = self.pending.get(key, 0) + count
 
     def grow(self, key: bytes, size: int) -> None:
         """Record that the collection of a key may grow by this much."""
@@ -77,6 +84,7 @@ class Lengths(msgspec.Struct):
         elif type(op) is CollectionWrite:
             self.grow(op.key, growth(op.collection_type, op.action))
             self.offer(op.key, costs.entries_offered(op.action))
+            self.add_pending(op.key, costs.pending_added(op.action))
             values = op.action.values if type(op.action) is Put else []
             if any(sum_bytes_max(value) > _SUM_BYTES for value in with_progress(values)):
                 self.unknown.add(op.key)
@@ -100,6 +108,8 @@ class Lengths(msgspec.Struct):
             self.grow(key, size)
         for key, count in later.offered.items():
             self.offer(key, count)
+        for key, count in later.pending.items():
+            self.add_pending(key, count)
         self.moves += later.moves
         self.unknown |= later.unknown
 
@@ -162,10 +172,13 @@ class Rewrites:
         record = self._store.find(op.key)
         stream = record.value if record and isinstance(record.value, Collection) else None
         offered = sum([lengths.offered.get(op.key, 0) for lengths in self._all])
+        if type(op.action) is AutoClaim:
+            offered += sum([lengths.pending.get(op.key, 0) for lengths in self._all])
         size = costs.growth(op.action, stream, offered)
         if offered:
             self.more_growth += size - costs.growth(op.action, stream)
         self.lengths.grow(op.key, size)
+        self.lengths.add_pending(op.key, costs.pending_added(op.action, stream, offered))
 
     def _append(self, op: Append) -> None:
         if op.offset is None:

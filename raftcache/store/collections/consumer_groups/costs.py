@@ -53,10 +53,20 @@ def entries_offered(action: Any) -> int:
     return int(type(action) is actions.AddEntry)
 
 
+def pending_added(action: Any, before: Collection | None = None, offered: int = 0) -> int:
+    """Return how many more pending entries an ``AutoClaim`` may find after an action."""
+    if type(action) is actions.RestorePending:
+        return len(action.elements)
+    if type(action) is actions.Deliver or (type(action) is actions.Claim and action.force):
+        return _pending_max(action, before, offered)
+    return 0
+
+
 def growth(action: Any, before: Collection | None, offered: int = 0) -> int:
     """Estimate how many bytes of memory an action adds to the stream ``before``.
 
     ``offered`` is the sum of :func:`entries_offered` for the actions that are applied before it.
+    For an ``AutoClaim``, it also includes their :func:`pending_added`.
     """
     if type(action) not in STORING:
         return 0

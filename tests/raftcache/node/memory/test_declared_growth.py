@@ -17,6 +17,8 @@ from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
 from raftcache.store.collections.actions import (
     AddEntry,
+    AutoClaim,
+    Claim,
     CreateGroup,
     Deliver,
     Increment,
@@ -25,8 +27,10 @@ from raftcache.store.collections.actions import (
     Put,
     PutScores,
     Remove,
+    RestorePending,
     SetGroupId,
 )
+from raftcache.store.collections.streams import pack_id
 from raftcache.store.machine import StateMachine
 from raftcache.store.model.commands import (
     COMMAND_VERSION,
@@ -215,6 +219,8 @@ ENTRIES = [on_stream(AddEntry(b"", 0))] * 500
 DELIVERY = on_stream(Deliver(b"group", b"consumer" * 100))
 FULL_GROUP = [*ENTRIES, on_stream(CreateGroup(b"group", bytes(16)))]
 COPY = {"op": "copy", "key": "a", "target": "b"}
+IDS = [pack_id(0, number) for number in range(1, 501)]
+AUTO_CLAIM = on_stream(AutoClaim(b"group", bytes(1_024), bytes(16), limit=500))
 DELIVERIES = {
     "alone": (FULL_GROUP, [DELIVERY]),
     "small": (FULL_GROUP, [on_stream(Deliver(b"group", bytes(1_024), 4))] * 20),
@@ -225,6 +231,19 @@ DELIVERIES = {
     ),
     "after a copy": (FULL_GROUP, [COPY, DELIVERY | {"key": "b"}]),
     "before copies": (FULL_GROUP, [DELIVERY, COPY, COPY | {"target": "c"}]),
+    "claim after a delivery": (FULL_GROUP, [on_stream(Deliver(b"group", b"")), AUTO_CLAIM]),
+    "claim after small deliveries": (
+        FULL_GROUP,
+        [*[on_stream(Deliver(b"group", b"", 4))] * 125, AUTO_CLAIM],
+    ),
+    "claim after a forced claim": (
+        FULL_GROUP,
+        [on_stream(Claim(b"group", b"", IDS, force=True)), AUTO_CLAIM],
+    ),
+    "claim after an import": (
+        FULL_GROUP,
+        [on_stream(RestorePending(b"group", [(each, b"", 0, 1) for each in IDS])), AUTO_CLAIM],
+    ),
 }
 
 
