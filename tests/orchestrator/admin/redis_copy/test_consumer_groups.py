@@ -135,7 +135,7 @@ def test_cluster_without_groups_gets_only_entries(shell, source, tmp_path, monke
         monkeypatch.setattr(module, "accepts_groups", lambda _client: False)
 
     assert "upgrade all nodes" in shell("import", path)[2]
-    assert problems(shell.document("import", source.url, code=1)) == {
-        "consumer_group": ["s", "t"],
-        "unused_stream": ["t"],
-    }
+    expected = {"consumer_group": ["s", "t"], "unused_stream": ["t"]}
+    assert problems(shell.document("import", source.url, code=1)) == expected
+    predicted = problems(shell.document("import", source.url, "--dry-run", code=1))
+    assert {code: predicted.get(code) for code in expected} == expected
