@@ -52,7 +52,7 @@ GATEWAY_DELIVERY_BUGS = (
     bug(
         "treats an emptied key as busy",
         "idle workers write nothing",
-        in_gateway("blocking.busy_keys:BusyKeys.note", "self._lengths.pop(key, None)", "pass"),
+        in_gateway("blocking.busy_keys:BusyKeys.remember", "self._lengths.pop(key, None)", "pass"),
     ),
     bug(
         "moves an element for a client whose close was not read yet",

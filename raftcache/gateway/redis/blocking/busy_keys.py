@@ -29,8 +29,8 @@ class BusyKeys:
         keys = [pop["key"], *pop.get("others", ())]
         if result.get("members"):
             del keys[(result.get("position") or 0) + 1 :]
-        for key in keys:
-            self._lengths.pop(key, None)
+        for key in keys[:-1]:
+            self.remember(key, 0)
         self.remember(keys[-1], result.get("length") or 0)
 
     def remember(self, key: Hashable, length: int) -> None:

@@ -1,4 +1,4 @@
-"""Delivers fewer new entries if the requested entries exceed the memory or a limit.
+"""Delivers fewer new entries if the requested entries do not fit into the memory.
 
 ``XREADGROUP`` without ``COUNT`` asks for the whole backlog. Only consumers can shrink the backlog,
 so a retry of the same delivery would never succeed. The other entries stay new for the next poll.
@@ -10,7 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ....client.raw import Fields
-from ....errors import Overloaded, OverQuota, TooLarge
+from ....errors import Overloaded, OverQuota
 from ..cluster.deadline import Deadline
 from ..commands.effects import flattened, takes_new_entries
 from ..commands.plans import Results
@@ -53,7 +53,7 @@ class SmallerDeliveries:
             deadline.waits_for_memory = False
             try:
                 return await execute(operations)
-            except (Overloaded, OverQuota, TooLarge) as error:
+            except (Overloaded, OverQuota) as error:
                 if error.applied != "no":
                     raise
             finally:
