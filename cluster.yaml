@@ -1,4 +1,4 @@
-# All settings are optional. docs/reference/configuration.md lists the others.
+# `bin/cluster up` starts it. More settings: docs/reference/configuration.md
 cluster: demo
 nodes: 3                        # 3 nodes tolerate one failure, 5 tolerate two
 base_port: 7400                 # node k is at base_port + k; auto: free ports

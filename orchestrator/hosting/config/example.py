@@ -2,8 +2,10 @@
 
 from typing import Final
 
-_TEXT: Final = """\
-# All settings are optional. docs/reference/configuration.md lists the others.
+from raftcache.common.program import PROGRAM
+
+_TEXT: Final = f"""\
+# `{PROGRAM} up` starts it. More settings: docs/reference/configuration.md
 cluster: demo
 nodes: 3                        # 3 nodes tolerate one failure, 5 tolerate two
 base_port: 7400                 # node k is at base_port + k; auto: free ports
