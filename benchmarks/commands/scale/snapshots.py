@@ -103,6 +103,7 @@ class Steps:
         names = [node.name for node in self._cluster.state.nodes]
         take_snapshots(self._cluster, names)  # No other snapshot is in progress afterwards.
         self._write()
+        self._cluster.wait("ready")  # A follower without this write would reuse its snapshot.
         seconds = duration_of(partial(take_snapshots, self._cluster, [self._follower()]))
         yield "one snapshot on an idle cluster", beside_redis(seconds, self._peer.save)
         yield "start from a fresh snapshot", self._start()
