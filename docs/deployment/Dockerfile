@@ -1,5 +1,5 @@
 # An image with the command `raftcache`. Build it in a clone of the repository:
-#   docker build --file docs/deployment/Dockerfile --tag raftcache:0.4.0 .
+#   docker build --file docs/deployment/Dockerfile --tag raftcache:0.5.0 .
 FROM python:3.12-slim
 
 COPY pyproject.toml README.md LICENSE CHANGELOG.md bin/constraints.txt /source/
