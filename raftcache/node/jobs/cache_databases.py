@@ -72,7 +72,11 @@ class _DatabaseSearch:
         self._names = JobNames()
 
     def systems(self, keyspace: Keyspace, scanned_keys: int) -> list[str]:
-        """Continue the search, and return the job systems that have keys in this database."""
+        """Return the job systems whose keys have been found in this database.
+
+        Each call checks the usual prefixes of job systems, the keys that the previous call found,
+        and the next ``scanned_keys`` keys of a scan through the database.
+        """
         keys = [*self._probe(keyspace), *self._scan(keyspace, scanned_keys), *self._found.values()]
         self._found, self._names = {}, JobNames()
         for key in dict.fromkeys(keys):
