@@ -6,25 +6,27 @@ that a page that connects again misses nothing.
 
 import asyncio
 import logging
+import os
 import time
 from collections import deque
 from collections.abc import AsyncGenerator, Sequence
 from itertools import takewhile
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from ...client.raw import EventSubscription
+from ...common.build import running_build
+from ...common.program import PROGRAM
 from ...monitoring.health.tracker import HealthTracker
 from ...monitoring.narration.event_times import EventTimes, now_us
 from ...monitoring.narration.stream import Narrator, order_of, time_of
 from ...status import Status
 from ..api.context import Context
-from ..settings import NodeAddress
+from ..settings import NodeAddress, Settings
 from .incidents import Incidents
 from .logs import LogFollower, log_paths
-from .own_process import OwnProcess
-from .processes import UNKNOWN, ProcessChange, ProcessState, ProcessWatch
+from .processes import UNKNOWN, ProcessChange, ProcessState, ProcessWatch, process_state
 
 TOPICS = (b"raft", b"live")
 FRAME_SECONDS = 0.1
@@ -58,6 +60,36 @@ _TEXTS = {
 
 _log = logging.getLogger("raftcache.gateway")
 _encode = msgspec.json.Encoder(enc_hook=str).encode
+
+CPU_SECONDS_MIN: Final = 0.5
+"""The shortest interval over which the use of the processor is measured."""
+
+
+class _OwnProcess:
+    """Measures the gateway, without its Lua processes, for its row on the live page."""
+
+    def __init__(self) -> None:
+        self._started = self._measured = time.monotonic()
+        self._cpu_seconds = time.process_time()
+        self._cpu_percent: float | None = None
+
+    def describe(self, settings: Settings) -> dict[str, Any]:
+        """Return the field ``gateway`` of the event ``members``."""
+        now = time.monotonic()
+        if (elapsed := now - self._measured) >= CPU_SECONDS_MIN:
+            before, self._cpu_seconds = self._cpu_seconds, time.process_time()
+            self._cpu_percent = round(100 * (self._cpu_seconds - before) / elapsed, 1)
+            self._measured = now
+        scheme = ("redis" if settings.redis else "http") + ("s" if settings.tls else "")
+        address = settings.redis or settings.http
+        return {
+            "address": address and f"{scheme}://{address.host}:{address.port}",
+            "start_command": None if settings.is_remote else f"{PROGRAM} start",
+            "build": running_build(),
+            "uptime_ms": round((now - self._started) * 1_000),
+            "memory_bytes": process_state(os.getpid()).memory_bytes,
+            "cpu_percent": self._cpu_percent,
+        }
 
 
 class Frame(NamedTuple):
@@ -161,7 +193,7 @@ class _Collector:
 
     def __init__(self, context: Context, processes: ProcessWatch, incidents: Incidents) -> None:
         self._incidents = incidents
-        self._own_process = OwnProcess()
+        self._own_process = _OwnProcess()
         self._context = context
         self._cluster = context.settings.cluster
         self._times = EventTimes() if context.settings.is_remote else None

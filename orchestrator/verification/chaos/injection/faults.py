@@ -16,16 +16,17 @@ from msgspec.structs import replace
 
 from ....admin.cluster import KILLED, PAUSED, STOPPED, UP
 from ....admin.faults import STATE_AFTER, LinkFault, ProcessFault, new_fault_id
+from ....admin.membership.operation import NewNode
 from ....admin.observe.view import ClusterView
-from ....errors import CheckFailed, OrchestratorError, TryAgain
+from ....errors import CheckFailed, OrchestratorError, TryAgain, UsageError
 from ....hosting.cluster import Cluster
 from ....hosting.folder.fault_file import FaultFile
+from ....hosting.folder.paths import Paths
 from ....hosting.lifecycle import process_control
 from ....hosting.lifecycle.link_rules import change_rules, confirm_rules
 from ....hosting.lifecycle.process_faults import restore_processes
-from ....hosting.membership.commands import try_resolve_interrupted
+from ....hosting.membership.commands import begin, try_resolve_interrupted
 from ..scenario import ADMIN_ACTIONS, FAULTS, ScheduledStep, is_on_load
-from .admin_steps import administer
 from .process_pool import ProcessPool
 from .record import Fault, Wait, whole_ms_now
 from .targets import choose_from_pool, choose_nodes
@@ -35,6 +36,9 @@ FOLLOW_SECONDS = 0.1
 """How often the list of faults is compared with the faults that were injected."""
 _REPAIRED = {"start": (KILLED, STOPPED), "resume": (PAUSED,)}
 """The states that an action ends."""
+
+ADD_SECONDS_MAX = 30.0
+"""How long a new node may take to catch up. Later steps wait meanwhile."""
 
 
 @dataclass(slots=True)
@@ -364,3 +368,24 @@ class FaultInjector:
         else:
             fault.skipped = "no node that had to apply it was running"
             self._after(fault)
+
+
+def administer(paths: Paths, action: str, selector: str, nodes: list[str]) -> list[str]:
+    """Execute a step on the ``nodes`` of its selector; return the added, removed or leading ones.
+
+    Raises:
+        OrchestratorError: it was refused, or was not complete in time.
+    """
+    with begin(paths, action) as operation:
+        if action == "transfer":
+            return [operation.transfer(nodes).leader]
+        if action == "remove":
+            operation.remove(nodes)
+            return nodes
+        if selector in operation.before:
+            raise UsageError(f"{selector} is a member already")
+        if selector.isdigit():
+            operation.scale(len(operation.before) + int(selector), ADD_SECONDS_MAX)
+        else:
+            operation.add(NewNode(selector), ADD_SECONDS_MAX)
+        return operation.outcomes[0].added

@@ -20,10 +20,10 @@ import msgspec
 
 from raftcache.client import AsyncClient, Client, Compacted, DefiniteError, OverQuota, RequestError
 
-from ...checker.work_queue import Put, QueueHistory, check_work_queue
+from ...checker.work_queue import Attempt, Put, QueueHistory, check_work_queue
+from ..injection.process_pool import ProcessPool
 from ..scenario import Load
 from .queue_worker import MAX_ATTEMPTS, QUEUE, RESULTS, RETRY_DELAY_S, job_value, name_of
-from .worker_pool import KINDS, WorkerPool
 
 JOB_BYTES_MIN: Final = 100
 JOB_BYTES_MAX: Final = 500_000
@@ -40,6 +40,23 @@ END_S: Final = 60.0
 _CLAIMS: Final = f"queue/{QUEUE}/state/claims/".encode()
 _END_KEY: Final = _CLAIMS + b"end"
 _Putting: TypeAlias = Callable[..., Awaitable[int]]
+
+KINDS: Final = {"blocking-worker": "blocking", "asyncio-worker": "asyncio"}
+"""The client of each worker, by its name."""
+PROGRAM: Final = ("-m", f"{__package__}.queue_worker")
+
+
+class WorkerPool(ProcessPool):
+    """A worker for each client. They append to ``attempts.jsonl`` and their logs in ``logs``."""
+
+    def __init__(self, endpoints: Sequence[str], timeout_s: float, logs: Path) -> None:
+        arguments = (",".join(endpoints), str(timeout_s))
+        programs = {name: (*PROGRAM, kind, *arguments) for name, kind in KINDS.items()}
+        super().__init__(programs, logs, logs / "attempts.jsonl")
+
+    def attempts(self) -> list[Attempt]:
+        """Return all attempts, after :meth:`stop`."""
+        return msgspec.json.Decoder(Attempt).decode_lines(self._output.read_bytes())
 
 
 class QueueVerdict(msgspec.Struct, frozen=True):

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.verification.chaos.jobs import worker_pool
+from orchestrator.verification.chaos.jobs import queue_load
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.checker.work_queue import (
     Attempt,
@@ -62,7 +62,7 @@ def test_checker_finds_each_broken_promise(outcome, numbers, rest, why):
 
 def violations_with(program, run, monkeypatch):
     """Fill the cache, and let workers that run this program drain it."""
-    monkeypatch.setattr(worker_pool, "PROGRAM", program)
+    monkeypatch.setattr(queue_load, "PROGRAM", program)
     results = run(parse_scenario(CALM), lambda _: True)
     assert results.exit_code == 1
     return [one.removeprefix("work queue: ") for one in results.judgement.violations]

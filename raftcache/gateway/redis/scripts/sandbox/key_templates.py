@@ -5,14 +5,16 @@ as ``job:ID`` and ``job:ID:lock``. When a later call lacks one of these keys, a 
 fetches all of them, also for the following calls of the run. A wrong guess only costs time.
 """
 
+import contextlib
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from itertools import chain, islice
 from typing import Final, NamedTuple, TypeAlias
 
+import msgspec
+
 from ...commands.databases import PREFIXES, end_of
 from ..messages import FETCH_KEYS, Script, Task
-from .arguments import Position, strings_by_position
 
 READS_MAX: Final = 32
 """How many reads of a script call get templates. ``read_ahead`` predicts the later reads."""
@@ -20,6 +22,18 @@ _NAME_BYTES_MAX: Final = 512
 _TEMPLATES_MAX: Final = 96
 """The maximum number of templates that are kept per call."""
 _COMPARED_CALLS: Final = 4
+
+Position: TypeAlias = tuple[int, int]
+"""The index of an argument, and the index within its packed array."""
+
+_ARGUMENTS_MAX: Final = 16
+_ARGUMENT_BYTES_MAX: Final = 1_024
+"""Only the first ``_ARGUMENTS_MAX`` arguments are searched, and longer arguments than this are
+skipped."""
+_SHORT_ARRAYS: Final = range(0x90, 0xA0)
+_STRING_HEADER_BYTES: Final = dict.fromkeys(range(0xA0, 0xC0), 1) | {0xD9: 2}
+"""These two constants are looked up by the first byte of a MessagePack value."""
+_split_array: Final = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 
 
 class QueueEnd(NamedTuple):
@@ -110,7 +124,7 @@ class KeyTemplates:
         """
         if self._call is None or not self._calls or len(member) > _NAME_BYTES_MAX:
             return []
-        strings = strings_by_position(self._call)
+        strings = _strings_by_position(self._call)
         found = [position for position, string in strings.items() if member.endswith(string)]
         if not found:
             return []
@@ -126,7 +140,7 @@ class KeyTemplates:
         """
         assert self._call is not None, "a script is running"
         calls = [self._call, *islice(self._calls, count)]
-        return [strings_by_position(call) for call in calls if call.digest == self._call.digest]
+        return [_strings_by_position(call) for call in calls if call.digest == self._call.digest]
 
     def _strings_from(
         self, source: Position | QueueEnd, calls: list[dict[Position, bytes]]
@@ -142,7 +156,7 @@ class KeyTemplates:
     def _possible_templates(self, reads: list[KeyRead]) -> Iterator[_Template]:
         assert self._call is not None, "a script is running"
         strings: list[tuple[Position | QueueEnd, bytes]] = [*self._popped.items()]
-        strings += strings_by_position(self._call).items()
+        strings += _strings_by_position(self._call).items()
         for op, key in reads:
             for source, string in strings:
                 if string in key and len(key) <= _NAME_BYTES_MAX:
@@ -164,3 +178,30 @@ def _recurring_with(digest: str, templates: set[_Template]) -> list[_Template]:
     calls = [*islice(similar, _COMPARED_CALLS)]
     counts = Counter(chain.from_iterable(calls))
     return [template for template, count in counts.items() if count >= min(2, len(calls))]
+
+
+def _strings_by_position(call: Script) -> dict[Position, bytes]:
+    """Return the non-empty strings in the arguments, any of which may be the ID of a job.
+
+    BullMQ packs the ID and other arguments into an array of MessagePack.
+    """
+    return {
+        (position, index): string
+        for position, argument in enumerate(call.arguments[:_ARGUMENTS_MAX])
+        for index, string in _strings_in(argument)
+        if string
+    }
+
+
+def _strings_in(argument: bytes) -> list[tuple[int, bytes]]:
+    """Return the strings of a packed array with their indexes, or else the argument itself."""
+    if not 0 < len(argument) <= _ARGUMENT_BYTES_MAX:
+        return []
+    if argument[0] in _SHORT_ARRAYS:
+        with contextlib.suppress(msgspec.DecodeError, RecursionError):
+            return [
+                (index, item[header_bytes:])
+                for index, item in enumerate(map(bytes, _split_array(argument)))
+                if (header_bytes := _STRING_HEADER_BYTES.get(item[0]))
+            ]
+    return [(0, argument)]
