@@ -14,7 +14,6 @@ from raftcache.gateway.redis import limits
 from raftcache.gateway.redis.commands.databases import PREFIXES
 from raftcache.gateway.redis.scripts.sandbox import budget
 from raftcache.gateway.settings import HTTP_CONNECTIONS_MAX, Settings
-from raftcache.settings import DEFAULTS
 from raftcache.store.apply.context import StoreLimits
 from raftcache.store.collections.actions import ELEMENTS_MAX, NAME_BYTES_MAX
 from raftcache.store.state.open_transactions import WRITTEN_BYTES_MAX
@@ -35,16 +34,12 @@ KEY_BYTES = [protocol.KEY_BYTES_MAX - len(prefix) for prefix in PREFIXES]
 ROWS = {
     "commands": [limits.TRANSACTION_COMMANDS_MAX],
     "changed keys": [protocol.TRANSACTION_KEYS_MAX],
-    "arguments": [
-        limits.TRANSACTION_BYTES_MAX,
-        limits.SHORT_ARGUMENT_BYTES,
-        limits.COMMAND_BYTES_MAX,
-    ],
-    "returned data": [limits.TRANSACTION_REPLY_BYTES_MAX, limits.ELEMENT_REPLY_BYTES_MAX],
+    "arguments": [limits.TRANSACTION_BYTES_MAX, limits.SHORT_ARGUMENT_BYTES],
+    "returned data": [limits.TRANSACTION_REPLY_BYTES_MAX],
     "written strings": [WRITTEN_BYTES_MAX],
     "duration": [TRANSACTION_MINUTES],
     "key": [KEY_BYTES[0], KEY_BYTES[-1], KEY_BYTES.index(KEY_BYTES[-1]), len(PREFIXES) - 1],
-    "value or element": [DEFAULTS.value_bytes],
+    "value or element": [],
     "pattern": [limits.PATTERN_BYTES_MAX],
     # Scripts
     "processor time between two commands": [
@@ -92,7 +87,7 @@ ROWS = {
         limits.CONNECTIONS_BYTES_MAX,
     ],
     "time to send a token": [TOKEN_SECONDS, TOKEN_SECONDS],
-    "time in which the client's host answers no TCP packet": [SILENCE_SECONDS],
+    "time in which the client's host answers no TCP packet": [],
 }
 """Maps the first cell of each table row to the row's figures, in order, in bytes or seconds."""
 
@@ -102,7 +97,6 @@ PHRASES = {
     "A connection can watch {} keys": [limits.WATCHED_KEYS_MAX],
     "the {} most recently watched keys": [WATCH_TOKENS_MAX],
     "abort its transaction after {} s": [protocol.TRANSACTION_IDLE_MS / 1_000],
-    "the keys that it names, up to {}": [limits.QUEUED_BYTES_MAX],
     "one reply may take {}, counting {} bytes": [
         limits.ELEMENT_REPLY_BYTES_MAX,
         limits.ELEMENT_OVERHEAD_BYTES,
@@ -146,6 +140,12 @@ def test_a_limit_in_the_text_comes_from_the_code(phrase: str) -> None:
     matches = re.finditer(pattern, " ".join(PAGE.split()))
 
     assert [figures_in(match[0]) for match in matches] == [PHRASES[phrase]]
+
+
+def test_the_linked_timeout_for_lost_hosts_comes_from_the_code() -> None:
+    page = (ROOT / "docs/operate/several-machines.md").read_text(encoding="utf-8")
+
+    assert f"after {SILENCE_SECONDS} s for all other connections" in page
 
 
 def test_every_limit_of_the_gateway_is_compared_with_the_page() -> None:
