@@ -6,6 +6,8 @@ Such a command has the same ordering and the same errors as batched commands.
 import pytest
 
 from raftcache.gateway.redis.cluster.command_queue import CommandQueue
+from raftcache.gateway.redis.connections import connection
+from raftcache.gateway.redis.execution.pipeline import Pipeline
 from tests.support.memory_node import MemoryNode
 from tests.support.redis_cluster import is_write, mentions, read, send
 from tests.support.redis_gateway import RedisGateway
@@ -19,9 +21,9 @@ def node():
 
 @pytest.fixture
 def wire(node):
-    with RedisGateway([node.endpoint]) as gateway, gateway.wire() as connection:
-        assert connection.ask("SET", "a", "text") == b"+OK\r\n"
-        yield connection
+    with RedisGateway([node.endpoint]) as gateway, gateway.wire() as opened:
+        assert opened.ask("SET", "a", "text") == b"+OK\r\n"
+        yield opened
 
 
 def test_a_lone_read_is_no_batch(node, wire):
@@ -93,3 +95,25 @@ def test_a_failure_has_one_reply_and_only_an_outage_fails_the_next_command(clust
 
     assert [reply.split()[0] for reply in read(cluster.wire, 2)] == replies
     assert cluster.wire.ask("ECHO", 1) == b"$1\r\n1\r\n"
+
+
+def test_lone_commands_have_the_replies_and_effects_of_the_general_path(cluster, monkeypatch):
+    texts = [
+        *("GET a", "SET a text", "SET a 1 NX", "GET a", "INCR a", "INCR n", "EXPIRE n 900"),
+        *("RPUSH l x y", "GET l", "LPOP l", "LPOP a", "DEL l", "EXISTS l", "GET", "PING"),
+    ]
+
+    def outcome():
+        cluster.reset()
+        return [cluster.wire.ask(*text.split()) for text in texts], {**cluster.store.values}
+
+    def on_outcome(pipeline, outcome):
+        pipeline._sent = [pipeline.steps[0]]
+        pipeline._on_outcome(outcome)
+
+    fast = outcome()
+    monkeypatch.setattr(connection, "short_command", lambda _: None)
+    monkeypatch.setattr(Pipeline, "_on_last", on_outcome)
+    monkeypatch.setattr(CommandQueue, "_send_now", lambda *_: False)
+
+    assert outcome() == fast
