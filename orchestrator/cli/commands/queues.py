@@ -165,7 +165,7 @@ def _queues_of(namespace: bytes) -> Collection[topics.Queues]:
     if not namespace:
         return report
     queues = [queue for queue in report.queues if queue.namespace == namespace]
-    return topics.Queues(report.node, queues, longest=[]).with_table()
+    return topics.Queues(report.node, queues, longest=[], has_leader=report.has_leader).with_table()
 
 
 def _list_failed(call: CommandCall, admin: QueueAdmin) -> int:

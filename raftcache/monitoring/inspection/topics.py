@@ -84,6 +84,7 @@ class Queues(msgspec.Struct, frozen=True):
     table: list[QueueRow] = []
     """All of these queues in the same form."""
     problems: list[str] = []
+    has_leader: bool = True
 
     def with_table(self) -> "Queues":
         """Return the report with the ``table`` and the ``problems`` that follow from its queues."""
@@ -198,6 +199,7 @@ def _with_redis_queues(
         warnings=[*job_warnings(statuses.values())],
         groups=consumer_groups.items,
         has_more_groups=consumer_groups.has_more,
+        has_leader=any(status.leader for status in statuses.values()),
     ).with_table()
 
 

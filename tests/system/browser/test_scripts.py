@@ -306,3 +306,22 @@ def test_states_of_different_moments_never_show_what_raft_forbids(tab, per_ms):
             assert node["applied"] <= node["commit"] <= min(leader["commit"], node["last_index"])
             assert all(index <= node["last_index"] for index, *_ in node["log"])
         assert any(node["last_index"] >= leader["commit"] for node in followers)
+
+
+@pytest.mark.parametrize(("timeout_ms", "pause_ms"), [(0, 23_000), (2_000, 3_000)])
+def test_waiting_for_a_silent_node_does_not_postpone_the_next_poll(tab, timeout_ms, pause_ms):
+    script = """async (timeoutMs) => {
+        const { Poll } = await import("./static/requests.js");
+        const realSetTimeout = window.setTimeout;
+        let clock = 0;
+        performance.now = () => clock;
+        const pause = await new Promise((resolve) => {
+            window.setTimeout = (_, ms) => resolve(ms);
+            new Poll(() => (clock += 2300), () => true, 10, () => timeoutMs).now();
+        });
+        window.setTimeout = realSetTimeout;
+        delete performance.now;
+        return pause;
+    }"""
+
+    assert tab.evaluate(script, timeout_ms) == pause_ms

@@ -193,7 +193,10 @@ def _session_rows(session: ClientSession) -> list[list[str]]:
 
 def print_queues(console: Console, report: Queues, limit: int) -> None:
     """Print the table of queues and the errors of work queues. ``limit`` is for Redis' queues."""
-    console.say_problems(report.problems)
+    if report.has_leader:
+        console.say_problems(report.problems)
+    elif report.table:
+        console.say_problems(["workers can't take jobs: the cluster has no leader"])
     left_out = {*[row for row in report.table if row.database is not None][limit:]}
     if report.table:
         print_queue_table(console, [row for row in report.table if row not in left_out])

@@ -9,6 +9,7 @@ import { button } from "./widgets.js";
 
 const QUEUES_SHOWN = 500;
 const IDLE_SHARE = 10;
+const NODE_TIMEOUT_MS = 2000; // the gateway's ANSWER_SECONDS
 const TYPES = { native: "native queue", list: "list", zset: "sorted set", group: "consumer group" };
 const FIGURES = { waiting: "Waiting", delayed: "Delayed", pending: "Pending", failed: "Failed", workers: "Workers", oldest_ms: "Oldest", unserved_ms: "Last served" };
 const GROUP_FIGURES = { waiting: "Lag", workers: "Consumers" };
@@ -24,7 +25,8 @@ export class QueueLists {
     this.errors = new Panel(place, "queue-errors", "Errors of native queues");
     // The banner names the queues without a worker, so the other tabs need the report too.
     const isWanted = () => !page.isRecording && (page.tab === "queues" || (!page.isPast && mayHaveBacklog(page.view())));
-    this.poll = new Poll((isCurrent) => this.load(isCurrent), isWanted, IDLE_SHARE);
+    const timeoutMs = () => (page.view().verdict === "ok" ? 0 : NODE_TIMEOUT_MS);
+    this.poll = new Poll((isCurrent) => this.load(isCurrent), isWanted, IDLE_SHARE, timeoutMs);
     let before = false;
     const update = () => {
       const wanted = isWanted() && `${page.tab === "queues"} ${page.access.token}`;

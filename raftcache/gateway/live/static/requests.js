@@ -54,7 +54,8 @@ export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
    `work` gets a function that tells whether its result is still needed. It returns false if it
    has failed. */
 export class Poll {
-  constructor(work, isWanted, idleShare = 2) {
+  constructor(work, isWanted, idleShare = 2, timeoutMs = () => 0) {
+    this.timeoutMs = timeoutMs; // how long a run may wait for a silent node, which is no load
     this.idleShare = idleShare;
     this.work = work;
     this.isWanted = isWanted;
@@ -66,8 +67,10 @@ export class Poll {
     const round = ++this.round;
     const isCurrent = () => round === this.round;
     const began = performance.now();
+    const timeoutMs = this.timeoutMs();
     const hasFailed = (await this.work(isCurrent)) === false;
-    await sleep(hasFailed ? POLL_MS : Math.max(POLL_MS, this.idleShare * (performance.now() - began)));
+    const busyMs = performance.now() - began - Math.max(timeoutMs, this.timeoutMs());
+    await sleep(hasFailed ? POLL_MS : Math.max(POLL_MS, this.idleShare * busyMs));
     while (isCurrent() && (document.hidden || !this.isWanted())) await sleep(POLL_MS);
     if (isCurrent()) this.now();
   }

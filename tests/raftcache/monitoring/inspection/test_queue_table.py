@@ -84,3 +84,14 @@ def test_a_work_queue_is_unserved_from_its_first_free_job_until_a_claim():
     jobs.write({**claim, "session": session, "seq": 1})
     [row] = jobs.queues().table
     assert row.last_served_ms == row.unserved_ms == about(0)
+
+
+def test_the_report_tells_an_outage_from_a_lack_of_workers():
+    jobs = Jobs()
+    assert jobs.queues().has_leader
+
+    for name in jobs.cluster.names[1:]:
+        jobs.cluster.kill(name)
+    jobs.cluster.run_ms(3_000)
+
+    assert not jobs.queues().has_leader
