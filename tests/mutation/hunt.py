@@ -4,11 +4,7 @@ Each search has a process of its own, so that a bug can't damage anything else. 
 end counts as noticed: its processor time is limited.
 """
 
-import os
-import re
 import signal
-import subprocess
-import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from types import FrameType
@@ -18,12 +14,10 @@ from tests.support.paths import ROOT
 
 from .bug import Bug, Planted
 from .catalogue import bug_named
-from .pytest_plugin import BUG_VARIABLE
+from .pytest_server import PytestServer
 
 SEED_SECONDS_MAX = 15.0
 """Processor time after which a run counts as endless. Without a bug, a run takes about 1 s."""
-TEST_SECONDS_MAX = 300.0
-"""Time after which the tests count as endless."""
 
 TESTS_OF = {
     "raft": ("tests/raftcache/raft", "tests/raftcache/node"),
@@ -37,9 +31,6 @@ TESTS_OF = {
     "verification": ("tests/orchestrator/verification/simulation",),
 }
 """The tests of each package, the most specific ones first."""
-
-
-_FAILED = re.compile(r"^(?:FAILED|ERROR) (\S+?)(?:\[.*)?(?: - .*)?$", re.MULTILINE)
 
 Runner = Callable[[int], str]
 """Runs one seed; returns what failed, or an empty string."""
@@ -76,37 +67,11 @@ def hunt_by_tests(bug: Bug, hint: str = "") -> str:
     with random examples, which notice a bug only in some runs.
     """
     exists = hint and (ROOT / "tests" / hint.partition("::")[0]).exists()
-    if exists and run_tests(bug, f"tests/{hint}") == hint:
-        return hint
     markers = "(feature or not processes) and not (slow or hypothesis)"
-    return run_tests(bug, "-m", markers, *TESTS_OF[bug.area])
-
-
-def run_tests(bug: Bug, *arguments: str) -> str:
-    """Run pytest with a bug planted; return the first test that fails, or an empty string."""
-    command = [
-        *(sys.executable, "-m", "pytest", "-p", "tests.mutation.pytest_plugin"),
-        *("-p", "no:cacheprovider", "--color=no"),
-        *("--no-header", "--tb=no", "-q", "-x", *arguments),
-    ]
-    repeatable = {"RAFTCACHE_TEST_EFFORT": "usual", "PYTHONHASHSEED": "0"}
-    environment = {**os.environ, **repeatable, BUG_VARIABLE: bug.name}
-    try:
-        done = subprocess.run(
-            command,
-            capture_output=True,
-            text=True,
-            env=environment,
-            cwd=ROOT,
-            timeout=TEST_SECONDS_MAX,
-            check=False,
-        )
-    except subprocess.TimeoutExpired:
-        return "the tests do not end"
-    failed = _FAILED.search(done.stdout)
-    if failed:
-        return failed[1].removeprefix("tests/")
-    return "" if done.returncode == 0 else "the tests do not start"
+    with PytestServer() as server:
+        if exists and server.run_tests(bug, f"tests/{hint}") == hint:
+            return hint
+        return server.run_tests(bug, "-m", markers, *TESTS_OF[bug.area])
 
 
 def _run_bounded(run: Runner, seed: int) -> str:

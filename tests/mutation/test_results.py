@@ -7,7 +7,7 @@ import pytest
 from tests.support.paths import ROOT
 
 from .catalogue import BUGS, bug_named
-from .hunt import run_tests
+from .pytest_server import PytestServer
 from .report import noted_tests
 
 TESTS = noted_tests()
@@ -28,10 +28,25 @@ def test_every_named_test_exists():
     assert [test for test in TESTS.values() if not exists(test)] == []
 
 
+@pytest.fixture(scope="module")
+def server():
+    with PytestServer() as running:
+        yield running
+
+
+@pytest.mark.processes
+def test_a_bug_does_not_affect_the_next_run(server):
+    name = "votes twice in a term"
+    unrelated = next(bug for bug in BUGS if bug.area == "gateway")
+
+    assert server.run_tests(bug_named(name), f"tests/{TESTS[name]}") == TESTS[name]
+    assert server.run_tests(unrelated, f"tests/{TESTS[name]}") == ""
+
+
 @pytest.mark.processes
 @pytest.mark.parametrize("name", TESTS, ids=lambda name: name.replace(" ", "_"))
-def test_bug_is_noticed_by_its_test(name):
-    failed = run_tests(bug_named(name), f"tests/{TESTS[name]}")
+def test_bug_is_noticed_by_its_test(server, name):
+    failed = server.run_tests(bug_named(name), f"tests/{TESTS[name]}")
 
     assert failed == TESTS[name], (
         "The test in RESULTS.md does not notice this bug. To repeat this and look for another "
