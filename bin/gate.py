@@ -24,6 +24,7 @@ STATIC = {
     "types": ["mypy"],
 }
 PYTEST = (sys.executable, "-I", "-m", "pytest")
+WITH_CLEANUP = (sys.executable, "-I", "-m", "tests.support.leftovers")
 PYTEST_FOUND_NOTHING = 5
 
 Checks: TypeAlias = "dict[str, tuple[subprocess.Popen[bytes], IO[bytes]]]"
@@ -61,7 +62,9 @@ def main() -> int:
     options, for_pytest = parse(sys.argv[1:])
     os.chdir(ROOT)
     if options.bugs:
-        return wait(call([sys.executable, "-I", "-m", "tests.mutation", *for_pytest]))
+        return wait(
+            call([*WITH_CLEANUP, sys.executable, "-I", "-m", "tests.mutation", *for_pytest])
+        )
     started = time.monotonic()
     if options.fix:
         fix()
@@ -180,7 +183,7 @@ def run_pytest(options: argparse.Namespace, for_pytest: list[str]) -> list[str]:
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
     if not for_pytest:
         compile_tests(environment)
-    code = wait(call([*PYTEST, *arguments], environment=environment))
+    code = wait(call([*WITH_CLEANUP, *PYTEST, *arguments], environment=environment))
     if code == PYTEST_FOUND_NOTHING:
         return ["tests (none was found)"]
     return ["tests"] if code else []

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.client import Client, RequestError
+from tests.support.leftovers import clean_up_after_the_run
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 
@@ -117,6 +118,8 @@ class Network:
         for number, (name, namespace) in enumerate(namespaces.items(), 1):
             device = f"{self.prefix}t{number}"[-15:]
             devices[name] = open_tap(device)
+            clean_up_after_the_run("ip", "netns", "delete", namespace)
+            clean_up_after_the_run("rm", "-r", Path("/etc/netns") / namespace)
             _ip("netns", "add", namespace)
             _ip("link", "set", device, "netns", namespace)
             inside = ("-n", namespace)

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import psutil
 
+from tests.support.leftovers import clean_up_after_the_run
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 
@@ -56,6 +57,7 @@ class Machine:
         self.root.mkdir()
         layers = folder / "layers"
         layers.mkdir()
+        clean_up_after_the_run("umount", "--lazy", self.root, layers)
         run_outside("mount", "-t", "tmpfs", "raftcache", layers)
         (layers / "upper").mkdir()
         (layers / "work").mkdir()
@@ -82,6 +84,7 @@ class Machine:
 
     def boot(self, unit, binds):
         """Start systemd with this unit and what it needs; return why that is impossible, if so."""
+        clean_up_after_the_run("find", self._group, "-type", "d", "-delete")
         self._group.mkdir()
         container = ["systemd-nspawn", "--register=no", "--keep-unit", "--private-network"]
         container += ["--resolv-conf=off", "--timezone=off", "--link-journal=no", "--console=pipe"]
