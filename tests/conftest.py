@@ -1,6 +1,5 @@
 """Settings and hooks for all tests."""
 
-import gc
 import os
 import signal
 
@@ -11,6 +10,7 @@ from tests.support.effort import TRIES_NEW_EXAMPLES, scaled
 
 pytest_plugins = [
     "tests.support.durations",
+    "tests.support.garbage_collection",
     "tests.support.hangs",
     "tests.support.isolation",
     "tests.support.ports",
@@ -60,9 +60,3 @@ def pytest_runtest_teardown(item, nextitem):
     finally:
         if pool is not None and "raft_cluster" not in getattr(nextitem, "fixturenames", ()):
             pool.stop_idle()
-
-
-def pytest_collection_finish() -> None:
-    """Keep the collected tests out of garbage collections, which would visit them each time."""
-    gc.collect()
-    gc.freeze()

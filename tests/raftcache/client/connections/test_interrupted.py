@@ -43,13 +43,11 @@ RECIPES = ("/recipes/", "/locks/", "/block_end.py", "_client.py", "/steps.py")
 @pytest.fixture(autouse=True)
 def _without_garbage_collection():
     """Recovery must not wait for a full collection, which is rare in a large process."""
-    gc.freeze()  # so that the collection does not have to visit the objects of other tests
     gc.disable()
     yield
     gc.enable()
     gc.collect()
     gc.collect()  # the first pass frees what weak dictionaries had
-    gc.unfreeze()
 
 
 def without_log(client):
