@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.lua_processes import SharedLuaProcesses
 from tests.support.redis_cluster import Cluster
 from tests.support.redis_gateway import RedisGateway, redis_server, single_node
 
@@ -35,8 +36,14 @@ def real_redis(tmp_path_factory):
         yield port
 
 
+@pytest.fixture(scope="module")
+def shared_lua_processes():
+    with SharedLuaProcesses():
+        yield
+
+
 @pytest.fixture
-def cluster():
+def cluster(shared_lua_processes):
     """Return a new gateway in front of a node at which the test can inject faults."""
     with Cluster() as running:
         yield running

@@ -28,7 +28,7 @@ NAMES = [b"", *(b"key%d" % number for number in range(7)), b"z" * 1_000]
 
 
 @pytest.fixture
-def connect(request):
+def connect(request, shared_lua_processes):
     """Return a function that starts a gateway, and returns a client of it."""
 
     def start(endpoints, **settings):
