@@ -112,6 +112,7 @@ def _files(folder):
     write_files(folder)
 
 
+@pytest.mark.slow
 def test_output_matches_the_release_without_a_cluster():
     assert differences_in("never started") == {}
 

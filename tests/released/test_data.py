@@ -136,6 +136,7 @@ def items_in(snapshot):
         return describe_items(cache)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("stopped")
 @pytest.mark.parametrize("name", SETTINGS)
 @pytest.mark.parametrize("release", RELEASES)
@@ -192,6 +193,7 @@ def test_a_saved_snapshot_is_restored_without_the_keys_of_sessions(release, fold
             assert replies == [b":5\r\n", b"+OK\r\n", b":%d\r\n" % IN_3021_MS]
 
 
+@pytest.mark.sampled
 @pytest.mark.processes
 @pytest.mark.feature("upgrade")
 @pytest.mark.parametrize("release", releases_with(f"{EXPORTS[0]}.xz"))
@@ -213,6 +215,7 @@ def test_exported_files_are_imported(release, tmp_path):
                 check_delayed_job(cache)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASES)
 def test_recorded_files_have_no_paths_of_the_recording_host(release):
     traces = re.compile(f"{MACHINE_TRACES.pattern}|/tmp/".encode())

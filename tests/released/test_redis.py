@@ -15,6 +15,7 @@ def is_new(command, reply):
     return name.encode() in COMMANDS and reply.startswith(f"-ERR '{name.lower()}' is not supported")
 
 
+@pytest.mark.sampled
 @pytest.mark.processes
 @pytest.mark.feature("upgrade")
 @pytest.mark.parametrize("release", releases_with("redis.json"))

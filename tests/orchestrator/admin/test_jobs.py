@@ -148,6 +148,7 @@ def test_the_delays_in_an_earlier_export_are_times_of_another_cluster_and_are_ig
     assert len(drained(target.mail)) == jobs
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after", range(1, 9))
 def test_a_queue_in_use_gets_no_failed_jobs_and_needs_no_history(start, monkeypatch, after):
     monkeypatch.setattr(specs, "PAGE_LIMIT", 3)
@@ -293,6 +294,7 @@ def test_an_interrupted_import_is_not_continued_after_its_jobs_were_cleared(star
         checked(target, rows)
 
 
+@pytest.mark.slow
 def test_a_small_cache_evicts_other_keys_but_no_jobs(start, monkeypatch):
     monkeypatch.setattr(importer_module, "BATCH_BYTES", 4_000)
     target = start(cache_bytes=100_000, eviction="allkeys-lru")

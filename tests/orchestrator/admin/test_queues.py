@@ -51,6 +51,7 @@ def fill(cache):
         cache.set("filler/last", b"")
 
 
+@pytest.mark.slow
 def test_each_retry_leaves_room_for_a_claim(full):
     failed = full.mail.failed()
     assert (len(failed), failed[0].error) == (full.count, "OSError: down")
@@ -70,6 +71,7 @@ def test_library_discards_and_clears(full):
     assert full.mail.clear() == full.count - 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["retry", "discard", "clear"])
 def test_command_changes_all_jobs(full, action):
     assert sum(full.admin.change(action, [])) == full.count

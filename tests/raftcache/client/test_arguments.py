@@ -32,6 +32,7 @@ def variant():
     return "plain"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("call", "words"),
     [

@@ -215,7 +215,7 @@ def test_every_duration_has_a_rule():
     assert [it for it in DURATIONS if rule_of(it) is None] == []
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("duration", DURATIONS)
 def test_a_duration_takes_the_values_of_its_rule_and_refuses_all_others(duration, callers):
     name, _, parameter = duration.partition(":")
@@ -258,6 +258,7 @@ def polls(store):
     return sum(it["op"] == "watch" and it["wait_ms"] > 1_000 for it in store.requests)
 
 
+@pytest.mark.sampled
 @HOLDERS
 @FOREVER_FOR_LOCKS
 def test_acquire_waits_whatever_the_timeout_of_its_object_is(client, store, name, value):
@@ -284,6 +285,7 @@ def test_an_object_with_the_timeout_minus_one_waits(client, store, name):
     assert client.finish(waiting) is not None
 
 
+@pytest.mark.sampled
 @HOLDERS
 def test_acquire_tries_once_if_no_time_is_left(client, store, name):
     made = holder(client, name)

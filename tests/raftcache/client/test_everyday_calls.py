@@ -216,6 +216,7 @@ def test_update_keeps_the_ttl_unless_it_is_given_one(cache):
     assert cache.ttl("k") > 3_600
 
 
+@pytest.mark.slow
 def test_concurrent_updates_are_all_applied(client):
     with ThreadPoolExecutor(4) as pool:
         sums = pool.map(lambda _: client.update("n", lambda old: old + 1, 0), range(40))

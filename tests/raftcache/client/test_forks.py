@@ -43,6 +43,7 @@ def test_a_client_works_in_the_child_and_leaves_the_parents_session_alone(store,
     assert store.ops().count("session_close") == 2
 
 
+@pytest.mark.slow
 def test_a_client_that_another_thread_uses_works_in_the_child(store):
     """The thread does not exist in the child, so its locks are never released there."""
     is_over = threading.Event()
@@ -134,6 +135,7 @@ def test_an_async_client_works_in_the_child(store, fork):
     assert store.ops().count("session_close") == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_use", ["state", "session", "incr", "close"])
 def test_first_action_of_a_child_never_affects_the_parents_session(store, fork, kind, first_use):
     with serving(store) as nodes, connected(kind, *nodes, timeout=60) as client:

@@ -264,6 +264,7 @@ def all_cases():
                     yield pytest.param(kind, name, create, method, case, id=test)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "name", "create", "method", "case"), [*all_cases()])
 def test_a_call_reports_what_has_happened(kind, name, create, method, case):
     def create_call(client, seconds):

@@ -72,6 +72,7 @@ def slowed_client(request, client, link):
     return client
 
 
+@pytest.mark.sampled
 def test_a_lock_can_be_tried_once(slowed_client, store):
     lock = slowed_client.recipe("Lock", "l")
 

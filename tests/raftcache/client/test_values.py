@@ -39,6 +39,7 @@ class Point(msgspec.Struct):
 POINTS = Codec(msgspec.json.encode, msgspec.json.Decoder(Point).decode)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("codec", "value", "stored"),
     [

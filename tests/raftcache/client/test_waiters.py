@@ -61,6 +61,7 @@ def wake(request, node, client):
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["release", "close", "delete"])
 @pytest.mark.parametrize(("name", "holder"), [*((name, 0) for name in LEASES), ("Semaphore", 1)])
 def test_a_waiter_gets_the_place_of_a_holder(client, other, wake, name, holder, end):
@@ -105,6 +106,7 @@ JOB_EVENTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("event", JOB_EVENTS)
 @pytest.mark.parametrize("has_later_job", [False, True])
 def test_an_idle_worker_gets_a_job(client, other, wake, event, has_later_job):

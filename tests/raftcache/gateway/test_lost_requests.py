@@ -191,6 +191,7 @@ def check_redis(node, prepared_gateway, commands, *, setup=()):
     check_lost_requests(prepare)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", REDIS)
 def test_a_redis_command_reports_what_has_happened(node, prepared_gateway, text):
     check_redis(node, prepared_gateway, [command.split() for command in text.split(";")])

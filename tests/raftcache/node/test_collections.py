@@ -55,6 +55,7 @@ def test_a_full_cache_refuses_more_elements(request_):
     assert weight(cluster, leader) == before
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "request_",
     [
@@ -89,6 +90,7 @@ def test_holding_and_returning_need_no_room():
     assert cluster.ask(leader, **read(b"list"))["members"] == ELEMENTS
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu"])
 def test_collections_are_evicted_whole_for_the_elements_of_others(policy):
     cluster, leader, _ = ready()
@@ -115,6 +117,7 @@ def test_a_new_leader_answers_a_repeated_pop_with_its_large_element():
     assert ask_with_retries(cluster, other, read(b"k"))["members"] == [b"second"]
 
 
+@pytest.mark.slow
 def test_a_node_installs_a_snapshot_with_collections():
     cluster, leader, (_, behind) = ready(1, SNAPPY)
     cluster.kill(behind)

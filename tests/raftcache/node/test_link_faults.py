@@ -134,6 +134,7 @@ def test_without_votes_there_is_no_leader_until_the_heal() -> None:
     assert cluster.elect(within_ms=3_000) in others
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", thinned(range(2)))
 def test_links_that_do_everything_wrong_lose_nothing_acknowledged(seed: int) -> None:
     cluster, _, _ = linked(seed)

@@ -22,6 +22,7 @@ def holders_after(steps, prefix=b""):
     return [tuple(ms and round(ms / STEP_MS) for ms in pair) for pair in ages]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("kind", "held"), [(b"lock", 3), (b"election", 3), (b"semaphore", None)])
 def test_the_time_of_waiting_does_not_count(kind, held):
     first, second, third = (b"%b/a/%d-1" % (kind, number) for number in (3, 2, 1))

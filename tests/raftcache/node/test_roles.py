@@ -80,6 +80,7 @@ def test_every_role_and_every_operation_is_tested():
     assert set(REQUESTS) == set(REQUEST_WIRES)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("encode", ENCODINGS, ids=["json", "msgpack"])
 @pytest.mark.parametrize("role", ALLOWED)
 def test_a_credential_allows_exactly_the_operations_of_its_role(role, encode):
@@ -95,6 +96,7 @@ def test_a_credential_allows_exactly_the_operations_of_its_role(role, encode):
         assert is_allowed(cluster, follower, role, encode(REQUESTS[op])), op
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("encode", ENCODINGS, ids=["json", "msgpack"])
 @pytest.mark.parametrize("op", OPERATION_WIRES)
 def test_the_role_read_cannot_write_in_a_batch_or_with_options(op, encode):

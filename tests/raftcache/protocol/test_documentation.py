@@ -4,6 +4,8 @@ import json
 import subprocess
 import sys
 
+import pytest
+
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.world.calls import routing_id
@@ -16,6 +18,7 @@ NOT_SIMULATED = "fault_"
 """The simulated network has faults of its own; these examples go to real nodes only."""
 
 
+@pytest.mark.slow
 def test_every_example_is_answered_as_the_page_says() -> None:
     cluster = SimulatedCluster(1, CALM).up()
     cluster.elect()

@@ -220,6 +220,7 @@ def refusal(frame: bytes) -> Refused:
     return caught.value
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("codec", [msgspec.json, msgspec.msgpack], ids=["json", "msgpack"])
 @pytest.mark.parametrize(("fields", "code", "message"), TABLE)
 def test_invalid_request_error_names_the_problem(
@@ -370,6 +371,7 @@ def example_of(op):
     return next(example.request for example in examples() if example.op == op)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("op", OPERATIONS)
 def test_the_refusal_of_each_field_states_its_rule(op):
     for field in msgspec.structs.fields(OPERATIONS[op].request[msgspec.Raw, msgspec.Raw]):

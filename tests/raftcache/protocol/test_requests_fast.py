@@ -62,6 +62,7 @@ def test_fast_request_decoding_equals_the_general_path(fields: dict[str, Any], r
     assert short == general
 
 
+@pytest.mark.slow
 def test_sets_with_time_to_live_and_sequence_number_decode_as_on_the_general_path(monkeypatch):
     """Each field is missing, null, at its limits and beyond them."""
     numbers = [..., None, -1, 0, 1, 2, SESSION_NUMBER_MAX, SESSION_NUMBER_MAX + 1]

@@ -120,6 +120,7 @@ def test_every_integer_of_every_action_and_rule_takes_a_float(kind, codec):
             assert repr(found) == repr(codec.decode(codec.encode(value), type=kind))
 
 
+@pytest.mark.sampled
 @ENCODINGS
 @pytest.mark.parametrize("request_", REQUESTS, ids=lambda request: request["op"])
 def test_a_request_has_the_same_command_and_digest_with_floats(request_, codec):

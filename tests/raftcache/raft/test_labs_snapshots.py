@@ -58,6 +58,7 @@ def test_no_snapshot_is_sent_if_no_follower_lags() -> None:
     recover_all(network, b"end", commands=commands)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("loss", [0.0, 0.1])
 @pytest.mark.parametrize("seed", range(2))
 def test_partitioned_server_gets_a_snapshot(seed: int, loss: float) -> None:
@@ -81,6 +82,7 @@ def test_partitioned_server_gets_a_snapshot(seed: int, loss: float) -> None:
     recover_all(network, b"end", commands=commands)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("loss", [0.0, 0.1])
 @pytest.mark.parametrize("seed", range(2))
 def test_crashed_server_gets_a_snapshot(seed: int, loss: float) -> None:

@@ -283,6 +283,7 @@ def test_a_failure_names_the_file() -> None:
         append(wal, batch(entry(1), term=1))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "call", ["create", "allocate", "write", "sync", "rename", "sync_directory"]
 )

@@ -90,6 +90,7 @@ def wrong_snapshot(disk: ScriptedDisk, recovered: Recovered) -> str:
     return "" if slices_of(disk, recovered.snapshot.path) == contents(base) else "other contents"
 
 
+@pytest.mark.slow
 def test_no_acknowledged_data_is_lost_at_any_power_cut() -> None:
     living = _Living()
     steps = 0
@@ -206,6 +207,7 @@ class _Installing:
         return (self.tail if self.matching else self.index) + 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("tail", [0, 4, 8, 9, 20])
 def test_a_crash_at_any_step_of_an_install_leaves_the_old_log_or_the_snapshot(tail: int) -> None:
     installing = _Installing(tail=tail, more=3)

@@ -44,6 +44,7 @@ def random_commands(random):
     return commands
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", thinned(range(6)))
 def test_keys_expire_in_the_order_of_deadline_and_name(seed, monkeypatch):
     for name, value in [("RUN_ENTRIES", 12), ("RUN_ENTRIES_MIN", 2), ("AHEAD_MS", 20)]:

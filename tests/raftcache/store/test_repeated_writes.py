@@ -56,6 +56,7 @@ def events_of(machine):
     return [(each.rev, each.key, each.kind, each.before and each.before.value) for each in changes]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [7, c.COMMAND_VERSION])
 def test_staging_changes_no_result_revision_event_or_snapshot(version):
     rng = random.Random(version)

@@ -32,6 +32,7 @@ VOTES_AT = """async ([events, times]) => {
 }"""
 
 
+@pytest.mark.slow
 def test_a_vote_counts_when_it_has_reached_the_candidate(tab):
     """Without recorded messages, it counts when it is granted."""
 
@@ -285,6 +286,7 @@ def states_at(t_ms: int, per_ms: int) -> dict[str, dict]:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("per_ms", [1, 50])
 def test_states_of_different_moments_never_show_what_raft_forbids(tab, per_ms):
     script = """async (runs) => {

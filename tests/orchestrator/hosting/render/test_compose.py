@@ -20,6 +20,7 @@ def rendered(text=""):
     return render_compose(parse_spec(text.encode()).spec)["compose.yaml"]
 
 
+@pytest.mark.slow
 def test_compose_accepts_the_file(tmp_path):
     text = rendered()
 

@@ -25,6 +25,7 @@ def pod(text=""):
     return objects(text)["StatefulSet", "demo"]["template"]["spec"]
 
 
+@pytest.mark.slow
 def test_kubernetes_accepts_the_objects(tmp_path):
     text = rendered()
 

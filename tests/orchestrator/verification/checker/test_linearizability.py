@@ -207,6 +207,7 @@ def test_a_history_without_an_explanation_is_invalid(history: list[Operation]) -
     assert check(history).verdict is Verdict.INVALID
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "seeds"), [(draw, 6000), (draw_counts, 2000), (draw_edits, 3000)])
 def test_verdict_matches_brute_force(kind, seeds) -> None:
     verdicts = set()

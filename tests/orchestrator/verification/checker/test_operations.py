@@ -202,6 +202,7 @@ class ProductRecording(Recording):
         return result.error, Result() if result.error else result
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("unknown", [0, 0.03, 0.2])
 def test_histories_of_the_product_are_valid(unknown):
     for seed in range(scaled(50)):

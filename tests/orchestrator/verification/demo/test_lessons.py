@@ -118,6 +118,7 @@ def test_only_the_uncommitted_entry_is_overwritten():
     assert holders(steps_of("overwritten-entry", broken=True)[-1], "y=1") == ["n2"], "n2 is dead"
 
 
+@pytest.mark.slow
 def test_the_logs_are_those_of_figure_8():
     a, b, c, d, e = steps_of("figure-8")
 

@@ -49,6 +49,7 @@ def compare_random_actions(seed):
         assert as_model(record and record.value) == model, ops
 
 
+@pytest.mark.slow
 def test_each_action_agrees_with_the_model():
     seeds = range(max(5, scaled(5)))
 

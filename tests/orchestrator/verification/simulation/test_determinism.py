@@ -35,6 +35,7 @@ def test_trace_is_independent_of_the_hash_seed() -> None:
     assert printed == {json.dumps([run_seed(seed, SHORTER).trace_hash for seed in SEEDS])}
 
 
+@pytest.mark.slow
 def test_verbose_tracing_does_not_change_the_run() -> None:
     usual, verbose = run_seed(17, SHORTER), run_seed(17, VERBOSE)
 
@@ -42,6 +43,7 @@ def test_verbose_tracing_does_not_change_the_run() -> None:
     assert len(verbose.trace) > len(usual.trace)
 
 
+@pytest.mark.slow
 def test_different_seed_salt_or_options_change_the_trace() -> None:
     outcomes = [
         run_seed(17, SHORTER),

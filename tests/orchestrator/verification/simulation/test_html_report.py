@@ -12,6 +12,7 @@ from tests.support.reports import embedded
 pytestmark = pytest.mark.sampled
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "condition"), [("kill", "down"), ("pause", "paused"), ("isolate", "cut off")]
 )

@@ -92,6 +92,7 @@ def test_settling_waits_for_a_membership_change_not_yet_started() -> None:
     cluster.elect()
 
 
+@pytest.mark.slow
 def test_unfinished_membership_change_is_detected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -57,6 +57,7 @@ def test_every_crash_point_is_reached(group: str) -> None:
     assert missing == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", thinned(sorted(KINDS)))
 def test_invariants_hold_under_each_single_fault_kind(kind: str) -> None:
     """Many faults at once can hide what a single one shows."""
@@ -107,6 +108,7 @@ def test_profiles_draw_no_faults_beyond_their_durability() -> None:
             assert "power" not in profile.point_effects, seed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted({*PROFILES} - TESTED_ELSEWHERE))
 def test_invariants_hold_in_each_profile(name: str) -> None:
     outcome = run_and_check(2, RunOptions(profile=name, changes={"events": 1_000}))

@@ -24,6 +24,7 @@ def test_retried_writes_are_applied_once() -> None:
     assert sum(count for name, count in counts if name.endswith("numbered timeout/unknown")) > 5
 
 
+@pytest.mark.slow
 def test_session_table_that_forgets_replies_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     look_up = Sessions.look_up
 
@@ -61,12 +62,14 @@ def test_a_fence_without_effect_is_found() -> None:
         assert not all(run_seed(seed, SESSIONS).ok for seed in range(1, 13))
 
 
+@pytest.mark.slow
 def test_key_that_outlives_its_ttl_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(DeadlineIndex, "take_due", lambda *_: [])
 
     assert not run_seed(1, SESSIONS).ok
 
 
+@pytest.mark.slow
 def test_jobs_are_claimed_and_their_history_is_valid() -> None:
     outcome = run_and_check(2, RunOptions(profile="jobs", changes={"events": 2_000}))
 

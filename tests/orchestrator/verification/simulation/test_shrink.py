@@ -1,6 +1,7 @@
 """A failing run is made as small as it gets, and still fails in the same way."""
 
 import msgspec
+import pytest
 
 from orchestrator.verification.simulation import shrink as shrinking
 from orchestrator.verification.simulation.run import Outcome, RunOptions, run_seed
@@ -82,6 +83,7 @@ def test_failure_signature_ignores_numbers() -> None:
     assert signature(None) == ""
 
 
+@pytest.mark.slow
 def test_a_planted_bug_is_found_shrunk_and_repeated(monkeypatch) -> None:
     monkeypatch.setattr(shrinking, "RUNS_MAX", 60)
     with Planted(bug_named("lets promises leave before the disk has them")):

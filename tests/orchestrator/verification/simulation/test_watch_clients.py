@@ -16,6 +16,7 @@ WATCHED = RunOptions(profile="watch", changes={"events": 2_500})
 SEEDS_MAX = 40
 
 
+@pytest.mark.slow
 def test_watchers_receive_the_events_of_the_log_under_faults() -> None:
     outcomes = [run_and_check(seed, WATCHED) for seed in range(1, 1 + scaled(3))]
 

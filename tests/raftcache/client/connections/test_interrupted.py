@@ -133,6 +133,7 @@ def usable_check(client, store):
     return check
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "name", "within"),
     [
@@ -155,6 +156,7 @@ def test_exception_at_any_line_leaves_the_client_usable(kind, name, within, stor
             check(interruption.place)
 
 
+@pytest.mark.slow
 def test_exception_at_any_line_of_a_queues_get_leaves_no_job_claimed(kind):
     with MemoryNode() as node, connected(kind, node, session_ttl=600) as client:
         queue = without_log(client).recipe("WorkQueue", "mail", max_attempts=999_999)
@@ -187,6 +189,7 @@ def test_key_that_a_failed_call_wrote_in_a_new_session_is_deleted(name, kind, st
         client.until(lambda: [event["kind"] for event in store.events] == ["set", "delete"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trouble", ["late reply", "lost connection"])
 def test_exception_while_a_connection_is_replaced_leaves_the_client_usable(trouble, store, node):
     """The first request of each write gets no reply. The lock is released in the background."""
@@ -215,6 +218,7 @@ def test_exception_while_a_connection_is_replaced_leaves_the_client_usable(troub
             check(interruption.place)
 
 
+@pytest.mark.slow
 def test_exception_at_any_line_of_a_background_release_leaves_no_key(store, node):
     async def abandon(held):
         made.inner._release_later(held)
@@ -230,6 +234,7 @@ def test_exception_at_any_line_of_a_background_release_leaves_no_key(store, node
             check(interruption.place)
 
 
+@pytest.mark.slow
 def test_exception_at_any_line_of_a_renewal_does_not_stop_the_renewals(store, node):
     async def renew_now():
         session.renewed_ms = due_ms = now_ms() - session.ttl_ms / 2
@@ -247,6 +252,7 @@ def test_exception_at_any_line_of_a_renewal_does_not_stop_the_renewals(store, no
             assert not client._sessions._renewing.done(), interruption.place
 
 
+@pytest.mark.slow
 def test_exception_while_a_task_takes_over_a_write_delays_no_call(store, node, monkeypatch):
     """The first request of each write gets no reply, as on a busy host."""
     seen = set()
@@ -269,6 +275,7 @@ def test_exception_while_a_task_takes_over_a_write_delays_no_call(store, node, m
             check(interruption.place)
 
 
+@pytest.mark.slow
 def test_exception_while_a_batch_is_started_never_repeats_its_writes(store, node):
     async def write_together(keys):
         writes = [client.inner.incr(key, timeout=100_000) for key in keys]

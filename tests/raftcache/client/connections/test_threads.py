@@ -65,6 +65,7 @@ def test_stalled_call_does_not_block_other_threads(store, main):
     assert store.ops().count("session_close") == 1
 
 
+@pytest.mark.slow
 def test_many_threads_open_one_session_and_lose_no_write(store):
     with serving(store) as nodes, Client([nodes[0].endpoint], timeout=60) as client:
         with ThreadPoolExecutor(16) as pool:

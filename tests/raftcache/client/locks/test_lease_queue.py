@@ -282,6 +282,7 @@ def steps_of_a_crowd(store, places):
     return sum(actor.steps_taken for actor in actors)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("places", [2, 5, 20])
 def test_a_semaphore_needs_at_most_twice_the_requests_of_a_lock(places):
     assert steps_of_a_crowd(MemoryStore(), places) < 2 * steps_of_a_crowd(MemoryStore(), 1)

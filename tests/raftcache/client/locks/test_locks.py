@@ -69,6 +69,7 @@ def _checks(held: Held) -> bool:
     return True
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "look",
     [lambda held: held.at_risk, lambda held: held.lost, lambda held: not held.remaining, _checks],
@@ -161,6 +162,7 @@ def test_an_error_of_the_block_is_not_hidden_by_a_lost_lock(client):
     lock.__exit__(ZeroDivisionError, ZeroDivisionError(), None)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_released", [True, False])
 def test_only_a_release_spares_the_next_holder_the_delay(client, store, is_released):
     with client.recipe("Lock", "l", delay=600) as held:

@@ -28,6 +28,7 @@ def held_prefixes(node):
     return {request["prefix"] for request in [*node.requests] if request.get("wait_ms")}
 
 
+@pytest.mark.slow
 @NAMESPACE
 def test_many_objects_need_as_many_threads_and_descriptors_as_one(client, writer, node):
     before, caches, functions = len(what_is_open()), [], []

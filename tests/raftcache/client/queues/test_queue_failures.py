@@ -139,6 +139,7 @@ def test_invalid_delays_are_refused_and_change_nothing(start, delay, error):
     assert worker.queue.stats() == QueueStats(1, 0, 0)
 
 
+@pytest.mark.slow
 def test_failed_job_keeps_the_beginning_of_its_last_exception(start):
     worker = start(max_attempts=2)
     worker.queue.put_many(range(3))
@@ -190,6 +191,7 @@ def test_every_attempt_of_a_failed_job_is_counted(start, ends, error):
     assert observer.queue.stats() == QueueStats(0, 0, 1)
 
 
+@pytest.mark.slow
 @plain
 @pytest.mark.parametrize("node", [{"cache_bytes": 2**15, "eviction": "none"}], indirect=True)
 def test_all_jobs_of_a_full_cache_can_fail_and_wait(start):
@@ -289,6 +291,7 @@ def test_interrupted_get_costs_no_attempt(start, ops, then):
     assert worker.cache.until(other.get).attempt == 1
 
 
+@pytest.mark.slow
 def test_cancelled_tasks_cost_no_attempt(node):
     async def main():
         async with AsyncClient(node.endpoint, timeout=BOUND_S) as cache:

@@ -136,6 +136,7 @@ def test_block_acknowledges_its_job_or_releases_it_after_an_exception(start):
     assert worker.queue.stats() == QueueStats(0, 0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failure", ["release", "close"])
 def test_job_is_set_aside_after_exactly_max_attempts(start, failure):
     observer = start()
@@ -275,6 +276,7 @@ def test_queue_needs_a_client_of_its_kind(dead_endpoint):
         AsyncWorkQueue(cache, "mail")
 
 
+@pytest.mark.slow
 def test_concurrent_workers_take_each_job_once_and_in_order(node):
     async def work(queue):
         taken = []
@@ -295,6 +297,7 @@ def test_concurrent_workers_take_each_job_once_and_in_order(node):
     assert all(values == sorted(values) for values in taken)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("node", [{"cache_bytes": 2**20, "eviction": "allkeys-lru"}], indirect=True)
 @pytest.mark.parametrize("variant", ["plain"])
 def test_queue_that_fills_the_cache_loses_no_job_and_can_be_emptied(start):

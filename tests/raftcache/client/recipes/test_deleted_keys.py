@@ -27,6 +27,7 @@ def checks(node):
     return [len(ops) for ops in batches if ops[0]["op"] == "range"]
 
 
+@pytest.mark.sampled
 def test_each_holder_of_a_deleted_key_learns_of_it_once(client, node):
     seen, kinds = [], [("Lock", "l"), ("Semaphore", "s", 2), ("Election", "e")]
     kept = client.recipe("Lock", "kept", on_risk=seen.append).acquire()
@@ -55,6 +56,7 @@ def test_block_ends_with_an_error_although_the_key_was_written_again(client):
         lock.__exit__(None, None, None)
 
 
+@pytest.mark.sampled
 @PLAIN
 def test_one_request_checks_all_holders_and_their_listeners_keep_no_thread(client, node):
     seen = []

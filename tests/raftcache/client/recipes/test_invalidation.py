@@ -82,6 +82,7 @@ CALLS = {
 """For each signature, groups of argument lists. The calls in a group share a cached result."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("decorator", [lambda same: same, logged])
 @pytest.mark.parametrize("parameters", CALLS)
 def test_calls_are_the_same_if_they_bind_the_same_values(define, parameters, decorator):

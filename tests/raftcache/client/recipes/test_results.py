@@ -132,6 +132,7 @@ VALUES = [
 ]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("value", VALUES, ids=repr)
 @pytest.mark.parametrize("annotation", ["Missing", "list[Missing] | None", "dt.missing", "1 +", T])
 def test_result_keeps_its_types_if_the_annotation_does_not_tell_them(annotation, value):

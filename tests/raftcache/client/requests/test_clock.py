@@ -48,6 +48,7 @@ def uses_of_other_clocks(source):
     return sorted(found - ALLOWED)
 
 
+@pytest.mark.slow
 def test_only_one_module_of_the_client_reads_a_clock():
     paths = [*ROOT.glob("raftcache/client/**/*.py"), *ROOT.glob("raftcache/integrations/*.py")]
 
@@ -72,6 +73,7 @@ def test_the_search_finds_other_clocks(source):
     assert uses_of_other_clocks(source)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("freeze", [freeze_time, time_machine.travel])
 @pytest.mark.parametrize("read", [clock.now_s, clock.since_boot_s, clock.now_ms])
 def test_a_freeze_changes_no_clock_of_the_client(freeze, read):

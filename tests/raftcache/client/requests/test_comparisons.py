@@ -11,6 +11,8 @@ from raftcache.client.requests.value_codecs import JSON, MSGPACK
 from tests.support.fake_node import Fields, Request, refusal
 from tests.support.memory_store import MemoryStore
 
+pytestmark = pytest.mark.sampled
+
 SPACED = b'{ "b": [1, 2],  "a": 1.0 }'
 
 
@@ -150,6 +152,7 @@ def test_value_comparison_fails_if_another_value_is_written_concurrently(connect
     assert store.values[store.prefix + b"k"] == b" 3"
 
 
+@pytest.mark.slow
 def test_attempts_are_bounded(connect, store):
     client = connect(codec="json")
     rewriting(store, 10 * ATTEMPTS, b"1", b" 1")

@@ -81,6 +81,7 @@ def test_only_unfinished_handshakes_count_and_the_oldest_is_ended(pairs, monkeyp
         asyncio.run(serve())
 
 
+@pytest.mark.slow
 def test_a_connection_keeps_little_memory_after_much_data_in_both_directions(pairs):
     data = os.urandom(1 << 19)
     listening = socket.create_server(("127.0.0.1", 0))

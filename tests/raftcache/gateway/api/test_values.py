@@ -28,6 +28,7 @@ DEFAULTS = {
 """The default Accept headers of common clients."""
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("accept", DEFAULTS.values(), ids=DEFAULTS.keys())
 @pytest.mark.parametrize(
     "value",

@@ -57,6 +57,7 @@ def test_past_changes_and_a_prefix_can_be_selected(running):
         assert [row[0] for row in rows(watch(wire, "?prefix=a%2F&from_rev=2"), 2)] == [3, 4]
 
 
+@pytest.mark.slow
 def test_a_client_that_is_disconnected_50_times_receives_every_change_once(running, node):
     """Writes continue meanwhile, and some connections end within a transaction."""
     writes, keys_of_transactions = 300, ("k", "l", "m")
@@ -242,6 +243,7 @@ def test_streams_end_when_the_gateway_stops(running):
         assert list(events) == []
 
 
+@pytest.mark.slow
 def test_a_client_that_does_not_read_gets_all_events_later(running):
     with running.connect() as wire:
         events = watch(wire)
@@ -250,6 +252,7 @@ def test_a_client_that_does_not_read_gets_all_events_later(running):
         assert [row[0] for row in rows(events, 100)] == [*range(1, 101)]
 
 
+@pytest.mark.slow
 def test_a_client_that_does_not_read_does_not_delay_a_stop():
     with gateway_with_store(stop_ms=600_000) as running, running.connect() as wire:
         watch(wire)

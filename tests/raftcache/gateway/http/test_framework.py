@@ -16,6 +16,7 @@ from tests.support.waiting import BOUND_S
 KEY = "/api/v1/key/k"
 
 
+@pytest.mark.slow
 def test_no_other_private_attribute_is_used():
     used: set[str] = set()
     for path in Path(package.__file__).parent.rglob("*.py"):

@@ -237,6 +237,7 @@ def test_a_client_that_leaves_in_the_middle_of_its_body_writes_nothing(gateway, 
     assert caplog.records == []
 
 
+@pytest.mark.slow
 def test_many_connections_are_served_at_a_time(gateway):
     def ask(number):
         with gateway.connect() as wire:

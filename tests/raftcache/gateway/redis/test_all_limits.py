@@ -143,8 +143,6 @@ def compare(servers, setup, command, run):
 
 
 @pytest.mark.processes
-@pytest.mark.feature("redis")
-@pytest.mark.sampled
 @pytest.mark.parametrize("name", NAMES)
 def test_a_command_at_a_limit_equals_redis_or_changes_nothing(servers, name):
     kind, words = CASES[name]
@@ -164,7 +162,6 @@ def test_a_command_at_a_limit_equals_redis_or_changes_nothing(servers, name):
 
 
 @pytest.mark.processes
-@pytest.mark.feature("redis")
 @pytest.mark.parametrize("run", [alone, in_multi, in_script])
 @pytest.mark.parametrize("name", ["MSETNX", "MSET", "DEL"])
 def test_the_limit_of_changed_keys_is_exact_for_one_command(servers, name, run):
@@ -182,7 +179,6 @@ def test_the_limit_of_changed_keys_is_exact_for_one_command(servers, name, run):
 
 
 @pytest.mark.processes
-@pytest.mark.feature("redis")
 @pytest.mark.parametrize(("count", "left"), [(KEYS_MAX, 0), (KEYS_MAX + 1, KEYS_MAX + 1)])
 def test_the_limit_of_changed_keys_is_exact_for_a_flush_in_multi(servers, count, left):
     ours, _ = servers
@@ -222,7 +218,6 @@ def commands_at(limit, kind, excess):
 
 
 @pytest.mark.processes
-@pytest.mark.feature("redis")
 @pytest.mark.parametrize("run", [all_in_multi, all_in_script])
 @pytest.mark.parametrize(
     ("limit", "kind"),

@@ -11,6 +11,8 @@ from tests.support.waiting import wait_until
 from .comparison import Comparison
 from .random_collections import FORMS_BY_TYPE, RandomCollections
 
+pytestmark = pytest.mark.slow
+
 MIXES = {name: {"types": [name]} for name in FORMS_BY_TYPE} | {
     "all": {"types": [*FORMS_BY_TYPE], "others": 0.5},
     "groups": {"types": ["stream"], "others": 0.0},  # No string replaces a stream with its groups.

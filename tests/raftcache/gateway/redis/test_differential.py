@@ -24,6 +24,7 @@ from .random_hyperloglogs import HYPERLOGLOG_FORMS, RandomHyperLogLogs
 STEPS = 800
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize(
     "mix", [(FORMS, KEYS), (TRANSACTION_FORMS, [b"a", b""])], ids=["all", "transactions"]
@@ -35,6 +36,7 @@ def test_random_commands_get_the_replies_of_redis(gateway, real_redis, seed, mix
         comparison.run(STEPS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(scaled(2)))
 def test_random_bit_fields_get_the_replies_of_redis(gateway, real_redis, seed):
     commands = RandomBitfields(seed)
@@ -42,6 +44,7 @@ def test_random_bit_fields_get_the_replies_of_redis(gateway, real_redis, seed):
         comparison.run(200, pipeline=8)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(scaled(2)))
 def test_random_hyperloglogs_get_the_replies_of_redis(gateway, real_redis, seed):
     commands = RandomHyperLogLogs(seed)
@@ -92,6 +95,7 @@ CHANGES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("start", ["DEL k", "SET k 1", "SET k 1 EX 200000"])
 def test_watch_notices_the_same_changes_as_in_redis(gateway, real_redis, start):
     def outcomes(port):
@@ -134,6 +138,7 @@ WATCHES = [
 ]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("write", ["INCR n", "EVAL \"return redis.call('incr', 'n')\" 0"])
 @pytest.mark.parametrize("before", WATCHES)
 def test_exec_after_watch_has_therun_redis(gateway, real_redis, before, write):
@@ -171,6 +176,7 @@ def replies_of_scripts(port, watched, wait_for_turn, release):
         return [*(wire.read() for wire in wires), other.ask("GET", "k")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", WATCHED_KEYS)
 def test_scripts_that_wait_for_each_other_keep_their_own_watches(
     gateway, real_redis, monkeypatch, first

@@ -16,6 +16,8 @@ from tests.support.waiting import wait_until
 
 from .comparison import parsed
 
+pytestmark = pytest.mark.slow
+
 MIB = 1024 * 1024
 COUNT = ELEMENTS_MAX + 5
 POPS = {

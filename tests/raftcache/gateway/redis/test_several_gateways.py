@@ -79,6 +79,7 @@ def test_any_gateway_continues_a_scan(node, connect, step):
     assert scan_in_turns(clients, step) == NAMES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("load", [("SCRIPT", "LOAD", SCRIPT), ("EVAL", SCRIPT, 0)])
 def test_scripts_are_loaded_and_flushed_for_all_gateways(node, connect, load):
     first, second = (connect([node.endpoint]) for _ in range(2))
@@ -103,6 +104,7 @@ def test_a_script_with_another_digest_is_not_run(node, connect):
         connect([node.endpoint]).evalsha(DIGEST, 0)
 
 
+@pytest.mark.slow
 def test_sharing_writes_nothing_and_needs_only_the_role_read(node, connect):
     connect([node.endpoint]).mset(dict.fromkeys(NAMES, 1))
     server = node.store.server
@@ -119,6 +121,7 @@ def test_sharing_writes_nothing_and_needs_only_the_role_read(node, connect):
         assert native.status()["store_rev"] == before
 
 
+@pytest.mark.slow
 def test_with_nodes_of_an_earlier_release_each_gateway_has_its_own(connect):
     store = Store(lambda one: refusal("bad_request") if one["op"].startswith("redis_") else None)
     with FakeNode(store) as old:
@@ -131,6 +134,7 @@ def test_with_nodes_of_an_earlier_release_each_gateway_has_its_own(connect):
         assert client.script_exists(DIGEST) == [False]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command", [("SCAN", 0, "COUNT", 1), ("SCRIPT", "LOAD", SCRIPT), ("INFO",)]
 )
@@ -162,6 +166,7 @@ def test_a_dead_node_is_not_asked_again_for_each_command(connect, monkeypatch, c
     assert dead not in attempts
 
 
+@pytest.mark.slow
 def test_eval_displaces_no_loaded_script(node, connect, monkeypatch):
     monkeypatch.setattr(redis_state, "BYTES_MAX", 100)
     first = connect([node.endpoint])
@@ -175,6 +180,7 @@ def test_eval_displaces_no_loaded_script(node, connect, monkeypatch):
     assert [client.evalsha(DIGEST, 0) for client in (first, connect([node.endpoint]))] == [7, 7]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("generation", [2**53 - 2, 2**53 - 1, 2**63 - 1])
 def test_scripts_are_flushed_after_the_highest_generation(node, connect, generation):
     node.ask("redis_script_flush", generation=generation)
@@ -200,6 +206,7 @@ def has_fetched(gateway, count):
     return len(gateway._gateway._redis._state.nodes.state.entries()) == count
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flushes", [0, 1])
 def test_unused_scripts_and_cursors_outlast_all_gateways_and_nodes(node, monkeypatch, flushes):
     monkeypatch.setattr(state_exchange, "PAUSE_SECONDS", 0.02)
@@ -244,6 +251,7 @@ def test_a_gateway_restores_a_new_node_before_it_stops(node, monkeypatch):
     assert names_at(node) == {DIGEST}
 
 
+@pytest.mark.slow
 def test_a_node_that_has_missed_a_flush_does_not_bring_its_scripts_back(node, connect):
     with MemoryNode() as other:
         node.ask("redis_script", name=DIGEST, value=SCRIPT.encode(), loaded=True)

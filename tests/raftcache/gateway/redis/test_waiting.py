@@ -27,6 +27,8 @@ from tests.support.redis_cluster import (
 )
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 NULL = b"*-1\r\n"
 LARGE_WRITE = "ZADD large" + " 1 a" * 3_000
 WAIT_SECONDS = 600
@@ -173,7 +175,6 @@ BLOCKING = {
 """For each blocking command, keys that two such commands never find empty."""
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("reason", REASONS)
 @pytest.mark.parametrize("name", [row.name for row in COMMANDS.values() if row.block])
 def test_blocking_command_does_not_time_out_on_keys_that_were_never_empty(cluster, name, reason):
@@ -262,7 +263,6 @@ def run_after_a_wait(cluster, wire, reason, text):
     return read(wire, count)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("form", FORMS)
 @pytest.mark.parametrize(
     ("template", "reason"),
@@ -371,7 +371,6 @@ READS = {
 }
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("reason", REASONS_OF_WRITES)
 @pytest.mark.parametrize("reads", READS)
 def test_transaction_that_only_reads_neither_locks_nor_waits(cluster, reads, reason):

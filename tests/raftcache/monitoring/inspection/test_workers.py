@@ -64,6 +64,7 @@ def test_workers_of_bullmq_count_for_their_list_and_workers_of_dramatiq_are_unkn
     assert jobs.workers() == {b"bull:a:wait": 2, b"bull:b:wait": 1, b"dramatiq:a": None}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("taking", [pop(CELERY), pop(CELERY, target=b"redis/15/taken", left=True)])
 def test_only_a_removal_serves_a_backlog(jobs, taking):
     jobs.write(push(CELERY, b"1", b"2"))
@@ -90,6 +91,7 @@ def test_the_time_in_which_a_queue_was_empty_does_not_count_as_unserved(jobs):
     assert (backlog.last_served_ms, backlog.unserved_ms) == (about(5_000), about(0))
 
 
+@pytest.mark.slow
 def test_restarted_nodes_do_not_take_a_served_backlog_for_unserved(jobs):
     jobs.write(push(CELERY, b"1", b"2"))
     jobs.cluster.run_ms(10_000)
@@ -160,6 +162,7 @@ def test_the_warning_never_makes_a_cache_a_job_database(jobs):
     assert warning.endswith("\n  never_evict: [2, 14]")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("page", [b":1:page:%d", b"page:%d", b"views/%d"])
 @pytest.mark.parametrize(
     ("job", "result"),

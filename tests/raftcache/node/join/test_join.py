@@ -100,6 +100,7 @@ def test_node_with_os_durability_keeps_its_incarnation_after_a_kill() -> None:
     cluster.elect()
 
 
+@pytest.mark.slow
 def test_state_loss_on_a_majority_blocks_joins_and_raises_alarms() -> None:
     cluster, leader, (first, second) = joinable()
     fill(cluster, leader, 5)
@@ -172,6 +173,7 @@ def has_joined(cluster: SimulatedCluster, name: str) -> None:
     cluster.run_until(lambda: cluster.process(name).is_open)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("profile", [MEMORY, Profile(durability="fsync")])
 def test_a_learner_gets_a_snapshot_when_the_log_is_gone(profile: Profile) -> None:
     cluster, leader, _ = joinable(profile=_snappy(profile))
@@ -216,6 +218,7 @@ def test_in_memory_cluster_reports_data_loss_after_all_nodes_stop() -> None:
     assert "data_is_gone" in cluster.ask("n1", "status")["alarms"][0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("power", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_join_resumes_after_a_crash_at_any_step(*, power: bool) -> None:
     steps = 0

@@ -36,6 +36,7 @@ def test_a_large_entry_may_take_longer_to_write() -> None:
     assert 600 <= waited_ms <= 900
 
 
+@pytest.mark.slow
 def test_a_disk_that_is_busy_and_quick_is_not_slow() -> None:
     cluster, leader, _ = elected()
 
@@ -112,6 +113,7 @@ def test_leader_stays_if_all_disks_hang() -> None:
     cluster.run_until(lambda: cluster.leader() is not None)
 
 
+@pytest.mark.slow
 def test_stall_of_a_shared_disk_causes_no_leader_change() -> None:
     """Each node's information about the other disks is older than the stall."""
     cluster, leader, followers = elected()
@@ -160,6 +162,7 @@ def test_leader_with_a_full_disk_transfers_leadership_to_a_node_with_space() -> 
     assert cluster.ask(leader, "get", key=b"hits")["value"] == b"1"
 
 
+@pytest.mark.slow
 def test_follower_with_a_full_disk_rejects_commands_but_keeps_voting() -> None:
     cluster, leader, (full, other) = elected(capacity_bytes=10**7)
     cluster.hosts[full].disk.capacity_bytes = 1

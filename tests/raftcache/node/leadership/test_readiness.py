@@ -1,5 +1,7 @@
 """Readiness of nodes, and detection of lag."""
 
+import pytest
+
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.membership.changes import members_fields
 from raftcache.protocol.peer import PeerFrame
@@ -22,6 +24,7 @@ def slow_members(cluster: SimulatedCluster, leader: str) -> list[str]:
     return [member["id"] for member in members if not member["caught_up"]]
 
 
+@pytest.mark.slow
 def test_nodes_stay_ready_under_load() -> None:
     cluster, leader, followers = elected()
     for name in cluster.names:

@@ -30,6 +30,7 @@ def limit_bandwidth(cluster):
     return bulk_frames
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_forwarded", [False, True])
 @pytest.mark.parametrize("has_dead_node", [False, True])
 def test_a_large_value_causes_no_election(is_forwarded, has_dead_node):
@@ -46,6 +47,7 @@ def test_a_large_value_causes_no_election(is_forwarded, has_dead_node):
     assert elections(cluster) == before
 
 
+@pytest.mark.slow
 def test_heartbeats_are_sent_twice_only_after_a_large_frame():
     cluster, leader, _ = ready()
     bulk_frames = limit_bandwidth(cluster)

@@ -126,6 +126,7 @@ def test_node_with_diverged_state_stops(who: str) -> None:
         assert f"bin/cluster replace {astray}" in alarm
 
 
+@pytest.mark.slow
 def test_states_that_are_equal_raise_no_alarm_and_cost_few_entries() -> None:
     cluster, leader, _ = elected()
     told = keep_copies(cluster, lambda _source, _target, frame: bool(frame.digests))
@@ -228,6 +229,7 @@ def test_operations_of_version_5_wait_for_all_members(request_: dict[str, object
 LONG = b"k" * 1_025
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("version", [1, 5])
 @pytest.mark.parametrize(
     "request_",

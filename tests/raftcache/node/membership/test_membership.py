@@ -137,6 +137,7 @@ def test_a_member_is_replaced_by_itself_with_an_empty_disk() -> None:
     assert again["changed"] is False
 
 
+@pytest.mark.slow
 def test_all_five_members_are_swapped_at_once() -> None:
     """§6."""
     cluster, leader, _ = joinable(profile=Profile(nodes=5))
@@ -166,6 +167,7 @@ def test_all_five_members_are_swapped_at_once() -> None:
     assert not workload.history.errors()
 
 
+@pytest.mark.slow
 def test_members_come_and_go_under_load_without_a_failed_write() -> None:
     cluster, leader, _ = joinable()
     workload = Workload(cluster, 1)
@@ -364,6 +366,7 @@ def test_new_member_gets_the_current_configuration_from_a_snapshot() -> None:
     assert configuration(cluster, second) == configuration(cluster, leader)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("delay_us", [100, 700, 1_500, 3_000, 6_000, 12_000, 60_000, 200_000])
 def test_retry_completes_an_interrupted_membership_change(delay_us: int) -> None:
     cluster, leader, others = joinable()

@@ -62,6 +62,7 @@ def assert_level(work):
     assert sum(work[-15:]) < 2 * sum(work[1:16]), work
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", POLICIES)
 def test_steps_that_add_keys_to_a_full_cache(policy):
     store = MemoryStore()
@@ -73,6 +74,7 @@ def test_steps_that_add_keys_to_a_full_cache(policy):
     assert store.keyspace.data_bytes <= store.server.limits.cache_bytes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", POLICIES)
 def test_steps_that_enlarge_nearly_all_keys_of_a_full_cache(policy):
     store = MemoryStore()
@@ -86,6 +88,7 @@ def test_steps_that_enlarge_nearly_all_keys_of_a_full_cache(policy):
     assert [*store.values.values()].count(bytes(50)) == KEYS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", [*POLICIES, "none"])
 def test_steps_that_replace_keys_of_a_full_job_database(policy):
     store = MemoryStore()
@@ -188,6 +191,7 @@ def test_writes_behind_a_write_that_reuses_the_memory_of_many_keys(policy):
     assert work(1_000) < 2 * work(100)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("policy", POLICIES)
 def test_new_leader_examines_the_staged_keys_once(policy):
     cluster, leader, _ = ready()

@@ -20,6 +20,7 @@ def small_steps(monkeypatch):
     monkeypatch.setattr(quota, "EXCESS_KEYS_MAX", 10)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("eviction", POLICIES)
 def test_a_lower_limit_is_reached_in_steps_and_no_more_is_evicted(eviction):
     cluster, leader, others = ready()
@@ -78,6 +79,7 @@ def test_a_new_leader_continues():
     assert len(keys(cluster, others[0])) == 50
 
 
+@pytest.mark.slow
 def test_a_few_evictable_keys_are_found_among_many_others():
     cluster, leader, _ = ready()
     fill(cluster, leader, b"%04d~pinned", 1_200)

@@ -197,6 +197,7 @@ REPLACING_LISTS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_stored", [False, True])
 @pytest.mark.parametrize(
     "ops", [ON_LISTS, ON_HASHES, REPLACING_LISTS], ids=["lists", "sums", "replaced"]

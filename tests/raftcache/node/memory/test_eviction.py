@@ -13,6 +13,8 @@ from tests.support.simulated_nodes import alarms, ready, versions
 
 from .full_cache import CACHE_BYTES, POLICIES, VALUE, keys, limit, put, weight
 
+pytestmark = pytest.mark.sampled
+
 
 def put_all(cluster, node, pattern, count, **fields) -> bool:
     """Set numbered keys in batches of ten; return whether all were accepted."""
@@ -141,6 +143,7 @@ def test_recently_read_keys_are_not_evicted(who: str, eviction: Eviction) -> Non
     assert len(left) > 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("eviction", ["allkeys-lru", "allkeys-lfu"])
 def test_session_bound_keys_are_never_evicted(eviction: Eviction) -> None:
     cluster, leader, _ = ready()
@@ -367,6 +370,7 @@ def test_reads_within_the_log_are_counted_once() -> None:
     assert [sum(one[name] for one in counts) for name in ("hits", "misses")] == [2, 1]
 
 
+@pytest.mark.slow
 def test_expiring_keys_are_counted_by_redis_database_after_every_kind_of_change() -> None:
     cluster, leader, _ = ready()
     random = Random(1)

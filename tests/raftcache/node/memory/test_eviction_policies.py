@@ -53,6 +53,7 @@ TRACES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", thinned([*TRACES]))
 def test_lfu_adapts_to_the_traffic(name):
     trace, share_of_lru = TRACES[name]
@@ -60,6 +61,7 @@ def test_lfu_adapts_to_the_traffic(name):
     assert misses(cache(), trace) <= share_of_lru * exact_lru_misses(trace)
 
 
+@pytest.mark.slow
 def test_lru_is_close_to_exact_lru_in_a_cache_that_is_sampled():
     trace = [number for n in recent(6_000) for number in (n, -n)]
     read = lru_cache(2 * KEYS)(key_of)
@@ -121,6 +123,7 @@ def test_lru_knows_the_last_reads_of_two_generations(monkeypatch):
         assert (estimate.least_useful([(1, 1, key), written]) == [written]) is is_known
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("epoch_max", [eviction_lfu.EPOCH_MAX, 700])
 @pytest.mark.parametrize("table_bytes", [4_096, MIB])
 def test_lfu_finds_unused_keys_after_its_table_and_its_epochs_have_overflowed(

@@ -43,6 +43,7 @@ FREEING = {
 """Operations, and the longest value of a new key that they make room for."""
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("excess", [0, 300])
 @pytest.mark.parametrize(("op", "field"), [("txn", "then"), ("group", "do")])
 @pytest.mark.parametrize("name", FREEING)
@@ -132,6 +133,7 @@ def test_new_deadline_is_accepted_together_with_a_value_of_the_same_size(op, fie
     assert cluster.ask(leader, op, **{field: [expire, write(b"a", 100)]})["ok"]
 
 
+@pytest.mark.slow
 def test_retried_jobs_leave_the_reserve_to_locks():
     cluster, leader, number = full()
     limit(cluster, "none", 2**20)

@@ -75,6 +75,7 @@ def test_deadline_answers_and_frees_waiting_requests(asked: str) -> None:
     assert all(len(call.replies) == 1 for call in calls)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", thinned(range(2)))
 def test_every_request_gets_one_answer_whatever_happens_meanwhile(seed: int) -> None:
     cluster, _, _ = elected(seed)

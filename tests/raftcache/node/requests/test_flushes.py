@@ -90,6 +90,7 @@ def test_only_watches_of_the_flushed_range_get_compacted():
     assert events_of(other.reply) == [("set", rev + 1, b"b/1", b"new")]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("eviction", ["none", "allkeys-lru"])
 def test_a_full_cache_takes_writes_at_once_and_evicts_nothing(eviction):
     cluster, leader, _ = ready()

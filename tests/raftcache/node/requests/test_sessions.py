@@ -254,6 +254,7 @@ def test_status_reports_the_session_count() -> None:
     assert cluster.ask(leader, "status")["sizes"]["sessions"] == 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(1, 7))
 def test_bound_key_is_deleted_with_its_session_despite_node_crashes(seed: int) -> None:
     cluster, leader, others = ready(seed)

@@ -18,6 +18,7 @@ pack = msgspec.msgpack.encode
 POLL = pack({"op": "watch", "key": b"a", "from_rev": 1, "wait_ms": 60_000})
 
 
+@pytest.mark.slow
 def test_watch_from_before_the_history_fails_with_compacted() -> None:
     cluster, leader, _ = ready()
     ops = [{"op": "set", "key": b"k%d" % (number % 7), "value": b""} for number in range(1_000)]

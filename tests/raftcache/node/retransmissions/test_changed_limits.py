@@ -61,6 +61,7 @@ def stored(cluster, node):
     return ask_with_retries(cluster, node, {"op": "range", "prefix": b""})["items"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("limit", [LIMIT - 1, LIMIT + 1])
 @pytest.mark.parametrize("name", WRITES)
 def test_a_repeated_write_gets_its_first_answer_from_every_node(name, limit):

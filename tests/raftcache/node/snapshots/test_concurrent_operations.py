@@ -112,6 +112,7 @@ NAMES = ["take", "replace", "download", "send", "transfer", "add"]
 PAIRS = [pair for pair in product(NAMES, NAMES) if pair not in {("send",) * 2, ("add",) * 2}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "second"), PAIRS)
 def test_both_operations_succeed(tmp_path, monkeypatch, first, second):
     monkeypatch.setattr(download, "PART_BYTES", 200)

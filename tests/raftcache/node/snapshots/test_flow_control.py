@@ -12,6 +12,8 @@ from raftcache.node.snapshots import download, flow_control
 from raftcache.raft.messages import AppendEntries
 from tests.support.simulated_nodes import alarms, commit_index, elected, keep_copies
 
+pytestmark = pytest.mark.slow
+
 KIB = 1024
 VALUE = bytes(4 * KIB)
 KEYS = 40
@@ -98,7 +100,6 @@ def test_leader_keeps_a_bounded_log_for_a_follower_that_is_down() -> None:
     assert held_bytes // 2 < writer.memory_peak <= held_bytes + 16 * len(VALUE)
 
 
-@pytest.mark.slow
 def test_follower_whose_snapshot_hangs_stops_its_log_and_not_the_cluster() -> None:
     writer, cluster, leader, (_, slow) = started()
     cluster.process(slow).worker.paused = True
@@ -132,7 +133,6 @@ def test_leader_whose_snapshot_hangs_raises_an_alarm_and_transfers_the_leadershi
     assert writer.disk_peak <= writer.sizing.disk_bytes
 
 
-@pytest.mark.slow
 def test_writes_continue_after_the_snapshots_of_all_nodes_have_hung() -> None:
     writer, cluster, _, _ = started()
     for process in cluster.running:
@@ -166,7 +166,6 @@ def test_follower_catches_up_with_one_snapshot_while_clients_write(monkeypatch) 
     assert cluster.published[away, "snapshot_installed"] == 1
 
 
-@pytest.mark.slow
 def test_follower_that_cannot_catch_up_slows_writes_only_once(monkeypatch) -> None:
     monkeypatch.setattr(flow_control, "WRITE_BYTES_PER_MS", 5)
     monkeypatch.setattr(flow_control, "FOLLOWER_BYTES_PER_MS_MIN", 20)
@@ -206,7 +205,6 @@ def test_volume_too_small_for_the_data_refuses_more_and_accepts_deletes() -> Non
     assert writer.write(2) == {"ok"}
 
 
-@pytest.mark.slow
 def test_node_whose_disk_is_filled_by_others_frees_old_files_and_continues() -> None:
     writer, cluster, _, _ = started(msgspec.structs.replace(SMALL, snapshots_kept=3))
     writer.write(100)

@@ -40,6 +40,7 @@ def test_log_compaction_after_a_snapshot_publishes_an_event() -> None:
     assert cluster.published[leader, "snapshot_taken"] >= 1
 
 
+@pytest.mark.slow
 def test_snapshot_frequency_follows_snapshot_log_bytes() -> None:
     profile = msgspec.structs.replace(SNAPPY, snapshot_log_bytes=10_000)
     cluster, leader, (_, away) = elected(profile=profile)
@@ -63,6 +64,7 @@ def test_snapshot_frequency_follows_snapshot_log_bytes() -> None:
     assert all(least <= count <= most for counts in taken.values() for count in counts), taken
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("profile", [SNAPPY, SHORT])
 def test_size_of_the_in_memory_log_is_tracked_exactly(profile: Profile) -> None:
     cluster, leader, (other, away) = elected(profile=profile)

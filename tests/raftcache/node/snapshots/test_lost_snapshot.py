@@ -43,6 +43,7 @@ def needs(cluster: SimulatedCluster, name: str) -> int:
     return cluster.process(name).server.raft.state.needs_snapshot
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", thinned(range(1, 3)))
 def test_a_node_with_nothing_but_damaged_snapshots_gets_one_from_its_leader(seed: int) -> None:
     cluster, leader, (lost, _), found = with_lost_snapshots(seed)
@@ -65,6 +66,7 @@ def test_a_node_with_nothing_but_damaged_snapshots_gets_one_from_its_leader(seed
     caught_up(cluster)
 
 
+@pytest.mark.slow
 def test_node_without_its_snapshot_raises_an_alarm_and_refuses_local_reads() -> None:
     cluster, leader, (lost, _), _ = with_lost_snapshots()
     lose(cluster, lambda _, target, frame: target == lost and bool(frame.chunks))
@@ -88,6 +90,7 @@ def test_node_without_its_snapshot_raises_an_alarm_and_refuses_local_reads() -> 
     assert cluster.ask(lost, "status")["alarms"] == []
 
 
+@pytest.mark.slow
 def test_node_without_its_snapshot_counts_for_the_quorum_and_recovers() -> None:
     cluster, leader, (lost, other), _ = with_lost_snapshots()
     cluster.kill(other)
@@ -105,6 +108,7 @@ def test_node_without_its_snapshot_counts_for_the_quorum_and_recovers() -> None:
     caught_up(cluster)
 
 
+@pytest.mark.slow
 def test_node_still_requests_its_lost_snapshot_after_a_restart() -> None:
     cluster, leader, (lost, _), _ = with_lost_snapshots()
     lose(cluster, lambda _, target, frame: target == lost and bool(frame.chunks))
@@ -136,6 +140,7 @@ def test_leader_takes_a_new_snapshot_for_a_follower_that_lost_its_own() -> None:
     assert cluster.hosts[leader].snapshots() != []
 
 
+@pytest.mark.slow
 def test_snapshot_loss_on_all_nodes_prevents_elections_and_raises_alarms() -> None:
     cluster, leader, others, _ = with_lost_snapshots()
     for name in (leader, others[1]):

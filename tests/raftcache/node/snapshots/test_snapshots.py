@@ -195,6 +195,7 @@ def test_appends_and_heartbeats_do_not_begin_a_transfer_anew() -> None:
     assert elections(cluster) == before
 
 
+@pytest.mark.slow
 def test_slow_files_delay_neither_heartbeats_nor_clients() -> None:
     profile = msgspec.structs.replace(SNAPPY, job_us=(200_000, 400_000))
     cluster, leader, _, behind = left_behind(profile=profile)
@@ -211,6 +212,7 @@ def test_slow_files_delay_neither_heartbeats_nor_clients() -> None:
     assert elections(cluster) == before
 
 
+@pytest.mark.slow
 def test_snapshots_slower_than_the_writes_between_them_come_one_at_a_time() -> None:
     cluster, leader, _ = elected(profile=SLOW_FILES)
 
@@ -228,6 +230,7 @@ def test_snapshots_slower_than_the_writes_between_them_come_one_at_a_time() -> N
     caught_up(cluster)
 
 
+@pytest.mark.slow
 def test_a_node_that_catches_up_after_a_start_takes_no_snapshot_before() -> None:
     """Clients wait for it, and the snapshot would take a part of its time."""
     cluster, leader, _ = elected()
@@ -246,6 +249,7 @@ def test_a_node_that_catches_up_after_a_start_takes_no_snapshot_before() -> None
     assert all(stored.meta.last_included_index > 130 for stored in taken)
 
 
+@pytest.mark.slow
 def test_a_follower_that_is_down_costs_its_leader_bounded_memory_and_disk() -> None:
     profile = msgspec.structs.replace(SNAPPY, segment_bytes=4096, slice_bytes=16_384)
     cluster, leader, followers = elected(profile=profile)
@@ -269,6 +273,7 @@ def test_a_follower_that_is_down_costs_its_leader_bounded_memory_and_disk() -> N
     assert cluster.published[followers[0], "snapshot_installed"] >= 1
 
 
+@pytest.mark.slow
 def test_stalled_receiver_does_not_block_snapshots_on_the_leader() -> None:
     profile = msgspec.structs.replace(SNAPPY, held_bytes=2_000)
     cluster, leader, _, behind = left_behind(profile=profile)

@@ -27,11 +27,14 @@ from tests.support.simulated_nodes import (
     snapshot_size,
 )
 
+pytestmark = pytest.mark.sampled
+
 CHUNK_BYTES = 32
 WINDOW_BYTES = WINDOW_CHUNKS * CHUNK_BYTES
 SMALL_CHUNKS = msgspec.structs.replace(SNAPPY, chunk_bytes=CHUNK_BYTES)
 
 
+@pytest.mark.slow
 def test_snapshot_transfer_resumes_after_a_lost_chunk() -> None:
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     sent = count_snapshot_bytes(cluster)
@@ -52,6 +55,7 @@ def test_snapshot_transfer_resumes_after_a_lost_chunk() -> None:
     assert size < sent[leader, behind] <= size + 4 * WINDOW_BYTES
 
 
+@pytest.mark.slow
 def test_snapshot_transfer_resumes_after_a_partition() -> None:
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     sent = count_snapshot_bytes(cluster)
@@ -68,6 +72,7 @@ def test_snapshot_transfer_resumes_after_a_partition() -> None:
     assert sent[leader, behind] <= size + 2 * WINDOW_BYTES
 
 
+@pytest.mark.slow
 def test_new_leader_restarts_the_transfer_with_its_own_snapshot() -> None:
     cluster, leader, other, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     sent = count_snapshot_bytes(cluster)
@@ -172,6 +177,7 @@ def test_a_leader_whose_newest_snapshot_is_damaged_takes_another(seed: int) -> N
     assert not any("snapshot" in path for path in open_handles(disk))
 
 
+@pytest.mark.slow
 def test_truncated_snapshot_is_detected_while_it_is_sent() -> None:
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     sent = count_snapshot_bytes(cluster)
@@ -189,6 +195,7 @@ def test_truncated_snapshot_is_detected_while_it_is_sent() -> None:
     assert sent[leader, behind] < 4 * size
 
 
+@pytest.mark.slow
 def test_snapshot_replaced_during_a_transfer_is_not_reported_as_damaged() -> None:
     profile = msgspec.structs.replace(SMALL_CHUNKS, snapshots_kept=1)
     cluster, leader, _, behind = left_behind(profile=profile, writes=80)
@@ -235,6 +242,7 @@ def test_installs_leave_no_file_open() -> None:
         fill(cluster, leader, 40)
 
 
+@pytest.mark.slow
 def test_no_partial_snapshot_file_remains_after_catch_up() -> None:
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     sent = count_snapshot_bytes(cluster)
@@ -251,6 +259,7 @@ def test_no_partial_snapshot_file_remains_after_catch_up() -> None:
     assert not any(name.startswith("incoming-") for name in names)
 
 
+@pytest.mark.slow
 def test_a_lost_chunk_is_sent_again_without_waiting_for_silence() -> None:
     in_order = msgspec.structs.replace(SMALL_CHUNKS, delay_us=(500, 500))  # as over TCP
     cluster, leader, _, behind = left_behind(profile=in_order, writes=80)
@@ -274,6 +283,7 @@ def test_a_lost_chunk_is_sent_again_without_waiting_for_silence() -> None:
     assert max(pauses) < QUIET_TICKS_MAX * cluster.profile.tick_ms
 
 
+@pytest.mark.slow
 def test_slow_transfer_under_writes_needs_only_one_snapshot() -> None:
     profile = msgspec.structs.replace(
         SMALL_CHUNKS, chunk_bytes=512, job_us=(5_000, 15_000), held_bytes=2_000
@@ -297,6 +307,7 @@ def test_slow_transfer_under_writes_needs_only_one_snapshot() -> None:
     assert cluster.published[behind, "snapshot_installed"] == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("call", ["open", "read"])
 def test_a_checked_snapshot_that_can_not_be_read_for_a_moment_is_read_later(call: str) -> None:
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
@@ -312,6 +323,7 @@ def test_a_checked_snapshot_that_can_not_be_read_for_a_moment_is_read_later(call
     assert not any("snapshot" in path for path in open_handles(cluster.hosts[behind].disk))
 
 
+@pytest.mark.slow
 def test_a_checked_snapshot_that_stays_unreadable_ends_the_node() -> None:
     cluster, leader, _, behind = left_behind(profile=SMALL_CHUNKS, writes=80)
     process = cluster.start(behind)

@@ -256,6 +256,7 @@ def built(kind, *actions):
     return value
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("deep_trees")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("kind", a.COLLECTION_TYPES)
@@ -278,6 +279,7 @@ def test_actions_agree_with_a_model_also_after_reloading_the_pages(kind, seed):
             assert repr(getattr(everything, name)) == repr(items)  # -0.0 differs from 0.0
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("deep_trees")
 @pytest.mark.parametrize("room_bytes", [0, 2000])
 @pytest.mark.parametrize("kind", a.COLLECTION_TYPES)

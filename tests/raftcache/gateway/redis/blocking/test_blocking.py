@@ -111,6 +111,7 @@ class Pops:
         return reply
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("text", COMMANDS)
 def test_replies_are_those_of_redis(gateway, real_redis, protocol, text):
@@ -222,6 +223,7 @@ def test_a_move_wakes_the_next_waiter(gateway, real_redis):
     compare(gateway, real_redis, scenario, 3)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "write",
     [
@@ -261,6 +263,7 @@ def test_waiting_writes_nothing(endpoints, monkeypatch):
     assert not [request.fields for request in requests if request.writes]
 
 
+@pytest.mark.slow
 def test_many_keys_share_few_watches(gateway, wire):
     names = [f"{family}{number}" for family in ("job:", "j", "") for number in range(40)]
     with ExitStack() as stack:
@@ -322,6 +325,7 @@ def test_nothing_is_popped_for_a_client_that_has_left(gateway, wire, behind):
     assert wire.ask("KEYS", "*") == command("b")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("text", POPS)
 def test_elements_return_to_their_place_if_the_client_leaves(endpoints, wire, monkeypatch, text):
     run(wire, POPS[text])
@@ -337,6 +341,7 @@ def test_elements_return_to_their_place_if_the_client_leaves(endpoints, wire, mo
     assert not holds(endpoints)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reads", [False, True])
 def test_elements_are_held_until_the_socket_has_taken_their_reply(gateway, endpoints, wire, reads):
     for number in range(12):

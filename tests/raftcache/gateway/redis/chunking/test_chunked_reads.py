@@ -49,6 +49,7 @@ def test_a_search_counts_the_matches_of_all_chunks(cluster, chunks):
     assert any(chunk["more"] for chunk in chunks)
 
 
+@pytest.mark.slow
 def test_a_large_read_sees_one_revision_beside_a_writer(cluster):
     values = [bytes([number]) * MIB for number in range(20)]
     cluster.wire.ask("RPUSH", "a", *values)

@@ -13,6 +13,8 @@ from raftcache.store.collections.actions import Put
 from tests.support.redis_cluster import run
 from tests.support.redis_gateway import command
 
+pytestmark = pytest.mark.sampled
+
 PREFIX = b"redis/0/"
 PAGE_BYTES = 1_000
 NAMES = [b"key:%050d" % number for number in range(100)]
@@ -147,6 +149,7 @@ def test_xread_shows_all_streams_at_one_revision(cluster, blocks, streams, entri
     assert len(versions_in(reply)) in {streams * entries, (streams - 2) * entries}
 
 
+@pytest.mark.slow
 def test_mget_shows_one_revision(cluster):
     commit(cluster, setting(NAMES, b"version-0"))
     reads = before_each_read(

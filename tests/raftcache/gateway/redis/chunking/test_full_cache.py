@@ -32,6 +32,7 @@ def write(text, eviction, database=0, setting="split"):
         return reply, cluster.names
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("text", "eviction"),
     [(MSET, "allkeys-lru"), (set_many(0), "allkeys-lfu"), (set_many(KEYS), "volatile-lru")],
@@ -55,6 +56,7 @@ REFUSED = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("case", REFUSED)
 def test_other_writes_change_nothing(case):
     reply, names = write(*REFUSED[case])

@@ -14,6 +14,8 @@ from tests.support.memory_node import MemoryNode
 from tests.support.redis_gateway import RedisGateway, intercept_requests
 from tests.support.waiting import BOUND_S
 
+pytestmark = pytest.mark.slow
+
 MIB = 1024 * 1024
 MANY = 2 * ELEMENTS_MAX + 7
 NAMES = [b"%06d" % number for number in range(MANY)]

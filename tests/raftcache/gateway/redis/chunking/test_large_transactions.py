@@ -75,6 +75,7 @@ def test_transaction_that_the_store_has_aborted_runs_again(cluster):
     assert cluster.wire.read() == b"*2\r\n:3000\r\n:1\r\n"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("step", ["begin", "execute", "commit"])
 def test_step_whose_reply_is_lost_is_applied_once(cluster, step):
     seen = set()
@@ -108,6 +109,7 @@ def test_old_nodes_get_one_request_if_possible_and_otherwise_the_error_names_the
     assert cluster.wire.read() == b":10000\r\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("removal", "reply", "left"),
     [
@@ -130,6 +132,7 @@ def test_large_removal_takes_one_revision(cluster, removal, reply, left, in_mult
     assert cluster.store.ask("ping")["store_rev"] == before + 1
 
 
+@pytest.mark.slow
 def test_short_transaction_with_a_large_removal_keeps_its_place_in_a_pipeline(cluster):
     cluster.wire.send(large_zadd(11_000))
     cluster.wire.read()
@@ -167,6 +170,7 @@ def test_abandoned_transaction_commits_unless_it_returns_data(cluster, last, nam
     assert cluster.names == names
 
 
+@pytest.mark.slow
 def test_transaction_lists_and_flushes_more_keys_than_one_request(cluster):
     assert cluster.wire.ask("MSET", *(n // 2 for n in range(22_000))) == OK
 

@@ -15,6 +15,8 @@ from raftcache.limits import GROUP_OPS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
 from tests.support.waiting import BOUND_S, async_wait_until, wait_until
 
+pytestmark = pytest.mark.slow
+
 pytest_plugins = ["orchestrator.testing"]
 
 MIB = 1024 * 1024

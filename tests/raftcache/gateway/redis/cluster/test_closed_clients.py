@@ -12,6 +12,8 @@ from raftcache.gateway.redis.execution import multi_exec
 from tests.support.redis_cluster import JOBS, mentions, read, run, send
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.sampled
+
 REMOVALS = [
     "DEL z",
     "ZPOPMIN z 2000",
@@ -62,6 +64,7 @@ def _every_wait_is_long(monkeypatch):
     monkeypatch.setattr(backend, "LEFT_MS", -1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", [0, JOBS])
 @pytest.mark.parametrize("text", REMOVALS + LARGE_REMOVALS, ids=lambda text: text[:16])
 def test_client_that_closes_its_side_at_once_is_served(cluster, monkeypatch, database, text):
@@ -107,6 +110,7 @@ def test_transaction_reserves_other_databases_before_it_is_planned(cluster, monk
     assert is_reserved == [True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", [0, JOBS])
 @pytest.mark.parametrize("text", REMOVALS + LARGE_REMOVALS, ids=lambda text: text[:16])
 def test_a_stopping_gateway_serves_a_client_that_still_waits(cluster, monkeypatch, database, text):

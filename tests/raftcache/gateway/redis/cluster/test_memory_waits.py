@@ -60,6 +60,7 @@ def kinds(cluster):
     return [request["job_write"] for request in cluster.writes if "job_write" in request]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", WRITES)
 def test_every_form_of_a_workers_write_waits(cluster, wire, form):
     run(wire, "LPOP queue")
@@ -74,6 +75,7 @@ def test_every_form_of_a_workers_write_waits(cluster, wire, form):
     assert wire.ask("LLEN", "log") == b":%d\r\n" % count
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", WRITES)
 def test_every_form_of_a_producers_write_is_refused(cluster, wire, form):
     refuse_lines(cluster)
@@ -82,6 +84,7 @@ def test_every_form_of_a_producers_write_is_refused(cluster, wire, form):
     assert "worker" not in kinds(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", WRITES)
 def test_a_waiting_write_does_not_keep_others_from_freeing_memory(cluster, wire, form):
     run(wire, "LPOP queue; RPUSH log old")
@@ -104,6 +107,7 @@ def test_the_commands_before_a_waiting_write_are_executed(cluster, wire, pipelin
     wait_until(lambda: other.ask("EXISTS", "old") != ONE, "the pipeline has freed memory")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("earlier", "write"),
     [
@@ -157,6 +161,7 @@ def test_a_job_that_a_running_job_sends_on_another_connection_waits(cluster, wir
     assert wire.read() == ONE
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("earlier", "write"),
     [
@@ -228,6 +233,7 @@ def test_a_script_in_a_cache_database_is_not_taken_for_a_worker(cluster, wire):
     assert kinds(cluster)[0] == "new_job"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("sender", ['"id": "unknown", "retries": 1', '"parent_id": "unknown"'])
 @pytest.mark.parametrize(("earlier", "kind"), [("PING", "new_job"), (RECORD_TASK, "delayed_job")])
 def test_a_job_from_a_job_at_another_gateway_waits(cluster, wire, sender, earlier, kind):
@@ -252,6 +258,7 @@ def test_a_worker_is_recognized_by_a_long_transaction(cluster, wire):
     assert kinds(cluster)[0] == "worker"
 
 
+@pytest.mark.slow
 def test_a_move_into_a_schedule_leaves_the_reserve_to_the_scheduler_at_first(cluster, wire):
     use_up_reserve(cluster)
     send(wire, "ZADD huey.schedule.shop 1 task")
@@ -272,6 +279,7 @@ def test_only_the_first_push_after_taking_a_due_job_waits(cluster, wire):
     assert wire.ask("LPUSH", "queue", "new").startswith(b"-OOM")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("push", ["RPUSH log line", f"{PUSH_SCRIPT} 1", "MULTI; RPUSH log x; EXEC"])
 @pytest.mark.parametrize(
     "removal",
@@ -342,6 +350,7 @@ def lose_reply_and_majority(cluster):
     cluster.pass_deadlines(5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", INCREMENTS)
 @pytest.mark.parametrize("fault", [lose_request, lose_majority, lose_reply_and_majority])
 def test_a_waiting_write_is_applied_once_after_a_fault(cluster, wire, form, fault):

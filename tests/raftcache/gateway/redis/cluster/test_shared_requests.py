@@ -140,6 +140,7 @@ def transaction(prefix, count):
     return f"MULTI; {mset(prefix, count)}; EXEC"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bulk_call", [mset, transaction])
 @pytest.mark.parametrize("count", [BATCH_OPS_MAX // 2, BATCH_OPS_MAX, GROUP_OPS_MAX + 1])
 def test_bulk_calls_and_other_writes_leave_each_other_sequence_numbers(

@@ -9,6 +9,8 @@ from raftcache.store.collections.actions import ELEMENTS_MAX
 from tests.support.redis_gateway import intercept_requests
 from tests.support.waiting import BOUND_S
 
+pytestmark = pytest.mark.slow
+
 NAMES = [b"%06d" % number for number in range(2 * ELEMENTS_MAX + 7)]
 SETS = {"all": NAMES, "thirds": NAMES[::3], "sparse": [*NAMES[::70], b"x"], "few": NAMES[::9000]}
 
@@ -24,7 +26,6 @@ def fill(client):
         client.sadd(name, *members)
 
 
-@pytest.mark.slow
 def test_large_sets_get_the_replies_of_redis(r, real_redis):
     def replies(client):
         fill(client)

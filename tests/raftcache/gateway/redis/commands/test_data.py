@@ -25,6 +25,8 @@ from tests.support.paths import ROOT
 from tests.support.redis_gateway import intercept_requests
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.sampled
+
 MIB = 1024 * 1024
 OK = b"+OK\r\n"
 QUEUED = b"+QUEUED\r\n"
@@ -120,6 +122,7 @@ def test_flushing_keeps_a_native_lock_inside_the_database(wire, native, count):
         assert database.lock("0").locked()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("both_ways")
 def test_commands_work_with_more_keys_than_fit_into_a_request(r):
     values = numbered(GROUP_OPS_MAX + 1)
@@ -193,6 +196,7 @@ def test_mset_of_many_keys_is_atomic_for_readers(r):
         writing.result()
 
 
+@pytest.mark.slow
 def test_msetnx_is_atomic_up_to_its_limit_and_refused_beyond(r, monkeypatch):
     monkeypatch.setattr(atomic, "TRANSACTION_KEYS_MAX", 6_000)
     with pytest.raises(redis.ResponseError, match="at most 6000 keys"):
@@ -204,6 +208,7 @@ def test_msetnx_is_atomic_up_to_its_limit_and_refused_beyond(r, monkeypatch):
     assert r.msetnx(numbered(6_000))
 
 
+@pytest.mark.slow
 def test_keys_and_flushdb_of_a_large_database_work_inside_a_transaction(r, native, monkeypatch):
     native.set_many(numbered(10_001, b"redis/0/"))
     names = [*numbered(10_001, b"")]
@@ -433,6 +438,7 @@ def test_a_command_in_parts_says_what_it_has_done(
     assert wire.ask_all([["MULTI"], ["EXEC"]])[1] == (b"*-1\r\n" if name == "WATCH" else b"*0\r\n")
 
 
+@pytest.mark.slow
 def test_keys_of_a_large_database_handles_errors_between_parts(r, native, fail):
     native.set_many(numbered(10_001, b"redis/0/"))
 

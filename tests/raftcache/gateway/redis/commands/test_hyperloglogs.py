@@ -49,6 +49,7 @@ def dense_with(*ranks):
     return DENSE + bits.to_bytes(3, "little") * 4_096
 
 
+@pytest.mark.slow
 def test_a_value_becomes_dense_at_the_same_element_as_in_redis(compare):
     compare(["PFADD", "k", *range(1_600)], ["EXPIREAT", "k", 2**32])
 
@@ -73,6 +74,7 @@ def test_neighboring_registers_are_joined_as_in_redis(compare, seed):
         compare(["SET", "source", source], ["PFMERGE", "k", "source"], ["GET", "k"])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("count", [0, 100, 5_000])
 def test_values_move_between_redis_and_the_gateway(wire, theirs, compare, count):
     for source, target in [(wire, theirs), (theirs, wire)]:
@@ -104,6 +106,7 @@ ODD_VALUES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ODD_VALUES)
 def test_odd_and_damaged_values_get_the_replies_of_redis(compare, name):
     texts = ["PFCOUNT k", "PFCOUNT k k", "PFADD k", "PFADD k a", "PFMERGE k", "PFMERGE new k"]
@@ -139,6 +142,7 @@ def test_a_read_only_script_can_count_but_not_add(wire):
     assert b"not allowed" in wire.ask("EVAL_RO", "return redis.call('pfadd', 'k', 'a')", 0)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("count", "size"), [(1, 1), (50, DENSE_BYTES)])
 def test_a_commit_has_the_changed_register_or_the_final_value(cluster, count, size):
     cluster.wire.ask("SET", "k", dense_with(0, 0, 0, 0), "EX", 100)
@@ -160,6 +164,7 @@ def test_a_full_cache_refuses_growth_and_still_counts(cluster):
     assert run(cluster.wire, "PFADD k a; PFCOUNT k") == [b":0\r\n", b":1\r\n"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [DENSE_BYTES - 1, DENSE_BYTES])
 def test_a_dense_value_must_fit_into_the_limit_for_values(limit):
     with Cluster(value_bytes=limit) as cluster:
@@ -170,6 +175,7 @@ def test_a_dense_value_must_fit_into_the_limit_for_values(limit):
     assert count == (b":1\r\n" if limit < DENSE_BYTES else b":2\r\n")
 
 
+@pytest.mark.slow
 def test_concurrent_additions_through_two_gateways_lose_no_element(gateway, wire, theirs):
     def add(url, start):
         with redis.from_url(url, socket_timeout=BOUND_S) as client:

@@ -29,6 +29,7 @@ def assert_is_a_miss(r, key):
     assert r.pipeline().get(key).delete(key).incr("a").execute() == [None, 0, 2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("r", [6], indirect=True)
 def test_a_key_of_2_kib_works(r):
     key, other = b"k" * 2_048, b"o" * 2_048
@@ -39,6 +40,7 @@ def test_a_key_of_2_kib_works(r):
     assert r.mget(key, other) == [b"2", b"3"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("r", [6], indirect=True)
 @pytest.mark.parametrize("length", [2_296, 100_000])
 def test_a_key_that_is_too_long_is_a_miss(r, length):

@@ -22,6 +22,7 @@ def r(gateway, wire):
         yield client
 
 
+@pytest.mark.slow
 def test_random_pops_return_each_member_once_also_in_scripts_and_transactions(r):
     members = NAMES[:300]
     r.sadd("set", *members)
@@ -44,6 +45,7 @@ def test_random_members_come_with_their_scores(r):
     assert [*map(int, lines[2::4])] == [*map(int, lines[4::4])]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "command",
     [

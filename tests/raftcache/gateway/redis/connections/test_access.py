@@ -35,6 +35,7 @@ def test_an_address_outside_loopback_needs_tls():
         settings.check()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("user", ["", "web"])
 def test_redis_py_connects_with_a_url(secured, certificate, protocol, user):

@@ -156,6 +156,7 @@ def test_redis_cli_and_redis_benchmark_work_without_warnings(gateway):
     assert run("redis-cli", "GET", "piped") == b"900\n"
 
 
+@pytest.mark.slow
 def test_each_connection_sees_its_pipeline_take_effect_in_order(gateway):
     def run(key):
         steps = [("INCR", key)] * 600 + [("GET", key), ("PING",), ("GETSET", key, 0), ("GET",)]

@@ -25,6 +25,7 @@ def metric(gateway, name):
     return float(dict(line.rsplit(" ", 1) for line in lines)[f"raftcache_redis_{name}"])
 
 
+@pytest.mark.slow
 def test_a_value_above_the_limit_is_refused_before_it_is_sent(gateway):
     with gateway.wire() as wire:
         assert wire.ask("SET", "large", bytes(MIB)) == OK

@@ -44,6 +44,7 @@ def random_commands(chance):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_commands_of_any_kind_share_commits(wire, commits, real_redis, seed):
     chance = random.Random(seed)

@@ -51,6 +51,7 @@ def transcript(port, protocol, text):
         return b"".join(iter(lambda: wire.socket.recv(MIB), b""))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("text", CONVERSATIONS)
 def test_replies_are_those_of_redis(gateway, real_redis, protocol, text):
@@ -98,6 +99,7 @@ def test_a_subscription_gets_exactly_the_messages_between_its_commands(gateway, 
             assert b"unsubscribe" in subscriber.read()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_redis_py_gets_results_as_celery_publishes_them(gateway, protocol):
     result = bytes(range(256)) * (MIB // 256)
@@ -127,6 +129,7 @@ def test_subscriptions_are_listed_until_their_client_leaves(gateway, wire):
     wait_until(lambda: b"pubsub_channels:0\r\npubsub_patterns:0\r\n" in wire.ask("INFO", "stats"))
 
 
+@pytest.mark.slow
 def test_a_subscriber_that_does_not_read_is_closed_and_others_go_on(gateway, wire):
     with subscribed(gateway, "a") as slow, subscribed(gateway, "a") as fast:
         for _ in range(100):
@@ -165,6 +168,7 @@ def test_a_gap_closes_subscribers_and_new_ones_work(endpoints, monkeypatch):
             assert subscriber.read() == message(b"a", b"1")
 
 
+@pytest.mark.slow
 def test_many_subscribers_get_every_message_and_a_stop_closes_them(endpoints):
     with ExitStack() as stack:
         with RedisGateway(endpoints) as gateway, gateway.wire() as wire:

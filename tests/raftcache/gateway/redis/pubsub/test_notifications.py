@@ -44,6 +44,7 @@ def is_watch(request):
     return request["op"] == "watch"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize(
     "subscription",
@@ -87,6 +88,7 @@ def test_config_set_replies_like_redis_and_disables_nothing(wire, real_redis, fl
     assert wire.ask("CONFIG", "GET", "notify-keyspace-events").endswith(b"\r\nAKE\r\n")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("commands", "events"),
     [
@@ -123,6 +125,7 @@ def test_native_writes_count_only_within_a_database(gateway, endpoints):
         assert received(subscriber) == [event("set", "a", 3), event("set", "b", 4)]
 
 
+@pytest.mark.slow
 def test_a_subscription_gets_exactly_the_changes_between_its_commands(gateway, endpoints, wire):
     with RedisGateway(endpoints) as other, subscribe(other.wire(), "news") as subscriber:
         for database in [*range(16)] * 2:
@@ -146,6 +149,7 @@ def test_a_general_pattern_neither_gets_nor_requests_notifications(cluster):
     assert "notify" not in [*filter(is_watch, cluster.node.requests)][-1]
 
 
+@pytest.mark.slow
 def test_a_transaction_beyond_the_history_reports_every_key(gateway, wire):
     keys = [f"key{number:05}" for number in range(12_000)]
     sets = [("SET", key, 1) for key in keys]
@@ -156,6 +160,7 @@ def test_a_transaction_beyond_the_history_reports_every_key(gateway, wire):
         assert received(subscriber) == expected
 
 
+@pytest.mark.slow
 def test_large_values_do_not_displace_notifications(cluster):
     subscriber = subscribe(cluster.connect())
     cluster.delay(is_watch)

@@ -8,6 +8,8 @@ from raftcache.gateway.redis.execution import flush
 from tests.support.redis_gateway import command, intercept_requests
 from tests.support.waiting import BOUND_S, async_wait_until
 
+pytestmark = pytest.mark.slow
+
 HEARTBEAT = ("EVAL", "return redis.call('zadd', 'heartbeats', 1, 'worker')", 0)
 
 

@@ -23,6 +23,8 @@ from ..comparison import Comparison
 from ..random_collections import FORMS_BY_TYPE, RandomCollections
 from .calls import CALL_ALL
 
+pytestmark = pytest.mark.slow
+
 SIZE = 3_000
 FORMS = [
     *("LPUSH {l} {m}", "RPUSH {l} {m} {m}", "LPOP {l} {c}", "RPOP {l} {c}", "LINDEX {l} {r}"),
@@ -234,7 +236,6 @@ def test_a_script_publishes_with_its_commit(gateway, wire):
         assert [subscriber.read()[-3:] for _ in range(2)] == [b"a\r\n", b"b\r\n"]
 
 
-@pytest.mark.slow
 def test_a_script_adds_more_elements_one_by_one_than_a_commit_has_operations(wire):
     """This is how Dramatiq requeues the messages of a dead worker."""
     count = max(GROUP_OPS_MAX, ELEMENTS_MAX) + 1

@@ -11,6 +11,8 @@ from tests.support.redis_gateway import command
 
 from .calls import array, script
 
+pytestmark = pytest.mark.slow
+
 A = b"redis/0/a"
 SET_A = {"op": "set", "key": A, "value": b"3"}
 SET_B = {"op": "set", "key": b"redis/0/b", "value": b"3"}

@@ -10,6 +10,8 @@ from tests.support.redis_gateway import command
 
 from .calls import array, script
 
+pytestmark = pytest.mark.slow
+
 ONE = array(b":1")
 FAULTS = {
     "timeout": refusal("timeout", "unknown", retry_after_ms=10**8),

@@ -13,6 +13,8 @@ from tests.support.redis_cluster import Cluster, operations_in
 from . import general_paths
 from .calls import script
 
+pytestmark = pytest.mark.slow
+
 IDS = [f"{random.Random(number).getrandbits(128):032x}" for number in range(3_000)]
 FEW = IDS[:30]
 JOBS = [["SET", f"job:{name}", name] for name in FEW[::2]]

@@ -10,6 +10,8 @@ from raftcache.gateway.redis.scripts.sandbox import key_templates, runs
 from raftcache.gateway.redis.scripts.sandbox.key_templates import KeyTemplates
 from raftcache.limits import KEY_BYTES_MAX
 
+pytestmark = pytest.mark.slow
+
 PREFIX = b"redis/0/"
 IDS = [b"%032x" % random.Random(number).getrandbits(128) for number in range(3_000)]
 

@@ -19,6 +19,8 @@ from tests.support.waiting import wait_until
 
 from .calls import array, script
 
+pytestmark = pytest.mark.slow
+
 LONG = f"for n = 0, {SMALL_CALLS} do redis.call('exists', 'none') end "
 """Lua code that makes a script exceed the number of commands allowed in an optimistic run."""
 INCREMENT = "return redis.call('incr', 'a')"
@@ -83,7 +85,6 @@ def test_a_large_transaction_with_a_script_checks_its_watches(cluster, changed):
     assert ("a" in cluster.names) == (changed == "other")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "call",
     [

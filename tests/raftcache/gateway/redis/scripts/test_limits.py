@@ -16,6 +16,8 @@ from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_gateway import RedisGateway, command
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 STOPPED = b"-ERR the script was stopped, and has changed nothing: "
 WAITING = "for n = 9e8, 1e8, -1 do redis.call('get', 'never' .. n) end"
 
@@ -284,7 +286,6 @@ def test_a_script_leaves_nothing_for_the_next(wire, change):
     assert wire.ask("EVAL", state, 0) == before
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "loop",
     [

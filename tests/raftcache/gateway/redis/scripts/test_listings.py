@@ -17,6 +17,8 @@ from raftcache.limits import GROUP_OPS_MAX, HOLD_MS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
 from tests.support.waiting import BOUND_S
 
+pytestmark = pytest.mark.slow
+
 COUNTS = ["#redis.call('keys', 'k*')", "#redis.call('scan', 0)[2]", "redis.call('dbsize')"]
 BY_SCAN = """
     local cursor, count = '0', 0
@@ -117,7 +119,6 @@ def test_a_script_deletes_5000_keys_beside_a_new_one(endpoints, wire, before_com
     assert wire.ask("DBSIZE") == b":0\r\n"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("script", [BY_KEYS, BY_SCAN])
 def test_a_script_deletes_more_keys_than_a_request_can(wire, script):
     fill(wire, GROUP_OPS_MAX + 1)
@@ -206,7 +207,6 @@ def expiring(monkeypatch):
     monkeypatch.setattr(scheduler, "commit_group", wait_for_expiry)
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("expiring")
 @pytest.mark.parametrize(
     "script",

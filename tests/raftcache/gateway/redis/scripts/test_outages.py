@@ -21,6 +21,8 @@ from tests.support.waiting import BOUND_S, wait_until
 
 from .calls import array, script
 
+pytestmark = pytest.mark.slow
+
 MANY = 6
 """This many timeouts would make a script fail if there were no outage."""
 

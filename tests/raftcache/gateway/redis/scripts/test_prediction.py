@@ -15,6 +15,8 @@ from tests.support.redis_gateway import command
 
 from .calls import array, script
 
+pytestmark = pytest.mark.slow
+
 INCREMENT = {"op": "incr", "key": b"redis/0/a"}
 
 

@@ -12,6 +12,8 @@ from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_cluster import is_write, mentions
 from tests.support.redis_gateway import RedisGateway, Wire, command
 
+pytestmark = pytest.mark.slow
+
 IDS = [f"{random.Random(number).getrandbits(63)}" for number in range(3_000)]
 USED = IDS[:200]
 HALF_MISSING = [name if int(name) % 2 else name[::-1] for name in USED]
@@ -136,7 +138,6 @@ def compare_with_redis(cluster, real_redis, fill, sent):
     assert not any(reply.startswith(b"-") for reply in replies)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("case", CASES)
 def test_scattered_keys_need_few_round_trips(cluster, real_redis, reads, case):
     fill, call = CASES[case]
@@ -183,7 +184,6 @@ def test_elements_among_the_arguments_need_no_reconnaissance(cluster, reads):
     assert len(reads) / runs_in(cluster) <= 5
 
 
-@pytest.mark.slow
 def test_a_chain_within_a_collection_is_fetched_in_bulk(cluster, reads):
     links = zip(IDS, [name.ljust(2_000) for name in IDS[1:]], strict=False)
     cluster.wire.ask_all([["HSET", "large", *link] for link in links])
@@ -253,7 +253,6 @@ def test_a_real_error_keeps_only_the_earlier_writes(cluster):
     assert cluster.wire.ask("GET", "n") == b"$3\r\n100\r\n"
 
 
-@pytest.mark.slow
 def test_a_real_endless_loop_is_still_stopped(cluster):
     cluster.wire.ask_all(STRINGS)
 

@@ -101,6 +101,7 @@ def test_keys_that_patterns_predict_start_no_reconnaissance(process):
     assert process.fork_count == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("counts", [False, True], ids=["one wrong key", "many wrong keys"])
 def test_reconnaissance_becomes_rare_while_each_key_depends_on_the_last_value(process, counts):
     def script(call):
@@ -113,6 +114,7 @@ def test_reconnaissance_becomes_rare_while_each_key_depends_on_the_last_value(pr
     assert process.fork_count <= 8
 
 
+@pytest.mark.slow
 def test_a_long_loop_is_covered_by_several_runs(process, monkeypatch):
     monkeypatch.setattr(reconnaissance, "FINDINGS_MAX", 100 - MISSES_MIN)
 

@@ -31,6 +31,7 @@ def real(real_redis):
         yield connection
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("protocol", "before"),
     [(2, []), (3, [["SET", "a", 5], ["SET", "b", "text", "EXAT", 9 * 10**9]])],
@@ -111,6 +112,7 @@ SEQUENCES = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", SEQUENCES)
 def test_commands_for_scripts_have_the_replies_of_redis(wire, real, name):
     sent = [*SEQUENCES[name], *STATE]
@@ -193,6 +195,7 @@ def count_on(wires, arguments, times):
         return sorted(count for counts in threads.map(send, wires) for count in counts)
 
 
+@pytest.mark.slow
 def test_50_connections_on_one_key_of_a_rate_limiter_never_conflict(cluster):
     replies = cluster.record_replies(is_write)
 
@@ -299,6 +302,7 @@ def test_a_script_logs_at_most_ten_lines(wire, caplog):
     assert caplog.messages == [f"a script logs 'a\\n {n}'" for n in range(1, 11)]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", ["EVAL", "EVAL_RO"])
 @pytest.mark.parametrize("section", ["", ", 'server'", ", 'keyspace'", ", 'none'"])
 def test_a_script_can_call_info(wire, real, name, section):

@@ -13,6 +13,8 @@ from tests.support.redis_cluster import (
 )
 from tests.support.redis_gateway import Wire, command, intercept_requests
 
+pytestmark = pytest.mark.slow
+
 COUNT = "return redis.call('incr', KEYS[1])"
 SWAP = "return redis.call('getset', KEYS[1], redis.call('get', KEYS[2]) or 7)"
 EACH = "local n = 0 for _, k in ipairs({}) do n = n + redis.call({}) end return n"

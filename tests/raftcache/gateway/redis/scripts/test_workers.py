@@ -43,6 +43,7 @@ def test_no_process_is_started_for_a_script_that_arrives_during_or_after_the_clo
     asyncio.run(main())
 
 
+@pytest.mark.slow
 def test_close_waits_for_the_process_of_a_script_that_was_cancelled_twice():
     async def main():
         workers, called = Workers(), asyncio.Event()
@@ -77,6 +78,7 @@ async def started():
         await workers.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_unread", [False, True], ids=["before a reply", "with a reply unread"])
 def test_a_script_whose_process_is_killed_during_a_command_is_stopped(is_unread):
     async def main():
@@ -97,6 +99,7 @@ def test_a_script_whose_process_is_killed_during_a_command_is_stopped(is_unread)
     asyncio.run(main())
 
 
+@pytest.mark.slow
 def test_a_process_ends_quietly_if_the_gateway_dies_with_a_message_unread(capfd):
     async def main():
         async with started() as (_, worker):
@@ -122,6 +125,7 @@ def test_a_process_starts_without_memfd_create(monkeypatch):
     assert asyncio.run(main()).replies == [[7]]
 
 
+@pytest.mark.slow
 def test_a_process_gets_neither_the_secrets_nor_the_sockets_of_the_gateway(monkeypatch):
     async def main():
         async with started() as (_, worker):
@@ -137,6 +141,7 @@ def test_a_process_gets_neither_the_secrets_nor_the_sockets_of_the_gateway(monke
         asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command_line", "cause"),
     [
@@ -169,6 +174,7 @@ def adopted_orphans():
     set_child_subreaper(0, 0, 0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("adopted_orphans")
 @pytest.mark.parametrize("killer", ["gateway", "kernel"])
 def test_a_killed_process_leaves_no_reconnaissance_run_behind(monkeypatch, killer):
