@@ -10,6 +10,7 @@ from tests.support.programs import program
 from .scripts import run_benchmark
 
 
+@pytest.mark.slow
 def test_each_policy_misses_each_key_once_if_all_keys_fit(tmp_path):
     program("redis-server", "system")
     trace = tmp_path / "loop.xz"

@@ -69,6 +69,7 @@ def piped(target, *arguments, data=b""):
     return subprocess.run(command, input=data, env=environment, capture_output=True, check=True)
 
 
+@pytest.mark.sampled
 @pytest.mark.feature("backup")
 @pytest.mark.parametrize(
     ("target", "name"), [("local", "keys.jsonl"), ("remote", "keys.CSV")], indirect=["target"]

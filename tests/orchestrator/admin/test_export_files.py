@@ -29,6 +29,7 @@ def read(data, encoding=None):
     ]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", FORMATS)
 @given(rows=ROWS)
 @example(rows=AWKWARD)
@@ -38,6 +39,7 @@ def test_exported_rows_are_read_back_unchanged(kind, rows):
     ]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("separator", ",;\t")
 @given(rows=ROWS)
 @example(rows=AWKWARD)

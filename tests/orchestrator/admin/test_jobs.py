@@ -175,6 +175,7 @@ def test_a_queue_in_use_gets_no_failed_jobs_and_needs_no_history(start, monkeypa
     assert target.mail.stats() == QueueStats(0, 0, 0)
 
 
+@pytest.mark.slow
 def test_jobs_are_complete_if_their_errors_do_not_fit_in_a_page(start):
     source = start()
     rows = earlier_export(1_000)

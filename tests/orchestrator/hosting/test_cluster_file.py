@@ -112,7 +112,7 @@ def test_quotes_around_a_number_or_boolean_are_ignored() -> None:
     assert parse_spec(text).spec == Spec(nodes=5, base_port=8000, chaos_enabled=True, cluster="123")
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(("text", "expected"), REFUSALS, ids=[str(e)[:60] for _, e in REFUSALS])
 def test_error_names_position_and_remedy(text: str | bytes, expected: str) -> None:
     assert refusal(text) == f"cluster.yaml:{expected}"

@@ -177,6 +177,7 @@ def test_the_owner_of_a_taken_port_is_named() -> None:
     assert is_free("127.0.0.1", port)
 
 
+@pytest.mark.slow
 def test_a_port_from_which_somebody_is_connected_has_no_owner_to_end() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         with socket.create_connection(server.getsockname()) as connection:

@@ -60,7 +60,7 @@ def _small_pages(monkeypatch):
     monkeypatch.setattr(clearing, "PAGE_KEYS", 4)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", ["small flush", "large flush", "no flush", "first release"])
 def test_only_bound_and_pinned_keys_and_those_of_delays_stay(client, node, nodes, monkeypatch):
     node.has_flushes = nodes in ("small flush", "large flush")

@@ -39,7 +39,7 @@ def test_every_operation_has_a_case():
     assert {*map(type, REFUSED + ACCEPTED)} == {*get_args(Operation)}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_calls_on_strings_name_the_type_and_the_others_work(client, fill):
     for name in ACTIONS:
         fill(b"k", name)

@@ -62,6 +62,7 @@ def test_values_go_through_the_codec_and_back(kind, codec, value, stored):
         assert client.range("").items[0].value == value
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("value", "message"),
     [
@@ -195,6 +196,7 @@ def test_the_client_needs_nothing_heavy_to_be_imported():
     assert not imported_with("raftcache.client") & set(heavy)
 
 
+@pytest.mark.slow
 def test_nodes_do_not_import_the_client():
     assert "raftcache.client" not in imported_with("raftcache.node.main")
 

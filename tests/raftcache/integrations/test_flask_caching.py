@@ -13,6 +13,7 @@ from raftcache.integrations.flask_caching import RaftCache
 from .backends import flask_cache
 
 
+@pytest.mark.slow
 def test_a_flask_application_caches_objects_in_the_cluster(node):
     app = flask.Flask(__name__)
     app.config["CACHE_TYPE"] = "raftcache.integrations.flask_caching.RaftCache"

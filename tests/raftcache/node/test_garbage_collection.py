@@ -5,6 +5,8 @@ import subprocess
 import sys
 from unittest.mock import patch
 
+import pytest
+
 from raftcache.node.garbage_collection import (
     NEW_KEYS_MAX,
     OLD_MS,
@@ -17,6 +19,7 @@ from raftcache.node.garbage_collection import (
 from tests.support.simulated_nodes import elected, elections
 
 
+@pytest.mark.slow
 def test_resumed_follower_reads_heartbeats_before_it_ticks() -> None:
     for pause_ms in (200, 1_000, 10_000):
         cluster, leader, (follower, _) = elected()

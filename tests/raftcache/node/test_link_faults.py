@@ -117,6 +117,7 @@ def test_an_answer_that_is_lost_leaves_the_outcome_unknown_and_the_change_is_mad
     assert counter(cluster, leader) == b"1"
 
 
+@pytest.mark.slow
 def test_without_votes_there_is_no_leader_until_the_heal() -> None:
     cluster, leader, others = linked()
     lost = {"types": ["RequestVoteResponse"]}

@@ -73,6 +73,7 @@ def test_node_rejoins_with_a_new_incarnation_after_each_disk_loss() -> None:
     assert f"{other}#1" in found
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("checks", [0, 12])
 def test_state_divergence_is_detected_after_any_number_of_passed_checks(
     checks: int, monkeypatch: pytest.MonkeyPatch
@@ -123,6 +124,7 @@ def test_commit_event_is_published_only_when_the_commit_index_changes() -> None:
         assert {name: cluster.published[name, "commit"] for name in cluster.names} == told
 
 
+@pytest.mark.slow
 def test_steady_writes_publish_few_commits() -> None:
     """Each is sent to every subscriber, which takes time from the writes."""
     cluster, leader, _ = elected()

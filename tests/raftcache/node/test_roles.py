@@ -96,7 +96,7 @@ def test_a_credential_allows_exactly_the_operations_of_its_role(role, encode):
         assert is_allowed(cluster, follower, role, encode(REQUESTS[op])), op
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("encode", ENCODINGS, ids=["json", "msgpack"])
 @pytest.mark.parametrize("op", OPERATION_WIRES)
 def test_the_role_read_cannot_write_in_a_batch_or_with_options(op, encode):
@@ -122,6 +122,7 @@ def test_the_role_read_cannot_write_in_a_batch_or_with_options(op, encode):
             assert is_allowed(cluster, leader, "read", encode(request)) == (op in READING), request
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("client_role", "socket", "role"),
     [

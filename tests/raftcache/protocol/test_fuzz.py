@@ -130,6 +130,7 @@ MAPS = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(st.binary() | MAPS.map(msgspec.msgpack.encode) | MAPS.map(msgspec.json.encode))
 def test_any_bytes_and_any_maps_are_requests_or_refused(frame: bytes) -> None:
     check(StateMachine(), frame)

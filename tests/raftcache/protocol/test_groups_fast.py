@@ -83,7 +83,7 @@ def test_common_operations_and_conditions_use_the_fast_path():
     assert plain_condition(msgspec.msgpack.encode(CONDITION))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("op", PLAIN, ids=lambda op: op["op"])
 def test_each_field_may_be_missing_or_have_any_value(op):
     for name in ("op", "unknown", *NESTED_WIRES[op["op"]].__struct_fields__):

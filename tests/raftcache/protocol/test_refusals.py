@@ -371,7 +371,7 @@ def example_of(op):
     return next(example.request for example in examples() if example.op == op)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("op", OPERATIONS)
 def test_the_refusal_of_each_field_states_its_rule(op):
     for field in msgspec.structs.fields(OPERATIONS[op].request[msgspec.Raw, msgspec.Raw]):

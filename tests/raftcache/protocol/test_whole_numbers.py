@@ -87,6 +87,7 @@ def sample(kind, choice):
     return None if isinstance(kind, inspect.NoneType) else others.get(type(kind), "x")
 
 
+@pytest.mark.sampled
 @ENCODINGS
 @pytest.mark.parametrize("op", REQUEST_WIRES)
 def test_every_integer_field_of_every_request_takes_a_float(op, codec):

@@ -121,6 +121,7 @@ def test_entries_after_a_snapshot_survive_two_restarts() -> None:
     assert network.data_applied("n1")[-3:] == [b"second", b"third", b"end"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(4))
 def test_snapshots_are_doubled_delayed_and_out_of_order(seed: int) -> None:
     network = cluster(seed=seed)

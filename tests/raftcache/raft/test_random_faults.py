@@ -2,6 +2,8 @@
 
 from collections import Counter
 
+import pytest
+
 from tests.support.effort import COVERS_THE_USUAL, scaled
 
 from .swarm import Swarm
@@ -11,6 +13,7 @@ SEEDS_OF_CHANGES = scaled(10)
 EVENTS = 1500
 
 
+@pytest.mark.slow
 def test_the_invariants_hold_under_all_mixes_of_faults() -> None:
     """Election Safety, Log Matching, Leader Completeness, State Machine Safety (Figure 3).
 

@@ -77,6 +77,7 @@ def lost_promise(disk: ScriptedDisk, writing: _Writing) -> str:
     return ""
 
 
+@pytest.mark.slow
 def test_no_acknowledged_write_is_lost_at_any_power_cut() -> None:
     writing = _Writing()
     count = 0
@@ -88,6 +89,7 @@ def test_no_acknowledged_write_is_lost_at_any_power_cut() -> None:
     assert count > scaled(500), "there are many steps"
 
 
+@pytest.mark.slow
 def test_the_same_power_cuts_lose_writes_if_fsync_does_nothing() -> None:
     """The control for the test above."""
     writing = _Writing(ignore_syncs=True)

@@ -3,6 +3,7 @@
 from random import Random
 from statistics import quantiles
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -44,6 +45,7 @@ def test_keys_that_differ_only_in_a_number_are_spread_evenly() -> None:
     assert max(sizes) < 2 * 64_000 / len(sizes)
 
 
+@pytest.mark.slow
 def test_dicts_with_random_keys_do_not_all_grow_at_the_same_time() -> None:
     buckets: ShardedDict[int] = ShardedDict()
     random = Random(0)

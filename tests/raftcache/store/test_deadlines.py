@@ -44,7 +44,7 @@ def random_commands(random):
     return commands
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", thinned(range(6)))
 def test_keys_expire_in_the_order_of_deadline_and_name(seed, monkeypatch):
     for name, value in [("RUN_ENTRIES", 12), ("RUN_ENTRIES_MIN", 2), ("AHEAD_MS", 20)]:
@@ -132,6 +132,7 @@ def test_the_index_shares_the_key_object_after_overwrites(together):
         assert {*map(id, timed)} == {*map(id, ordered)}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("evicts", [False, True])
 def test_large_values_that_are_removed_together_are_freed_beyond_the_history(evicts):
     store, keys, size = StateMachine(), [b"%d" % number for number in range(200)], 256 * 1024

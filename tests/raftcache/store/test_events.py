@@ -98,6 +98,7 @@ def last_of_revision(wanted: list[Change]) -> list[bool]:
     return [rev not in revs[number + 1 :] for number, rev in enumerate(revs)]
 
 
+@pytest.mark.slow
 @given(revisions=_revisions, watch=_watches, from_rev=st.integers(1, 40))
 def test_watch_returns_all_events_in_log_order(
     revisions: list[list[tuple[bytes, bytes | None, int]]], watch: Watch, from_rev: int

@@ -70,7 +70,7 @@ def random_write(random):
     )
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(scaled(12)))
 def test_large_flushes_equal_deletions_also_with_snapshots_in_between(seed, monkeypatch):
     random = Random(seed)

@@ -81,6 +81,7 @@ def worlds(first: list[Entry], commands: st.SearchStrategy[Command]) -> st.Searc
 WORLDS = worlds([], SIMPLE | COMMANDS) | worlds([[RaiseVersion(3)]], NEWER)
 
 
+@pytest.mark.slow
 @given(WORLDS, st.sampled_from([SMALL, StoreLimits()]), st.sampled_from([1, 4096]))
 def test_restore_yields_the_state_at_the_start_of_the_snapshot(
     world: World, limits: StoreLimits, passed_over_max: int

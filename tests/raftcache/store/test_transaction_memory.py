@@ -220,6 +220,7 @@ def accounts(store):
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(scaled(8)))
 def test_replicas_count_alike_and_no_less_than_they_keep(seed, monkeypatch):
     """One replica restarts from snapshots, which changes its branches and its shared pages."""

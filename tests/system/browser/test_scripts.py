@@ -58,6 +58,7 @@ def test_a_vote_counts_when_it_has_reached_the_candidate(tab):
     assert tab.evaluate(VOTES_AT, [events, [19, 20]]) == ["n1", "n1 n2 n3"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("term", "indexes"), [(1, [5, 6, 7]), (2, [5])])
 def test_a_candidate_is_shown_with_the_log_that_it_asks_with(tab, term, indexes):
     """Entries of which the term is not known are not made up."""
@@ -183,6 +184,7 @@ LEDGER = """async ([read, now_ms]) => {
 }"""
 
 
+@pytest.mark.slow
 def test_a_write_is_lost_only_if_the_cluster_had_to_keep_it(tab):
     ended = {"is_open": False}
     for read, now_ms, lost, unverified in [
@@ -202,6 +204,7 @@ EDITS = """async ([kind, original, edited]) =>
     (await import("./static/edits.js"))[kind](original, edited)"""
 
 
+@pytest.mark.slow
 def test_edits_keep_line_ends_and_white_space(tab):
     for kind, original, edited, expected in [
         ("editedText", "a\r\nb\r\n", "a\nnew\nb\n", "a\r\nnew\r\nb\r\n"),
@@ -256,6 +259,7 @@ def test_samples_fill_the_times_without_live_events(tab, order):
     assert periods == [["n1", 0, 20_000], ["n2", 20_000, 23_000], ["n2", 60_000, 60_000]]
 
 
+@pytest.mark.slow
 def test_details_are_kept_for_ten_minutes_and_the_rest_for_an_hour(tab):
     times = range(0, 70 * 60_000 + 1, 60_000)
     states = [{"t_ms": t_ms, "kind": "state", "node": "n1"} for t_ms in times]
@@ -310,6 +314,7 @@ def test_states_of_different_moments_never_show_what_raft_forbids(tab, per_ms):
         assert any(node["last_index"] >= leader["commit"] for node in followers)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("timeout_ms", "pause_ms"), [(0, 23_000), (2_000, 3_000)])
 def test_waiting_for_a_silent_node_does_not_postpone_the_next_poll(tab, timeout_ms, pause_ms):
     script = """async (timeoutMs) => {

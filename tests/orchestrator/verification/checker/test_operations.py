@@ -147,6 +147,7 @@ def one_after_another(*operations):
     )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("before", "right", "wrong"), CASES)
 def test_only_the_right_answer_is_accepted(before, right, wrong):
     accepted = judge(History(Header(), one_after_another(*before, right)))

@@ -20,6 +20,7 @@ def contradiction_of(history: list[Operation]) -> Contradiction:
     return shrink(checked.faults[0].operations, checked.faults[0].stuck_ns)
 
 
+@pytest.mark.slow
 def test_shrunk_contradiction_is_minimal() -> None:
     seen = 0
     for seed in range(scaled(2000)):

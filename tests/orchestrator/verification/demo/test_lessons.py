@@ -61,6 +61,7 @@ def test_a_lesson_keeps_all_guarantees_and_is_the_same_each_time(name):
     assert page_data(run) == page_data(run_lesson(BY_NAME[name]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rule", BY_RULE)
 def test_the_checker_finds_the_damage_of_a_broken_rule_which_is_restored_afterwards(rule):
     lesson = BY_RULE[rule]

@@ -42,7 +42,7 @@ def test_aliases_in_a_field_are_replaced_by_names(field):
     assert getattr(profile, field) == (*ALIASES[field],)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("profile", "fault", "point"),
     [("calm", "mute", "between two replies"), ("no_faults", "drop_outgoing", "reply.after_send")],

@@ -116,6 +116,7 @@ def test_invariants_hold_in_each_profile(name: str) -> None:
     assert outcome.profile == msgspec.structs.replace(draw_profile(2, name), events=1_000)
 
 
+@pytest.mark.slow
 def test_limits_are_restored_after_a_run_with_small_limits() -> None:
     watches_max = watches.WATCHES_MAX
 

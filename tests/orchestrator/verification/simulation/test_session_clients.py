@@ -45,6 +45,7 @@ def test_session_table_that_forgets_replies_is_detected(monkeypatch: pytest.Monk
     assert not all(run_seed(seed, SESSIONS).ok for seed in SEEDS)
 
 
+@pytest.mark.slow
 def test_session_table_that_forgets_runs_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Sessions, "record_run", lambda *_: None)
 

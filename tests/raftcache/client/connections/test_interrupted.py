@@ -317,6 +317,7 @@ def test_exception_while_a_write_without_a_number_is_sent_never_repeats_it(store
     assert set(store.values.values()) == {b"1"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CALLS["async"])
 def test_task_cancelled_at_any_point_leaves_the_client_usable(name, store, node):
     async def is_cancelled(turns):

@@ -83,6 +83,7 @@ def test_noticed_lock_loss_does_not_raise_at_the_end_of_the_block(client, look, 
             assert look(held)
 
 
+@pytest.mark.sampled
 def test_a_lock_is_acquired_after_the_cluster_has_ended_the_session(client, store):
     lock = client.recipe("Lock", "l")
     for _ in range(3):
@@ -128,6 +129,7 @@ def test_lock_loss_after_an_earlier_risk_still_raises(client):
         lock.__exit__(None, None, None)
 
 
+@pytest.mark.sampled
 def test_acquire_times_out_and_leaves_no_key_if_no_reply_arrives(connect, store):
     client = connect(timeout=100_000)
     client.session()

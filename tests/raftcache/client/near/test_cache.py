@@ -112,6 +112,7 @@ WRITES = {
 }
 
 
+@pytest.mark.slow
 def test_each_write_is_seen_at_once(client, writer, unwatched):
     near = near_cache(client)
     methods = {name for name in dir(type(near.inner)) if not name.startswith("_")}
@@ -211,6 +212,7 @@ def test_read_fails_without_a_proof_and_recovers(client, node, writer):
     assert near.get("p/a") == b"1"
 
 
+@pytest.mark.slow
 @BLOCKING
 def test_threads_never_read_an_older_state_than_before(client, writer):
     writer.txn(then=[Set("p/a", "0"), Set("p/b", "0")])

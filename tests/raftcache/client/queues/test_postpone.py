@@ -33,6 +33,7 @@ def worker(connect):
     return made
 
 
+@pytest.mark.sampled
 def test_job_keeps_its_place_and_its_only_attempt(worker):
     worker.queue.put("later")
 

@@ -171,6 +171,7 @@ def test_code_with_the_same_instructions_shares_no_results(old, new):
     assert len(keys) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("near", [False, True])
 def test_invalidate_deletes_the_result_of_every_version(define, cache, near, monkeypatch):
     monkeypatch.setattr(specs, "PAGE_LIMIT", 2)

@@ -197,6 +197,7 @@ def load_module(monkeypatch, text, **names):
     return module
 
 
+@pytest.mark.sampled
 def test_functions_with_forward_references_are_cached(client, monkeypatch, store):
     def as_coroutine(function):
         @async_cached(client.inner, ttl=600, patience=BOUND_S)

@@ -51,6 +51,7 @@ def test_a_route_cannot_be_defined_without_a_role():
         Route("POST", "/new", print, "Change something")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("access", ["token", "open"])
 @pytest.mark.parametrize(
     ("token", "refused", "status"),

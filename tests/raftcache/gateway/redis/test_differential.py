@@ -138,7 +138,7 @@ WATCHES = [
 ]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("write", ["INCR n", "EVAL \"return redis.call('incr', 'n')\" 0"])
 @pytest.mark.parametrize("before", WATCHES)
 def test_exec_after_watch_has_therun_redis(gateway, real_redis, before, write):
@@ -206,6 +206,7 @@ def test_scripts_that_wait_for_each_other_keep_their_own_watches(
         assert ours == replies_of_scripts(real_redis, watched, is_answered, arrived.clear), watched
 
 
+@pytest.mark.slow
 def test_patterns_match_the_same_keys_as_in_redis(gateway, real_redis):
     choose = RandomCommands("patterns").random
     letters = [bytes([byte]) for byte in b"abc-^]\\[*?\n"]

@@ -114,6 +114,7 @@ def test_lengths_follow_every_change_while_the_keys_are_counted(seed, monkeypatc
     assert checks > 50
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(5))
 def test_the_totals_of_jobs_follow_every_change(seed):
     random = Random(seed)

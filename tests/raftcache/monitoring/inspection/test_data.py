@@ -155,6 +155,7 @@ def test_queues_of_all_namespaces_have_their_states_and_reasons(monkeypatch, pag
     assert collect(cluster, topics.queues()).queues == [empty]
 
 
+@pytest.mark.slow
 def test_the_ages_of_jobs_and_sessions_survive_snapshots_and_restarts():
     cluster, leader, _ = ready(profile=SNAPPY)
     cluster.run_ms(3_000)

@@ -182,6 +182,7 @@ def test_the_first_search_tells_a_cache_from_many_keys_of_the_jobs(page, job, re
     assert cache_databases.JobSearch().search(store.machine.keyspace, (), ())[0].has_cache
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("system", "name", "key_type", "element"), JOB_KEYS)
 @pytest.mark.parametrize("limit", ["SCANNED_KEYS", "EXAMINED_KEYS"])
 def test_a_key_is_found_among_others_until_it_is_deleted(
@@ -204,6 +205,7 @@ def test_a_key_is_found_among_others_until_it_is_deleted(
     assert not any(searches())
 
 
+@pytest.mark.slow
 def test_the_leader_counts_the_gateways_once_all_had_time_to_poll(jobs):
     def count(node=jobs.leader):
         return jobs.cluster.ask(node, "status")["redis_gateways"]

@@ -80,6 +80,7 @@ def test_every_node_reports_the_same_remaining_ttl() -> None:
         assert 6_800 <= left_ms <= 7_100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("knows_the_time", [True, False])
 def test_all_nodes_show_the_time_of_the_new_leader_of_a_quiet_cluster(knows_the_time) -> None:
     cluster, leader, others = ready()
@@ -224,6 +225,7 @@ def test_a_restarted_leader_begins_with_the_last_stamp_of_its_log() -> None:
     assert time_of(cluster, cluster.elect()) >= stamped_ms
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", thinned(range(1, 3)))
 def test_replicas_agree_on_expired_keys_despite_clock_drift(seed: int) -> None:
     profile = msgspec.structs.replace(CALM, clock_rates=(500, 1_000, 2_000))

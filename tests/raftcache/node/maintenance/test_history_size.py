@@ -49,6 +49,7 @@ def test_all_nodes_use_the_setting_of_the_leader() -> None:
     assert cluster.ask(others[0], "range", prefix=b"", at_rev=24)["error"] == "compacted"
 
 
+@pytest.mark.slow
 def test_a_snapshot_has_the_size() -> None:
     cluster, leader, _, behind = left_behind()
     cluster.start(behind)

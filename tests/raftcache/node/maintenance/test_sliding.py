@@ -34,6 +34,7 @@ def touches(cluster: SimulatedCluster, node: str) -> list[list[Touch]]:
     return [one for one in found if one]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("who", ["leader", "follower"])
 @pytest.mark.parametrize("how", ["get", "local", "batch", "txn"])
 def test_sliding_key_is_extended_by_reads_and_expires_when_idle(who: str, how: str) -> None:
@@ -73,6 +74,7 @@ def test_sliding_key_expires_at_most_a_tenth_of_its_ttl_early() -> None:
     cluster.run_until(lambda: cluster.process(leader).server.store.key_count == 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_constantly_read_sliding_key_costs_ten_entries_per_ttl(who: str) -> None:
     cluster, leader, others = ready()
@@ -104,6 +106,7 @@ def test_touches_of_many_sliding_keys_share_entries() -> None:
     assert len(sizes) <= 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_sliding_keys_beyond_the_touch_limit_of_one_entry_are_extended(
     who: str, monkeypatch: pytest.MonkeyPatch

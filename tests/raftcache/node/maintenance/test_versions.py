@@ -102,6 +102,7 @@ def write_past(cluster: SimulatedCluster, node: str, entries: int) -> None:
     fill(cluster, node, entries, size=1)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_node_with_diverged_state_stops(who: str) -> None:
     cluster, leader, others = elected()

@@ -48,6 +48,7 @@ def test_permanent_learner_is_not_promoted() -> None:
     assert cluster.ask(name, "status")["joins"] is False
 
 
+@pytest.mark.slow
 def test_a_learner_that_has_caught_up_reports_that_it_joins_until_it_votes() -> None:
     """Its promotion comes after that of another learner, which lags."""
     cluster, leader, _ = joinable()
@@ -281,6 +282,7 @@ def test_a_planned_change_goes_on_under_the_next_leader() -> None:
     assert cluster.process(name).server.raft.state.configuration.is_voter("n4#2")
 
 
+@pytest.mark.slow
 def test_node_removed_while_down_learns_of_it_and_disrupts_no_term() -> None:
     cluster, leader, (gone, _) = joinable()
     cluster.kill(gone)
@@ -312,6 +314,7 @@ def test_a_removed_name_may_return_with_a_new_incarnation() -> None:
     assert f"{gone}#2" in settle(cluster)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("op", ["member_add", "member_replace", "member_remove", "member_change"])
 @pytest.mark.parametrize("same_name", [False, True])
 def test_a_change_that_is_asked_for_again_changes_nothing_more(op: str, same_name: bool) -> None:  # noqa: FBT001 - a parameter
@@ -350,6 +353,7 @@ def test_removing_the_new_node_cancels_a_planned_replacement() -> None:
     assert settle(cluster) == ["n1#1", "n2#1", "n3#1"]
 
 
+@pytest.mark.slow
 def test_new_member_gets_the_current_configuration_from_a_snapshot() -> None:
     cluster, leader, _ = joinable(profile=SNAPPY)
     first = add(cluster, leader)

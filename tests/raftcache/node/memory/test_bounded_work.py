@@ -178,6 +178,7 @@ def test_entries_behind_many_unapplied_overwrites(policy):
     assert count_calls(partial(leader.propose, writes[1])) < KEYS / 4
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("policy", [*POLICIES, "none"])
 def test_writes_behind_a_write_that_reuses_the_memory_of_many_keys(policy):
     def work(count):
@@ -191,7 +192,7 @@ def test_writes_behind_a_write_that_reuses_the_memory_of_many_keys(policy):
     assert work(1_000) < 2 * work(100)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", POLICIES)
 def test_new_leader_examines_the_staged_keys_once(policy):
     cluster, leader, _ = ready()

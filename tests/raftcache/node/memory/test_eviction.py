@@ -92,6 +92,7 @@ def test_eviction_shares_the_entry_of_the_write_that_needs_the_space() -> None:
         assert not isinstance(last, EvictByPolicy)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("eviction", ["volatile-lru", "volatile-lfu"])
 def test_only_keys_with_a_deadline_are_volatile(eviction: Eviction) -> None:
     cluster, leader, _ = full(eviction)
@@ -123,6 +124,7 @@ def test_write_is_refused_if_no_key_is_evictable(eviction: Eviction) -> None:
     assert put(cluster, other, b"new")["ok"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("who", ["leader", "follower"])
 @pytest.mark.parametrize("eviction", ["allkeys-lru", "allkeys-lfu"])
 def test_recently_read_keys_are_not_evicted(who: str, eviction: Eviction) -> None:
@@ -165,6 +167,7 @@ def test_session_bound_keys_are_never_evicted(eviction: Eviction) -> None:
     assert weight(cluster, leader) <= CACHE_BYTES + CACHE_BYTES // 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("eviction", ["volatile-lru", "volatile-lfu"])
 def test_keys_that_stop_expiring_after_they_were_sampled_are_not_evicted(
     eviction: Eviction,
@@ -230,6 +233,7 @@ def test_lowered_memory_limit_is_reached_without_refusing_writes() -> None:
     assert weight(cluster, other) <= CACHE_BYTES // 4
 
 
+@pytest.mark.slow
 def test_new_leader_evicts_by_write_recency_from_replicated_state() -> None:
     cluster, leader, other = full("allkeys-lru")
     cluster.kill(leader)
@@ -317,6 +321,7 @@ def test_key_with_a_time_to_live_is_not_pinned(eviction: Eviction) -> None:
     assert put_all(cluster, leader, b"%03d~pinned", 300, ttl_ms=10**9)
 
 
+@pytest.mark.slow
 def test_evictable_bytes_leave_out_pinned_keys_after_every_kind_of_change() -> None:
     cluster, leader, _ = ready()
     limit(cluster, "allkeys-lru")

@@ -85,6 +85,7 @@ def test_a_new_leader_begins_no_worse_than_lru_and_soon_recovers():
     assert misses(changed, later) <= 1.1 * misses(steady, later)
 
 
+@pytest.mark.slow
 def test_lfu_keeps_keys_that_were_read_often_during_a_long_scan():
     local, hot = cache(), range(30)
     misses(local, [*hot] * 10)
@@ -94,6 +95,7 @@ def test_lfu_keeps_keys_that_were_read_often_during_a_long_scan():
     assert misses(local, hot) == 0
 
 
+@pytest.mark.slow
 def test_lfu_prefers_many_small_keys_to_a_large_one_that_is_used_as_often():
     local, random = cache(), Random(1)
     small, large = range(KEYS * 2 // 3), range(1_000, 1_030)

@@ -155,6 +155,7 @@ def test_retried_jobs_leave_the_reserve_to_locks():
         assert cluster.ask(leader, "delete", key=b"lock")["ok"]
 
 
+@pytest.mark.slow
 def test_consumers_use_the_reserve_and_leave_half_of_it_to_locks():
     cluster, leader, _ = ready()
 

@@ -80,7 +80,7 @@ def push(number):
 JOBS = {"never_evict": ("redis/15/",), "max_job_percent": 50}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("reserves", [0, 2])
 @pytest.mark.parametrize("add", [put, push])
 @pytest.mark.parametrize("order", [1, -1], ids=["deletes last", "deletes first"])

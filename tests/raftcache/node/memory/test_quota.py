@@ -79,6 +79,7 @@ def test_metrics_count_the_alarm_of_a_node_that_lacks_never_evict() -> None:
     assert b'raftcache_alarms{node="without"} 1.0' in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", ["volatile-lru", "allkeys-lfu"])
 @pytest.mark.parametrize(
     "write",

@@ -45,6 +45,7 @@ def wait_until_freed(cluster):
     caught_up(cluster)
 
 
+@pytest.mark.slow
 def test_the_next_leader_frees_the_rest():
     cluster, leader, followers = ready()
     write_keys(cluster, leader)
@@ -58,6 +59,7 @@ def test_the_next_leader_frees_the_rest():
     assert store_of(cluster, successor).data_bytes == 0
 
 
+@pytest.mark.slow
 def test_a_snapshot_from_the_middle_of_a_flush_is_sent(monkeypatch):
     cluster, leader, (late, _) = ready(profile=SNAPPY)
     write_keys(cluster, leader)
@@ -90,7 +92,7 @@ def test_only_watches_of_the_flushed_range_get_compacted():
     assert events_of(other.reply) == [("set", rev + 1, b"b/1", b"new")]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("eviction", ["none", "allkeys-lru"])
 def test_a_full_cache_takes_writes_at_once_and_evicts_nothing(eviction):
     cluster, leader, _ = ready()

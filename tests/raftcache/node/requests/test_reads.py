@@ -7,6 +7,7 @@ from tests.support.effort import thinned
 from tests.support.simulated_nodes import elected, isolate
 
 
+@pytest.mark.slow
 def test_deposed_leader_serves_no_stale_read() -> None:
     cluster, leader, followers = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")

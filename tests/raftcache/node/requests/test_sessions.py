@@ -33,6 +33,7 @@ def incr(session: int, seq: int, ack: int = 0, key: bytes = b"hits") -> dict[str
     return {"op": "incr", "key": key, "session": session, "seq": seq, "ack": ack}
 
 
+@pytest.mark.slow
 def test_a_client_of_another_cluster_has_no_session_here() -> None:
     """The same nodes may belong to a new cluster while a client of the old one still runs."""
     before = [open_session(cluster, leader) for cluster, leader, _ in [ready(seed=1)] * 20]
@@ -62,6 +63,7 @@ def test_a_write_whose_answer_was_lost_is_done_once() -> None:
     assert counter(cluster, others[0]) == b"1"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("power", [False, True], ids=["killed", "without power"])
 def test_answers_outlive_a_restart_of_all_nodes(*, power: bool) -> None:
     cluster, leader, _ = ready(profile=SNAPPY)
@@ -171,6 +173,7 @@ def test_new_leader_resets_sessions_to_their_full_ttl() -> None:
     assert is_alive(cluster, leader, session)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", thinned(range(1, 3)))
 def test_replicas_agree_on_expired_sessions_despite_clock_drift(seed: int) -> None:
     profile = msgspec.structs.replace(SNAPPY, clock_rates=(500, 1_000, 2_000))

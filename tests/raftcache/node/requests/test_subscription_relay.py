@@ -1,5 +1,7 @@
 """The leader relays subscription updates between gateways, and drops unresponsive gateways."""
 
+import pytest
+
 from raftcache.node.requests import subscription_relay
 from raftcache.node.requests.subscription_relay import SILENCE_MS
 from raftcache.operations import SUBSCRIPTIONS_OP as OP
@@ -40,6 +42,7 @@ def test_an_update_is_not_confirmed_by_a_leader_that_steps_down():
     assert cluster.ask(followers[0], OP, gateway="a", update=b"2")["epoch"] is None
 
 
+@pytest.mark.slow
 def test_a_silent_gateway_delays_one_update_and_is_then_forgotten():
     cluster, leader, _, epoch = with_two_gateways()
     began_us = cluster.scheduler.now_us

@@ -158,6 +158,7 @@ def test_a_watch_that_moves_to_a_node_that_is_behind_waits_there() -> None:
     assert events_of(call.reply) == [("set", 4, b"a", b"4")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", thinned(range(1, 3)))
 def test_watch_across_nodes_and_failovers_has_no_gaps_or_duplicates(seed: int) -> None:
     cluster, _, _ = elected(seed)
@@ -215,6 +216,7 @@ def test_watch_from_now_on_a_deposed_leader_skips_acknowledged_writes() -> None:
     assert [event[3] for event in events_of(call.reply)] == [b"after"]
 
 
+@pytest.mark.slow
 def test_without_a_leader_only_watches_from_a_revision_or_local_are_served() -> None:
     cluster, leader, (cut_off, _) = ready()
     cluster.ask(leader, "set", key=b"a", value=b"1")
@@ -252,6 +254,7 @@ def wait_for(cluster: SimulatedCluster, *calls: SimulatedCall) -> None:
     cluster.run_until(lambda: all(call.done for call in calls))
 
 
+@pytest.mark.slow
 def test_next_revision_of_an_empty_reply_skips_no_events() -> None:
     cluster, leader, (follower, _) = ready()
     wanted: list[int] = []
@@ -302,6 +305,7 @@ def test_node_that_installs_a_snapshot_serves_the_events_in_its_history() -> Non
     assert len(events_of(call.reply)) >= 4
 
 
+@pytest.mark.slow
 def test_waiting_watch_misses_no_event_during_a_snapshot_install() -> None:
     cluster, leader, (behind, _) = elected(1, SNAPPY)
     fill(cluster, leader, 3)

@@ -30,6 +30,7 @@ def delayed(cluster, leader, node, op, **fields):
     return call
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("op", "fields"),
     [

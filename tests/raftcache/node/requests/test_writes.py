@@ -182,7 +182,7 @@ def test_overwritten_uncommitted_write_is_applied_on_no_node() -> None:
     assert len(set(cluster.digests().values())) == 1
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("power", [False, True], ids=["kill -9", "power cut"])
 def test_crash_of_all_nodes_loses_no_acknowledged_write(power: bool) -> None:  # noqa: FBT001 - a parameter of the table
     cluster, _, _ = elected(seed=7)

@@ -17,6 +17,8 @@ from raftcache.store.model.commands import (
 )
 from tests.support.simulated_nodes import ask_with_retries, caught_up, open_session, ready, versions
 
+pytestmark = pytest.mark.sampled
+
 LIMIT = 1_000
 VALUE = b"v" * LIMIT
 SET = {"op": "set", "key": b"a", "value": VALUE}
@@ -61,7 +63,7 @@ def stored(cluster, node):
     return ask_with_retries(cluster, node, {"op": "range", "prefix": b""})["items"]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [LIMIT - 1, LIMIT + 1])
 @pytest.mark.parametrize("name", WRITES)
 def test_a_repeated_write_gets_its_first_answer_from_every_node(name, limit):

@@ -132,6 +132,7 @@ def test_both_operations_succeed(tmp_path, monkeypatch, first, second):
         caught_up(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("op", ["snapshot", "snapshot_read", "leader_transfer"])
 @pytest.mark.parametrize("delay_ms", [0, 5, 20])
 def test_a_node_that_installs_a_snapshot_is_asked_for_more(op, delay_ms):

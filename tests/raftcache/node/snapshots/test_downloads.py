@@ -92,6 +92,7 @@ def test_a_snapshot_that_nobody_reads_is_closed(monkeypatch: pytest.MonkeyPatch)
     assert (reply["error"], reply["applied"]) == ("conflict", "no")
 
 
+@pytest.mark.slow
 def test_only_a_few_snapshots_stay_open(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(download, "OPEN_MAX", 2)
     cluster, leader, _ = elected(profile=ALONE)

@@ -31,6 +31,7 @@ def test_replicated_entries_are_trimmed_from_memory_without_a_snapshot() -> None
         )
 
 
+@pytest.mark.slow
 def test_log_compaction_after_a_snapshot_publishes_an_event() -> None:
     cluster, leader, _ = elected(profile=SNAPPY)
     fill(cluster, leader, 60)
@@ -64,7 +65,7 @@ def test_snapshot_frequency_follows_snapshot_log_bytes() -> None:
     assert all(least <= count <= most for counts in taken.values() for count in counts), taken
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("profile", [SNAPPY, SHORT])
 def test_size_of_the_in_memory_log_is_tracked_exactly(profile: Profile) -> None:
     cluster, leader, (other, away) = elected(profile=profile)
@@ -151,6 +152,7 @@ def test_snapshot_needed_for_a_majority_replaces_a_stale_one_and_is_not_throttle
     assert asked.reply["index"] > useless
 
 
+@pytest.mark.slow
 def test_entries_after_a_snapshot_in_transfer_are_retained() -> None:
     profile = msgspec.structs.replace(SNAPPY, applied_bytes=0, job_us=(20_000, 40_000))
     cluster, leader, (_, away) = elected(profile=profile)

@@ -124,6 +124,7 @@ def test_node_still_requests_its_lost_snapshot_after_a_restart() -> None:
     caught_up(cluster)
 
 
+@pytest.mark.slow
 def test_leader_takes_a_new_snapshot_for_a_follower_that_lost_its_own() -> None:
     cluster, leader, (lost, _) = elected(profile=SMALL_SEGMENTS)
     cluster.hosts[leader].disk.fail("create", errno.ENOSPC, path="snapshot-next", times=1)

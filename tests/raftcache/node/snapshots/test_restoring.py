@@ -108,6 +108,7 @@ def test_reported_revision_does_not_decrease_during_a_snapshot_restore(
     assert (told["store_rev"], told["applied"], told["caught_up"]) == (3, 0, False)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("fields", [{}, {"at": 0}])
 def test_hash_is_refused_during_a_snapshot_restore(
     restoring: tuple[SimulatedCluster, str, str], fields: dict[str, int]
@@ -120,6 +121,7 @@ def test_hash_is_refused_during_a_snapshot_restore(
     assert (told["error"], told["applied"]) == ("overloaded", "no")
 
 
+@pytest.mark.slow
 def test_slices_are_restored_together_only_when_the_old_state_is_freed(monkeypatch) -> None:
     monkeypatch.setattr(take, "KEYS_FREED_PER_TURN", 1)
     small_slices = replace(SNAPPY, chunk_bytes=4_096, pace_bytes=SNAPPY.slice_bytes)

@@ -28,6 +28,7 @@ def snapshots_taken(cluster: SimulatedCluster) -> int:
     return sum(cluster.published[name, "snapshot_taken"] > 0 for name in cluster.names)
 
 
+@pytest.mark.slow
 def test_all_keys_remain_while_leader_after_leader_dies() -> None:
     cluster, leader, followers = elected(profile=SNAPPY)
     fill(cluster, leader, 30)
@@ -48,6 +49,7 @@ def test_all_keys_remain_while_leader_after_leader_dies() -> None:
     assert all(base_index(cluster, process.name) > 30 for process in cluster.running)
 
 
+@pytest.mark.slow
 def test_a_log_that_conflicts_is_replaced_once() -> None:
     cluster, old, others = elected(profile=SNAPPY)
     fill(cluster, old, 5)
@@ -371,6 +373,7 @@ def test_local_snapshot_in_progress_yields_to_one_from_the_leader() -> None:
     assert cluster.ask(behind, "snapshot", admin=True)["index"] >= 40
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("who", ["leader", "receiver"])
 def test_a_node_stops_at_once_in_the_middle_of_a_snapshot(who: str) -> None:
     cluster, leader, other, behind = left_behind(profile=SLOW_FILES)

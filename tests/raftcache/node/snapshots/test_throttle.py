@@ -52,6 +52,7 @@ def test_the_larger_a_snapshot_the_more_log_comes_before_the_next() -> None:
     assert 1 <= cluster.published[leader, "snapshot_started"] - before <= 3
 
 
+@pytest.mark.slow
 def test_a_growing_cache_takes_its_next_snapshot_later() -> None:
     cluster, leader, _ = elected(profile=SNAPPY)
     for number in range(30):
@@ -69,6 +70,7 @@ def test_a_growing_cache_takes_its_next_snapshot_later() -> None:
     assert due_bytes[2] == pytest.approx(1.2 * due_bytes[0], rel=0.02)
 
 
+@pytest.mark.slow
 def test_no_slice_delays_a_request_while_the_snapshot_keeps_its_pace(monkeypatch) -> None:
     sizes = SnapshotSizes(slice_bytes=256, pace_bytes_min=1, pace_bytes=1_024)
     monkeypatch.setattr(type(CALM), "sizes", lambda _: sizes)

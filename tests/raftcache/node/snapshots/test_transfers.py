@@ -108,6 +108,7 @@ def test_snapshot_is_resent_if_the_receiver_crashes_before_installing_it(point: 
     assert cluster.leader() == leader
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("call", ["create", "write", "sync", "rename"])
 def test_snapshot_is_resent_after_a_disk_error_on_the_receiver(call: str) -> None:
     cluster, _, _, behind = left_behind(profile=SMALL_CHUNKS)
@@ -121,6 +122,7 @@ def test_snapshot_is_resent_after_a_disk_error_on_the_receiver(call: str) -> Non
     assert not any("incoming" in path for path in open_handles(cluster.hosts[behind].disk))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("call", ["create", "write", "sync", "rename"])
 def test_failed_snapshot_write_does_not_affect_the_next_snapshot(call: str) -> None:
     profile = msgspec.structs.replace(SNAPPY, slice_bytes=70_000, snapshot_log_bytes=500_000)
@@ -143,6 +145,7 @@ def test_failed_snapshot_write_does_not_affect_the_next_snapshot(call: str) -> N
     caught_up(cluster)
 
 
+@pytest.mark.slow
 def test_snapshot_retries_back_off_on_a_full_disk() -> None:
     cluster, leader, _, behind = left_behind()
     cluster.hosts[leader].disk.fail("create", errno.ENOSPC, path="snapshot-next", times=1_000)
@@ -156,6 +159,7 @@ def test_snapshot_retries_back_off_on_a_full_disk() -> None:
     assert cluster.published[leader, "snapshot_sending"] <= 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", thinned(range(1, 4)))
 def test_a_leader_whose_newest_snapshot_is_damaged_takes_another(seed: int) -> None:
     cluster, leader, _, behind = left_behind(seed)
@@ -212,6 +216,7 @@ def test_snapshot_replaced_during_a_transfer_is_not_reported_as_damaged() -> Non
     assert cluster.published[behind, "snapshot_failed"] == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", thinned(range(1, 3)))
 def test_a_follower_with_a_damaged_newest_snapshot_starts_from_an_older_one(seed: int) -> None:
     cluster, leader, (victim, _) = elected(seed, SNAPPY)

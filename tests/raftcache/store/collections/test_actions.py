@@ -429,6 +429,7 @@ def test_an_empty_stream_stays_and_its_ids_only_grow():
     assert execute("stream", full, a.AddEntry(b"", 1, at_least=True))[1].unmet == "ids_exhausted"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("length", [1, 16, 3000, 50_000])
 @pytest.mark.parametrize("kind", ["list", "hash", "set", "zset"])
 def test_the_estimate_of_growth_covers_the_new_memory(kind, length):

@@ -64,7 +64,7 @@ def effect_of(kind, before, action):
     return after, after is before, repr(outcome)  # -0.0 differs from 0.0, and True from 1.
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.usefixtures("page_limits")
 @pytest.mark.parametrize("kind", ["list", "hash", "set", "zset"])
 def test_actions_equal_the_general_path_on_whole_and_partial_trees(kind):

@@ -130,6 +130,7 @@ def test_replies_are_those_of_redis(gateway, real_redis, protocol, text):
     compare(gateway, real_redis, scenario)
 
 
+@pytest.mark.slow
 def test_errors_are_those_of_redis(gateway, real_redis):
     def scenario(wire):
         run(wire, "SET text 1; RPUSH list 1 2 3")
@@ -154,6 +155,7 @@ def test_waiters_are_served_in_the_order_of_their_arrival(gateway, real_redis):
     compare(gateway, real_redis, scenario, 1 + len(texts))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("ids", ["$ $", "1-1 5-0", "$ 1"])
 def test_a_read_waits_for_later_entries_of_its_streams(gateway, real_redis, protocol, ids):
@@ -325,7 +327,7 @@ def test_nothing_is_popped_for_a_client_that_has_left(gateway, wire, behind):
     assert wire.ask("KEYS", "*") == command("b")
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("text", POPS)
 def test_elements_return_to_their_place_if_the_client_leaves(endpoints, wire, monkeypatch, text):
     run(wire, POPS[text])

@@ -152,6 +152,7 @@ def test_concurrent_consumers_own_exactly_the_entries_in_their_replies(cluster, 
         assert run(cluster.wire, f"XREADGROUP GROUP g c{number} STREAMS s 0") == [reply]
 
 
+@pytest.mark.slow
 def test_the_flush_of_a_large_database_ends_the_wait(cluster):
     run(cluster.wire, GROUPS)
     cluster.wire.ask_all([["SET", number, 1] for number in range(10_001)])

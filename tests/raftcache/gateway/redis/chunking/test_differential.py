@@ -18,7 +18,7 @@ from ..random_collections import FORMS_BY_TYPE, READ_ALL, RandomCollections
 from ..random_commands import KEYS, RandomCommands
 from ..small_limits import Shape
 
-pytestmark = [pytest.mark.processes, pytest.mark.feature("redis"), pytest.mark.sampled]
+pytestmark = pytest.mark.processes
 
 SHAPE = Shape(count=9)
 ROUNDS = 12

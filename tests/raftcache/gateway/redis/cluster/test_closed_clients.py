@@ -81,6 +81,7 @@ def test_write_is_dropped_if_its_client_gives_up_during_a_lock(cluster, text):
     assert cluster.names == ["z"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["ZREMRANGEBYRANK z 1 -1", "MULTI; ZREMRANGEBYRANK z 1 -1; EXEC"])
 def test_short_write_does_not_become_large_after_its_client_has_given_up(cluster, text):
     wire = cluster.connect()

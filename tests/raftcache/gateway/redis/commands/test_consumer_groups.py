@@ -53,7 +53,7 @@ def test_commands_handle_more_entries_than_one_operation(r, wire, call, count, s
     assert alone(r, "XACK", "s", "g", *ids) == 1
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("call", [alone, in_multi, in_script])
 def test_no_stream_delivers_if_another_stream_lacks_the_group(r, wire, call):
     run(wire, "XADD s 1 f v; XADD t 1 f v; XGROUP CREATE s g 0")

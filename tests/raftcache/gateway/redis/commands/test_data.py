@@ -84,6 +84,7 @@ def test_arities_and_key_positions_are_those_of_redis(real_redis):
         assert (ours.arity, ours.first_key, ours.last_key, ours.step) == expected, ours.name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [b"name", b"", b"\0\xff/\r\n"])
 @pytest.mark.parametrize("number", [0, 1, 15])
 def test_native_clients_share_a_database_by_its_prefix(wire, native, name, number):
@@ -135,6 +136,7 @@ def test_commands_work_with_more_keys_than_fit_into_a_request(r):
     assert r.dbsize() == 0
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("key_by_key")
 def test_a_read_in_parts_does_not_examine_all_keys_for_each_part(r, monkeypatch):
     examined, has_writes = [], backend.has_writes
@@ -149,6 +151,7 @@ def test_a_read_in_parts_does_not_examine_all_keys_for_each_part(r, monkeypatch)
     assert len(keys) <= sum(examined) <= 3 * len(keys)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("both_ways")
 def test_mset_and_mget_exceed_the_size_of_a_request_and_a_reply(r, monkeypatch):
     values = {b"%d" % number: bytes([number]) * MIB for number in range(7)}

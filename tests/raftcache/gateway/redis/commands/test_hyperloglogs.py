@@ -61,10 +61,12 @@ def test_a_value_becomes_dense_at_the_same_element_as_in_redis(compare):
     assert compare(["EXPIRETIME", "k"]) == [b":%d\r\n" % 2**32]
 
 
+@pytest.mark.slow
 def test_a_high_rank_makes_a_small_value_dense(compare):
     assert DENSE in compare(["PFADD", "k", "a", HIGH_RANK], ["GET", "k"], ["PFCOUNT", "k"])[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(scaled(2)))
 def test_neighboring_registers_are_joined_as_in_redis(compare, seed):
     choose = random.Random(seed)

@@ -119,6 +119,7 @@ ARGUMENTS = {
 """For the commands that refuse numbers as arguments."""
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", [name for name, command in COMMANDS.items() if command.plan])
 def test_a_command_needs_the_role_write_exactly_if_it_can_change_keys(name):
     command = COMMANDS[name]

@@ -35,6 +35,7 @@ def test_random_pops_return_each_member_once_also_in_scripts_and_transactions(r)
     assert sorted(popped) not in (members[:100], members[-100:])
 
 
+@pytest.mark.slow
 def test_random_members_come_with_their_scores(r):
     r.zadd("zset", {name: int(name) for name in NAMES[:100]})
 
@@ -45,7 +46,7 @@ def test_random_members_come_with_their_scores(r):
     assert [*map(int, lines[2::4])] == [*map(int, lines[4::4])]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     [
@@ -100,6 +101,7 @@ def test_approximate_trimming_keeps_few_large_entries(r):
     assert r.xlen("stream") == 2
 
 
+@pytest.mark.slow
 def test_streams_that_exceed_a_reply_are_read_completely(r, wire):
     value = bytes(MIB - 100)
     for name in "ab" * 5:

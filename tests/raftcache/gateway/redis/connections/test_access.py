@@ -35,7 +35,7 @@ def test_an_address_outside_loopback_needs_tls():
         settings.check()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("user", ["", "web"])
 def test_redis_py_connects_with_a_url(secured, certificate, protocol, user):
@@ -91,6 +91,7 @@ def test_the_role_read_cannot_use_any_command_that_writes(secured):
         assert wire.ask_all([("PFCOUNT", "1"), ("PFCOUNT", "1", "2")]) == [b":0\r\n"] * 2
 
 
+@pytest.mark.slow
 def test_the_role_read_gets_keyspace_notifications(secured):
     with secured.wire() as subscriber, secured.wire() as writer:
         assert subscriber.ask("AUTH", TOKENS["read"]) == OK
@@ -150,6 +151,7 @@ def test_the_body_of_an_http_request_is_not_executed(gateway, method):
         assert wire.ask("GET", "page") == b"$-1\r\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("publishes", [False, True])
 def test_the_role_read_subscribes_until_its_token_is_revoked(secured, tmp_path, publishes):
     with secured.wire() as reader, secured.wire() as writer:

@@ -77,7 +77,7 @@ def test_busy_clients_outlast_all_time_limits(impatient, wire):
     assert wire.ask("LLEN", "jobs") == b":0\r\n"
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("rest", [b"", command("QUIT")], ids=["open", "after QUIT"])
 def test_a_job_is_requeued_if_its_worker_dies_before_all_is_sent(impatient, wire, rest):
     wire.ask("RPUSH", "jobs", JOB)

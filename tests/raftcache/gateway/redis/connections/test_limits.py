@@ -35,6 +35,7 @@ def test_a_value_above_the_limit_is_refused_before_it_is_sent(gateway):
         assert wire.ask("GET", "large") == LARGE
 
 
+@pytest.mark.slow
 def test_a_value_above_the_limit_discards_its_transaction(gateway):
     steps = [("MULTI",), ("SET", "part", 1), ("SET", "b", bytes(2 * MIB)), ("EXEC",)]
     with gateway.wire() as wire:

@@ -56,6 +56,7 @@ def test_commands_of_any_kind_share_commits(wire, commits, real_redis, seed):
     assert len(commits) <= 3
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("grow", [["SET", "a", bytes(MIB)], ["SETRANGE", "a", MIB - 1, "\0"], None])
 def test_large_values_are_read_between_writes(wire, grow):
     wire.ask("SET", "b", bytes(MIB))
@@ -67,6 +68,7 @@ def test_large_values_are_read_between_writes(wire, grow):
     assert replies[2::2] == [b":%d\r\n" % count for count in range(1, 7)]
 
 
+@pytest.mark.slow
 def test_a_value_may_grow_after_it_was_measured(cluster):
     wire = cluster.wire
     cluster.before(is_write, {"op": "set", "key": b"redis/0/a", "value": bytes(MIB)})

@@ -58,6 +58,7 @@ def test_replies_are_those_of_redis(gateway, real_redis, protocol, text):
     assert transcript(gateway.redis_port, protocol, text) == transcript(real_redis, protocol, text)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_messages_are_those_of_redis(gateway, real_redis, protocol):
     def run(port):
@@ -85,6 +86,7 @@ def test_messages_are_those_of_redis(gateway, real_redis, protocol):
     assert run(gateway.redis_port) == run(real_redis)
 
 
+@pytest.mark.slow
 def test_a_subscription_gets_exactly_the_messages_between_its_commands(gateway, endpoints):
     with (
         RedisGateway(endpoints) as other,
@@ -99,7 +101,7 @@ def test_a_subscription_gets_exactly_the_messages_between_its_commands(gateway, 
             assert b"unsubscribe" in subscriber.read()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_redis_py_gets_results_as_celery_publishes_them(gateway, protocol):
     result = bytes(range(256)) * (MIB // 256)
@@ -143,6 +145,7 @@ def test_a_subscriber_that_does_not_read_is_closed_and_others_go_on(gateway, wir
                 slow.read()
 
 
+@pytest.mark.slow
 def test_a_gap_closes_subscribers_and_new_ones_work(endpoints, monkeypatch):
     poll = raw.poll
     state = {"is_stalled": False, "stalled": 0}

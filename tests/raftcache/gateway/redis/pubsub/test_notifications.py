@@ -80,6 +80,7 @@ def test_notifications_match_redis(gateway, real_redis, protocol, subscription):
     assert observe(gateway.redis_port) == expected
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("flags", ["KEA", "Kg$xe", "Egx", "''", "Kmnd", "K?E", "", "KEA more"])
 def test_config_set_replies_like_redis_and_disables_nothing(wire, real_redis, flags):
     text = f"CONFIG SET notify-keyspace-events {flags}"

@@ -112,7 +112,7 @@ SEQUENCES = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SEQUENCES)
 def test_commands_for_scripts_have_the_replies_of_redis(wire, real, name):
     sent = [*SEQUENCES[name], *STATE]
@@ -124,6 +124,7 @@ A = b"redis/0/a"
 COPY = "redis.call('set', 'c', tostring(redis.call('get', 'a')) .. redis.call('expiretime', 'a'))"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("declared", [[0], [2, "a", "c"]])
 @pytest.mark.parametrize(
     ("exists", "change", "expected"),
@@ -240,6 +241,7 @@ def test_a_script_reads_more_large_values_than_fit_in_one_reply_of_a_node(wire):
     assert wire.ask("EVAL", script, 6, *"abcdef") == b":%d\r\n" % (6 * 2**20)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("call", "message"),
     [
@@ -279,6 +281,7 @@ def test_a_script_can_write_and_return_as_many_bytes_as_the_limit(wire):
     assert wire.ask("DBSIZE") == b":9\r\n"
 
 
+@pytest.mark.slow
 def test_a_script_has_the_role_of_its_connection(endpoints, wire, tmp_path):
     write_tokens(tmp_path, TOKENS)
     write = ["EVAL", "return redis.call('incr', 'a')", 0]
@@ -302,7 +305,7 @@ def test_a_script_logs_at_most_ten_lines(wire, caplog):
     assert caplog.messages == [f"a script logs 'a\\n {n}'" for n in range(1, 11)]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["EVAL", "EVAL_RO"])
 @pytest.mark.parametrize("section", ["", ", 'server'", ", 'keyspace'", ", 'none'"])
 def test_a_script_can_call_info(wire, real, name, section):

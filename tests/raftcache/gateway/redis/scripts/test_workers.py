@@ -116,6 +116,7 @@ def test_a_process_ends_quietly_if_the_gateway_dies_with_a_message_unread(capfd)
     assert (asyncio.run(main()), capfd.readouterr().err) == (0, "")
 
 
+@pytest.mark.slow
 def test_a_process_starts_without_memfd_create(monkeypatch):
     async def main():
         async with started() as (workers, _):

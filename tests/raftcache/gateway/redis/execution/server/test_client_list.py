@@ -35,7 +35,7 @@ def shown_fields(port, pipeline):
     return FIELDS.findall(b"".join(replies))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("pipeline", PIPELINES)
 def test_the_fields_of_a_transaction_match_redis(gateway, real_redis, pipeline):
     assert shown_fields(gateway.redis_port, pipeline) == shown_fields(real_redis, pipeline)
