@@ -84,7 +84,7 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     parser = argparse.ArgumentParser(
         prog="bin/test",
         description="Check formatting, lint, types and import layers, and run the tests.\n"
-        "Without options it takes about seven minutes: it leaves out slow tests, and starts\n"
+        "Without options it takes about four minutes: it leaves out slow tests, and starts\n"
         "real processes only for a few tests of each feature.",
         epilog="Anything else is passed on to pytest, which then runs alone:\n"
         "  bin/test tests/raftcache/raft -k election",
