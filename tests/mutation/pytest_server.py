@@ -10,6 +10,7 @@ import json
 import multiprocessing
 import os
 import re
+import signal
 import subprocess
 import sys
 import tempfile
@@ -55,6 +56,7 @@ class PytestServer:
             text=True,
             env=os.environ | _REPEATABLE,
             cwd=ROOT,
+            process_group=0,
         )
         try:
             print(json.dumps([bug.name, *arguments]), file=self._process.stdin, flush=True)
@@ -67,7 +69,7 @@ class PytestServer:
         if self._process is not None:
             with self._process as process:
                 self._process = None
-                process.kill()
+                os.killpg(process.pid, signal.SIGKILL)
 
 
 def _serve() -> None:
