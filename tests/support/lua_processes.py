@@ -1,6 +1,7 @@
 """Passes the idle Lua processes of a stopped gateway to the next gateway of the same test module.
 
-Starting a Lua process takes ten times as long as starting a gateway in a thread.
+Starting a Lua process takes ten times as long as starting a gateway in a thread. Tests that need a
+new process belong in a module that does not share its processes.
 """
 
 import asyncio
