@@ -15,6 +15,7 @@ from .systems import REQUEST_TIMEOUT_MS, SENDER, SYSTEMS, WORKERS, JobSystem
 pytest_plugins = ["orchestrator.testing"]
 pytestmark = [
     pytest.mark.processes,
+    pytest.mark.timeout(400),
     pytest.mark.raft_cluster(fresh=True, settings={"cache": {"never_evict": [15]}}),
 ]
 
