@@ -1,16 +1,19 @@
 """The file of a backup, which is completed in place."""
 
+import errno
+import os
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import DEFAULT, Mock
 
 import pytest
 
 from raftcache.errors import CorruptRecord
-from raftcache.storage.backup import stream_of, write_backup
+from raftcache.storage.backup import SnapshotStream, stream_of, write_backup
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.restore import load_keyspace
 from raftcache.storage.snapshot_export import read_export, write_snapshot
-from raftcache.storage.snapshot_file import SYNC_BYTES
+from raftcache.storage.snapshot_file import SYNC_BYTES, SnapshotFailed
 from raftcache.storage.snapshot_format import SnapshotMeta, SnapshotTime
 from tests.raftcache.store.elements import Store, push
 from tests.raftcache.store.snapshots import slices_of
@@ -72,3 +75,31 @@ def test_damage_is_noticed_also_in_the_parts_that_are_left_out(snapshot, tmp_pat
 
     with pytest.raises(CorruptRecord, match="the snapshot is damaged at byte"):
         write_backup(stream_of(Download(bytes(damaged)), "the snapshot"), str(tmp_path / "backup"))
+
+
+@pytest.mark.parametrize("call", ["create", "write", "sync"])
+def test_a_backup_fails_if_any_single_call_of_the_disk_fails(tmp_path, monkeypatch, call):
+    store = Store()
+    for key in KEYS:
+        store(op="set", key=key, value=bytes(500))
+    machine = store.machine
+    position = machine.last_applied, 1, CONFIGURATION
+    meta = SnapshotMeta(*position, machine.store_rev, machine.command_version)
+    monkeypatch.setattr("raftcache.storage.backup.SYNC_BYTES", 1_500)
+
+    def back_up(name, outcomes=None):
+        files = Mock(wraps=OS_FILES)
+        getattr(files, call).side_effect = outcomes
+        monkeypatch.setattr("raftcache.storage.backup.OS_FILES", files)
+        stream = SnapshotStream(CLUSTER_ID, meta, iter(slices_of(machine, 1_000)))
+        write_backup(stream, str(tmp_path / name))
+        return files
+
+    sound = back_up("complete")
+    assert sound.write.call_count >= 6, "both passes have a first, a middle and a last block"
+    calls = getattr(sound, call).call_count
+    for failing in range(calls):
+        outcomes = [DEFAULT] * calls
+        outcomes[failing] = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        with pytest.raises(SnapshotFailed, match=r"could not write .*: No space left"):
+            back_up(f"failed-{failing}", outcomes)

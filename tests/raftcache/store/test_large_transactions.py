@@ -3,14 +3,15 @@
 import pytest
 
 from raftcache.limits import TRANSACTION_IDLE_MS, TRANSACTION_MS_MAX
-from raftcache.store.apply import transaction_view
-from raftcache.store.collections.actions import Ranks, RemoveRange
+from raftcache.store.apply import group_limits, large_transactions, transaction_view
+from raftcache.store.apply import transactions as groups
+from raftcache.store.collections.actions import Find, Ranks, RemoveRange
 from raftcache.store.collections.values import pages_of
 from raftcache.store.collections.work import CHUNK_WORK
 from raftcache.store.model.commands import EvictByPolicy, Flush, Set
 from raftcache.store.state import open_transactions
 
-from .elements import Store, add_scores, pop, push, write
+from .elements import Store, add_scores, pop, push, read, write
 from .snapshots import assert_same, at, rest_of, restored, slices_of
 from .transaction_steps import begin, execute, put, step
 
@@ -126,16 +127,16 @@ def test_write_to_a_locked_database_is_refused(store, request_):
 
 def test_refusal_of_a_numbered_group_is_final_and_an_applied_write_keeps_its_result(store):
     session = store.open_session()
-    group = {"op": "group", "do": [put(B)], "session": session}
-    applied = [store(group, seq=1), store(put(C), session=session, seq=2)]
+    numbered = group(put(B)) | {"session": session}
+    applied = [store(numbered, seq=1), store(put(C), session=session, seq=2)]
     begin(store)
 
-    assert [store(group, seq=1), store(put(C), session=session, seq=2)] == applied
-    refusal = store(group, seq=3)
+    assert [store(numbered, seq=1), store(put(C), session=session, seq=2)] == applied
+    refusal = store(numbered, seq=3)
     step(store, "abort")
 
     assert (refusal["error"], refusal["retry_after_ms"]) == ("results_full", 50)
-    assert store(group, seq=3) == refusal
+    assert store(numbered, seq=3) == refusal
 
 
 def test_each_database_has_one_writing_transaction(store):
@@ -232,6 +233,55 @@ def test_chunk_ends_at_its_work_and_asks_to_divide_a_large_removal(store):
     assert len(execute(store, put(C), removal)) == 1
     assert [result["error"] for result in execute(store, removal, put(A))] == ["too_large"]
     assert step(store, "commit")["ok"]
+
+
+def group(*operations):
+    return {"op": "group", "do": operations}
+
+
+EXCESSES = {
+    "values": (large_transactions, "REPLY_BYTES_MAX", [get(A)] * 8),
+    "previous values": (large_transactions, "REPLY_BYTES_MAX", [put(A, prev=True)] * 8),
+    "listed keys": (group_limits, "RANGE_LIMIT_MAX", [KEYS | {"limit": 1}]),
+    "deleted keys": (
+        large_transactions,
+        "DELETED_MAX",
+        [{"op": "delete_range", "prefix": b"redis/0/"}],
+    ),
+    "removals": (groups, "REMOVAL_WORK_MAX", [push(C, *[b""] * 99), pop(C, 98)]),
+    "searches": (groups, "COMPARED_ELEMENTS_MAX", [read(LIST, Find(b"y"), type="list")] * 2),
+}
+"""Operations that exceed a limit of a module, if this limit is 1."""
+
+
+@pytest.mark.parametrize("first", [put(B), group(put(B))], ids=["write", "nested write"])
+@pytest.mark.parametrize("excess", EXCESSES)
+def test_group_that_writes_and_exceeds_a_limit_is_never_committed(
+    store, monkeypatch, excess, first
+):
+    module, limit, operations = EXCESSES[excess]
+    monkeypatch.setattr(module, limit, 1)
+    before = store(KEYS)
+    begin(store)
+
+    [failure] = execute(store, group(first, *operations))
+
+    assert failure["error"] == "too_large"
+    assert step(store, "commit").get("error") == "conflict"
+    assert store(KEYS) == before
+
+
+@pytest.mark.parametrize("excess", ["values", "listed keys", "searches"])
+def test_group_that_only_reads_too_much_ends_only_its_chunk(store, monkeypatch, excess):
+    module, limit, operations = EXCESSES[excess]
+    monkeypatch.setattr(module, limit, 1)
+    begin(store)
+
+    results = execute(store, put(B), group(*operations), put(C))
+
+    assert [result.get("error") for result in results] == [None, "too_large"]
+    assert step(store, "commit")["ok"]
+    assert keys_in(store(KEYS)) == [A, B, LIST]
 
 
 def test_large_result_of_a_chunk_is_kept_for_a_retry(store):
