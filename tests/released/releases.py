@@ -11,9 +11,15 @@ from typing import Any
 import pytest
 
 HERE = Path(__file__).parent
-RELEASES = ["f8340bf", "855975b", "e65ea89", "bffc3938", "a5b116db", "4d0cbda4"]
+RELEASES = ["f8340bf", "855975b", "e65ea89", "bffc3938", "a5b116db", "4d0cbda4", "b23180ae"]
 """Oldest first."""
-VERSIONS = {"e65ea89": "0.1.0", "bffc3938": "0.2.0", "a5b116db": "0.3.0", "4d0cbda4": "0.4.0"}
+VERSIONS = {
+    "e65ea89": "0.1.0",
+    "bffc3938": "0.2.0",
+    "a5b116db": "0.3.0",
+    "4d0cbda4": "0.4.0",
+    "b23180ae": "0.5.0",
+}
 """The numbers of the releases that have one."""
 SUPPORTED_RELEASES = RELEASES[RELEASES.index("a5b116db") :]
 """The releases whose running nodes work with the current code."""
@@ -34,7 +40,7 @@ def recorded(release: str, name: str) -> Any:
 def unpack(release: str, name: str, folder: Path) -> Path:
     """Unpack a recorded folder, and return its path."""
     with tarfile.open(HERE / release / f"{name}.tar.xz") as archive:
-        archive.extractall(folder, filter="data")
+        _extract(archive, folder)
     return folder / name
 
 
@@ -55,4 +61,10 @@ def check_out(release: str, folder: Path) -> None:
     if packed.returncode:
         pytest.skip(f"commit {release} is missing: run `git fetch --unshallow` in a clone")
     with tarfile.open(fileobj=io.BytesIO(packed.stdout)) as archive:
-        archive.extractall(folder, filter="data")
+        _extract(archive, folder)
+
+
+def _extract(archive: tarfile.TarFile, folder: Path) -> None:
+    # Python has extraction filters only since 3.11.4.
+    archive.extraction_filter = getattr(tarfile, "data_filter", None)
+    archive.extractall(folder)  # noqa: S202 - the project's own archives

@@ -66,6 +66,16 @@ ZINCRBY {tag}-zset 0.25 99; ZPOPMIN {tag}-zset; ZREMRANGEBYSCORE {tag}-zset 10 2
 XADD {tag}-stream 1-1 a 1; XADD {tag}-stream 2-1 a 2; XADD {tag}-stream MAXLEN 2 * b 3
 XDEL {tag}-stream 2-1; EVAL redis.call('sadd',KEYS[1],#redis.call('keys','*')..'k') 1 {tag}-set
 PUBLISH news 1"""
+_CONSUMER_GROUPS = """\
+XGROUP CREATE {tag}-jobs workers 0; XGROUP CREATE {tag}-jobs audit 0; XGROUP CREATE {tag}-jobs old $
+XGROUP DESTROY {tag}-jobs old; XGROUP CREATECONSUMER {tag}-jobs workers idle
+XREADGROUP GROUP workers first COUNT 400 STREAMS {tag}-jobs >; XACK {tag}-jobs workers 1-1 7-1
+XREADGROUP GROUP workers first COUNT 3 STREAMS {tag}-jobs 0; XCLAIM {tag}-jobs workers second 0 9-1
+XDEL {tag}-jobs 21-1; XAUTOCLAIM {tag}-jobs workers third 0 20-1 COUNT 5
+XREADGROUP GROUP workers gone COUNT 2 STREAMS {tag}-jobs >
+XGROUP DELCONSUMER {tag}-jobs workers gone; XGROUP SETID {tag}-jobs audit 100-1
+XREADGROUP GROUP audit reader COUNT 5 NOACK STREAMS {tag}-jobs >; XTRIM {tag}-jobs MINID 3
+XGROUP CREATE {tag}-empty workers $ MKSTREAM; PFADD {tag}-visitors {numbers}"""
 _COLLECTION_READS = [
     "LRANGE {tag}-list 0 -1",
     "HGETALL {tag}-hash",
@@ -75,6 +85,11 @@ _COLLECTION_READS = [
     "EVAL return(redis.call('ttl',KEYS[1])>0) 1 {tag}-hash",
     "LRANGE {tag}-backlog 0 -1",
     "MGET {tag}-0 {tag}-1 {tag}-10000 {tag}-refused",
+    "XRANGE {tag}-jobs - +",
+    "XPENDING {tag}-jobs workers",
+    "XINFO GROUPS {tag}-jobs",
+    "XINFO GROUPS {tag}-empty",
+    "PFCOUNT {tag}-visitors",
 ]
 _NOT_STORED = {"logs", "run"}
 
@@ -148,8 +163,12 @@ def _write_version_6(cache: Client, tag: str) -> None:
 
 def _write_version_7(tag: str) -> None:
     """Write with each command of version 7, and leave a collection of each type in database 7."""
+    _send_to_gateway(_commands(_COLLECTIONS, tag))
+
+
+def _commands(template: str, tag: str) -> list[str]:
     numbers = " ".join(map(str, range(600)))
-    _send_to_gateway(_COLLECTIONS.format(tag=tag, numbers=numbers).replace("\n", ";").split(";"))
+    return template.format(tag=tag, numbers=numbers).replace("\n", ";").split(";")
 
 
 def _write_version_8(tag: str) -> None:
@@ -167,6 +186,12 @@ def _write_version_8(tag: str) -> None:
         too_long = ["APPEND", f"{tag}-0", "x" * 2**20]
         commands = [["SELECT", 7], ["MULTI"], ["SET", f"{tag}-refused", 1], too_long, ["EXEC"]]
         assert wire.ask_all(commands)[-1].startswith(b"-")
+
+
+def _write_version_9(tag: str) -> None:
+    """Leave streams with consumer groups and pending entries, and a HyperLogLog, in database 7."""
+    entries = [f"XADD {tag}-jobs {number}-1 job {number}" for number in range(1, 501)]
+    _send_to_gateway(["SELECT 7", *entries, *_commands(_CONSUMER_GROUPS, tag)])
 
 
 @contextlib.contextmanager
@@ -264,6 +289,7 @@ def _fill_young(cache: Client, target: Path) -> None:
     _keep_output("export", "export.csv", target)  # CSV can't hold collections.
     _write_version_7("a")
     _write_version_8("a")
+    _write_version_9("a")
     _keep_output("export", "export.jsonl", target)
 
 
@@ -279,6 +305,7 @@ def _fill_state(cache: Client, _target: Path) -> None:
     _write_first(cache)
     _write_version_7("a")
     _write_version_8("a")
+    _write_version_9("a")
     _write_snapshots(cache)
     succeed("kill leader", "start", "add", "remove n1", "wait")
     _write_snapshots(cache)
@@ -287,6 +314,7 @@ def _fill_state(cache: Client, _target: Path) -> None:
     _write_version_6(cache, "b")
     _write_version_7("b")
     _write_version_8("b")
+    _write_version_9("b")
 
 
 def _keep_output(command: str, name: str, target: Path) -> None:
@@ -330,7 +358,9 @@ def _pack(folder: Path, name: str, target: Path) -> None:
     def stored(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
         if _NOT_STORED & {*Path(member.name).parts}:
             return None
-        return member.replace(uid=0, gid=0, uname="", gname="", mtime=0, deep=False)
+        member.uid = member.gid = member.mtime = 0
+        member.uname = member.gname = ""
+        return member
 
     with tarfile.open(target / f"{name}.tar.xz", "w:xz") as archive:
         archive.add(folder, name, filter=stored)
