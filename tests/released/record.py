@@ -14,6 +14,7 @@ from typing import Any
 from tests.support.redis_gateway import RedisGateway, single_node
 
 from .commands import describe_commands
+from .logs import FILE_NAME, record_logs
 from .pickles import record_pickles
 from .python_names import describe_modules
 from .redis_replies import record_replies
@@ -65,6 +66,7 @@ if __name__ == "__main__":
     target.mkdir(exist_ok=True)
     write_redis_replies(target / "redis.json")
     record_data(target)
+    record_logs(target / FILE_NAME)
     record_pickles(target / "pickles.json")
     names = {"python": describe_modules(), "commands": describe_commands()}
     (target / "names.json").write_text(json.dumps(names, indent=1) + "\n")

@@ -8,7 +8,7 @@ from raftcache.store.apply import transactions as groups
 from raftcache.store.collections.actions import Find, Ranks, RemoveRange
 from raftcache.store.collections.values import pages_of
 from raftcache.store.collections.work import CHUNK_WORK
-from raftcache.store.model.commands import EvictByPolicy, Flush, Set
+from raftcache.store.model.commands import EvictByPolicy, Flush, RaiseVersion, Set
 from raftcache.store.state import open_transactions
 
 from .elements import Store, add_scores, pop, push, read, write
@@ -200,6 +200,20 @@ def test_in_version_8_a_changed_collection_counts_once_when_its_key_is_removed()
         sizes.append(store.machine.keyspace.transactions[1].pre_image_bytes)
 
     assert sizes[0] < 1_000 < sizes[1] == sizes[3]
+
+
+@pytest.mark.parametrize(("at_begin", "at_rename", "left"), [(8, 8, 7), (8, 9, 6), (9, 9, 1)])
+def test_each_version_aborts_its_own_number_of_readers(monkeypatch, at_begin, at_rename, left):
+    monkeypatch.setattr(open_transactions, "PRE_IMAGE_BYTES_MAX", 15_000)
+    store = Store(version=at_begin)
+    store(push(LIST, bytes(10_000)))
+    for number in range(1, 9):
+        begin(store, number, read_only=True)
+    at(store.machine, store.now_ms, RaiseVersion(at_rename))
+
+    store(group(group({"op": "copy", "key": LIST, "target": B, "move": True})))
+
+    assert len(store.machine.keyspace.transactions) == left
 
 
 def test_pre_images_are_bounded(store, monkeypatch):
