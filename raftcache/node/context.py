@@ -94,6 +94,7 @@ class NodeContext(BaseNode):
     restores_with_peers: bool = False
     """Whether this node is set to restore a cluster of several nodes, which may not vote yet."""
     _header_leader: ServerId | None = field(default=None, init=False)
+    """The leader for which the header was made; empty if it must be looked up again."""
 
     def __post_init__(self, metrics: NodeMetrics, on_refused: Callable[[bytes], None]) -> None:
         """Create what follows from the arguments."""
@@ -112,13 +113,23 @@ class NodeContext(BaseNode):
         leader = header.leader
         if self._header_leader != state.leader_id:
             self._header_leader = state.leader_id
-            member = state.configuration.member(state.leader_id) if state.leader_id else None
-            leader = Leader(member.node_id, member.client_endpoint) if member else None
+            leader = self._look_up_leader(state.leader_id) if state.leader_id else None
         # The revision never falls: while a snapshot is installed, replies show the one before.
         revision = max(header.store_rev, self.store.store_rev)
         self.replies.header = ReplyHeader(
             header.node, state.current_term, leader, revision, header.cluster_id
         )
+
+    def invalidate_header(self) -> None:
+        """Look up the leader again: a new configuration may name it, or give it a new endpoint."""
+        self._header_leader = ""
+
+    def _look_up_leader(self, leader_id: ServerId) -> Leader | None:
+        # A leader that removes itself leads until that change is committed (§6).
+        for _, configuration in reversed(self.raft.state.configurations):
+            if member := configuration.member(leader_id):
+                return Leader(member.node_id, member.client_endpoint)
+        return None
 
     def replace_store(self, store: StateMachine) -> None:
         """Continue with another state. The counters and the revision in replies stay."""

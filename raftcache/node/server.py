@@ -382,6 +382,8 @@ class Server(NodeContext):
         if event.kind != "committed":
             self.events.on_trace(event)
             self.scheduler.wake(Task.LEADERSHIP)
+            if event.kind in {"configured", "installed"}:
+                self.invalidate_header()
 
     def _maintain(self) -> None:
         """Follow changed settings, and propose what the cluster needs without a request."""

@@ -124,7 +124,7 @@ class PeerRegistry:
         state = self._node.raft.state
         callers = [(caller, endpoint) for caller, (endpoint, _) in self._unknown_peers.items()]
         contacts = self._contacts()
-        seen = (state.configurations[-1][0], self._received[0], callers, {**self._moved}, contacts)
+        seen = (state.configurations[-1], self._received[0], callers, {**self._moved}, contacts)
         if seen == self._seen:
             return None
         self._seen = seen

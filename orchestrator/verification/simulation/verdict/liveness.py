@@ -2,12 +2,14 @@
 
 With a majority that can communicate, there must be a leader and a committed write within ten
 election timeouts. It may take longer only where a majority must first receive a snapshot. Then
-membership changes must finish, and hosts that are no members any more are retired.
+membership changes must finish, and hosts that are no members any more are retired. Every
+running member must report the true leader, and be ready.
 """
 
 from random import Random
 
 from raftcache.common.names import name_of
+from raftcache.status import Leader
 
 from ..cluster import SimulatedCluster, is_quiet
 from ..nemesis.injector import FaultInjector
@@ -51,7 +53,37 @@ def heal_cluster(faults: FaultInjector) -> None:
     for name in cluster.names:
         _start(faults, name)
     settle_members(faults)
+    check_ready(cluster)
+
+
+def check_ready(cluster: SimulatedCluster) -> None:
+    """Wait until all nodes agree; check that each reports the true leader, and is ready.
+
+    Raises:
+        AssertionError: a node does not, even after an election timeout.
+    """
     cluster.elect(within_ms=SETTLE_MS)
+    if _readiness_problems(cluster):
+        # After a snapshot, a node learns the leader's commit index from the next heartbeat.
+        cluster.run_ms(cluster.profile.election_ticks_max * cluster.profile.tick_ms)
+        cluster.elect(within_ms=SETTLE_MS)
+    problems = _readiness_problems(cluster)
+    assert not problems, f"every member that has caught up is ready: {', '.join(problems)}"
+
+
+def _readiness_problems(cluster: SimulatedCluster) -> list[str]:
+    name = cluster.leader()
+    assert name is not None, "the nodes agree, so there is a leader"
+    leader = Leader(name, cluster.hosts[name].member.client_endpoint)
+    problems = []
+    for process in cluster.running:
+        server = process.server
+        server.refresh_header()
+        if (reported := server.replies.header.leader) != leader:
+            problems.append(f"{process.name} reports the leader {reported} instead of {leader}")
+        elif not server.readiness.has_caught_up or server.peers.is_removed:
+            problems.append(f"{process.name} is not ready")
+    return problems
 
 
 def _has_failed(process: Process) -> bool:
