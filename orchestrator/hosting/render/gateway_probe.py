@@ -14,22 +14,27 @@ SERVICE_REQUESTS = 3
 SECONDS_MAX = (2 + SERVICE_REQUESTS) * REQUEST_SECONDS
 """The time for all requests, and for the start of Python on a busy host."""
 
-_PROGRAM = f"""\
-import http.client, ssl, sys
-own, service, port = sys.argv[1:]
+READYZ_FUNCTION = f"""\
+import http.client, ssl
 tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
-def status(host):
+def readyz(host, port):
     link = http.client.HTTPSConnection(host, int(port), timeout={REQUEST_SECONDS}, context=tls)
     try:
         link.request("GET", "/readyz", headers={{"Host": "localhost:" + port}})
         return link.getresponse().status
     except (OSError, http.client.HTTPException):
-        return None
-found = status(own)
+        return None"""
+"""Defines a function that returns the HTTP status of a gateway, or None if it does not answer."""
+
+_PROGRAM = f"""\
+import sys
+{READYZ_FUNCTION}
+own, service, port = sys.argv[1:]
+found = readyz(own, port)
 if found is None:
     sys.exit("the gateway does not answer")
-if found != 200 and any(status(service) == 200 for _ in range({SERVICE_REQUESTS})):
+if found != 200 and any(readyz(service, port) == 200 for _ in range({SERVICE_REQUESTS})):
     sys.exit("the gateway can't serve requests, but another gateway can: see its log")
 """
 

@@ -248,7 +248,7 @@ The nodes need the new trusted.json.
   raftcache credentials add keys gateway --role write
   kubectl create secret generic {name} --from-file={",".join([*files, commands.TOKENS])}
 - initContainers: an upgrade must replace the gateways after the nodes. So a new gateway waits
-  while a node runs an older build, and the old gateways keep serving.
+  while a node runs an older build, unless no other gateway serves.
 - readinessProbe: a gateway that can't serve requests is ready only if no other gateway can, so
   that workers can connect and wait while the nodes have no majority."""
     url = f"rediss://:TOKEN@{name}.NAMESPACE.svc:{ports['redis']}"
@@ -304,11 +304,12 @@ def _gateway_container(
 
 def _wait_for_nodes(cluster: str, spec: Spec, gateway: dict[str, Any]) -> dict[str, Any]:
     shared = ("image", "env", "resources", "securityContext", "volumeMounts")
-    nodes = f"{cluster}-nodes.$(NAMESPACE).svc"
+    nodes = [f"{cluster}-nodes.$(NAMESPACE).svc", str(client_port(spec))]
+    gateways = [f"{cluster}-gateway.$(NAMESPACE).svc", str(commands.https_port(spec))]
     return {
         "name": "wait-for-nodes",
         "command": gateway_wait.COMMAND,
-        "args": [nodes, str(client_port(spec)), f"{_KEYS}/{commands.CREDENTIAL}"],
+        "args": [*nodes, *gateways, f"{_KEYS}/{commands.CREDENTIAL}"],
         **{field: deepcopy(gateway[field]) for field in shared},
     }
 

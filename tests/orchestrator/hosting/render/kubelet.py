@@ -13,7 +13,7 @@ from tests.support.standalone_nodes import own_network
 
 from .control_plane import HOST
 from .generated import pod_command
-from .loopback import Node, start_init_container
+from .loopback import GatewayService, Node, start_init_container
 
 PODS_MAX = 5
 POLL_S = 0.2
@@ -50,6 +50,8 @@ class Kubelet:
         self._nodes = {}
         self._serving = set()
         """The nodes that run, and have been ready since their start."""
+        self._has_ready_gateway = False
+        self._service = GatewayService(folder, lambda: 200 if self._has_ready_gateway else None)
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run)
         self._thread.start()
@@ -75,10 +77,13 @@ class Kubelet:
         for process in self._init_containers.values():
             process.kill()
             process.wait()
+        self._service.close()
 
     def _run(self):
         while not self._closing.wait(POLL_S):
-            for name, pod in (self.pods() | self.pods(GATEWAY)).items():
+            gateways = self.pods(GATEWAY)
+            self._has_ready_gateway = any(map(is_ready, gateways.values()))
+            for name, pod in (self.pods() | gateways).items():
                 self._sync(name, pod)
 
     def _sync(self, name, pod):
@@ -121,7 +126,12 @@ class Kubelet:
             (container,) = pod["spec"]["initContainers"]
             addresses = [*self._addresses.values()][: len(self.pods())]
             self._init_containers[name] = start_init_container(
-                container, addresses, self._folder / "keys", self.init_log(name), self._source(pod)
+                container,
+                addresses,
+                self._service,
+                self._folder / "keys",
+                self.init_log(name),
+                source=self._source(pod),
             )
         return self._init_containers[name].poll() == 0
 

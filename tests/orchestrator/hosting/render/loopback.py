@@ -4,10 +4,15 @@ import os
 import re
 import shlex
 import signal
+import ssl
 import subprocess
 import sys
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+from tests.support.certificates import make_certificate
 from tests.support.paths import ROOT
+from tests.support.standalone_nodes import own_network
 
 RAFTCACHE = [sys.executable, "-m", "orchestrator.cli"]
 
@@ -63,11 +68,42 @@ class Node:
         self._process.wait(60)
 
 
-def start_init_container(container, addresses, keys, log, source=ROOT):
+class GatewayService(ThreadingHTTPServer):
+    """Stands for the gateways' Service. ``status`` returns its HTTP status; None: no answer."""
+
+    def __init__(self, folder, status):
+        self.host = f"{own_network()}.1"
+        self.status = status
+        super().__init__((self.host, 7480), _Readyz)
+        made = make_certificate(folder, "gateways")
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(made.certificate, made.key)
+        self.socket = tls.wrap_socket(self.socket, server_side=True)
+        threading.Thread(target=self.serve_forever, args=[0.02]).start()
+
+    def close(self):
+        self.shutdown()
+        self.server_close()
+
+
+class _Readyz(BaseHTTPRequestHandler):
+    def do_GET(self):
+        if status := self.server.status():
+            self.send_response_only(status if self.path == "/readyz" else 404)
+            self.end_headers()
+
+
+def start_init_container(container, addresses, gateways, keys, log, *, source=ROOT):
     """Start the init container of a gateway. The nodes' Service resolves to ``addresses``."""
     *python, program = container["command"]
-    answers = [(0, 0, 0, "", (address, 0)) for address in addresses]
-    resolver = f"import socket; socket.getaddrinfo = lambda *_, **__: {answers}\n"
+    services = {"demo-nodes": addresses, "demo-gateway": [gateways.host]}
+    resolver = f"""\
+import socket
+def resolve(name, *more, real=socket.getaddrinfo, **options):
+    hosts = {services}.get(name.partition(".")[0], [name])
+    return [found for host in hosts for found in real(host, *more, **options)]
+socket.getaddrinfo = resolve
+"""
     arguments = [word.replace("/keys", str(keys)) for word in container["args"]]
     with log.open("wb") as file:
         command = [sys.executable, *python[1:], resolver + program, *arguments]

@@ -1,6 +1,6 @@
 """The init container by which a gateway in Kubernetes waits for the upgrade of the nodes."""
 
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
 import pytest
 import yaml
@@ -10,6 +10,7 @@ from orchestrator.hosting.render.gateway_wait import (
     FIRST_ANSWER_SECONDS,
     REQUEST_SECONDS,
     RESTART_SECONDS,
+    UNSERVED_CHECKS,
 )
 from orchestrator.hosting.render.kubernetes import render_kubernetes
 from raftcache import __version__
@@ -20,12 +21,13 @@ from tests.support.paths import ROOT
 from tests.support.standalone_nodes import own_network
 from tests.support.waiting import BOUND_S, wait_until
 
-from .loopback import start_init_container
+from .loopback import GatewayService, start_init_container
 
 pytestmark = pytest.mark.processes
 
 OWN = running_build()
 EARLIER, LATER = "0.2.10+00000000", "10.0.0+00000000"
+OTHER_BUILD = f"{__version__}+00000000"
 DEAD = None
 
 
@@ -36,7 +38,7 @@ class Pod:
         network = own_network()
         hosts = [f"{network}.{place + 1}" for place in range(len(builds))]
         self.statuses = [
-            {"node": f"demo-{place}", "build": build, "caught_up": True}
+            {"node": f"demo-{place}", "build": build, "caught_up": True, "uptime_ms": 5_000}
             for place, build in enumerate(builds)
         ]
         self._nodes = [
@@ -56,7 +58,12 @@ class Pod:
             .replace("time.sleep(2)", "time.sleep(0.05)")
         )
         self._log = folder / "init.log"
-        self.process = start_init_container(container, hosts, folder, self._log, source)
+        self.readyz = 200
+        """What the other gateways answer."""
+        gateways = stack.enter_context(closing(GatewayService(folder, lambda: self.readyz)))
+        self.process = start_init_container(
+            container, hosts, gateways, folder, self._log, source=source
+        )
         stack.callback(self.process.wait)
         stack.callback(self.process.kill)
 
@@ -66,7 +73,7 @@ class Pod:
     def keeps_waiting(self):
         """Return whether the container still runs after it has asked the first node again."""
         requests = self._nodes[0].requests
-        wanted = len(requests) + 3
+        wanted = len(requests) + UNSERVED_CHECKS + 1
         wait_until(lambda: len(requests) >= wanted or self.process.poll() is not None, "it asks")
         return self.process.poll() is None
 
@@ -89,7 +96,7 @@ def test_a_gateway_starts_if_no_node_that_answers_is_outdated(pod_beside, builds
     assert pod_beside(*builds).starts()
 
 
-@pytest.mark.parametrize("outdated", [EARLIER, f"{__version__}+00000000"])
+@pytest.mark.parametrize("outdated", [EARLIER, OTHER_BUILD])
 def test_a_gateway_waits_until_the_last_node_has_restarted_and_caught_up(pod_beside, outdated):
     pod = pod_beside(OWN, outdated)
     pod.wait_until_it_names("demo-1")
@@ -102,11 +109,43 @@ def test_a_gateway_waits_until_the_last_node_has_restarted_and_caught_up(pod_bes
     assert pod.starts()
 
 
+@pytest.mark.parametrize("readyz", [DEAD, 503])
+@pytest.mark.parametrize("outdated", [EARLIER, OTHER_BUILD])
+def test_a_gateway_starts_when_no_other_gateway_serves(pod_beside, outdated, readyz):
+    pod = pod_beside(OWN, outdated)
+    pod.wait_until_it_names("demo-1")
+
+    pod.readyz = readyz
+
+    assert pod.starts()
+
+
+def test_without_a_leader_a_gateway_waits_as_long_as_another_gateway_answers(pod_beside):
+    pod = pod_beside(EARLIER)
+    pod.statuses[0]["leader"] = None
+    pod.readyz = 503
+    assert pod.keeps_waiting()
+
+    pod.readyz = DEAD
+
+    assert pod.starts()
+
+
+def test_of_two_builds_of_a_release_only_the_build_that_arrived_later_waits(pod_beside):
+    pod = pod_beside(OWN, OTHER_BUILD)
+    pod.statuses[0]["uptime_ms"] = 4_000
+    assert pod.keeps_waiting()
+
+    pod.statuses[1]["uptime_ms"] = 3_000
+
+    assert pod.starts()
+
+
 def test_an_upgraded_node_is_awaited_as_long_as_it_applies_its_log(pod_beside):
     pod = pod_beside(OWN, EARLIER, restart_seconds=3)
     pod.wait_until_it_names("demo-1")
 
-    for applied in range(30):  # Together, the pauses between these requests exceed the limit.
+    for applied in range(21):  # Together, the pauses between these requests exceed the limit.
         pod.statuses[1].update(build=OWN, caught_up=False, applied=applied)
         assert pod.keeps_waiting()
 
