@@ -29,11 +29,13 @@ from .wal_format import (
     FrameKind,
     NextSegment,
     SegmentHeader,
+    decode_segment_header,
     encode_frame,
     encode_segment_header,
     segment_check,
     segment_name,
     segment_number,
+    written_end,
 )
 
 
@@ -312,7 +314,11 @@ def _has_used_log(files: Files, directory: str) -> bool:
 
 def _has_more_frames(files: Files, path: str) -> bool:
     data = read_file(files, path, bytes_max=2**31)
-    return bool(data[2 * SECTOR_BYTES :].rstrip(b"\0"))
+    try:
+        header = decode_segment_header(data[:SECTOR_BYTES], path)
+    except StorageError:  # A segment is complete before it gets its name.
+        return True
+    return len(data) != header.size or written_end(data, header.fill) > 2 * SECTOR_BYTES
 
 
 def _write_seed(files: Files, directory: str, identity: Identity, seed: Seed) -> WalBatch:
@@ -349,8 +355,9 @@ def _make_first_segment(
         number=1,
         chain=0,
         segment_check=segment_check(sector),
+        fill=header.fill,
     )
-    segment = NextSegment(files, directory, size)
+    segment = NextSegment(files, directory, segment=1, size=size)
     handle = segment.publish(header, frame)
     files.close(handle)
 

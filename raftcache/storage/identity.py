@@ -100,11 +100,11 @@ def decode_identity(data: bytes, path: str) -> Identity:
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         _refuse_other_format(data, path)
         raise damaged(path, 0, f"it can't be read as an identity file ({error})") from error
-    if identity.format != FORMAT:
-        _refuse_other_format(data, path)
     # The checksum is that of the stored text: decoding adds defaults.
     if stored.checksum != _checksum(msgspec.json.format(bytes(stored.identity), indent=-1)):
         raise damaged(path, 0, "its checksum is wrong")
+    if identity.format != FORMAT:
+        raise other_format(path, identity.format, FORMAT)
     return identity
 
 

@@ -20,6 +20,8 @@ class WalBatch(msgspec.Struct, frozen=True, array_like=True, gc=False):
     base: tuple[Index, Term] | None = None
     """The log restarts after this position, without its former entries (Figure 13, rule 7). Assumes
     that a snapshot of that position is published."""
+    freed: int = 0
+    """The segments up to this number may be deleted, because a snapshot contains their entries."""
 
 
 @dataclass(slots=True)
@@ -43,6 +45,8 @@ class WalIndex:
     """Index and term of the newest entry, or of the position before the first."""
     base: tuple[Index, Term] | None = None
     """The position after which the log restarted; None: it did not."""
+    freed: int = 0
+    """The highest ``freed`` of the batches."""
     segments: list[SegmentSummary] = field(default_factory=list)
     """Oldest first; the last one is written to."""
 
@@ -73,6 +77,8 @@ class WalIndex:
         """Apply a batch for which :meth:`find_problem` finds none."""
         if batch.hard_state is not None:
             self.hard_state = batch.hard_state
+        if batch.freed:
+            self.freed = max(self.freed, batch.freed)
         if batch.base is not None:
             self.base = self.last = batch.base
             for segment in self.segments:

@@ -1,7 +1,7 @@
 """Reads the write-ahead log, without any I/O of its own.
 
 At most one frame is written without an fsync. So only the last frame may be incomplete, and only if
-parts of it were never written. Everything else is damage, and is refused
+parts of it still have the segment's fill pattern. Everything else is damage, and is refused
 (docs/internals/storage-format.md). :class:`LogReplay` then applies the batches in order; later ones
 replace the entries of earlier ones.
 """
@@ -22,6 +22,7 @@ from .wal_format import (
     frame_bytes,
     looks_unwritten,
     segment_check,
+    written_end,
 )
 from .wal_index import WalBatch, WalIndex
 
@@ -32,6 +33,8 @@ class SegmentScan:
 
     path: str
     data: bytes
+    fill: bytes
+    """The content of a sector that was never written."""
     position: int
     """The offset of the next frame, after the last good one."""
     number: int
@@ -53,7 +56,7 @@ def scan_segment(path: str, data: bytes, header: SegmentHeader) -> SegmentScan:
         CorruptRecord: an intact frame is at a wrong position.
     """
     check = segment_check(data)
-    scan = SegmentScan(path, data, SECTOR_BYTES, header.first_frame, header.chain)
+    scan = SegmentScan(path, data, header.fill, SECTOR_BYTES, header.first_frame, header.chain)
     while not scan.sealed:
         frame = decode_header(data, scan.position)
         if frame is None:
@@ -83,17 +86,17 @@ def torn_bytes(scan: SegmentScan) -> int:
     """
     data = scan.data
     position = scan.position
-    if _is_zero(data, position):
+    end = written_end(data, scan.fill)
+    if end <= position:
         return 0
     if scan.sealed:
         raise damaged(scan.path, position, "something follows the segment's last frame")
-    end = len(data.rstrip(b"\0"))
     frame = decode_header(data, position)
     if frame is not None:
-        _check_torn_payload(scan, frame)
-    elif not _is_zero(data, position, position + SECTOR_BYTES):
+        _check_torn_payload(scan, frame, end)
+    elif not data.startswith(scan.fill, position):
         # A sector is written whole, or at worst cut short: then nothing follows.
-        if end > position + HEADER_BYTES:
+        if data[position + HEADER_BYTES : end] != scan.fill[HEADER_BYTES:]:
             raise damaged(scan.path, position, "the checksum of a frame's header is wrong")
     else:
         _refuse_later_frames(scan, position + SECTOR_BYTES)
@@ -121,12 +124,12 @@ def _check_place(scan: SegmentScan, frame: FrameHeader, check: int) -> None:
         raise damaged(scan.path, scan.position, why)
 
 
-def _check_torn_payload(scan: SegmentScan, frame: FrameHeader) -> None:
+def _check_torn_payload(scan: SegmentScan, frame: FrameHeader, data_end: int) -> None:
     """Accept a last frame of which parts were never written; refuse one that was changed."""
     end = scan.position + frame_bytes(frame.length)
-    if not _is_zero(scan.data, end):
+    if data_end > end:
         raise damaged(scan.path, scan.position, "a frame's checksum is wrong and others follow it")
-    if not looks_unwritten(scan.data[scan.position : end]):
+    if not looks_unwritten(scan.data[scan.position : end], scan.fill):
         raise damaged(scan.path, scan.position, "the checksum of the last frame is wrong")
 
 
@@ -138,11 +141,6 @@ def _refuse_later_frames(scan: SegmentScan, start: int) -> None:
         if frame is not None and frame.segment_check == check and frame.number > scan.number:
             why = f"frame {scan.number} is missing, but frame {frame.number} follows"
             raise damaged(scan.path, scan.position, why)
-
-
-def _is_zero(data: bytes, start: int, end: int | None = None) -> bool:
-    part = memoryview(data)[start:end]
-    return part == bytes(len(part))
 
 
 class LogReplay:

@@ -69,10 +69,11 @@ def _move_log(segments, moved):
                 number=frame.number,
                 chain=chain,
                 segment_check=segment_check(new[:SECTOR_BYTES]),
+                fill=header.fill,
             )
             new += encoded
             chain = check if frame.kind == FrameKind.BATCHES else chain
-        path.write_bytes(bytes(new).ljust(len(data), b"\0"))
+        path.write_bytes(bytes(new) + data[len(new) :])
 
 
 def _moved_snapshot(data, moved):

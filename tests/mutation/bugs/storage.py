@@ -25,8 +25,8 @@ STORAGE_BUGS = (
         "Figure 2: the segment that had them may be freed",
         Edit(
             f"{_WAL}:Wal.write",
-            "payload = encode_batches([WalBatch(wal_index.hard_state, []), *batches])",
-            "payload = encode_batches([WalBatch(type(wal_index.hard_state)(), []), *batches])",
+            "wal_index.hard_state",
+            "type(wal_index.hard_state)()",
         ),
     ),
     bug(
@@ -34,8 +34,8 @@ STORAGE_BUGS = (
         "the last word counts, so the order on disk is the order of events",
         Edit(
             f"{_WAL}:Wal.write",
-            "payload = encode_batches([WalBatch(wal_index.hard_state, []), *batches])",
-            "payload = encode_batches([*batches, WalBatch(wal_index.hard_state, [])])",
+            "payload = encode_batches([state, *batches])",
+            "payload = encode_batches([*batches, state])",
         ),
     ),
     bug(
@@ -50,7 +50,7 @@ STORAGE_BUGS = (
     bug(
         "cuts the log off at damage",
         "damage in the middle is no torn tail: acknowledged entries stand behind it",
-        Edit(f"{_SCAN}:torn_bytes", "_check_torn_payload(scan, frame)", "pass"),
+        Edit(f"{_SCAN}:torn_bytes", "_check_torn_payload(scan, frame, end)", "pass"),
         Edit(
             f"{_SCAN}:torn_bytes",
             'raise damaged(scan.path, position, "the checksum of a frame\'s header is wrong")',
@@ -59,12 +59,32 @@ STORAGE_BUGS = (
         Edit(f"{_SCAN}:torn_bytes", "_refuse_later_frames(scan, position + SECTOR_BYTES)", "pass"),
     ),
     bug(
+        "takes zeros for the end of the log",
+        "a damaged block reads as zeros, and may have held acknowledged writes",
+        Edit(
+            f"{_SCAN}:torn_bytes",
+            "if end <= position:",
+            "if end <= position or not any(data[position:end]):",
+        ),
+        world="disk",
+    ),
+    bug(
+        "takes a deleted segment for a freed segment",
+        "§7: only committed entries may precede the log",
+        Edit(f"{_RECOVERY}:Recovery._find_snapshot", "self._refuse_lost_segment()", "pass"),
+        world="disk",
+    ),
+    bug(
         "takes an unfinished write for damage",
         "a crash must not kill a node for good",
-        Edit("raftcache.storage.wal_format:looks_unwritten", "if frame[-1] == 0:", "if not frame:"),
         Edit(
             "raftcache.storage.wal_format:looks_unwritten",
-            "return any(frame[start : start + SECTOR_BYTES] == _ZERO_SECTOR for start in starts)",
+            "if frame.endswith(fill[-TRAILER_BYTES:]):",
+            "if not frame:",
+        ),
+        Edit(
+            "raftcache.storage.wal_format:looks_unwritten",
+            "return any(frame[start : start + SECTOR_BYTES] == fill for start in starts)",
             "return False and any(starts)",
         ),
     ),
@@ -85,7 +105,7 @@ STORAGE_BUGS = (
     bug(
         "leaves what a torn write left behind",
         "nothing of an unfinished write may ever pass for a frame",
-        Edit(f"{_RECOVERY}:Recovery._clear", "end = len(scan.data)", "end = scan.position"),
+        Edit(f"{_RECOVERY}:Recovery._clear", "len(scan.data)", "scan.position"),
     ),
     bug(
         "trusts the kernel's cache after a failed sync",

@@ -134,6 +134,14 @@ def frame_offsets(data: bytes) -> list[int]:
     return [offset for offset, _ in scan.frames] + [scan.position]
 
 
+def unwritten(data: bytes, start: int, end: int | None = None) -> bytes:
+    """Return a segment as if the disk had never written the bytes from ``start`` to ``end``."""
+    empty = decode_segment_header(data[:SECTOR_BYTES], "").fill * (len(data) // SECTOR_BYTES)
+    changed = bytearray(data)
+    changed[start:end] = empty[start:end]
+    return bytes(changed)
+
+
 def many_segments() -> ScriptedDisk:
     return written_disk(
         [batch(entry(i, data=bytes([i]) * 900), term=i) for i in range(1, 12)], segment_bytes=4096

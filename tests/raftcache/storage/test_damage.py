@@ -14,6 +14,7 @@ from raftcache.storage.wal_format import (
     decode_header,
     decode_segment_header,
     encode_frame,
+    fill_pattern,
     segment_check,
 )
 from raftcache.storage.wal_reader import scan_segment
@@ -31,6 +32,7 @@ from .builders import (
     recovered_from,
     reopen,
     segment_path,
+    unwritten,
     with_segment,
     written_disk,
 )
@@ -93,7 +95,7 @@ def test_a_lost_seal_is_refused_once_the_next_segment_is_in_use() -> None:
     disk = many_segments()
     data = disk.content(segment_path(1))
     seal = frame_offsets(data)[-1] - 512
-    disk.put(segment_path(1), data[:seal] + bytes(len(data) - seal))
+    disk.put(segment_path(1), unwritten(data, seal))
 
     with pytest.raises(CorruptRecord, match="later frames follow"):
         recovered_from(disk)
@@ -157,6 +159,7 @@ def test_invalid_frame_with_a_valid_checksum_is_refused(payload: bytes, says: st
         number=before.number + 1,
         chain=before.check,
         segment_check=segment_check(data),
+        fill=fill_pattern(1),
     )
     data = data[:end] + frame + data[end + len(frame) :]
 

@@ -41,6 +41,7 @@ from .builders import (
     recovered_from,
     reopen,
     segment_path,
+    unwritten,
     written_disk,
 )
 
@@ -97,10 +98,10 @@ def test_a_log_that_was_cut_short_is_refused(left: int) -> None:
     assert caught.value.offset in (0, left)
 
 
-def test_a_log_replaced_by_zeros_is_refused() -> None:
+def test_a_log_without_frames_is_refused() -> None:
     disk = written_disk([batch(entry(1), term=1)])
     data = disk.content(segment_path())
-    disk.put(segment_path(), data[:512] + bytes(len(data) - 512))
+    disk.put(segment_path(), unwritten(data, 512))
 
     with pytest.raises(CorruptRecord, match="first frame is missing"):
         recovered_from(disk)

@@ -19,6 +19,7 @@ from .builders import (
     batch,
     copy_of,
     entry,
+    frame_offsets,
     make,
     recovered_from,
     release_all,
@@ -130,7 +131,7 @@ def test_failed_recovery_leaves_no_remains_of_a_torn_write(call: str, after: int
     wal = opened(disk, segment_bytes=8192)
     append(wal, batch(entry(1), term=1))
     wal.write([batch(entry(2, data=b"x" * 2000))])
-    lost = len(disk.content(segment_path()).rstrip(b"\0")) // SECTOR_BYTES - 2
+    lost = frame_offsets(disk.content(segment_path()))[-1] // SECTOR_BYTES - 2
     disk.lose_cache(keep=lambda sector: sector != lost)
     assert recovered_from(copy_of(disk)).torn_bytes > 0
     disk.fail(call, errno.EIO, after=after)
@@ -359,7 +360,7 @@ def test_a_segment_that_can_not_be_freed_on_a_full_disk_is_freed_later(call: str
     disk = ScriptedDisk()
     wal = opened(disk)
     Filling(wal).run()
-    size = wal.size_bytes
+    size = wal.size_bytes + SECTOR_BYTES  # with the frame that names the freed segments
     for _ in range(2):
         disk.fail(call, errno.ENOSPC)
         assert not wal.release(50)

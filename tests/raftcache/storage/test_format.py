@@ -14,6 +14,7 @@ import pytest
 from raftcache.errors import WrongDirectory
 from raftcache.raft.types import Entry, EntryKind, HardState
 from raftcache.storage.wal import Wal, WalBatch
+from raftcache.storage.wal_format import FORMAT, decode_segment_header, fill_pattern
 from tests.support.disks import ScriptedDisk
 from tests.support.paths import ROOT
 
@@ -28,10 +29,11 @@ from .builders import (
     segment_path,
     written_disk,
 )
+from .power_cuts import cut_at_every_step
 from .snapshots import meta, slices_of, take
 
 GOLDEN = Path(__file__).parent / "golden"
-CURRENT = GOLDEN / "format_3"
+CURRENT = GOLDEN / "format_4"
 PAGE = ROOT / "docs" / "internals" / "storage-format.md"
 SEGMENT_BYTES = 4096
 
@@ -39,7 +41,7 @@ ENTRIES = [
     Entry(1, 1, EntryKind.NOOP),
     Entry(2, 1, EntryKind.COMMANDS, b"set greeting hello"),
     Entry(3, 2, EntryKind.NOOP),
-    Entry(4, 2, EntryKind.COMMANDS, bytes(600)),
+    Entry(4, 2, EntryKind.COMMANDS, fill_pattern(1) + bytes(88)),
     Entry(5, 2, EntryKind.COMMANDS, b"x" * 900),
 ]
 
@@ -81,13 +83,13 @@ def test_files_of_format_1_are_refused_by_name() -> None:
     struct.pack_into("<I", sector, 8, 1)
     disk.overwrite(segment_path(), 0, bytes(sector) + crc32(sector).to_bytes(4, "little"))
 
-    with pytest.raises(WrongDirectory, match="has format 1, and this program reads format 2"):
+    with pytest.raises(WrongDirectory, match="has format 1, and this program reads format 3"):
         recovered_from(disk)
 
 
-@pytest.mark.parametrize("version", [2, 3])
+@pytest.mark.parametrize("version", [2, 3, 4])
 def test_files_with_a_snapshot_are_read(version: int) -> None:
-    """Those of version 3 differ from 2 in the header of the snapshot."""
+    """Example 3 has a newer snapshot header than example 2, and example 4 newer segments."""
     disk = golden(version)
 
     recovered = recovered_from(disk)
@@ -100,8 +102,42 @@ def test_files_with_a_snapshot_are_read(version: int) -> None:
     assert recovered.notes == []
 
 
-def test_files_of_format_3_are_written_to_the_byte() -> None:
-    written, kept = example(), golden(3)
+@pytest.mark.parametrize("version", [2, 3])
+def test_a_zero_filled_log_continues_in_a_new_segment_despite_power_cuts(version: int) -> None:
+    def write(disk):
+        wal, _ = reopen(DIRECTORY, disk, segment_bytes=SEGMENT_BYTES)
+        append(wal, batch(entry(11, term=3)))
+
+    for disk in cut_at_every_step(write, new_disk=lambda: golden(version)):
+        disk.interrupt_at = None
+        assert recovered_from(disk).entries in (RESTARTED, [*RESTARTED, entry(11, term=3)])
+
+    assert recovered_from(disk).entries[-1].index == 11
+    assert decode_segment_header(disk.content(segment_path(3)), "").format == FORMAT
+
+
+def test_a_zero_filled_segment_is_continued_on_a_full_disk() -> None:
+    disk = golden(3)
+    disk.capacity_bytes = disk.used_bytes + 1024
+    wal, _ = reopen(DIRECTORY, disk)
+
+    append(wal, batch(term=4, vote="n2#1"))
+    wal.close(clean=False)
+
+    assert recovered_from(disk).hard_state == HardState(4, "n2#1")
+
+
+def test_an_interrupted_write_in_a_zero_filled_segment_is_cleared() -> None:
+    disk = golden(3)
+    before = disk.content(segment_path(2))
+    disk.overwrite(segment_path(2), SEGMENT_BYTES - 512, b"x" * 512)
+
+    assert recovered_from(disk).entries == RESTARTED
+    assert disk.content(segment_path(2)) == before
+
+
+def test_files_of_the_current_format_are_written_to_the_byte() -> None:
+    written, kept = example(), golden(4)
     names = [name for name in written.names(DIRECTORY) if name != "lock"]
     assert names == kept.names(DIRECTORY)
     assert names == [
@@ -119,10 +155,10 @@ def test_files_of_format_3_are_written_to_the_byte() -> None:
 def test_a_newer_format_is_refused_by_name() -> None:
     disk = written_disk([batch(entry(1), term=1)])
     sector = bytearray(disk.content(segment_path())[:508])
-    struct.pack_into("<I", sector, 8, 3)
+    struct.pack_into("<I", sector, 8, 4)
     disk.overwrite(segment_path(), 0, bytes(sector) + crc32(sector).to_bytes(4, "little"))
 
-    with pytest.raises(WrongDirectory, match="has format 3, and this program reads format 2"):
+    with pytest.raises(WrongDirectory, match="has format 4, and this program reads format 3"):
         recovered_from(disk)
 
 

@@ -25,7 +25,6 @@ def _small_portions(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(module, "SYNC_BYTES", PORTION)
     monkeypatch.setattr(snapshot_file, "BLOCK_BYTES", 1_000)
     monkeypatch.setattr(wal_format, "_SLICE_BYTES", PORTION)
-    monkeypatch.setattr(wal_format, "_ZEROS", bytes(PORTION))
 
 
 def check_portions(disk: ScriptedDisk, work: Callable[[], object], *, slack: int = 0) -> None:
@@ -93,7 +92,7 @@ def test_exported_snapshot_is_synced_in_portions() -> None:
 def test_next_log_segment_is_preallocated_in_portions() -> None:
     disk = empty_disk()
     size = 30 * PORTION + 512
-    made = NextSegment(disk, DIRECTORY, size)
+    made = NextSegment(disk, DIRECTORY, segment=2, size=size)
 
     def fill() -> None:
         for target in (1, PORTION, PORTION + 1, 9 * PORTION, 20, 10**9):
@@ -102,4 +101,5 @@ def test_next_log_segment_is_preallocated_in_portions() -> None:
     check_portions(disk, fill)
 
     assert disk.calls["write"] == 31
-    assert disk.content(f"{DIRECTORY}/{wal_format.NEXT_NAME}") == bytes(size)
+    content = disk.content(f"{DIRECTORY}/{wal_format.NEXT_NAME}")
+    assert content == wal_format.fill_pattern(2) * (size // 512)

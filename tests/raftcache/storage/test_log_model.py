@@ -129,6 +129,7 @@ class RandomRun:
             index, has_more = model.snapshot[0], True
             while has_more:
                 has_more = self.wal.release(index)
+                model.newest_of.setdefault(self.segments()[-1], 0)  # Freeing writes a frame.
                 assert has_more == model.free(index)
                 assert self.segments() == sorted(model.newest_of)
 

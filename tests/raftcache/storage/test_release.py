@@ -16,6 +16,7 @@ from raftcache.storage.wal_format import (
     decode_segment_header,
     encode_frame,
     encode_segment_header,
+    fill_pattern,
     segment_check,
     segment_name,
 )
@@ -37,6 +38,7 @@ from .builders import (
     reopen,
     segment_path,
     sized,
+    unwritten,
     with_segment,
 )
 from .snapshots import take
@@ -212,12 +214,13 @@ def test_a_segment_that_claims_another_place_in_the_log_is_refused() -> None:
             number=number,
             chain=chain,
             segment_check=segment_check(sector),
+            fill=header.fill,
         )
         forged += frame
         number += 1
 
     with pytest.raises(CorruptRecord, match=r"should begin after entry \(1, 1\)"):
-        recovered_from(with_segment(disk, forged.ljust(len(data), b"\0"), segment=2))
+        recovered_from(with_segment(disk, forged + unwritten(data, 512)[len(forged) :], segment=2))
 
 
 def test_a_first_segment_without_term_and_vote_is_refused() -> None:
@@ -233,6 +236,7 @@ def test_a_first_segment_without_term_and_vote_is_refused() -> None:
         number=1,
         chain=0,
         segment_check=segment_check(data),
+        fill=fill_pattern(1),
     )
     disk.put(segment_path(), data[:512] + forged + data[512 + len(forged) :])
 

@@ -6,7 +6,7 @@ import pytest
 
 from raftcache.errors import CorruptRecord
 from raftcache.raft.types import Entry
-from raftcache.storage.wal_format import SECTOR_BYTES
+from raftcache.storage.wal_format import SECTOR_BYTES, fill_pattern
 from tests.support.disks import ScriptedDisk
 from tests.support.effort import thinned
 
@@ -19,15 +19,16 @@ from .builders import (
     recovered_from,
     reopen,
     segment_path,
+    unwritten,
     with_segment,
     written_disk,
 )
 
-# Frames of one to six sectors; the zeros of one are more than a sector, which must not be
+# Frames of one to six sectors; one value contains the fill pattern, which must not be
 # taken for a part that the disk left out.
 SIZES = [10, 300, 420, 1300, 2500]
 ENTRIES = [entry(i, data=bytes([64 + i]) * size) for i, size in enumerate(SIZES, start=1)]
-ENTRIES[3] = entry(4, data=bytes(1300))
+ENTRIES[3] = entry(4, data=(fill_pattern(1) * 3)[:1300])
 
 
 def disk_and_segment(entries: list[Entry] = ENTRIES) -> tuple[ScriptedDisk, bytes]:
@@ -43,7 +44,7 @@ def test_a_write_cut_at_any_byte_is_as_if_it_had_not_begun(back: int) -> None:
     before = ENTRIES[: len(ENTRIES) - back]
 
     for cut in thinned(range(start, end)):
-        data = full[:cut] + bytes(len(full) - cut)
+        data = unwritten(full, cut)
         cut_disk = with_segment(disk, data)
 
         recovered = recovered_from(cut_disk)
@@ -54,8 +55,8 @@ def test_a_write_cut_at_any_byte_is_as_if_it_had_not_begun(back: int) -> None:
             assert end - cut < SECTOR_BYTES
         else:
             assert recovered.entries == before
-            assert recovered.torn_bytes == len(data.rstrip(b"\0")) - start if cut > start else True
-            assert cut_disk.content(segment_path())[start:] == bytes(len(full) - start)
+            assert recovered.torn_bytes == -((start - cut) // SECTOR_BYTES) * SECTOR_BYTES
+            assert cut_disk.content(segment_path()) == unwritten(full, start)
 
 
 def test_a_write_of_which_any_sectors_are_missing_is_as_if_it_had_not_begun() -> None:
@@ -69,7 +70,7 @@ def test_a_write_of_which_any_sectors_are_missing_is_as_if_it_had_not_begun() ->
         for number, keep in enumerate(kept):
             if not keep:
                 at = start + number * SECTOR_BYTES
-                data[at : at + SECTOR_BYTES] = bytes(SECTOR_BYTES)
+                data[at : at + SECTOR_BYTES] = fill_pattern(1)
 
         recovered = recovered_from(with_segment(disk, bytes(data)))
 
@@ -79,7 +80,7 @@ def test_a_write_of_which_any_sectors_are_missing_is_as_if_it_had_not_begun() ->
 def test_log_accepts_appends_after_a_torn_tail() -> None:
     disk, full = disk_and_segment()
     *_, start, end = frame_offsets(full)
-    torn = with_segment(disk, full[: end - SECTOR_BYTES] + bytes(len(full) - end + SECTOR_BYTES))
+    torn = with_segment(disk, unwritten(full, end - SECTOR_BYTES))
     wal, recovered = reopen(DIRECTORY, torn)
     assert recovered.torn_bytes > 0
 
@@ -127,13 +128,13 @@ def test_every_changed_byte_in_a_segment_header_is_detected() -> None:
             recovered_from(with_segment(disk, bytes(data)))
 
 
-def test_a_zeroed_frame_with_others_behind_it_is_refused() -> None:
+def test_a_lost_frame_with_others_behind_it_is_refused() -> None:
     disk, full = disk_and_segment()
     offsets = frame_offsets(full)
 
     for start, end in pairwise(offsets[:-1]):
         for length in (SECTOR_BYTES, end - start):
-            data = full[:start] + bytes(length) + full[start + length :]
+            data = unwritten(full, start, start + length)
 
             with pytest.raises(CorruptRecord):
                 recovered_from(with_segment(disk, data))
@@ -143,7 +144,7 @@ def test_a_torn_frame_with_anything_behind_it_is_refused() -> None:
     disk, full = disk_and_segment()
     *_, start, end = frame_offsets(full)
     data = bytearray(full)
-    data[start + SECTOR_BYTES : start + 2 * SECTOR_BYTES] = bytes(SECTOR_BYTES)
+    data[start + SECTOR_BYTES : start + 2 * SECTOR_BYTES] = fill_pattern(1)
     data[end + 700] = 1
 
     with pytest.raises(CorruptRecord, match="others follow"):

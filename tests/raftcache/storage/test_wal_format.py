@@ -10,16 +10,18 @@ from raftcache.storage.wal_format import (
     decode_header,
     decode_payload,
     encode_frame,
+    fill_pattern,
     frame_bytes,
     looks_unwritten,
 )
 
 ONE_SECTOR = SECTOR_BYTES - HEADER_BYTES - TRAILER_BYTES
+FILL = fill_pattern(1)
 
 
 def encoded(payload: bytes, number: int = 7) -> bytes:
     frame, check = encode_frame(
-        payload, kind=FrameKind.BATCHES, number=number, chain=3, segment_check=5
+        payload, kind=FrameKind.BATCHES, number=number, chain=3, segment_check=5, fill=FILL
     )
     assert int.from_bytes(frame[:4], "little") == check
     return frame
@@ -36,7 +38,8 @@ def test_a_frame_takes_whole_sectors(length: int, sectors: int) -> None:
 
 @pytest.mark.parametrize(
     "payload",
-    [b"", b"x", bytes(511), bytes(512), bytes(5000), b"x" * 700 + bytes(513) + b"y", b"\xff" * 999],
+    [b"", b"x", FILL[1:], FILL, FILL * 10, b"x" * 480 + FILL + b"y", bytes(5000), b"\xff" * 999],
+    ids=len,
 )
 def test_frame_round_trips_and_never_looks_unwritten(payload: bytes) -> None:
     frame = encoded(payload)
@@ -50,7 +53,7 @@ def test_frame_round_trips_and_never_looks_unwritten(payload: bytes) -> None:
         5,
     )
     assert decode_payload(frame, 0, header) == payload
-    assert not looks_unwritten(frame)
+    assert not looks_unwritten(frame, FILL)
 
 
 @pytest.mark.parametrize("sector", range(5))
@@ -58,9 +61,9 @@ def test_missing_sector_is_detected(sector: int) -> None:
     frame = bytearray(encoded(b"x" * 2400))
     assert len(frame) == 5 * SECTOR_BYTES
 
-    frame[sector * SECTOR_BYTES : (sector + 1) * SECTOR_BYTES] = bytes(SECTOR_BYTES)
+    frame[sector * SECTOR_BYTES : (sector + 1) * SECTOR_BYTES] = FILL
 
-    assert looks_unwritten(bytes(frame))
+    assert looks_unwritten(bytes(frame), FILL)
 
 
 def test_zeros_are_no_header() -> None:

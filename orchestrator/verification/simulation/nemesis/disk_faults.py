@@ -1,9 +1,8 @@
 """Disk faults: calls that fail, full disks, disks that hang, damaged data, and exchanged files.
 
-Damage to old data must be noticed when the node starts: it refuses, and an operator restores the
-file. The last write of a log is never damaged, because that can't be distinguished from a write
-that a crash interrupted. A node must also refuse to start with the directory of
-another node, or with files of its own earlier incarnation.
+Damage to a log, including its last write, must be noticed when the node starts: it refuses, and an
+operator restores the file. A node must also refuse to start with the directory of another node, or
+with files of its own earlier incarnation.
 """
 
 import errno
@@ -11,7 +10,12 @@ from functools import partial
 from random import Random
 
 from raftcache.storage.identity import IDENTITY_NAME
-from raftcache.storage.wal_format import decode_header, segment_number
+from raftcache.storage.wal_format import (
+    decode_header,
+    decode_segment_header,
+    segment_number,
+    written_end,
+)
 
 from ..world.disk import SECTOR_BYTES
 from .injector import FaultInjector, on_node
@@ -145,40 +149,57 @@ def lose_sync(faults: FaultInjector, random: Random, name: str) -> None:
 
 @on_node
 def corrupt_log(faults: FaultInjector, random: Random, name: str) -> bool:
-    """Kill a process, and damage a sector of its log: a flipped bit, zeros or a copy."""
+    """Kill a process, and damage, truncate or delete a segment of its log."""
     faults.cluster.kill(name, power=random.random() < 0.5)
     host = faults.cluster.hosts[name]
-    path = random.choice(
-        [f"{host.directory}/{file}" for file in host.files() if segment_number(file)]
-    )
-    settled = host.disk.settled_bytes(path) // SECTOR_BYTES
-    if settled == 0:
-        return False
-    content = host.disk.content(path)
-    start = random.randrange(settled) * SECTOR_BYTES
-    frames = [
-        offset
-        for offset in range(0, settled * SECTOR_BYTES, SECTOR_BYTES)
-        if decode_header(content, offset) is not None
-    ]
-    before = content[start : start + SECTOR_BYTES]
-    how = random.choice(("flip", "lose", "misdirect", "misdirect"))
-    if how == "flip":
-        at = random.randrange(SECTOR_BYTES)
-        after = before[:at] + bytes([before[at] ^ 1 << random.randrange(8)]) + before[at + 1 :]
-    elif how == "lose":
-        after = bytes(SECTOR_BYTES)
-    else:
-        start = random.choice(frames or [start])
-        other = random.choice(frames or [0])
-        before = content[start : start + SECTOR_BYTES]
-        after = content[other : other + SECTOR_BYTES]
+    files = host.contents()
+    segments = [file for file in files if segment_number(file)]
+    segment = random.choice((segments[-1], random.choice(segments)))
+    content = files[segment]
+    how = random.choice(("flip", "zero", "zero", "misdirect", "misdirect", "truncate", "delete"))
+    if how == "truncate":
+        files[segment] = content[: random.randrange(len(content))]
+        _exchange(faults, name, files, f"a truncated {segment}")
+        return True
+    if how == "delete":
+        if not _is_needed(segment, segments, files):
+            return False
+        del files[segment]
+        _exchange(faults, name, files, f"lost {segment}")
+        return True
+    start, after = _damaged_sectors(random, content, how)
+    before = content[start : start + len(after)]
     if after == before:
         return False
+    path = f"{host.directory}/{segment}"
     faults.cluster.note(f"{name}: {path} is damaged at {start}: {how}")
     host.disk.overwrite(path, start, after)
     faults.repairs[name] = partial(host.disk.overwrite, path, start, before)
     return True
+
+
+def _is_needed(segment: str, segments: list[str], files: dict[str, bytes]) -> bool:
+    """Return whether a node certainly can't start without a segment."""
+    if decode_header(files[segments[-1]], SECTOR_BYTES) is None:
+        return False  # The newest segment may not be a part of the log yet.
+    has_had_snapshots = any("snapshot" in file for file in files)
+    return segment != segments[0] or not has_had_snapshots
+
+
+def _damaged_sectors(random: Random, content: bytes, how: str) -> tuple[int, bytes]:
+    """Return an offset in the written part of a segment, often its last write, and new content."""
+    end = written_end(content, decode_segment_header(content[:SECTOR_BYTES], "").fill)
+    sectors = range(0, end, SECTOR_BYTES)
+    frames = [offset for offset in sectors if decode_header(content, offset) is not None] or [0]
+    if how == "misdirect":
+        source = random.choice(frames)
+        return random.choice(frames), content[source : source + SECTOR_BYTES]
+    start = random.choice((random.choice(sectors), sectors[-1], frames[-1]))
+    if how == "zero":
+        return start, bytes(random.choice((SECTOR_BYTES, end - start, len(content) - start)))
+    sector = bytearray(content[start : start + SECTOR_BYTES])
+    sector[random.randrange(SECTOR_BYTES)] ^= 1 << random.randrange(8)
+    return start, bytes(sector)
 
 
 @on_node

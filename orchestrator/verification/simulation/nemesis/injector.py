@@ -51,8 +51,7 @@ class FaultInjector:
         self.unreadable = ""
         """The node whose disk has unreadable sectors; "": none yet."""
         self.misplaced: set[str] = set()
-        """The nodes that must not start, because their files belong to another node or incarnation.
-        """
+        """The nodes that must not start, because their files are incomplete or not their own."""
         self.without_snapshots: set[str] = set()
         """The nodes that lost all their snapshots and must be sent one."""
         self.with_older_snapshot: set[str] = set()
@@ -107,7 +106,7 @@ class FaultInjector:
                 self.cluster.record.faults["damage refused"] += 1
                 repair()
             return False
-        assert name not in self.misplaced, f"{name} starts with what is not its own"
+        assert name not in self.misplaced, f"{name} starts with incomplete or foreign files"
         self.repairs.pop(name, None)
         if not self.running:
             process.end_disk_faults()  # After the faults, no node gets a slow disk.

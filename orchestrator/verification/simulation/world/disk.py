@@ -23,10 +23,6 @@ class _File:
     disk: bytearray = field(default_factory=bytearray)
     dirty: set[int] = field(default_factory=set)
     """The sectors that may differ between cache and disk, by number."""
-    last_write: int = 0
-    """The offset of the last write."""
-    settled: int = 0
-    """The offset of the last synced write."""
 
 
 @dataclass(slots=True)
@@ -132,13 +128,6 @@ class SimulatedDisk:
             if name.startswith(start) and not file.dirty and len(file.cache) == len(file.disk)
         )
 
-    def settled_bytes(self, path: str) -> int:
-        """Return how much of a file lies before what was synced last.
-
-        No crash explains damage there.
-        """
-        return self._file(path).settled
-
     def put(self, path: str, data: bytes) -> None:
         """Write a file durably; create it and its directory if necessary."""
         self._directories.add(path.rpartition("/")[0])
@@ -228,7 +217,6 @@ class SimulatedDisk:
         except OSError:
             file.dirty.clear()
             raise
-        file.settled = file.last_write
         _copy_sectors(file, file.dirty)
         file.disk.extend(bytes(max(0, len(file.cache) - len(file.disk))))
         file.dirty.clear()
@@ -317,8 +305,6 @@ class SimulatedDisk:
 
 
 def _write(file: _File, data: bytes, offset: int) -> None:
-    if data.count(0) != len(data):  # Zeros need no space.
-        file.last_write = offset
     end = offset + len(data)
     if len(file.cache) < end:
         file.cache.extend(bytes(end - len(file.cache)))
