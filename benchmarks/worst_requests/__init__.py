@@ -190,6 +190,7 @@ def _on_all_keys(size: int) -> Iterator[Case]:
     yield Case("watch", "a large revision", lambda send: {**watch, "from_rev": deleted(send) + 1})
     yield Case("session_close", "all its keys", bound)
     yield Case("compact", "the whole history", partial(stored, {"op": "compact"}))
+    yield Case("record_backup", "many keys", partial(stored, {"op": "record_backup", "unix_ms": 1}))
     yield Case("inspect", "a page of keys", partial(stored, {"op": "inspect", "topic": "memory"}))
     for op in ("hash", "snapshot", "snapshot_read"):
         yield Case(op, "many keys", partial(stored, {"op": op}))

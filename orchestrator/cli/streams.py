@@ -29,6 +29,11 @@ def is_stream(name: str) -> bool:
     return is_standard_output(name) or Path(name).is_fifo() or Path(name).is_char_device()
 
 
+def is_discarded(name: str) -> bool:
+    """Return whether an output leads to /dev/null."""
+    return Path("/dev/stdout" if name == "-" else name).resolve() == Path("/dev/null")
+
+
 def standard_output(console: Console) -> IO[bytes]:
     """Return standard output for data; raise :class:`UsageError` if it can't be used."""
     if console.as_json:

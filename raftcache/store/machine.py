@@ -43,6 +43,7 @@ from .model.commands import (
     Group,
     Query,
     RaiseVersion,
+    RecordBackup,
     RejectedOperation,
     ReservingStep,
     ResizeHistory,
@@ -50,7 +51,7 @@ from .model.commands import (
     decode_entry,
 )
 from .model.records import Record
-from .model.results import CompactResult, ExpireResult, Failure, Result, SingleResult
+from .model.results import BackupResult, CompactResult, ExpireResult, Failure, Result, SingleResult
 from .snapshots.writer import SnapshotRun, snapshot_bytes_of
 from .state.history import TIMES_VERSION
 from .state.keyspace import Keyspace, are_plain
@@ -388,6 +389,11 @@ def _resize_history(context: ExecutionContext, command: ResizeHistory) -> Single
     return _DONE
 
 
+def _record_backup(context: ExecutionContext, command: RecordBackup) -> SingleResult:
+    context.keyspace.backup_unix_ms = command.unix_ms
+    return BackupResult()
+
+
 def _reject(_context: ExecutionContext, op: RejectedOperation) -> Failure:
     return Failure(op.error, op.message)
 
@@ -404,5 +410,6 @@ _HANDLERS: Final[Mapping[type, Handler]] = {
     RaiseVersion: _raise_version,
     Compact: _compact,
     ResizeHistory: _resize_history,
+    RecordBackup: _record_backup,
     RejectedOperation: _reject,
 }

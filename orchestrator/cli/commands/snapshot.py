@@ -1,6 +1,7 @@
 """`snapshot`: save all data to a file, check such a file, or restore it."""
 
 import shutil
+import time
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -75,14 +76,13 @@ def run_snapshot(call: CommandCall) -> None:
 
 
 def _save(call: CommandCall) -> None:
+    from ...admin.snapshots import record_backup
     from ...hosting.folder.backups import BackupFolder
-    from ..streams import is_standard_output, is_stream
+    from ..streams import is_discarded, is_standard_output, is_stream
 
     options = call.options
     target = Path(call.options.path)
-    if is_standard_output(options.path):
-        call.console.note(_summary(_save_to_stream(call), "standard output"))
-        return
+    began_ms = time.time_ns() // 1_000_000
     folder = None
     if is_stream(options.path):
         saved = _save_to_stream(call)
@@ -91,6 +91,11 @@ def _save(call: CommandCall) -> None:
             folder = BackupFolder(target, call.cluster.load().cluster)
             target = folder.new_file()
         saved = _save_file(call, target)
+    if saved.is_current and not is_discarded(options.path):
+        record_backup(call.cluster, began_ms, call.console.note)
+    if is_standard_output(options.path):
+        call.console.note(_summary(saved, "standard output"))
+        return
     held = saved.contents
     call.console.say(_summary(saved, target))
     call.console.say(

@@ -4,6 +4,7 @@ The nodes count; a scrape asks each of them for its ``status``. A node that does
 with ``raftcache_up`` 0 and without other metrics, so that they become stale.
 """
 
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from heapq import nlargest
@@ -52,6 +53,12 @@ def _with_all_alarms(nodes: Mapping[str, Status | None]) -> dict[str, Status]:
 
 def _counter(name: str, status: Status) -> int | None:
     return status.metrics.counters.get(name)
+
+
+def _backup_age(status: Status) -> float | None:
+    if status.backup_unix_ms is None:
+        return None
+    return max(0, time.time() - status.backup_unix_ms / 1_000)
 
 
 _GAUGES: Final[Sequence[tuple[str, str, Read[float]]]] = (
@@ -104,6 +111,7 @@ _GAUGES: Final[Sequence[tuple[str, str, Read[float]]]] = (
     ),
     ("raftcache_sessions", "Sessions of clients.", lambda status: status.sizes.sessions),
     ("raftcache_log_disk_bytes", "Size of the log on disk.", lambda status: status.sizes.wal_bytes),
+    ("raftcache_backup_age_seconds", "Age of the last successful backup.", _backup_age),
     ("raftcache_connections", "Connections of clients.", lambda status: status.clients),
     ("raftcache_watches", "Watches that wait for changes.", lambda status: status.watches),
     (

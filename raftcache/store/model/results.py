@@ -255,6 +255,10 @@ class CompactResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
     oldest: int
 
 
+class BackupResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=29):
+    """The time of a backup was recorded."""
+
+
 class TxnResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10):
     """The result of a transaction or a group.
 
@@ -305,6 +309,7 @@ SingleResult: TypeAlias = (
     | SessionResult
     | ReplyNotKept
     | CompactResult
+    | BackupResult
     | Failure
 )
 

@@ -43,6 +43,7 @@ from .format import (
     FlushRow,
     Header,
     HistorySize,
+    LastBackup,
     MarkedKeys,
     Pages,
     Records,
@@ -67,6 +68,7 @@ _StateSlice: TypeAlias = (
     Header
     | Clock
     | HistorySize
+    | LastBackup
     | SessionNames
     | FlushRow
     | AnyChanges
@@ -194,6 +196,8 @@ class BackupFilter:
                 kept = [replace(made, checksum=_LONGEST)]
             case Changes() | DatedChanges() | BaseKeys() | ReplacedPages() | Digests():
                 pass
+            case LastBackup():
+                pass  # A restored cluster is a new cluster, which has no backup yet.
             case _:
                 assert_never(made)
         return kept

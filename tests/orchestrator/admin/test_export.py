@@ -5,6 +5,7 @@ import os
 import socket
 import subprocess
 import sys
+import time
 from contextlib import chdir
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from orchestrator.admin.data.exporter import Exporter
 from orchestrator.admin.data.files.rows import Row
 from orchestrator.errors import TryAgain
 from raftcache.client import Client
+from raftcache.status import Status
 from tests.support.paths import ROOT
 from tests.support.shell import BOUND_S, cluster_in, run_here
 
@@ -224,6 +226,21 @@ def test_force_replaces_only_a_regular_file(local, tmp_path, command):
 
     assert (code, (tmp_path / "socket").is_socket()) == (64, True)
     assert "socket is not a regular file" in err
+
+
+def test_only_a_save_that_reaches_its_destination_counts_as_a_backup(shell, cache, local):
+    def status():
+        return Status.of(cache.status(shell.remembered()["nodes"][0]["client"]))
+
+    before = status().backup_unix_ms
+    assert run_here(*local, "snapshot", "save", "/dev/full")[0] == 1
+    assert run_here(*local, "snapshot", "save", "/dev/null")[0] == 0
+    assert status().backup_unix_ms == before
+
+    for arguments in (["saved"], ["-", "--from", "n1"]):
+        began_ms = time.time_ns() // 1_000_000
+        piped(local, "snapshot", "save", *arguments)
+        assert status().backup_unix_ms >= began_ms
 
 
 def test_a_folder_keeps_the_last_snapshots_and_all_other_files(local, tmp_path):

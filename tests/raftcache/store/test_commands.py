@@ -32,6 +32,7 @@ from raftcache.store.model.commands import (
     OpenNamedSession,
     RaiseVersion,
     Range,
+    RecordBackup,
     RejectedOperation,
     ResizeHistory,
     Set,
@@ -122,6 +123,7 @@ def test_version_3_encoding_matches_golden_bytes(command: Command, golden: str) 
         (4, OpenDistinctSession(5, 7), "93190507"),
         (6, OpenNamedSession(5, 7, "c"), "94280507a163"),
         (8, EvictByPolicy(b"k", volatile=True), "9332c4016bc3"),
+        (10, RecordBackup(5), "923705"),
         (5, ResizeHistory(1, 2), "931a0102"),
         (5, SetKeepingTtl(b"k", b"v"), "961bc4016bc40176c0c0c2"),
         (5, IncrStrictly(b"k", -1), "931cc4016bff"),
@@ -142,7 +144,7 @@ def test_version_3_encoding_matches_golden_bytes(command: Command, golden: str) 
     ],
 )
 def test_later_versions_match_golden_bytes(version: int, command: Command, golden: str) -> None:
-    data = bytes.fromhex(f"930{version}0191{golden}")
+    data = bytes.fromhex(f"93{version:02x}0191{golden}")
 
     assert encode_commands([command], 1) == data
     assert decode_entry(data) == (1, [command])

@@ -59,6 +59,8 @@ CHANGES = {
     "backlog not served": ({"backlog_unserved_seconds,key=celery": "601x30"}, ["BacklogNotServed"]),
     "group at its limit": ({"group_unserved_seconds,key=a,group=b": "600x30"}, []),
     "group not served": ({"group_unserved_seconds,key=a,group=b": "601x30"}, ["BacklogNotServed"]),
+    "backup at its limit": ({"backup_age_seconds": "90000x30"}, []),
+    "backup too old": ({"backup_age_seconds": "90001x30"}, ["BackupTooOld"]),
     "alarm": ({"alarms": "1x30"}, ["NodeAlarm"]),
     "two alarms": ({"alarms": "2x30", "over_quota": "1x30"}, ["NodeAlarm", "RefusesWrites"]),
     "no leader": ({"has_leader": "0x30"}, ["NoLeader"]),
@@ -113,6 +115,9 @@ def situations():
         yield f"{name}: one down", kind(HEALTHY | SILENT, down=["n3"]), ["NodeDown"]
         yield f"{name}: all down", kind(HEALTHY, down=NODES), ["NodeDown", "NoLeader"]
     two = target("n1", "1x30", {"n1": HEALTHY}) | target("n2", "1x30", {"n2": HEALTHY})
+    ages = {"n1": "60x30", "n2": "90001x30"}
+    backups = {node: HEALTHY | {"backup_age_seconds": age} for node, age in ages.items()}
+    yield "a node has missed the last backup", target("gateway", "1x30", backups), []
     yield "gateway down", ended("gateway", NODES), ["GatewayDown"]
     yield "gateway of one node down", ended("gateway", ["n1"]), ["GatewayDown"]
     yield "gateway of a release without its metric down", ended("old", NODES), ["GatewayDown"]

@@ -130,7 +130,8 @@ class ModelStore:
     def _all_handlers(self) -> dict[type, Callable[[Any], None]]:
         return {
             **dict.fromkeys(
-                (c.Get, c.Range, c.Stat, c.CheckDigest, c.Compact, c.ResizeHistory), lambda _: None
+                (c.Get, c.Range, c.Stat, c.CheckDigest, c.Compact, c.ResizeHistory, c.RecordBackup),
+                lambda _: None,
             ),
             c.RangeWithCollections: lambda _: None,
             **dict.fromkeys((c.CollectionRead, c.CollectionWrite), self._on_collection),

@@ -169,6 +169,7 @@ def test_a_snapshot_is_copied_to_this_host(run, nodes: Nodes, tmp_path: Path) ->
 
     assert b"secret" not in (tmp_path / "saved").read_bytes()
     assert saved["keys"] == 20
+    assert nodes.done(saved["node"], "status")["backup_unix_ms"]
     assert saved["bytes"] > PART_BYTES
     reader = read_export(str(tmp_path / "saved"))
     restorer = Restorer()

@@ -1,6 +1,7 @@
 """Scaling, updates and recovery as in the manual, with real controllers and nodes."""
 
 import json
+import lzma
 import re
 import shutil
 import subprocess
@@ -408,3 +409,29 @@ def test_recovered_data_survives_a_restart_after_each_step_of_the_cleanup(demo, 
 
     recovery.observer.check_recovered()
     assert {path.name for name in THREE for path in demo.kubelet.volume(name).iterdir()} == {"node"}
+
+
+def test_going_back_restores_the_data_and_replaces_the_nodes_and_the_gateways(demo):
+    folder = demo.kubelet.volume("demo-0").parent
+    old = folder / "old"
+    old.mkdir()
+    (old / "raftcache.yaml").write_text(rendered_by_release("b23180ae", GATEWAYS, old))
+    demo.kubelet.sources["raftcache:0.5.0"] = old
+    (folder / "restore.yaml").write_text(dict(files(MANUAL))["restore.yaml"])
+    saved = lzma.decompress((ROOT / "tests/released/b23180ae/kept.snapshot.xz").read_bytes())
+    (folder / "backup.snapshot").write_bytes(saved)
+    _, copying, *_ = steps("deployment.md", "Recover in Kubernetes")
+    [going_back] = steps("upgrade.md", "Go back in Kubernetes")
+    demo.apply(rendered(GATEWAYS, NEXT))
+    demo.wait_for(3)
+    demo.count_write()
+
+    for line in copying + going_back:
+        demo.type(line)
+
+    demo.update()
+    pods = demo.kubelet.pods() | demo.kubelet.pods(GATEWAY)
+    assert [image_of(pod) for pod in pods.values()] == 5 * ["raftcache:0.5.0"]
+    assert demo.count_write() == 1
+    with demo.client() as client:
+        assert client.count() > 1
