@@ -43,6 +43,8 @@ class DemoPrinter(Printer):
         self.printed: list[Line] = []
         self._explain = explain
         self._killed_ms: float | None = None
+        self._told: set[tuple[object, str]] = set()
+        """The term and the text of each event since the last headline."""
 
     def begin(self, scenario: Scenario, seed: int) -> None:  # noqa: ARG002 - the same in each demo
         """Print what will happen."""
@@ -59,7 +61,7 @@ class DemoPrinter(Printer):
     def event(self, event: dict[str, Any]) -> None:
         """Print an event, if it is worth a line."""
         line = narrate(event)
-        if line is None:
+        if line is None or self._is_repeated(line, event.get("term")):
             return
         if event["kind"] == "fault":
             self._killed_ms = line.at_ms
@@ -88,6 +90,14 @@ class DemoPrinter(Printer):
 
     def progress(self, recorder: HistoryRecorder, seconds: float, total_seconds: float) -> None:
         """Print nothing: the demo is short."""
+
+    def _is_repeated(self, line: Line, term: object) -> bool:
+        """Return whether a line was just printed. Nodes repeat requests until they are answered."""
+        if line.headline:
+            self._told.clear()
+        is_repeated = (term, line.text) in self._told
+        self._told.add((term, line.text))
+        return is_repeated
 
     def _add(self, line: Line) -> None:
         self.printed.append(line)

@@ -69,3 +69,15 @@ def test_rules_are_printed_when_asked_for(capsys: pytest.CaptureFixture[str]) ->
     lines = printed(capsys, explain=True)
     assert any("§5.2" in line for line in lines)
     assert max(map(len, lines)) < 80
+
+
+def test_a_repeated_answer_is_printed_once_for_each_election():
+    printer = DemoPrinter(lambda text, _colour: text, lines=False)
+    granted = {"t_ms": 1, "kind": "vote_granted", "candidate": "n2", "pre_vote": True}
+
+    for term in (1, 2):
+        for node in ("n1", "n1", "n3", "n1", "n3"):
+            printer.event({**granted, "node": node, "term": term})
+
+    once = ["n1 grants n2 a pre-vote", "n3 grants n2 a pre-vote"]
+    assert [line.text for line in printer.printed] == once * 2
