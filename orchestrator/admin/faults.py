@@ -25,7 +25,13 @@ from raftcache.protocol.fault_rules import DELAY_MS_MAX, FaultRule
 from .cluster import KILLED, PAUSED, STOPPED, UP
 from .links import LinkRule, LinkState
 
-STATE_AFTER = {"kill": KILLED, "stop": STOPPED, "restart": STOPPED, "pause": PAUSED}
+STATE_AFTER = {
+    "kill": KILLED,
+    "stop": STOPPED,
+    "restart": STOPPED,
+    "pause": PAUSED,
+    "damage": KILLED,
+}
 """The state that each action gives a process. A restart is a stop that ends at once."""
 CUT = FaultRule(peer="", direction="out", drop=1.0)
 NEW_NODES = "new nodes"
@@ -129,6 +135,15 @@ class FaultList(msgspec.Struct, frozen=True, kw_only=True):
         return any(
             fault.id == fault_id for faults in (self.links, self.processes) for fault in faults
         )
+
+    def names_of(self, fault_id: str) -> set[str]:
+        """Return the processes that the fault with this id still affects."""
+        return {name for fault in self.processes if fault.id == fault_id for name in fault.names}
+
+    def pairs_of(self, fault_id: str) -> frozenset[Pair]:
+        """Return the pairs that the fault with this id still affects."""
+        found = (fault.present_pairs for fault in self.links if fault.id == fault_id)
+        return next(found, frozenset())
 
     def with_link_fault(self, added: LinkFault) -> Self:
         """Add a fault of links. What a lasting fault replaces can't come back, and is removed."""

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 import msgspec
 
+from raftcache.common.names import join_names
 from raftcache.common.program import PROGRAM
 
 from ..errors import NoQuorum, UsageError
@@ -38,9 +39,14 @@ class Candidates(msgspec.Struct, frozen=True):
     """Nodes with a process, including paused ones."""
     paused: list[str]
     leader: str | None
+    """None: there is no leader, or it is unknown."""
     old_leader: str | None
     learners: frozenset[str] = frozenset()
     """Nodes without a vote."""
+    silent: frozenset[str] = frozenset()
+    """Nodes with a process that have not answered. Any of them may be the leader."""
+    may_elect: bool = True
+    """Whether a majority of the voters runs, so that there can be a new leader at any time."""
 
 
 def resolve(
@@ -52,7 +58,7 @@ def resolve(
 
     Raises:
         UsageError: a selector is unknown, or matches too few nodes.
-        NoQuorum: the selector is ``leader``, and there is none.
+        NoQuorum: a selector depends on the leader, which is unknown.
     """
     rng = rng or random.Random()
     meant: set[str] = set()
@@ -60,6 +66,25 @@ def resolve(
         for part in split_selectors(text):
             meant.update(_resolve_one(part, candidates, rng))
     return [name for name in candidates.names if name in meant]
+
+
+def depending_on_leader(texts: Iterable[str]) -> set[str]:
+    """Return the selectors that depend on the leader, also from the groups of a partition."""
+    words = {word for text in texts for word in split_selectors(text.replace("|", ","))}
+    return words & {"leader", "old-leader", "followers", "one-follower"}
+
+
+def lacks_leader(texts: Iterable[str], candidates: Candidates) -> bool:
+    """Return whether selectors depend on a leader that is unknown.
+
+    If too few nodes run for an election, and each says that it does not lead, all are followers.
+    """
+    if candidates.leader is not None:
+        return False
+    words = depending_on_leader(texts)
+    if candidates.may_elect:
+        return bool(words)
+    return bool(words - {"old-leader"}) if candidates.silent else "leader" in words
 
 
 def split_selectors(text: str) -> list[str]:
@@ -70,6 +95,8 @@ def split_selectors(text: str) -> list[str]:
 def _resolve_one(text: str, candidates: Candidates, rng: random.Random) -> list[str]:
     if text in candidates.names:
         return [text]
+    if lacks_leader([text], candidates):
+        raise _no_leader(text, candidates)
     up = candidates.up
     names = candidates.names
     followers = [name for name in up if name != candidates.leader]
@@ -103,11 +130,18 @@ def _resolve_one(text: str, candidates: Candidates, rng: random.Random) -> list[
 
 def _leading(text: str, candidates: Candidates) -> str:
     name = candidates.leader if text == "leader" else candidates.old_leader
-    if name is None and text == "leader":
-        raise NoQuorum("there is no leader now", hint=f"{PROGRAM} status")
     if name is None:
         raise UsageError("no leader before the present one is known")
     return name
+
+
+def _no_leader(text: str, candidates: Candidates) -> NoQuorum:
+    message = "there is no leader now"
+    if candidates.silent:
+        message += f", or it is silent (no answer from {join_names(candidates.silent)})"
+    if text != "leader":
+        message += f", so `{text}` can't be resolved"
+    return NoQuorum(message, hint=f"{PROGRAM} status")
 
 
 def _draw(names: list[str], count: int, text: str, rng: random.Random) -> list[str]:

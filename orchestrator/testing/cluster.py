@@ -20,7 +20,7 @@ from raftcache.client.client_base import BytesOptions, CodecOptions
 from ..admin.observe.failover import Failover
 from ..admin.observe.majority import Obstacle, find_obstacle, missing_majority
 from ..admin.observe.view import ClusterView
-from ..admin.selectors import split_selectors
+from ..admin.selectors import depending_on_leader, lacks_leader
 from ..errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain
 from ..hosting.folder.logs import last_lines
 from ..hosting.lifecycle.link_control import LinkChange
@@ -35,7 +35,6 @@ READY_SECONDS_MAX = 60.0
 """The limit for a busy host. It usually takes much less than a second."""
 _RESET_CALL_SECONDS = 30.0
 _LOG_LINES = 8
-_LEADERSHIP = {"leader", "followers", "one-follower"}
 """Selectors whose meaning depends on the leader."""
 
 
@@ -316,13 +315,9 @@ class RaftCluster:
 
     def _await_leader(self, selectors: Sequence[str]) -> None:
         """Wait for a leader if the selectors depend on it, and there can be one."""
-        groups = [group for selector in selectors for group in selector.split("|")]
-        words = {word for group in groups for word in split_selectors(group)} & _LEADERSHIP
-        if not words:
+        if not depending_on_leader(selectors):
             return
-        view = self.status()
-        is_needed = "leader" in words or not missing_majority(view)
-        if view.leader is None and is_needed:
+        if lacks_leader(selectors, self.status().candidates(self.cluster.state)):
             self._wait("leader")
 
     def _wait(self, condition: str) -> ClusterView:

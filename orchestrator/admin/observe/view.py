@@ -185,13 +185,21 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
 
     def candidates(self, state: ClusterInfo) -> Candidates:
         """Return the nodes from which selectors choose."""
+        up = [node.name for node in self.nodes if node.has_process]
+        # A node that was cut off or paused may still claim to lead, while its successor is silent.
+        has_successor = any(
+            status.leader and (status.term or 0) > (self.term or 0)
+            for status in self.reported.values()
+        )
         return Candidates(
             names=[node.name for node in self.nodes],
-            up=[node.name for node in self.nodes if node.has_process],
+            up=up,
             paused=[node.name for node in self.nodes if node.state == "paused"],
-            leader=self.leader,
+            leader=None if has_successor else self.leader,
             old_leader=state.old_leader,
             learners=frozenset(node.name for node in self.nodes if not node.voter),
+            silent=frozenset(up).difference(self.statuses),
+            may_elect=sum(self.node(name).voter for name in self.running) >= self.quorum,
         )
 
 

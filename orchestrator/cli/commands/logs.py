@@ -12,11 +12,11 @@ from ...admin.links import describe_order, parse_rules
 from ...admin.observe.probe import is_listening
 from ...admin.selectors import HELP, Candidates, resolve, split_selectors
 from ...errors import NoCluster
-from ...hosting.access import observe_once
 from ...hosting.config.spec import GATEWAY
 from ...hosting.folder.logs import follow, in_order_of_time, last_lines_with_crashes
 from ...hosting.folder.paths import Paths
 from ...hosting.folder.state import ClusterState, load_existing
+from ...hosting.selection import observe_for_selectors
 from ..command import CommandCall, argument, command, number, request_timeout, switch, to_seconds
 from ..console import Console, printable
 
@@ -82,7 +82,7 @@ def _chosen(call: CommandCall, paths: Paths, state: ClusterState) -> list[str]:
         # Names need no reply of the nodes: logs matter most when no node answers.
         candidates = Candidates(names, [], [], None, state.old_leader)
     else:
-        candidates = observe_once(paths, state).candidates(state)
+        candidates = observe_for_selectors(paths, state, plain).candidates(state)
     return [*chosen, *resolve(plain, candidates)]
 
 

@@ -67,7 +67,7 @@ def run_partition(call: CommandCall) -> None:
         bin/cluster partition 'n1|n3'            # only n2 reaches both
         bin/cluster partition leader followers   # without quotes
     """
-    seen = control.read_links(call.paths)
+    seen = control.read_links(call.paths, call.options.groups)
     plan = control.plan_partition(seen.candidates, call.options.groups)
     _inject(call, plan)
 
@@ -93,7 +93,7 @@ def run_isolate(call: CommandCall) -> None:
         bin/cluster isolate one-follower --out
     """
     options = call.options
-    seen = control.read_links(call.paths)
+    seen = control.read_links(call.paths, options.nodes)
     plan = control.plan_isolation(
         seen.candidates,
         options.nodes,
@@ -172,7 +172,7 @@ def run_link(call: CommandCall) -> None:
             "--bandwidth; `heal` removes it",
             hint=f"{PROGRAM} link {shlex.join(options.ends)} --drop 0.1",
         )
-    seen = control.read_links(call.paths)
+    seen = control.read_links(call.paths, options.ends)
     plan = control.plan_link(seen.candidates, options.ends, rule, one_way=options.one_way)
     _inject(call, plan)
 

@@ -19,6 +19,7 @@ from ...admin.observe.view import ClusterView
 from ...admin.selectors import HELP
 from ...errors import reporting_changes
 from ...hosting.config.spec import GATEWAY
+from ...hosting.folder.fault_file import FaultFile
 from ...hosting.folder.state import load_existing
 from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.cleanup import CleanupStack
@@ -94,7 +95,7 @@ def _inject(call: CommandCall, fault: str, done: str, inject: Callable[..., Fail
     nodes: list[str] = options.nodes
     if options.duration is not None:
         # The nodes must be known before the fault, because a Ctrl-C may come at any time.
-        nodes = process_control.choose(call.paths, nodes)
+        nodes = process_control.choose(call.paths, fault, nodes)
     fault_id = "" if options.duration is None else new_fault_id()
     undone: dict[str, Any] = {}
 
@@ -107,6 +108,8 @@ def _inject(call: CommandCall, fault: str, done: str, inject: Callable[..., Fail
         term = f" (led term {failover.old_term})"
         names = [f"{name}{term}" if name == led else name for name in failover.nodes]
         console.say(f"{done} {list_processes(names)}")
+        if fault == "pause":
+            _report_down(call, failover.nodes)
         back = "resume" if fault == "pause" else "start"
         if GATEWAY in names:
             effect = "get no replies" if fault == "pause" else "have lost their connections"
@@ -114,6 +117,13 @@ def _inject(call: CommandCall, fault: str, done: str, inject: Callable[..., Fail
         for line in who_leads(console, failover, back, fault):
             console.say(f"  {line}")
     document_failover(console, failover, **undone)
+
+
+def _report_down(call: CommandCall, paused: list[str]) -> None:
+    faults = FaultFile(call.paths).faults
+    for name in paused:
+        if faults.process_state(name) not in {UP, PAUSED}:
+            call.console.say(f"  {list_processes([name])} stays down until its other fault ends")
 
 
 def _undo(call: CommandCall, fault: str, nodes: list[str], fault_id: str) -> dict[str, Any]:

@@ -27,9 +27,10 @@ from ...admin.observe.view import ClusterView
 from ...admin.selectors import Candidates, resolve, split_selectors
 from ...errors import TryAgain, UsageError
 from ...progress import polling
-from ..access import observe, observe_once, require_running
+from ..access import observe, require_running
 from ..folder.paths import Paths
 from ..folder.state import load_existing, update_state
+from ..selection import observe_for_selectors
 from .link_rules import RuleChange, change_rules, read_rules
 
 _POLL_SECONDS = 0.01
@@ -151,16 +152,15 @@ def _end_of_link(candidates: Candidates, text: str, rng: random.Random | None) -
     return [*names, NEW_NODES] if "all" in split_selectors(text) else names
 
 
-def read_links(paths: Paths) -> Network:
-    """Return the present state of the cluster and its links.
+def read_links(paths: Paths, selectors: Sequence[str] = ()) -> Network:
+    """Return the state of the cluster and its links, with the leader if ``selectors`` need it.
 
     Raises:
         BadConfiguration: cluster.yaml does not allow faults.
     """
     state = load_existing(paths)
-    view = observe_once(paths, state)
+    view = observe_for_selectors(paths, state, selectors)
     require_running(paths, view)
-    state.saw_leader(view.leader, view.term)
     faults, replies = read_rules(paths)
     frames: Counter[str] = Counter()
     for reply in replies.values():
@@ -233,7 +233,7 @@ def heal(paths: Paths, texts: Sequence[str] = (), *, wait: bool = True) -> HealR
         BadConfiguration: cluster.yaml does not allow faults, so there are none.
     """
     began = time.monotonic()
-    names = _chosen(read_links(paths).candidates, texts or ["all"], None)
+    names = _chosen(read_links(paths, texts).candidates, texts or ["all"], None)
     change = change_rules(paths, lambda faults: faults.healed(names))
     return _await_recovery(paths, change, began, wait=wait)
 

@@ -39,6 +39,21 @@ class Restored(NamedTuple):
     """The processes that were paused, and run again."""
 
 
+def accepts_fault(paths: Paths, name: str, state: str) -> bool:
+    """Return whether a fault can give a node or the gateway this state, for commands and steps.
+
+    It needs no process if another fault keeps it down, because the new fault may last longer. A
+    kill or a stop also keeps supervisord from starting a program again that has crashed.
+    """
+    supervisor = Supervisor(paths)
+    child = supervisor.gateway() if name == GATEWAY else supervisor.children().get(name)
+    if child is None:
+        return False
+    if child.has_process or FaultFile(paths).faults.process_state(name) != UP:
+        return True
+    return child.state == "BACKOFF" and state != PAUSED
+
+
 def add_process_fault(paths: Paths, fault: ProcessFault) -> None:
     """Add a fault to the list. Earlier faults of processes that run have ended in another way."""
     with update_faults(paths) as file, suppress(DiskFull):

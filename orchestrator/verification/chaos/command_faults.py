@@ -13,7 +13,8 @@ from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.temporary import TemporaryCluster
 from ..report.report import Expectation, Run, write_report
-from .injection.faults import FaultInjector
+from .injection.disk_faults import DiskFaults
+from .injection.faults import HEAL_SECONDS_MAX, FaultInjector
 from .injection.record import Fault
 from .injection.schedule import drive
 from .injection.step_commands import StepCommands
@@ -84,6 +85,7 @@ class CommandFaults:
             self._tell_of_fault,
             self._log.add_fault,
             run=partial(self._commands.start, environment=self._site.environment),
+            disks=DiskFaults(self._site, self._tell_now, self._log.add_repair),
         )
         self._faults = faults.faults
         with CleanupStack(signals=False) as undoing:
@@ -98,6 +100,7 @@ class CommandFaults:
                 notify=self._say,
             )
             faults.undo_all()
+            faults.await_repairs(HEAL_SECONDS_MAX, goes_on)
             self._commands.wait(lambda: not is_cancelled())
 
     def judge(self) -> None:
@@ -131,10 +134,17 @@ class CommandFaults:
 
     def _tell_of_fault(self, fault: Fault) -> None:
         if fault.undone_ms is not None:
-            at_ms, words = fault.undone_ms, describe_end(fault)
-        else:
-            waited = describe_wait(fault)
-            at_ms, words = fault.at_ms, describe(fault) + (f"; it {waited}" if waited else "")
+            self._tell(fault.undone_ms, describe_end(fault))
+            return
+        waited = describe_wait(fault)
+        self._tell(fault.at_ms, describe(fault) + (f"; it {waited}" if waited else ""))
+        for words in fault.damage.values():
+            self._tell(fault.at_ms, words)
+
+    def _tell_now(self, words: str) -> None:
+        self._tell(time.monotonic() * 1_000, words)
+
+    def _tell(self, at_ms: float, words: str) -> None:
         self._say(f"{max(0.0, at_ms - self._began_ms) / 1_000:7.2f} s  {words}")
 
     def write_report(self, runs: Path, command: Sequence[str], code: int, output: str) -> Path:

@@ -37,6 +37,8 @@ from ...units import format_size, parse_duration_ms, parse_size_bytes
 from .collection_commands import TYPES_IN_MIX
 from .scenario import (
     ACTIONS,
+    DAMAGE_KINDS,
+    DAMAGED_FILES,
     JOB_DATABASE,
     LINK_FAULTS,
     LOAD_PROCESSES,
@@ -223,14 +225,16 @@ class _Reading(SpecReader):
                 if f"{setting}_bytes" not in self.values:
                     what = f"there is no {step.selector}; set `load.{setting}`"
                     self.problem(mark, f"{step.action}: {what}")
+            elif step.action == "damage" and self.spec.durability == "memory":
+                self.problem(mark, "damage: nodes have no files with `durability: memory`")
             elif problem := _selector_problem(step, names):
                 self.problem(mark, f"{step.action}: {problem}")
 
 
-def _link_problems(action: str, marks: dict[str, Mark]) -> Iterator[Problem]:
-    """Yield a problem for each setting about links that belongs to another action."""
-    for name, (_, (field,)) in _LINK_SETTINGS.items():
-        owner = "isolate" if name == "direction" else "link"
+def _misplaced_settings(action: str, marks: dict[str, Mark]) -> Iterator[Problem]:
+    """Yield a problem for each setting that belongs to another action."""
+    for name, (_, (field,)) in _ACTION_SETTINGS.items():
+        owner = {"direction": "isolate", "file": "damage", "how": "damage"}.get(name, "link")
         if field in marks and action != owner:
             what = f"{name}: is only allowed with `{owner}`, not with {action}"
             yield Problem(marks[field], what)
@@ -300,7 +304,7 @@ def _step_problems(walk: SpecReader, item: Mapping, duration_ms: int) -> Iterato
     if "at" not in item.items and "every" not in item.items and not walk.problems:
         yield Problem(item.mark, "this step has no time; add `at: 2s` or `every: 5s`")
     if actions and actions[0] in values:
-        yield from _link_problems(actions[0], marks)
+        yield from _misplaced_settings(actions[0], marks)
         is_harmless = not any(values.get(field) for field in EFFECTS)
         if actions[0] == "link" and is_harmless and not walk.problems:
             what = f"link: no fault given; add one of {', '.join(EFFECTS)}"
@@ -433,7 +437,7 @@ _DEFAULT_SELECTORS = {**REPAIRS, "add": "1", "transfer": "followers"}
 
 _LATE = quantity("0ms", "1m")
 
-_LINK_SETTINGS: dict[str, tuple[Check, tuple[str]]] = {
+_ACTION_SETTINGS: dict[str, tuple[Check, tuple[str]]] = {
     "direction": (choice("in", "out"), ("direction",)),
     "drop": (_chance, ("drop",)),
     "delay": (_LATE, ("delay",)),
@@ -446,6 +450,8 @@ _LINK_SETTINGS: dict[str, tuple[Check, tuple[str]]] = {
     ),
     "type": (_kinds, ("types",)),
     "one_way": (boolean, ("one_way",)),
+    "file": (choice(*DAMAGED_FILES), ("file",)),
+    "how": (choice(*DAMAGE_KINDS), ("how",)),
 }
 
 _CLUSTER = {name: TREE[name] for name in ("nodes", "raft", "storage")}
@@ -484,6 +490,6 @@ _STEP: dict[str, Entry] = {
     "for": (quantity("1ms", "1h"), ("for_ms",)),
     "repeat": (integer(1, FIRINGS_MAX), ("repeat",)),
     **{action: (_selector(action), (action,)) for action in ACTIONS},
-    **_LINK_SETTINGS,
+    **_ACTION_SETTINGS,
     "when": (_when, ("when_ready",)),
 }

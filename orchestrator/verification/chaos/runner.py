@@ -20,6 +20,7 @@ from ...hosting.temporary import TemporaryCluster
 from ..checker.check import judge as verify
 from ..checker.history import Header, History, Operation
 from ..checker.linearizability import Budget
+from .injection.disk_faults import DiskFaults
 from .injection.faults import FaultInjector
 from .injection.record import Fault, whole_ms_now
 from .injection.schedule import drive
@@ -142,8 +143,9 @@ class _Run:
         tell = self.observer.fault
         log = self._log
         run = partial(commands.start, environment=site.environment)
+        disks = DiskFaults(site, self.observer.say, log.add_repair)
         faults = FaultInjector(
-            site.cluster, chance, tell, log.add_fault, run, pools=pools, hold=log.hold
+            site.cluster, chance, tell, log.add_fault, run, pools=pools, hold=log.hold, disks=disks
         )
         with CleanupStack() as undoing:
             undoing.callback(load.stop)

@@ -15,8 +15,10 @@ from .collection_commands import TYPES_IN_MIX
 
 SHIPPED = Path(__file__).resolve().parent / "scenarios"
 SUFFIXES = (".yaml", ".yml")
-PROCESS_FAULTS = ("kill", "stop", "pause")
+PROCESS_FAULTS = ("kill", "stop", "pause", "damage")
 """Actions that end or suspend the processes of nodes."""
+DAMAGED_FILES = ("log", "snapshot")
+DAMAGE_KINDS = ("flip", "zero", "truncate", "delete")
 LINK_FAULTS = ("partition", "isolate", "link")
 """Actions that cut or disturb the links between nodes."""
 REVERSIBLE_FAULTS = (*PROCESS_FAULTS, *LINK_FAULTS)
@@ -97,6 +99,10 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     """The fault of a ``link`` step. The rule names no peer yet."""
     one_way: bool = False
     """Whether a ``link`` step affects only messages from its first node to its second."""
+    file: str = ""
+    """Which of :data:`DAMAGED_FILES` a ``damage`` step affects; empty: the seed chooses."""
+    how: str = ""
+    """Which of :data:`DAMAGE_KINDS` it causes; empty: the seed chooses."""
 
     @property
     def first_ms(self) -> int:

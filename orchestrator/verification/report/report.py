@@ -93,6 +93,7 @@ def page_data(run: Run) -> dict[str, Any]:
                 "waited": fault.waited_ms,
                 "waited_for": fault.waited_for,
                 "starting": round(fault.starting_ms, 3),
+                "course": [{"at": run.since(at_ms), "text": text} for at_ms, text in fault.course],
             }
             for fault in run.faults
         ],

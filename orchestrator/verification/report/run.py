@@ -28,6 +28,8 @@ class Fault(msgspec.Struct, frozen=True):
     waited_for: str = ""
     starting_ms: float = 0.0
     """How long after ``to_ms`` a node was still starting."""
+    course: Sequence[tuple[float, str]] = ()
+    """Its damage, its ends for single nodes and links, and its repair, each with a time."""
 
 
 class Gap(msgspec.Struct, frozen=True):

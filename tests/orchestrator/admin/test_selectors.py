@@ -5,8 +5,11 @@ import random
 import msgspec
 import pytest
 
-from orchestrator.admin.selectors import Candidates, resolve
+from orchestrator.admin.selectors import WORDS, Candidates, lacks_leader, resolve
 from orchestrator.errors import NoQuorum, UsageError
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.state import new_state
+from tests.support.views import node, view_of
 
 FIVE = Candidates(
     names=["n1", "n2", "n3", "n4", "n5"],
@@ -64,7 +67,7 @@ def test_minority_of_two_nodes_is_empty() -> None:
 
 
 def test_unsatisfiable_selector_is_refused() -> None:
-    lonely = Candidates(["n1", "n2", "n3"], ["n1"], [], None, None)
+    lonely = Candidates(["n1", "n2", "n3"], ["n1"], [], None, None, may_elect=False)
 
     with pytest.raises(NoQuorum, match="there is no leader now"):
         resolve(["leader"], lonely)
@@ -105,3 +108,38 @@ def test_learners_count_for_no_majority_and_are_drawn_for_none() -> None:
         draws = [resolve([text], learning, rng) for _ in range(100)]
         assert {len(draw) for draw in draws} == {count}
         assert {name for draw in draws for name in draw} == {"n1", "n2", "n3"}
+
+
+@pytest.mark.parametrize(
+    ("may_elect", "silent", "refused"),
+    [
+        (True, [], {"leader", "old-leader", "followers", "one-follower"}),
+        (True, ["n2"], {"leader", "old-leader", "followers", "one-follower"}),
+        (False, ["n2"], {"leader", "followers", "one-follower"}),
+        (False, [], {"leader"}),
+    ],
+)
+def test_no_selector_guesses_the_leader(may_elect, silent, refused):
+    nodes = msgspec.structs.replace(
+        FIVE, leader=None, may_elect=may_elect, silent=frozenset(silent)
+    )
+
+    for word in (word.replace("K", "2") for word in WORDS):
+        assert lacks_leader([f"n1|n5, {word}"], nodes) == (word in refused)
+        if word in refused:
+            with pytest.raises(NoQuorum, match="there is no leader now"):
+                resolve([word], nodes)
+        else:
+            assert resolve([word], nodes)
+
+
+def test_a_former_leader_is_not_selected_while_its_successor_is_silent():
+    view = view_of(
+        node("n1", status={"role": "leader", "term": 4}),
+        node("n2", state="silent"),
+        node("n3", status={"role": "follower", "term": 5, "leader": {"id": "n2"}}),
+    )
+
+    for word in ("leader", "followers"):
+        with pytest.raises(NoQuorum, match="no answer from n2"):
+            view.select(new_state(Spec(), 3, 7400), [word])

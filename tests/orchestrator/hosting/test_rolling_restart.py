@@ -27,7 +27,7 @@ class SlowlyJoining:
         self.learners = Counter()
         """For each learner, the number of ``members`` calls until it becomes a voter."""
 
-    def choose(self, _texts):
+    def choose(self):
         return [*self.names]
 
     def has_process(self, _name):

@@ -14,8 +14,11 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from ....admin.cluster import KILLED, PAUSED, STOPPED, UP
-from ....admin.faults import STATE_AFTER, LinkFault, ProcessFault, new_fault_id
+from raftcache.common.names import in_order
+from raftcache.monitoring.health.links import Pair
+
+from ....admin.cluster import PAUSED, UP
+from ....admin.faults import STATE_AFTER, FaultList, LinkFault, ProcessFault, new_fault_id
 from ....admin.membership.operation import NewNode
 from ....admin.observe.view import ClusterView
 from ....errors import CheckFailed, OrchestratorError, TryAgain, UsageError
@@ -26,7 +29,10 @@ from ....hosting.lifecycle import process_control
 from ....hosting.lifecycle.link_rules import change_rules, confirm_rules
 from ....hosting.lifecycle.process_faults import restore_processes
 from ....hosting.membership.commands import begin, try_resolve_interrupted
-from ..scenario import ADMIN_ACTIONS, FAULTS, ScheduledStep, is_on_load
+from ....progress import polling
+from ..scenario import ADMIN_ACTIONS, FAULTS, ScheduledStep, Step, is_on_load
+from .disk_faults import ONLY_TEMPORARY, DiskFaults
+from .link_steps import name_links
 from .process_pool import ProcessPool
 from .record import Fault, Wait, whole_ms_now
 from .targets import choose_from_pool, choose_nodes
@@ -34,8 +40,6 @@ from .targets import choose_from_pool, choose_nodes
 HEAL_SECONDS_MAX = 60.0
 FOLLOW_SECONDS = 0.1
 """How often the list of faults is compared with the faults that were injected."""
-_REPAIRED = {"start": (KILLED, STOPPED), "resume": (PAUSED,)}
-"""The states that an action ends."""
 
 ADD_SECONDS_MAX = 30.0
 """How long a new node may take to catch up. Later steps wait meanwhile."""
@@ -49,6 +53,7 @@ class _OpenFault:
     planned_end_ms: float
     """Counted like the times of the steps; infinite if it lasts until the end."""
     link: LinkFault | None
+    """What is left of a fault of links."""
     id: str = field(default_factory=new_fault_id)
     due_ms: float = math.inf
     """When it is undone, on CLOCK_MONOTONIC."""
@@ -56,6 +61,11 @@ class _OpenFault:
     """Whether its step has returned."""
     is_confirmed: bool = False
     """Whether it has taken effect. A fault of links needs a running node that applies it."""
+
+    @property
+    def names(self) -> list[str]:
+        """The processes for which it has not ended."""
+        return [name for name in self.fault.targets if name not in self.fault.ended_ms]
 
     @property
     def is_on_load(self) -> bool:
@@ -68,7 +78,7 @@ class FaultInjector:
 
     ``record`` is called when a step has taken effect, and when a fault has ended. ``after`` is
     called then too, and for a skipped step. ``run`` starts the command of a step. ``pools`` has
-    the processes of the load, by their selector.
+    the processes of the load, by their selector. Without ``disks``, no step can damage files.
     """
 
     def __init__(
@@ -81,6 +91,7 @@ class FaultInjector:
         *,
         pools: Mapping[str, ProcessPool] | None = None,
         hold: Callable[[], AbstractContextManager[None]] = nullcontext,
+        disks: DiskFaults | None = None,
     ) -> None:
         self.faults: list[Fault] = []
         self.paths = cluster.paths
@@ -90,6 +101,7 @@ class FaultInjector:
         self._record = record
         self._run = run
         self._pools = pools or {}
+        self._disks = disks
         self._hold = hold
         """Delays the events of the nodes until their cause and its time are reported."""
         self._open: dict[int, _OpenFault] = {}
@@ -117,6 +129,8 @@ class FaultInjector:
             fault.at_ms = whole_ms_now()
             if fault.skipped:
                 self._after(fault)
+            elif step.action == "damage":
+                self._damage(fault, step)
             elif step.action in FAULTS:
                 self._inject(fault, link, step.for_ms)
             elif step.action in ADMIN_ACTIONS:
@@ -159,6 +173,28 @@ class FaultInjector:
         if self._failure is not None:
             raise self._failure
 
+    def repair_damage(self) -> list[str]:
+        """Follow the damaged nodes whose faults have ended, and replace any that refuse to start.
+
+        The thread of the steps calls this regularly, so steps wait for a replacement.
+        Returns the nodes whose repair goes on.
+        """
+        if self._disks is None or not self._disks.damaged:
+            return []
+        with self._lock, self._hold():
+            self._follow()
+            self._disks.check_starts()
+        self._disks.repair()
+        return self._disks.in_repair()
+
+    def await_repairs(self, seconds: float, go_on: Callable[[], bool] = lambda: True) -> str:
+        """Repair all damaged nodes, while ``go_on`` is true; return what is left, in words."""
+        for _ in polling(seconds, FOLLOW_SECONDS):
+            if self._disks is None or not self._disks.damaged or not go_on():
+                break
+            self.repair_damage()
+        return "" if self._disks is None else self._disks.give_up()
+
     def undo_due(self) -> None:
         """Undo the faults whose time is over, and record what has happened to the others."""
         with self._lock, self._hold():
@@ -195,6 +231,10 @@ class FaultInjector:
         self.undo_all()
         self._cluster.resume()
         change_rules(self.paths, lambda faults: faults.healed(faults.nodes))
+        if self._disks is not None and self._disks.damaged:  # A replacement needs the other nodes.
+            process_control.start(self.paths, wait=False)
+        if failure := self.await_repairs(seconds):
+            raise CheckFailed(failure)
         try:
             self._cluster.start(seconds=seconds)
             try_resolve_interrupted(self.paths, lambda _: None, seconds=seconds)
@@ -224,7 +264,24 @@ class FaultInjector:
 
     # Steps
 
-    def _inject(self, fault: Fault, link: LinkFault | None, for_ms: int | None) -> None:
+    def _damage(self, fault: Fault, step: Step) -> None:
+        if self._disks is None:
+            raise UsageError(ONLY_TEMPORARY)
+        try:
+            damage_files = self._disks.prepare(fault, step, self._rng)
+        except UsageError as error:
+            fault.skipped = error.message
+            self._after(fault)
+        else:
+            self._inject(fault, None, step.for_ms, damage_files)
+
+    def _inject(
+        self,
+        fault: Fault,
+        link: LinkFault | None,
+        for_ms: int | None,
+        after_signal: Callable[[], None] = lambda: None,
+    ) -> None:
         length_ms = math.inf if for_ms is None else for_ms
         entry = _OpenFault(fault, fault.planned_ms + length_ms, link)
         with self._lock:
@@ -233,6 +290,7 @@ class FaultInjector:
             self._disturb_links(entry, replace(link, id=entry.id, is_step=True))
         else:
             self._disturb_processes(entry)
+            after_signal()
         with self._lock:
             entry.is_injected = True
             entry.due_ms = fault.at_ms + length_ms
@@ -240,6 +298,7 @@ class FaultInjector:
                 self._report(fault)
             if fault.action == "restart":
                 self._undo(entry)
+                self._follow()
         self._wake.set()
 
     def _disturb_links(self, entry: _OpenFault, link: LinkFault) -> None:
@@ -265,14 +324,16 @@ class FaultInjector:
         """Execute `heal`, `start` or `resume`, and record the faults that end by it."""
         names = fault.targets
         with self._lock:
+            self._follow()
             if fault.action == "heal":
                 change = change_rules(self.paths, lambda faults: faults.healed(names))
                 fault.at_ms = change.at_ms
             else:
+                states = [PAUSED] if fault.action == "resume" else None
                 restored = restore_processes(
                     self.paths,
                     names,
-                    lambda faults: faults.repaired(names, _REPAIRED[fault.action]),
+                    lambda faults: faults.repaired(names, states),
                     may_start=fault.action == "start",
                 )
                 fault.at_ms, fault.processes = restored.at_ms, restored.states
@@ -313,30 +374,34 @@ class FaultInjector:
             self._pools[fault.selector].restore(*fault.targets)
             fault.processes = dict.fromkeys(fault.targets, UP)
         else:
+            # Like the command, a restart also ends the other faults of its nodes.
+            restarted = fault.targets if fault.action == "restart" else []
             restored = restore_processes(
                 self.paths,
-                fault.targets,
-                lambda faults: faults.without(entry.id),
+                entry.names,
+                lambda faults: faults.without(entry.id).repaired(restarted),
                 may_start=fault.action != "pause",
             )
             at_ms, fault.processes = restored.at_ms, restored.states
         self._end(entry, at_ms)
 
     def _follow(self, not_before_ms: float = 0.0) -> None:
-        """Record the faults that were ended by others, or have taken effect late."""
+        """Record the faults that others have ended, also in part, or that took effect late."""
         listed = [entry for entry in self._open.values() if entry.is_injected]
         listed = [entry for entry in listed if not entry.is_on_load]
         if not listed:
             return
         file = FaultFile(self.paths)
         for entry in listed:
+            follow = self._follow_processes if entry.link is None else self._follow_links
+            follow(entry, file.faults, max(file.changed_ms, not_before_ms))
             if entry.id not in file.faults:
-                self._record_foreign_end(entry, file, max(file.changed_ms, not_before_ms))
-            elif entry.link is not None and not entry.is_confirmed:
+                continue
+            if entry.link is not None and not entry.is_confirmed:
                 self._confirm_late(entry, entry.link)
             elif entry.fault.action == "pause":  # supervisord may have started another process
                 demanded = file.faults.process_state
-                names = [name for name in entry.fault.targets if demanded(name) == PAUSED]
+                names = [name for name in entry.names if demanded(name) == PAUSED]
                 restore_processes(self.paths, names, lambda faults: faults, may_start=False)
 
     def _confirm_late(self, entry: _OpenFault, link: LinkFault) -> None:
@@ -346,23 +411,57 @@ class FaultInjector:
             entry.is_confirmed = True
             self._report(fault)
 
-    def _record_foreign_end(self, entry: _OpenFault, file: FaultFile, at_ms: float) -> None:
-        fault = entry.fault
-        if entry.link is not None:
-            confirmed = confirm_rules(self.paths, entry.link.nodes_with_rules, at_ms)
+    def _follow_links(self, entry: _OpenFault, faults: FaultList, at_ms: float) -> None:
+        assert entry.link is not None, "it is a fault of links"
+        left = faults.pairs_of(entry.id)
+        ended = replace(entry.link, pairs=entry.link.present_pairs - left)
+        if ended.pairs:
+            confirmed = confirm_rules(self.paths, ended.nodes_with_rules, at_ms)
             at_ms = max(confirmed.values(), default=at_ms)
-        else:  # The faults of a node also end when it is removed.
-            change = self._cluster.state.change
-            staying = {*file.faults.nodes} - {*(change.removed if change else ())}
-            fault.processes = {
-                name: file.faults.process_state(name) for name in fault.targets if name in staying
-            }
-        self._end(entry, at_ms)
+        if not left:
+            self._end(entry, at_ms)
+        elif ended.pairs and entry.is_confirmed:
+            self._record_healed(entry.fault, ended.pairs, at_ms, is_part=True)
+            self._end_part(entry.fault, in_order(ended.ends), at_ms)
+        entry.link = replace(entry.link, pairs=left)
+
+    def _follow_processes(self, entry: _OpenFault, faults: FaultList, at_ms: float) -> None:
+        fault = entry.fault
+        left = faults.names_of(entry.id)
+        ended = [name for name in entry.names if name not in left]
+        if not ended:
+            return
+        change = self._cluster.state.change  # The faults of a node also end when it is removed.
+        staying = set(faults.nodes).difference(change.removed if change else ())
+        fault.processes = {name: faults.process_state(name) for name in ended if name in staying}
+        if left:
+            fault.ended_ms |= dict.fromkeys(ended, at_ms)
+            self._end_part(fault, ended, at_ms)
+        else:
+            self._end(entry, at_ms)
+
+    def _record_healed(
+        self, fault: Fault, pairs: frozenset[Pair], at_ms: float, *, is_part: bool
+    ) -> None:
+        others = {pair for other in FaultFile(self.paths).faults.links for pair in other.pairs}
+        fault.ended_ms |= {f"{source} -> {target}": at_ms for source, target in sorted(pairs)}
+        fault.healed = name_links(sorted(pairs)) if is_part else ""
+        fault.still_disturbed = name_links(sorted(pairs & others))
+
+    def _end_part(self, fault: Fault, names: list[str], at_ms: float) -> None:
+        part = replace(fault, targets=names, undone_ms=at_ms, ended_ms={}, ended_parts=[])
+        fault.ended_parts.append(part)
+        self._report(part)
 
     def _end(self, entry: _OpenFault, at_ms: float) -> None:
         fault = entry.fault
         del self._open[fault.number]
         if entry.is_confirmed:
+            if entry.link is None:
+                fault.ended_ms |= dict.fromkeys(entry.names, at_ms)
+            else:
+                pairs = entry.link.present_pairs
+                self._record_healed(fault, pairs, at_ms, is_part=bool(fault.ended_parts))
             fault.undone_ms = at_ms
             self._report(fault)
         else:

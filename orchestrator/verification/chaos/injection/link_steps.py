@@ -46,7 +46,7 @@ def plan(step: Step, nodes: Candidates, rng: random.Random) -> tuple[LinkFault, 
         change = control.plan_link(nodes, ends, step.rule, one_way=step.one_way, rng=rng)
         ways = sorted(change.fault.present_pairs)
         about = {name for way in ways for name in way}
-        words = f"{_name_links(ways)}: {describe_rule(step.rule)}"
+        words = f"{name_links(ways)}: {describe_rule(step.rule)}"
     return change.fault, [name for name in nodes.names if name in about], words
 
 
@@ -59,7 +59,7 @@ def cuts_off_leader(fault: LinkFault, nodes: Candidates) -> bool:
     return nodes.leader in reachable and 2 * len(reachable[nodes.leader]) <= len(voters)
 
 
-def _name_links(ways: Sequence[Pair]) -> str:
+def name_links(ways: Sequence[Pair]) -> str:
     """Name one or two links, and of more links the nodes at their ends."""
     pairs = [
         f"{a} <-> {b}" if (b, a) in ways else f"{a} -> {b}"

@@ -2,11 +2,16 @@
 
 import math
 import time
+from typing import Literal, TypeAlias
 
 import msgspec
 
 from ....admin.observe.view import ClusterView
 from ..scenario import FAULTS
+
+RepairOutcome: TypeAlias = Literal[
+    "refused", "failed", "postponed", "replacing", "replaced", "recovered"
+]
 
 
 def whole_ms_now() -> int:
@@ -23,6 +28,15 @@ class Wait(msgspec.Struct, frozen=True):
     """What it waited for last."""
     view: ClusterView | None
     """The cluster when it was ready; None: it never was."""
+
+
+class RepairEvent(msgspec.Struct, frozen=True):
+    """Something that has happened to a damaged node after it was started again."""
+
+    at_ms: float
+    node: str
+    outcome: RepairOutcome
+    text: str
 
 
 class Fault(msgspec.Struct, kw_only=True):
@@ -54,6 +68,17 @@ class Fault(msgspec.Struct, kw_only=True):
     """The state of each target after the step, and later after its end, given all other faults."""
     undone_ms: float | None = None
     """When the processes were restored, or the last running node dropped the fault of its links."""
+    ended_ms: dict[str, float] = {}
+    """When it ended for each process, or for each direction of a link, such as ``n1 -> n2``."""
+    ended_parts: list["Fault"] = []
+    """A copy of the fault for each time that it ended for only some of its nodes or links."""
+    healed: str = ""
+    """The links for which it has ended last, in words; empty if it ended for all links at once."""
+    still_disturbed: str = ""
+    """The links that other faults still affected at that end, in words."""
+    damage: dict[str, str] = {}
+    """What was done to the files of each node, in words."""
+    repairs: list[RepairEvent] = []
     starting: list[str] = []
     """The nodes that had to start after that. They are known after the run."""
     starting_until_ms: float | None = None
@@ -63,6 +88,8 @@ class Fault(msgspec.Struct, kw_only=True):
 
     @property
     def until_ms(self) -> float:
-        """Until when it had an effect, including the start of its nodes."""
+        """Until when it had an effect, including the start and the repair of its nodes."""
+        if self.damage and self.undone_ms is not None:
+            return max([self.undone_ms, *(event.at_ms for event in self.repairs)])
         unfinished_ms = math.inf if self.action in FAULTS else self.at_ms
         return self.starting_until_ms or self.undone_ms or self.done_ms or unfinished_ms

@@ -55,7 +55,9 @@ def drive(
             faults.check()
             next_ms = waiting[0].at_ms if waiting else end_ms
             if now_ms < next_ms:
-                time.sleep(min((next_ms - now_ms) / 1_000, _TURN_SECONDS))
+                wake_ms = whole_ms_now() + min(next_ms - now_ms, _TURN_SECONDS * 1_000)
+                faults.repair_damage()
+                time.sleep(max(0, wake_ms - whole_ms_now()) / 1_000)
                 continue
             due = waiting.popleft()
             if not due.step.when_ready:
@@ -90,10 +92,13 @@ def _await_ready(
     is_announced = False
     with closing(Prober(endpoints(state))) as prober:
         while True:
+            in_repair = faults.repair_damage()
             # In this order, a node whose fault ends meanwhile is still waited for.
             overdue = faults.overdue(due)
             view = observe(paths, state, prober)
             missing = find_missing(view, FaultFile(paths).faults)
+            if in_repair:
+                missing = f"the repair of {join_names(in_repair)}"
             if overdue:
                 missing = f"the end of the {overdue[0].action} step in line {overdue[0].line}"
             waited_ms = whole_ms_now() - began_ms

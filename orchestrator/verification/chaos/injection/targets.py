@@ -1,29 +1,26 @@
 """Chooses the nodes, links or processes of a step when it is executed."""
 
 import random
-import time
 from collections.abc import Sequence
-from contextlib import closing
 
-from ....admin.cluster import UP, endpoints
-from ....admin.faults import LinkFault
-from ....admin.observe.probe import Prober
+from ....admin.cluster import PAUSED
+from ....admin.faults import STATE_AFTER, LinkFault
 from ....admin.observe.view import ClusterView, NodeView
 from ....admin.selectors import Candidates, resolve
 from ....errors import NoQuorum, UsageError
-from ....hosting.access import observe
 from ....hosting.folder.fault_file import FaultFile
 from ....hosting.folder.paths import Paths
 from ....hosting.folder.state import load_existing, update_state
+from ....hosting.lifecycle.process_faults import accepts_fault
+from ....hosting.selection import observe_for_selectors
 from ..scenario import LINK_FAULTS, PROCESS_FAULTS, Step
 from .link_steps import cuts_off_leader, plan
 from .process_pool import ProcessPool
 from .record import Fault
 
-LEADER_SECONDS_MAX = 1.0
-"""How long a step on the leader waits for an election."""
+MAJORITY_SECONDS_MAX = 1.0
+"""How long a selector waits for a leader while there is no majority. A fault may soon end."""
 _LOOK_SECONDS = 0.15
-_POLL_SECONDS = 0.02
 
 
 def choose_from_pool(fault: Fault, pool: ProcessPool | None, faults: Sequence[Fault]) -> None:
@@ -42,22 +39,20 @@ def choose_nodes(
     ``view`` is the present state of the cluster, if it is known.
     """
     state = load_existing(paths)
-    deadline = time.monotonic() + LEADER_SECONDS_MAX
-    with closing(Prober(endpoints(state))) as prober:
-        while True:
-            view = view or observe(paths, state, prober, _LOOK_SECONDS)
-            fault.leader, fault.term = view.leader, view.term
-            if state.saw_leader(view.leader, view.term):  # for the selector `old-leader`
-                with update_state(paths, "chaos") as stored:
-                    stored.saw_leader(view.leader, view.term)
-            try:
-                return _choose(paths, fault, step, rng, view=view, nodes=view.candidates(state))
-            except (NoQuorum, UsageError) as error:
-                if isinstance(error, UsageError) or time.monotonic() > deadline:
-                    fault.skipped = error.message
-                    return None
-            view = None
-            time.sleep(_POLL_SECONDS)
+    selectors = [] if step.action == "run" else step.selector.split()
+    view = view or observe_for_selectors(
+        paths, state, selectors, ask_seconds=_LOOK_SECONDS, majority_seconds=MAJORITY_SECONDS_MAX
+    )
+    if load_existing(paths).saw_leader(view.leader, view.term):  # for the selector `old-leader`
+        with update_state(paths, "chaos") as state:
+            state.saw_leader(view.leader, view.term)
+    nodes = view.candidates(state)
+    fault.leader, fault.term = nodes.leader, view.term
+    try:
+        return _choose(paths, fault, step, rng, view=view, nodes=nodes)
+    except (NoQuorum, UsageError) as error:
+        fault.skipped = error.message
+        return None
 
 
 def _choose(
@@ -76,24 +71,20 @@ def _choose(
         fault.cuts_off_leader = cuts_off_leader(link, nodes)
         return link
     names = resolve([step.selector], nodes, rng)
-    listed = FaultFile(paths).faults
-    fault.targets = [
-        name
-        for name in names
-        if _fits(step.action, view.node(name), has_fault=listed.process_state(name) != UP)
-    ]
+    fault.targets = [name for name in names if _fits(paths, step.action, view.node(name))]
     if not fault.targets:
         states = ", ".join(f"{name} is {view.node(name).state}" for name in names)
         raise UsageError(states or f"no node is {step.selector} now")
     return None
 
 
-def _fits(action: str, node: NodeView, *, has_fault: bool) -> bool:
-    """Return whether an action applies to a node. A fault can prolong an earlier fault."""
-    if action in {"remove", "heal"}:
-        return True
+def _fits(paths: Paths, action: str, node: NodeView) -> bool:
+    """Return whether an action applies to a node, as the command of that name would."""
+    if action in PROCESS_FAULTS:
+        return accepts_fault(paths, node.name, STATE_AFTER[action])
     if action == "start":
         return not node.has_process
     if action == "resume":
-        return node.state == "paused"
-    return node.has_process or (has_fault and action in PROCESS_FAULTS)
+        listed = FaultFile(paths).faults
+        return node.state == PAUSED or listed.repaired([node.name], [PAUSED]) != listed
+    return node.has_process or action != "transfer"

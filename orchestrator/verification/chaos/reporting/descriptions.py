@@ -26,6 +26,20 @@ def describe(fault: Fault) -> str:
     return f"{fault.action} {fault.words or targets}{role}"
 
 
+def describe_course(fault: Fault) -> list[tuple[float, str]]:
+    """Return the damage, the ends and the repairs of a fault with their times, in order.
+
+    A fault that has simply ended for all its nodes and links at once has no such lines.
+    """
+    lines = [(fault.at_ms, words) for words in fault.damage.values()]
+    is_prolonged = fault.still_disturbed or set(fault.processes.values()) - {UP}
+    if fault.damage or fault.ended_parts or is_prolonged:
+        ends = [*fault.ended_parts, fault]
+        lines += [(end.undone_ms, describe_end(end)) for end in ends if end.undone_ms is not None]
+    lines += [(event.at_ms, event.text) for event in fault.repairs]
+    return sorted(lines, key=lambda line: line[0])
+
+
 def describe_wait(fault: Fault) -> str:
     """Return how long a step that was executed had waited; nothing if it had not."""
     if fault.skipped or not fault.waited_ms:
@@ -35,10 +49,8 @@ def describe_wait(fault: Fault) -> str:
 
 def describe_end(fault: Fault) -> str:
     """Return the end of a fault in words, with the nodes that other faults still affect."""
-    if fault.action == "isolate":
-        return f"healed: the isolation of {', '.join(fault.targets)}"
     if fault.action in LINK_FAULTS:
-        return f"healed: {fault.words}"
+        return _describe_healing(fault)
     restored = ("is started again", "are started again")
     if fault.action == "pause":
         restored = ("continues", "continue")
@@ -51,5 +63,18 @@ def describe_end(fault: Fault) -> str:
         f"{join_names(names)} {verbs[len(names) > 1]}" for verbs, names in names_by_verbs.items()
     ]
     if [*names_by_verbs] != [restored]:
-        parts.insert(0, f"the {fault.action} of {join_names(fault.targets)} has ended")
+        earlier = {name for part in fault.ended_parts for name in part.targets}
+        ended = join_names(set(fault.targets) - earlier)
+        parts.insert(0, f"the {fault.action} of {ended} has ended")
     return "; ".join(parts)
+
+
+def _describe_healing(fault: Fault) -> str:
+    words = fault.words
+    if fault.healed:
+        words = f"{fault.healed} (of {fault.action} {fault.words})"
+    elif fault.action == "isolate":
+        words = f"the isolation of {', '.join(fault.targets)}"
+    if fault.still_disturbed:
+        words += f"; other faults remain: {fault.still_disturbed}"
+    return f"healed: {words}"

@@ -18,7 +18,7 @@ from raftcache.monitoring.narration.elections import Election, Elections
 from raftcache.monitoring.narration.stream import order_of
 
 from ....admin.observe.events import EventQueue, subscribe
-from ..injection.record import Fault
+from ..injection.record import Fault, RepairEvent
 
 _POLL_MS = 10
 _HOLD_MS = 500.0
@@ -98,6 +98,11 @@ class EventLog:
         ended_ms = fault.undone_ms
         at_ms, kind = (fault.at_ms, "fault") if ended_ms is None else (ended_ms, "undone")
         self.add(at_ms, kind, fault=msgspec.to_builtins(fault))
+
+    def add_repair(self, event: RepairEvent) -> None:
+        """Add what a step of a repair says about the process of the damaged node."""
+        if state := {"refused": "ended", "replacing": "started"}.get(event.outcome):
+            self.add(event.at_ms, "process", node=event.node, state=state)
 
     def _end_thread(self) -> None:
         self._end.set()

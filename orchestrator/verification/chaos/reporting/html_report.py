@@ -9,7 +9,7 @@ from ...checker.history import Operation, read_history
 from ...report.report import Fault, Gap, Run, write_report
 from ..injection.record import Fault as InjectedFault
 from ..scenario import FAULTS, PROCESS_FAULTS
-from .descriptions import describe
+from .descriptions import describe, describe_course
 from .results import HISTORY, Results
 
 REPORT = "report.html"
@@ -71,6 +71,7 @@ def faults_of_report(faults: Iterable[InjectedFault], ended_ms: float) -> Iterab
                 waited_ms=fault.waited_ms,
                 waited_for=fault.waited_for,
                 starting_ms=(fault.starting_until_ms or to_ms) - to_ms,
+                course=describe_course(fault),
             )
 
 

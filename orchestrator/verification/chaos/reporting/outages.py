@@ -153,7 +153,15 @@ def _overlaps(fault: Fault, begin_ms: float, end_ms: float) -> bool:
 def _name_earlier(fault: Fault, begin_ms: float) -> str:
     """Name a fault that began before a gap. The last write may precede the gap by a moment."""
     if fault.undone_ms is None or fault.undone_ms > begin_ms + WINDOW_MS_MIN:
-        return f"during: {describe(fault)}"
+        ended = [
+            part.healed or join_names(part.targets)
+            for part in fault.ended_parts
+            if part.undone_ms is not None and part.undone_ms <= begin_ms
+        ]
+        exception = f", which had ended for {', '.join(ended)}" if ended else ""
+        return f"during: {describe(fault)}{exception}"
+    if fault.damage and fault.until_ms > begin_ms:
+        return f"during the repair after: {describe(fault)}"
     if fault.starting_until_ms is not None and fault.starting_until_ms > begin_ms:
         verb = "was" if len(fault.starting) == 1 else "were"
         return f"{join_names(fault.starting)} {verb} still starting after: {describe(fault)}"

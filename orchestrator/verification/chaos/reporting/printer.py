@@ -97,6 +97,8 @@ class Printer:
         }
         selector = "" if is_plain else f"  [{fault.selector}]"
         self._line(fault.at_ms, describe(fault) + selector, "bold")
+        for words in fault.damage.values():
+            self._line(fault.at_ms, words)
 
     def election(self, election: Election) -> None:
         """Print who was elected, and how long after a fault."""
@@ -215,7 +217,8 @@ def timeline(scenario: Scenario, planned: list[ScheduledStep]) -> list[str]:
             until = "   undone at the end" if late else f"   undone at {end_s:.2f} s"
         elif step.action in REVERSIBLE_FAULTS:
             until = "   undone at the end"
-        what = f"{step.action} {step.selector}{', when ready' if step.when_ready else ''}"
+        details = [step.file, step.how, "when ready" if step.when_ready else ""]
+        what = ", ".join([f"{step.action} {step.selector}", *filter(None, details)])
         lines.append(f"{planned_step.at_ms / 1_000:7.2f} s  {what}{until}")
     lines.append(
         f"{scenario.duration_ms / 1_000:7.2f} s  the end: undo all faults, and wait for all nodes"

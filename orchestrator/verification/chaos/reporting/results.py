@@ -26,7 +26,7 @@ from ...checker.summary import Writes
 from ...report.report import Expectation
 from ..injection.record import Fault
 from .analysis import Judgement, describe_expectation, quote_output
-from .descriptions import describe, describe_wait
+from .descriptions import describe, describe_course, describe_wait
 from .outages import Window
 
 SCHEMA = 1
@@ -128,6 +128,17 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
             "planned_s": fault.planned_ms / 1_000,
             "at_s": self.since_s(fault.at_ms),
             "undone_s": self._optional_s(fault.undone_ms),
+            "ended_s": {name: self.since_s(at_ms) for name, at_ms in fault.ended_ms.items()},
+            "damage": fault.damage,
+            "repairs": [
+                {
+                    "at_s": self.since_s(event.at_ms),
+                    "node": event.node,
+                    "outcome": event.outcome,
+                    "text": event.text,
+                }
+                for event in fault.repairs
+            ],
             "starting_until_s": self._optional_s(fault.starting_until_ms),
             "waited_s": fault.waited_ms / 1_000,
             "waited_for": fault.waited_for or None,
@@ -231,9 +242,20 @@ def summary_rows(results: Results, windows_max: int | None = None) -> list[str]:
         rows += summary_row("waited", f"{sum(waits) / 1_000:.1f} s", note)
     if skipped := results.judgement.coverage.skipped:
         rows += summary_row("skipped", f"{skipped:,}", f"of {steps}")
+    rows += _damage_rows(results.faults)
     healed = "no" if results.healed_s is None else f"{results.healed_s:.1f} s"
     rows += summary_row("healed in", healed, "until all nodes had caught up, after the last step")
     return rows + summary_row("states", "", results.judgement.states.note)
+
+
+def _damage_rows(faults: Sequence[Fault]) -> list[str]:
+    files = sum(len(fault.damage) for fault in faults)
+    outcomes = [event.outcome for fault in faults for event in fault.repairs]
+    note = (
+        f"{counted(outcomes.count('replaced'), 'node')} replaced, "
+        f"{outcomes.count('recovered'):,} recovered without help"
+    )
+    return summary_row("damaged", counted(files, "file"), note) if files else []
 
 
 def _cause(window: Window) -> str:
@@ -282,6 +304,10 @@ def _summary(results: Results) -> list[str]:
         for fault in results.faults
     ]
     lines += _table(["at", "step", "fault", "undone at", "starting until", "before"], fault_rows)
+    for fault in results.faults:
+        if course := describe_course(fault):
+            lines += ["", f"{describe(fault)}:", ""]
+            lines += [f"- {results.since_s(at_ms):.3f} s: {words}" for at_ms, words in course]
     lines += ["", "## Elections", ""]
     election_rows = [
         [

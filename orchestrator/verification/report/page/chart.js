@@ -107,9 +107,9 @@ const byText = (mark) => `${mark.number}. ${mark.text}`;
 const byFirstWords = (mark) => byText(mark).replace(/^((?:\S+ ){2}\S+) .*/, "$1 …");
 const byNumber = (mark) => String(mark.number);
 
-/* A mark includes the wait of its step, and the time in which its nodes were still starting. */
+/* A mark includes the wait of its step, and the time in which its nodes were still starting or repaired. */
 const firstOf = (mark) => mark.from - (mark.waited ?? 0);
-const lastOf = (mark) => mark.to + (mark.starting ?? 0);
+const lastOf = (mark) => Math.max(mark.to + (mark.starting ?? 0), mark.course?.at(-1)?.at ?? 0);
 
 /* Puts each visible mark on the first line on which neither its bar nor its label meets another. */
 function place(marks, labelOf, toX = x) {
@@ -136,6 +136,8 @@ function paintMark(mark, y) {
   pen.fillRect(to, y, x(lastOf(mark)) - to, 6);
   pen.fillStyle = colour(mark.is_harmless ? "step" : "fault");
   pen.fillRect(from, y, Math.max(4, to - from), 6);
+  pen.fillStyle = colour("text");
+  for (const { at } of mark.course ?? []) pen.fillRect(x(at), y, 2, 6);
 }
 
 /* The row keeps its height while zooming. It shows the longest labels for which there is room. */

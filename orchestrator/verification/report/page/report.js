@@ -83,6 +83,7 @@ function writeFaults() {
     const item = element("li", "", byId("faults"));
     goTo(item, seconds(fault.from), fault.from, 200, Math.max(600, fault.to - fault.from + 600));
     item.append(` ${fault.text}${fault.to > fault.from ? `, for ${milliseconds(fault.to - fault.from)}` : ""}${aroundMark(fault)}`);
+    for (const { at, text } of fault.course) element("p", `${seconds(at)}: ${text}`, item);
   }
 }
 

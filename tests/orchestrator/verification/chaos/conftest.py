@@ -2,8 +2,9 @@
 
 import pytest
 
+from orchestrator.hosting import selection
 from orchestrator.verification.chaos import runner
-from orchestrator.verification.chaos.injection import faults, schedule, step_commands, targets
+from orchestrator.verification.chaos.injection import faults, schedule, step_commands
 from orchestrator.verification.chaos.reporting import analysis
 from orchestrator.verification.chaos.reporting.printer import Printer
 from tests.support.waiting import BOUND_S
@@ -12,7 +13,7 @@ from tests.support.waiting import BOUND_S
 @pytest.fixture
 def run(tmp_path, monkeypatch):
     """A function that runs a scenario until a condition holds for its `Progress`."""
-    monkeypatch.setattr(targets, "LEADER_SECONDS_MAX", BOUND_S)
+    monkeypatch.setattr(selection, "LEADER_SECONDS_MAX", BOUND_S)
     monkeypatch.setattr(faults, "ADD_SECONDS_MAX", BOUND_S)
     monkeypatch.setattr(schedule, "WAIT_MS_MAX", BOUND_S * 1_000)
     monkeypatch.setattr(analysis, "STATES_SECONDS_MAX", BOUND_S)

@@ -2,23 +2,29 @@
 
 import os
 import random
+import shutil
 import signal
 
 import pytest
 
 from orchestrator.admin.links import cuts_around, describe_faults
-from orchestrator.errors import TryAgain
+from orchestrator.errors import NoQuorum, TryAgain, UsageError
+from orchestrator.hosting import selection
 from orchestrator.hosting.folder.fault_file import FaultFile
 from orchestrator.hosting.folder.state import locked
 from orchestrator.hosting.lifecycle import link_rules, process_control
 from orchestrator.hosting.supervision.supervisor import Supervisor
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.verification.chaos.injection import targets
+from orchestrator.verification.chaos.injection.disk_faults import ONLY_TEMPORARY, DiskFaults
 from orchestrator.verification.chaos.injection.faults import FaultInjector
+from orchestrator.verification.chaos.injection.file_damage import damage_file
 from orchestrator.verification.chaos.injection.record import whole_ms_now
 from orchestrator.verification.chaos.parser import parse_scenario
-from orchestrator.verification.chaos.reporting.descriptions import describe_end
+from orchestrator.verification.chaos.reporting.descriptions import describe_course, describe_end
 from orchestrator.verification.chaos.scenario import ScheduledStep
+from raftcache.storage.wal_format import SECTOR_BYTES, decode_segment_header
+from raftcache.storage.wal_reader import scan_segment
 from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes
@@ -27,17 +33,22 @@ NAMES = ["n1", "n2", "n3"]
 
 
 @pytest.fixture(scope="module")
-def cluster():
+def site():
     with TemporaryCluster(shape="storage: {durability: os}\n", signals=False) as site:
         site.up()
-        yield site.cluster
+        yield site
 
 
 @pytest.fixture
-def faults(cluster, monkeypatch):
-    monkeypatch.setattr(targets, "LEADER_SECONDS_MAX", BOUND_S)
+def cluster(site):
+    return site.cluster
+
+
+@pytest.fixture
+def faults(site, cluster, monkeypatch):
+    monkeypatch.setattr(selection, "LEADER_SECONDS_MAX", BOUND_S)
     monkeypatch.setattr(link_rules, "REQUEST_SECONDS", BOUND_S)
-    injector = FaultInjector(cluster, random.Random(1))
+    injector = FaultInjector(cluster, random.Random(1), disks=DiskFaults(site))
     yield injector
     monkeypatch.undo()
     injector.heal(BOUND_S)
@@ -105,22 +116,18 @@ def test_node_keeps_the_state_of_the_fault_that_lasts_longer(
     cluster.wait("ready", seconds=BOUND_S)
 
 
-def test_pause_lasts_although_its_node_restarts(faults, cluster):
+def test_pause_lasts_although_its_node_crashes(faults, cluster):
     pause = fire(faults, "pause: n2")
-    first = cluster.status().node("n2").pid
-
-    fire(faults, "restart: n2")
-    second = cluster.status().node("n2")
-    assert (second.state, second.pid != first) == ("paused", True)
+    first = cluster.status().node("n2")
 
     # supervisord gives up on a program that has often ended within its first second.
     wait_until(lambda: cluster.status().node("n2").supervisor == "RUNNING")
-    os.kill(second.pid, signal.SIGKILL)
+    os.kill(first.pid, signal.SIGKILL)
 
     def is_paused_again():
         faults.undo_due()
         node = cluster.status().node("n2")
-        return node.state == "paused" and node.pid != second.pid
+        return node.state == "paused" and node.pid != first.pid
 
     wait_until(is_paused_again, "supervisord's new process is paused")
     assert pause.undone_ms is None
@@ -233,11 +240,11 @@ def test_all_faults_are_undone_despite_a_failing_undo(faults, cluster, monkeypat
 
 
 def test_a_step_that_fits_no_node_does_nothing_and_says_why(faults, monkeypatch):
-    monkeypatch.setattr(targets, "LEADER_SECONDS_MAX", 0.0)
+    monkeypatch.setattr(targets, "MAJORITY_SECONDS_MAX", 0.0)
     fire(faults, "kill: all")
     reasons = {
         "kill: leader": "there is no leader now",
-        "restart: n1": "n1 is killed",
+        "transfer: n1": "n1 is killed",
         "resume: paused": "no node is paused now",
         "kill: random(3)": "random(3) selects 3 nodes, but only 0 match",
     }
@@ -246,3 +253,156 @@ def test_a_step_that_fits_no_node_does_nothing_and_says_why(faults, monkeypatch)
 
     assert {text: fault.skipped for text, fault in fired.items()} == reasons
     assert not any(fault.targets for fault in fired.values())
+
+
+@pytest.mark.parametrize(
+    ("actions", "listed"),
+    [
+        ("kill stop pause", ["killed", "stopped", "paused"]),
+        ("kill pause resume", ["killed"]),
+        ("pause kill start", []),
+        ("kill pause restart", []),
+    ],
+)
+@pytest.mark.parametrize("by_command", [False, True])
+def test_commands_and_steps_overlap_in_the_same_way(faults, cluster, actions, listed, by_command):
+    for action in actions.split():
+        if by_command:
+            getattr(cluster, action)("n2")
+        else:
+            assert not fire(faults, f"{action}: n2").skipped
+
+    assert [fault.state for fault in FaultFile(cluster.paths).faults.processes] == listed
+    assert ("n2" in cluster.status().running) == (not listed)
+
+
+def test_a_stop_command_outlasts_a_timed_kill(faults, cluster):
+    kill = fire(faults, "kill: n2, for: 1ms")
+    cluster.stop("n2", wait=False)
+
+    undo(faults, kill)
+
+    assert state_of(cluster, "n2") == "stopped"
+    assert describe_course(kill) == [(kill.undone_ms, "the kill of n2 has ended; n2 stays down")]
+
+
+@pytest.mark.parametrize("by_command", [False, True])
+def test_selector_waits_for_a_leader_that_answers_late(faults, cluster, monkeypatch, by_command):
+    observe, views = selection.observe, []
+
+    def without_the_first_answers(paths, state, prober, seconds):
+        with monkeypatch.context() as patch:
+            if len(views) < 3:
+                patch.setattr(type(prober), "statuses", lambda *_: {})
+            views.append(observe(paths, state, prober, seconds))
+        return views[-1]
+
+    monkeypatch.setattr(selection, "observe", without_the_first_answers)
+
+    paused = (
+        cluster.pause("followers").nodes if by_command else fire(faults, "pause: followers").targets
+    )
+
+    assert sorted([*paused, views[-1].leader]) == NAMES
+
+
+def test_followers_are_not_guessed_while_the_leader_may_be_paused(faults, cluster, monkeypatch):
+    monkeypatch.setattr(targets, "MAJORITY_SECONDS_MAX", 0.0)
+    fire(faults, "pause: all")
+
+    assert "`followers` can't be resolved" in fire(faults, "kill: followers").skipped
+    for command in (cluster.kill, cluster.restart, cluster.isolate, cluster.heal):
+        with pytest.raises(NoQuorum, match="no answer from n1, n2 and n3"):
+            command("one-follower")
+
+
+def test_fault_ends_for_each_node_at_its_own_time(faults, cluster):
+    pause = fire(faults, "pause: all")
+    step = fire(faults, "resume: n1")
+    cluster.resume("n2")
+    command_ms = FaultFile(cluster.paths).changed_ms
+
+    faults.undo_all()
+
+    assert pause.ended_ms == {"n1": step.at_ms, "n2": command_ms, "n3": pause.undone_ms}
+    assert describe_course(pause) == [(pause.ended_ms[name], f"{name} continues") for name in NAMES]
+
+
+def test_fault_ends_for_each_link_at_its_own_time(faults):
+    fire(faults, "link: n1 n3, delay: 1ms")
+    cut = fire(faults, "isolate: n1")
+    heal = fire(faults, "heal: n2")
+    healed_ms = whole_ms_now()
+
+    faults.undo_all()
+
+    ended = cut.ended_ms
+    assert heal.at_ms <= ended["n1 -> n2"] == ended["n2 -> n1"] <= healed_ms
+    assert healed_ms <= ended["n1 -> n3"] == ended["n3 -> n1"] == cut.undone_ms
+    assert [words for _, words in describe_course(cut)] == [
+        "healed: n1 <-> n2 (of isolate n1)",
+        "healed: n1 <-> n3 (of isolate n1); other faults remain: n1 <-> n3",
+    ]
+
+
+def outcomes(fault):
+    return [event.outcome for event in fault.repairs]
+
+
+def test_damage_hits_the_written_part_of_a_log_and_often_the_last_write(faults, cluster, tmp_path):
+    def frames(path):
+        data = path.read_bytes()
+        return scan_segment(str(path), data, header).frames
+
+    fire(faults, "pause: n2")
+    original = min(cluster.paths.data("n2").glob("wal-*.seg"))
+    header = decode_segment_header(original.read_bytes()[:SECTOR_BYTES], str(original))
+    written, lost = len(frames(original)), []
+    for seed in range(12):
+        copy = shutil.copyfile(original, tmp_path / original.name)
+        damage_file(tmp_path, "log", ("flip", "zero")[seed % 2], random.Random(seed))
+        lost.append(written - len(frames(copy)))
+
+    assert min(lost) == 1
+
+
+def test_a_node_with_a_damaged_log_is_replaced_once_it_can_reach_the_leader(faults, cluster):
+    incarnation = cluster.state.node("n2").incarnation
+    fire(faults, "isolate: n2")
+    damage = fire(faults, "damage: n2, file: log, how: truncate")
+    assert state_of(cluster, "n2") == "killed"
+    assert fire(faults, "damage: n2").skipped == "n2 is still damaged"
+    assert "with n2 and n3 damaged, no majority" in fire(faults, "damage: n3").skipped
+
+    fire(faults, "start: n2")
+    wait_until(lambda: faults.repair_damage() and "postponed" in outcomes(damage))
+    faults.heal(BOUND_S)
+
+    assert outcomes(damage)[:3] == ["refused", "postponed", "replacing"]
+    assert cluster.state.node("n2").incarnation > incarnation
+    course = [words for _, words in describe_course(damage)]
+    assert course[0].startswith("n2: truncated wal-")
+    assert course[2].startswith("n2 refuses to start: n2/wal-")
+    assert course[-1] == "n2 is replaced, and has caught up"
+
+
+def test_a_node_with_a_damaged_snapshot_recovers_without_a_replacement(faults):
+    damage = fire(faults, "damage: n3, file: snapshot, how: flip")
+
+    faults.heal(BOUND_S)
+
+    assert "snapshot-" in damage.damage["n3"]
+    assert outcomes(damage) == ["recovered"]
+
+
+def test_files_outside_the_temporary_cluster_are_never_damaged(faults, cluster, tmp_path):
+    with pytest.raises(UsageError, match=ONLY_TEMPORARY):
+        fire(FaultInjector(cluster, random.Random(1)), "damage: n2")
+    link = cluster.paths.data("n2") / "elsewhere"
+    link.symlink_to(tmp_path)
+
+    damage = fire(faults, "damage: n2")
+
+    link.unlink()
+    assert damage.skipped == ONLY_TEMPORARY
+    assert "n2" in cluster.status().running

@@ -104,7 +104,9 @@ def test_another_size_is_checked_against_the_steps() -> None:
 
 
 TOP = "name, about, seed, duration, cluster, load, steps"
-STEP_KEYS = "at, every, for, repeat, kill, stop, pause, restart, partition, isolate, link, start, "
+STEP_KEYS = (
+    "at, every, for, repeat, kill, stop, pause, damage, restart, partition, isolate, link, start, "
+)
 
 REFUSALS = [
     ("", "1:1: expected settings, such as `duration: 30s` and `steps:`"),
@@ -192,7 +194,7 @@ REFUSALS = [
     ("steps:\n  - {kill: leader}", "2:5: this step has no time; add `at: 2s` or `every: 5s`"),
     (
         "steps:\n  - {at: 1s}",
-        "2:5: this step has no action; add one of kill, stop, pause, restart, partition",
+        "2:5: this step has no action; add one of kill, stop, pause, damage, restart, partition",
     ),
     (
         "steps:\n  - {at: 1s, kill: n1, pause: n2}",

@@ -31,7 +31,7 @@ class World:
     undoing_in_time = nullcontext
 
     def __init__(self, monkeypatch):
-        self.now_ms = self.ready_ms = self.overdue_until_ms = self.step_ms = 0
+        self.now_ms = self.ready_ms = self.overdue_until_ms = self.repaired_ms = self.step_ms = 0
         self.log, self.notes = [], []
         for name, fake in {
             "whole_ms_now": lambda: self.now_ms,
@@ -50,6 +50,9 @@ class World:
 
     def check(self):
         pass
+
+    def repair_damage(self):
+        return ["n2"] * (self.now_ms < self.repaired_ms)
 
     def overdue(self, _):
         return [SimpleNamespace(action="kill", line=7)] * (self.now_ms < self.overdue_until_ms)
@@ -165,3 +168,12 @@ def test_a_node_that_has_just_been_cut_off_has_not_caught_up(is_leader):
     missing = find_missing(READY, FaultList(links=(isolation,)))
 
     assert missing == f"{' and '.join(followers) if is_leader else isolated} to catch up"
+
+
+def test_a_step_waits_for_the_repair_of_a_damaged_node(monkeypatch):
+    world = World(monkeypatch)
+    world.repaired_ms = 3_000
+
+    log = world.run("{at: 1s, damage: n1, when: ready}")
+
+    assert log == [(3_000, "n1", (2_000, "the repair of n2"))]

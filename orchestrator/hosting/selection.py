@@ -1,0 +1,45 @@
+"""Observes a cluster until selectors such as `followers` can be resolved without guessing."""
+
+import time
+from collections.abc import Sequence
+from contextlib import closing
+
+from ..admin.cluster import endpoints
+from ..admin.observe.majority import missing_majority
+from ..admin.observe.probe import Prober
+from ..admin.observe.view import ANSWER_SECONDS, ASK_SECONDS, ClusterView
+from ..admin.selectors import lacks_leader
+from ..progress import polling
+from .access import observe
+from .folder.paths import Paths
+from .folder.state import ClusterState
+
+LEADER_SECONDS_MAX = 3.0
+"""How long a selector waits for the leader, with the default election timeout."""
+_POLL_SECONDS = 0.02
+
+
+def observe_for_selectors(
+    paths: Paths,
+    state: ClusterState,
+    texts: Sequence[str],
+    *,
+    ask_seconds: float = ASK_SECONDS,
+    majority_seconds: float = 0.0,
+) -> ClusterView:
+    """Return the state of the cluster, after waiting for the leader if the selectors need it.
+
+    Nodes get ``ask_seconds`` for their first answer, and longer for later answers. While no leader
+    can be elected, the wait ends after ``majority_seconds``. The leader is recorded in ``state``.
+    """
+    began = time.monotonic()
+    with closing(Prober(endpoints(state))) as prober:
+        for _ in polling(LEADER_SECONDS_MAX * state.slowness, _POLL_SECONDS):
+            waited = time.monotonic() - began
+            view = observe(paths, state, prober, min(ask_seconds + waited, ANSWER_SECONDS))
+            state.saw_leader(view.leader, view.term)
+            if not view.supervisor_running or not lacks_leader(texts, view.candidates(state)):
+                break
+            if missing_majority(view) and waited >= majority_seconds:
+                break
+    return view
