@@ -24,6 +24,7 @@ class Alarm(StrEnum):
     DATA_IS_GONE = "data_is_gone"
     DIVERGED = "diverged"
     JOBS_ALMOST_FULL = "jobs_almost_full"
+    LOG_DELETED = "log_deleted"
     LOST_ENTRIES = "lost_entries"
     NEVER_EVICT_DIFFERS = "never_evict_differs"
     """No node reports this alarm. It is derived by comparing the statuses of the nodes."""
@@ -104,6 +105,16 @@ def snapshot_lost(index: int) -> str:
         Alarm.SNAPSHOT_LOST,
         f"no sound snapshot reaches entry {index}, where the log begins; "
         "the node still votes and stores entries, and waits for the leader's snapshot",
+    )
+
+
+def log_deleted(paths: Sequence[str], advice: str) -> str:
+    """Return the alarm for a running node whose log lacks these files."""
+    more = f" (the first of {len(paths)} files)" if len(paths) > 1 else ""
+    return _alarm(
+        Alarm.LOG_DELETED,
+        f"{paths[0]} is missing{more}, so the node may be unable to start again. While it runs, "
+        f"save the data with `{PROGRAM} snapshot save FILE`. {advice}",
     )
 
 

@@ -247,9 +247,11 @@ class Server(NodeContext):
 
     def _check_alarms(self) -> list[str]:
         """Return the present alarms, and log their changes."""
+        self.snapshots.repair.check_if_due()
         alarms = [
             *self.peers.alarms(),
             *storage_alarms(self, self.disk),
+            *self.snapshots.repair.alarms(),
             *self.maintenance.state_checker.alarms,
             *self._quota.alarms(),
             *self._check_restore(),

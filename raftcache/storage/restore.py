@@ -19,12 +19,11 @@ from ..limits import SESSION_NUMBER_MAX
 from ..store.apply.unacknowledged_pops import requeue_all
 from ..store.machine import StateMachine
 from ..store.model.records import DELETE
-from ..store.snapshots.format import CorruptSnapshot
 from ..store.snapshots.reader import Restorer
 from ..store.snapshots.writer import SESSIONS_VERSION, SnapshotRun
 from ..store.state.keyspace import Keyspace
 from ..store.state.watch_tokens import WATCH_TOKENS_VERSION, WatchTokens
-from .snapshot_file import SnapshotReader
+from .snapshot_file import SnapshotReader, naming_damage
 from .snapshot_format import SnapshotTime
 
 SLICE_BYTES: Final = 64 * 1024
@@ -122,10 +121,7 @@ class RestoredSnapshot:
 
 def load_keyspace(reader: SnapshotReader, on_progress: Progress) -> Keyspace:
     """Read and check all data of a snapshot; raise ``RaftCacheError`` if it is damaged."""
-    try:
-        keyspace = load_machine(reader, partial(on_progress, "reading the snapshot")).keyspace
-    except CorruptSnapshot as error:
-        raise StorageError(f"{reader.path} is damaged: {error}") from error
+    keyspace = load_machine(reader, partial(on_progress, "reading the snapshot")).keyspace
     while keyspace.flushed.unfinished:
         keyspace.free_flushed(KEYS_FREED_AT_ONCE)
     return keyspace
@@ -137,11 +133,12 @@ def load_machine(
     """Feed a :class:`Restorer` with a whole file; ``on_read`` receives the share that is done."""
     restorer = Restorer(trusts_digests=trusts_digests)
     read_bytes = 0
-    for piece in reader.slices():
-        restorer.feed(piece)
-        read_bytes += len(piece)
-        on_read(read_bytes / reader.size_bytes)
-    return StateMachine.resume(*restorer.finish())
+    with naming_damage(reader.path):
+        for piece in reader.slices():
+            restorer.feed(piece)
+            read_bytes += len(piece)
+            on_read(read_bytes / reader.size_bytes)
+        return StateMachine.resume(*restorer.finish())
 
 
 def end_sessions(keyspace: Keyspace, ids_skipped: int) -> None:

@@ -107,16 +107,22 @@ class SnapshotCatalog:
                 break
         return search
 
-    def newest(self) -> StoredSnapshot | None:
-        """Return the newest intact snapshot, and rename damaged newer ones.
+    def verify(self, index: Index) -> StoredSnapshot | None:
+        """Read the whole snapshot that ends with this entry; return None if it does not exist.
 
         Raises:
+            CorruptRecord: it is damaged, and has been renamed.
             WrongDirectory, SnapshotFailed: see :meth:`find`.
         """
-        search = self.find()
-        for error in search.damaged:
+        term = dict(self.positions()).get(index)
+        if term is None:
+            return None
+        try:
+            with contextlib.closing(self.open((index, term))) as reader:
+                return reader.verify()
+        except CorruptRecord as error:
             self.rename_damaged(error.path)
-        return search.newest
+            raise
 
     def rename_damaged(self, path: str) -> str:
         """Rename a damaged snapshot, so that it is kept but not used.

@@ -13,8 +13,9 @@ from typing import Final, Protocol
 
 import msgspec
 
-from ..errors import StorageError, WrongDirectory
+from ..errors import CorruptRecord, StorageError, WrongDirectory
 from ..raft.types import Index, Term
+from ..store.snapshots.format import CorruptSnapshot
 from .files import Files, join
 from .snapshot_format import (
     CHUNK_HEADER_BYTES,
@@ -59,6 +60,8 @@ class StoredSnapshot(msgspec.Struct, frozen=True):
 class SnapshotBytes(Protocol):
     """The bytes of a snapshot file, which may be on another host."""
 
+    path: str
+    """What messages call the file."""
     size_bytes: int
 
     def raw_read(self, offset: int, count: int) -> bytes:
@@ -352,6 +355,15 @@ def explained(verb: str, path: str) -> Iterator[None]:
         yield
     except OSError as error:
         raise SnapshotFailed(f"could not {verb} {path}: {error.strerror or error}") from error
+
+
+@contextlib.contextmanager
+def naming_damage(path: str) -> Iterator[None]:
+    """Report slices that do not fit together as damage of their file."""
+    try:
+        yield
+    except CorruptSnapshot as error:
+        raise CorruptRecord(f"{path} is damaged: {error}", path=path, offset=0) from error
 
 
 @contextlib.contextmanager

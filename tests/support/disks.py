@@ -61,3 +61,27 @@ def truncate(disk: SimulatedDisk, path: str, size: int) -> None:
     """Truncate a file in the cache and on the disk."""
     file = disk._file(path)
     del file.cache[size:], file.disk[size:]
+
+
+def _flip(disk, path):
+    data = disk.content(path)
+    offset = min(len(data) // 2, 520)
+    disk.overwrite(path, offset, bytes([data[offset] ^ 4]))
+
+
+def _zero(disk, path):
+    size = len(disk.content(path))
+    offset = min(size // 2, 1_024)
+    disk.overwrite(path, offset, bytes(size - offset))
+
+
+def _truncate(disk, path):
+    truncate(disk, path, len(disk.content(path)) // 2)
+
+
+def _delete(disk, path):
+    disk.remove(path)
+
+
+DAMAGE = {"flip": _flip, "zero": _zero, "truncate": _truncate, "delete": _delete}
+"""The ways to damage a file."""

@@ -26,7 +26,7 @@ REPEAT_MS: Final = 60_000
 per second, and the others refuse it as often."""
 REMEMBERED_MAX: Final = 100
 
-_WARNINGS = frozenset({"data_is_gone", "member_removed"})
+_WARNINGS = frozenset({"data_is_gone", "member_removed", "snapshot_damaged"})
 _log = logging.getLogger("raftcache.node")
 _INCARNATION = re.compile(r"#\d+\b")
 

@@ -5,11 +5,11 @@ less. A part of it is reserved for the next snapshot, because only a snapshot fr
 snapshots and their log protect against a damaged file, and stay as long as there is room for them.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import NamedTuple
 
-from ...errors import RaftCacheError
+from ...errors import CorruptRecord, RaftCacheError
 from ...raft.types import Index
 from ...sizing import Sizing
 from ...storage.snapshot_file import StoredSnapshot
@@ -79,6 +79,8 @@ class DiskSpace:
         self._released: Index = 0
         self._jobs = 0
         self._rest_ticks = 0
+        self.on_damaged: Callable[[Index], None] = lambda _: None
+        """Is called when the newest snapshot turns out to be damaged."""
 
     @property
     def is_freeing(self) -> bool:
@@ -185,6 +187,11 @@ class DiskSpace:
         """Count a new snapshot."""
         self._stored[stored.meta.last_included_index] = stored.size_bytes
 
+    def forget(self, index: Index) -> None:
+        """Stop counting a snapshot that was set aside or deleted."""
+        self._stored.pop(index, None)
+        self._rest_ticks = 0
+
     def count_in_use(self, in_use: Mapping[Index, int]) -> None:
         """Count the snapshots that are being sent, which take space even after they are removed."""
         for index, size_bytes in self._in_use.items():
@@ -224,6 +231,8 @@ class DiskSpace:
         if isinstance(outcome, RaftCacheError):
             self._rest_ticks = RETRY_TICKS
             self._node.publish("snapshot_failed", reason=str(outcome))
+            if isinstance(outcome, CorruptRecord):
+                self.on_damaged(max(self._stored, default=0))
             return
         index, self._stored = outcome
         if index > 0:

@@ -18,6 +18,7 @@ from ...storage.snapshot_file import SnapshotReader, StoredSnapshot
 from ..context import NodeContext
 from ..messages.outbox import Outgoing
 from ..scheduler import Task
+from .repair import FileRepair
 from .setup import SnapshotSetup
 from .take import LogRetention, Snapshots, position_of
 
@@ -61,16 +62,18 @@ class _Sending:
 class SnapshotSender:
     """Sends the newest snapshot to the followers that need one."""
 
-    def __init__(self, node: NodeContext, setup: SnapshotSetup, snapshots: Snapshots) -> None:
+    def __init__(
+        self, node: NodeContext, setup: SnapshotSetup, snapshots: Snapshots, repair: FileRepair
+    ) -> None:
         self._node = node
         self._raft = node.raft
         self._setup = setup
         self._snapshots = snapshots
+        self._repair = repair
         self._by_peer: dict[ServerId, _Sending] = {}
         self._catching_up: dict[ServerId, int] = {}
         """Followers that have installed a snapshot and still lack later entries, with its size."""
         self._bulk: list[Outgoing] = []
-        self._examined: StoredSnapshot | None = None
         self._rest_ticks = 0
         self.acked_bytes = 0
         """How much of all snapshots followers have acknowledged."""
@@ -101,7 +104,7 @@ class SnapshotSender:
                 sending = None
             if sending is not None:
                 self._pump(peer, sending)
-            elif not self._rest_ticks and self._examined is None:
+            elif not self._rest_ticks and not self._repair.is_verifying:
                 self._begin(peer)
         if self._is_active:
             self._node.scheduler.retry(Task.SNAPSHOTS)
@@ -303,28 +306,6 @@ class SnapshotSender:
             self._setup.runner.submit(sending.reader.close, lambda _: None)
 
     def _examine(self, stored: StoredSnapshot) -> None:
-        """Check the file on this node.
-
-        If it is damaged it is set aside and another snapshot is taken.
-
-        Until the check is complete nothing more of it is sent.
-        """
+        """Check the file on this node. No transfer begins until the check is complete."""
         self._rest_ticks = REST_TICKS
-        if self._examined is not None:
-            return
-        self._examined = stored
-        self._setup.runner.submit(self._setup.opened.catalog.newest, self._on_examined)
-
-    def _on_examined(self, newest: StoredSnapshot | RaftCacheError | None) -> None:
-        stored, self._examined = self._examined, None
-        assert stored is not None, "one is examined at a time"
-        if isinstance(newest, RaftCacheError) or newest == stored:
-            return
-        for peer in [peer for peer, sending in self._by_peer.items() if sending.stored == stored]:
-            self._end(peer)
-        if self._snapshots.newest != stored:
-            return  # It was replaced in the meantime.
-        self._snapshots.newest = newest
-        if newest is None or newest.meta.last_included_index < stored.meta.last_included_index:
-            self._node.publish("snapshot_damaged", path=stored.path)
-            self._snapshots.begin_for_follower(0, urgent=False)
+        self._repair.verify(stored.meta.last_included_index)

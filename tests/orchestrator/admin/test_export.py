@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from orchestrator.admin import snapshots
 from orchestrator.admin.data.exporter import Exporter
 from orchestrator.admin.data.files.rows import Row
 from orchestrator.errors import TryAgain
@@ -18,6 +19,7 @@ from raftcache.client import Client
 from raftcache.status import Status
 from tests.support.paths import ROOT
 from tests.support.shell import BOUND_S, cluster_in, run_here
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
 
@@ -263,3 +265,43 @@ def test_a_folder_keeps_the_last_snapshots_and_all_other_files(local, tmp_path):
     assert left == {saved[2], last["file"], *map(str, others)}
     code, _, err = run_here(*local, "import", "backups")
     assert (code, f"the newest is backups/{Path(last['file']).name}" in err) == (64, True)
+
+
+@pytest.mark.parametrize("damaged_count", [1, snapshots.TRIES_MAX])
+def test_a_save_lets_the_node_replace_the_snapshots_that_it_finds_damaged(
+    shell, cache, local, monkeypatch, damaged_count
+):
+    damaged = []
+    download = snapshots.SnapshotDownload
+
+    def damage_and_download(node, prober, taken):
+        if len(damaged) < damaged_count:
+            damaged.append(shell.folder / ".cluster/run" / taken["path"])
+            data = bytearray(damaged[-1].read_bytes())
+            data[-100] ^= 1
+            damaged[-1].write_bytes(data)
+            cache.incr("writes")
+        return download(node, prober, taken)
+
+    monkeypatch.setattr(
+        "orchestrator.hosting.lifecycle.snapshots.SnapshotDownload", damage_and_download
+    )
+
+    code, _, err = run_here(*local, "snapshot", "save", "saved")
+
+    assert all(path.with_name(f"damaged-{path.name}").exists() for path in damaged)
+    if damaged_count < snapshots.TRIES_MAX:
+        assert (code, run_here("snapshot", "inspect", "saved")[0]) == (0, 0)
+    else:
+        assert (code, Path("saved").exists()) == (1, False)
+        assert f"{damaged[-1].name} on n1 is damaged" in err
+
+
+def test_a_node_that_nobody_asks_replaces_its_deleted_snapshot(shell, local):
+    assert run_here(*local, "snapshot", "save", "saved")[0] == 0
+    folder = shell.folder / ".cluster/nodes/n1"
+
+    for path in list(folder.glob("snapshot-0*")):
+        path.unlink(missing_ok=True)
+
+    wait_until(lambda: list(folder.glob("snapshot-0*")), "there is a new snapshot")

@@ -135,7 +135,9 @@ def test_nothing_is_saved_if_the_node_refuses_or_is_silent(reply, error, lineari
 
 def download(*replies):
     prober = Replies({"data": b"abc"}, *replies)
-    return snapshots.SnapshotDownload("n1", prober, {"bytes": 5, "index": 9}), prober
+    return snapshots.SnapshotDownload(
+        "n1", prober, {"path": "file", "bytes": 5, "index": 9}
+    ), prober
 
 
 def test_a_download_repeats_lost_parts_and_joins_them():

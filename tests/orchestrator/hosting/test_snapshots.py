@@ -99,7 +99,7 @@ def test_every_node_begins_with_the_saved_data(paths: Paths, saved: Path) -> Non
     for name in ("n1", "n2", "n3", "n4", "n5"):
         folder = str(paths.data(name))
         identity = read_identity(OS_FILES, folder)
-        newest = SnapshotCatalog(OS_FILES, folder, state.cluster_id).newest()
+        newest = SnapshotCatalog(OS_FILES, folder, state.cluster_id).find().newest
         assert identity.cluster_id == state.cluster_id
         assert newest.meta.store_rev == restored.next_revision - 1 > KEYS
         # The voters are the new nodes.

@@ -1,6 +1,7 @@
 """Damaged snapshots are detected and set aside, and an older one is used."""
 
 import errno
+import re
 import struct
 from zlib import crc32
 
@@ -9,9 +10,10 @@ import pytest
 from raftcache.errors import CorruptRecord, DiskFailed, StorageError, WrongDirectory
 from raftcache.raft.configuration import bootstrap_configuration, encode_configuration
 from raftcache.raft.types import Entry, EntryKind
+from raftcache.storage.restore import load_machine
 from raftcache.storage.snapshot_file import snapshot_name
 from raftcache.storage.snapshot_format import CHUNK_BYTES, SnapshotMeta, encode_snapshot_header
-from tests.support.disks import ScriptedDisk
+from tests.support.disks import DAMAGE, ScriptedDisk
 
 from .builders import (
     CLUSTER_ID,
@@ -207,7 +209,7 @@ def test_a_node_without_any_sound_snapshot_never_votes(what: str) -> None:
     with pytest.raises(StorageError) as caught:
         recovered_from(disk)
 
-    says = f"{path_of(30)} is damaged" if what == "damaged" else "or a snapshot of entry"
+    says = f"{path_of(30)} is damaged" if what == "damaged" else "lacks a snapshot of entry"
     assert says in str(caught.value)
     way_out = "bin/cluster up --wipe" if what == "damaged" else "bin/cluster replace"
     assert way_out in str(caught.value)
@@ -227,7 +229,7 @@ def test_a_node_without_any_sound_snapshot_may_ask_another_node_for_one() -> Non
     assert recovered.entries == ENTRIES[recovered.base[0] :]
     assert recovered.hard_state == recovered_from(sound).hard_state
     wal.close(clean=True)
-    with pytest.raises(WrongDirectory, match="or a snapshot of entry"):
+    with pytest.raises(WrongDirectory, match="lacks a snapshot of entry"):
         recovered_from(disk)
     take(disk, 35)
     assert recovered_from(disk).entries == ENTRIES[35:]
@@ -277,7 +279,7 @@ def test_an_old_snapshot_does_not_stand_in_where_the_log_is_gone() -> None:
         disk.remove(path_of(*position))
     take(disk, 5)
 
-    with pytest.raises(WrongDirectory, match="or a snapshot of entry"):
+    with pytest.raises(WrongDirectory, match="lacks a snapshot of entry"):
         recovered_from(disk)
 
 
@@ -343,3 +345,41 @@ def test_unfinished_snapshot_files_are_removed_at_startup() -> None:
 
     assert recovered.base == (30, 1)
     assert not [name for name in disk.names(DIRECTORY) if name.endswith((".tmp", "-2"))]
+
+
+@pytest.mark.parametrize("damage", DAMAGE)
+def test_the_error_names_the_damaged_file_and_no_other(damage: str) -> None:
+    sound = node_with_two_snapshots()
+    sound.remove(path_of(30))  # Now every file is needed.
+    names = set(sound.names(DIRECTORY)) - {"lock", "wal-next.tmp"}
+    assert len(names) >= 5
+
+    for name in names:
+        disk = copy_of(sound)
+        DAMAGE[damage](disk, f"{DIRECTORY}/{name}")
+
+        with pytest.raises(StorageError) as caught:
+            recovered_from(disk)
+
+        is_unknown = damage == "delete" and name.startswith("snapshot")
+        expected = "snapshot-*" if is_unknown else name
+        assert expected in str(caught.value)
+        assert set(re.findall(r"wal-\d+\.seg|snapshot-\d+-\d+", str(caught.value))) <= {name}
+
+
+def test_the_error_for_a_deleted_log_names_no_segment_that_was_freed() -> None:
+    disk = node_with_two_snapshots()
+    for name in disk.names(DIRECTORY):
+        if name.startswith("wal-"):
+            disk.remove(f"{DIRECTORY}/{name}")
+
+    with pytest.raises(WrongDirectory, match="lacks all log files"):
+        recovered_from(disk)
+
+
+def test_the_error_for_wrong_contents_with_right_checksums_names_the_file() -> None:
+    disk = empty_disk()
+    take(disk, 7, slices=SMALL)
+
+    with pytest.raises(CorruptRecord, match=f"^{path_of(7)} is damaged: "):
+        load_machine(shelf_of(disk).open((7, 1)), lambda _: None)

@@ -52,7 +52,7 @@ def test_a_refused_snapshot_leaves_the_older_one_and_nothing_half_made(
     assert disk.names(DIRECTORY) == [older.path.rpartition("/")[2], *named]
     assert slices_of(disk, older.path)
     disk.lose_cache()
-    assert shelf_of(disk).newest() is not None
+    assert shelf_of(disk).find().newest is not None
     assert not [name for name in disk.names(DIRECTORY) if name.startswith("damaged")]
     assert take(disk, 3).path == path_of(3), "the next one may succeed"
 
@@ -142,7 +142,7 @@ def test_a_damaged_snapshot_that_can_not_be_set_aside_is_an_error_and_stays() ->
     disk.fail("rename", errno.EIO)
 
     with pytest.raises(SnapshotFailed, match="could not set aside"):
-        shelf_of(disk).newest()
+        shelf_of(disk).verify(2)
 
     assert disk.names(DIRECTORY) == before
-    assert shelf_of(disk).newest() == older
+    assert shelf_of(disk).find().newest == older

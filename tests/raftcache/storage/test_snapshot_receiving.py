@@ -45,7 +45,7 @@ def test_a_snapshot_arrives_as_it_was() -> None:
 
     assert published == stored
     assert disk.content(path_of(9, 4)) == data
-    assert shelf_of(disk).newest() == stored
+    assert shelf_of(disk).find().newest == stored
     assert disk.names(DIRECTORY) == [snapshot_name(9, 4)]
 
 
