@@ -127,6 +127,11 @@ def lost_entries(follower: str) -> str:
     )
 
 
+def follower_with_lost_entries(alarm: str) -> str | None:
+    """Return the follower that :func:`lost_entries` names, or None for any other alarm."""
+    return sentence_of(alarm).partition(" ")[0] if Alarm.of(alarm) is Alarm.LOST_ENTRIES else None
+
+
 def data_is_gone(lost: Sequence[str], voters: int) -> str:
     """Return the alarm for a cluster that has lost its data."""
     return _alarm(

@@ -169,6 +169,18 @@ class Console:
             self.say("  ".join(cells[column] for column in shown).rstrip())
 
 
+def agrees(question: str) -> bool:
+    """Ask the user. Ctrl-C and the end of the input mean no."""
+    print(f"{question} [y/N] ", end="", flush=True)
+    try:
+        answer = sys.stdin.readline() if sys.stdin else ""
+    except KeyboardInterrupt:
+        answer = ""
+    if not answer:
+        print(flush=True)
+    return answer.strip().lower() in ("y", "yes")
+
+
 def has_width() -> bool:
     """Return whether long lines would be broken: the output is for a terminal."""
     return sys.stdout.isatty() or "COLUMNS" in os.environ

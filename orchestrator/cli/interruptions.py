@@ -105,6 +105,7 @@ ADVICE: dict[str, Advice | Callable[[CommandCall], Advice | None]] = {
     **dict.fromkeys(("add", "remove", "replace", "scale"), _membership),
     "transfer": Advice("the leader may have changed", _STATUS),
     "snapshot": _snapshot,
+    "recover": Advice("the recovery is incomplete, and the old data is kept", _REPEAT),
     "export": Advice("the export is incomplete", _REPEAT),
     "import": Advice("only some of the keys may have been written", _REPEAT),
     **dict.fromkeys(("set", "incr", "append", "copy"), _WRITE),

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from contextlib import closing
 
 from ..admin.cluster import endpoints
-from ..admin.observe.majority import missing_majority
 from ..admin.observe.probe import Prober
 from ..admin.observe.view import ANSWER_SECONDS, ASK_SECONDS, ClusterView
 from ..admin.selectors import lacks_leader
@@ -40,6 +39,6 @@ def observe_for_selectors(
             state.saw_leader(view.leader, view.term)
             if not view.supervisor_running or not lacks_leader(texts, view.candidates(state)):
                 break
-            if missing_majority(view) and waited >= majority_seconds:
+            if view.obstacle() and waited >= majority_seconds:
                 break
     return view

@@ -16,9 +16,9 @@ from typing import Any, Self, TypeVar, Unpack, overload
 
 from raftcache.client import Client, RequestError
 from raftcache.client.client_base import BytesOptions, CodecOptions
+from raftcache.monitoring.health.diagnosis import Obstacle
 
 from ..admin.observe.failover import Failover
-from ..admin.observe.majority import Obstacle, find_obstacle, missing_majority
 from ..admin.observe.view import ClusterView
 from ..admin.selectors import depending_on_leader, lacks_leader
 from ..errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain
@@ -159,7 +159,7 @@ class RaftCluster:
             "a majority of the nodes must be up and connected for the verdict; heal(), resume() or "
             "start() first"
         )
-        if missing := missing_majority(self.status()):
+        if missing := self.status().obstacle():
             raise AssertionError(f"the keys can't be read back ({missing.reason}): {advice}")
         final = RecordingClient("final", self.client(timeout=READY_SECONDS_MAX), self._recording)
         for key in self._recording.keys:
@@ -322,7 +322,7 @@ class RaftCluster:
 
     def _wait(self, condition: str) -> ClusterView:
         """Wait for a condition that needs a leader, unless there can be none."""
-        if missing := missing_majority(self.status()):
+        if missing := self.status().obstacle():
             raise TryAgain(f"there can be no leader: {missing.reason}; {_as_methods(missing)}")
         return self.cluster.wait(condition, seconds=READY_SECONDS_MAX)
 
@@ -331,7 +331,7 @@ class RaftCluster:
     ) -> list[str]:
         """Start nodes, and warn if they can't catch up with a leader."""
         names, view = self._do(verb, nodes, partial(start, seconds=READY_SECONDS_MAX))
-        if obstacle := find_obstacle(view, names):
+        if obstacle := view.obstacle(names):
             self._actions.append(f"  {obstacle.reason}")
             warnings.warn(f"{obstacle.reason}; {_as_methods(obstacle)}", stacklevel=3)
         return names
@@ -348,7 +348,9 @@ class RaftCluster:
 
 
 def _as_methods(obstacle: Obstacle) -> str:
-    """Return the remedy for an obstacle as calls of the fixture."""
+    """Return the remedy for an obstacle as calls of the fixture, if it has such methods."""
+    if obstacle.needs_new_cluster:
+        return obstacle.remedy
     calls = [
         f"{verb}({repr(','.join(names)) if names else ''})" for verb, names in obstacle.commands
     ]

@@ -6,12 +6,20 @@ the log of supervisord.
 
 import re
 import time
+from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
+from .log_tail import READ_BYTES_MAX, LogTail
 from .names import GATEWAY
 
 SUPERVISOR: Final = "supervisord"
 STAMP_LENGTH: Final = len("2026-01-31 23:59:59,999")
+UNUSABLE_DATA: Final = "unusable data"
+"""Begins the last message of a node that ends because its data is damaged or incomplete."""
+DIVERGED_DATA: Final = f"{UNUSABLE_DATA}: ALARM"
+"""The same for a node whose state differs from that of the others, although its files are sound."""
+CRASH_LOOP_MS: Final = 60_000
+"""A process keeps crashing if it has crashed twice in a row within this time."""
 
 _STAMP: Final = r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3})"
 _ALARM: Final = re.compile(rf"{_STAMP} \w+ alarm (started|ended) on (\S+): (.+)")
@@ -78,6 +86,25 @@ def parse_alarm(line: str) -> Incident | None:
         return None
     stamp, verb, node, alarm = found.groups()
     return Incident(stamp, node, "alarm" if verb == "started" else "alarm ended", alarm)
+
+
+def ends_with_damage(log: Path, kind: str = UNUSABLE_DATA) -> bool:
+    """Return whether the last line of a node's log says that the node can't use its data."""
+    lines = LogTail(log, READ_BYTES_MAX).new_lines()
+    return bool(lines) and lines[-1][STAMP_LENGTH:].startswith(f" ERROR {kind}: ")
+
+
+def keeps_crashing(supervisor_log: Path, name: str) -> bool:
+    """Return whether the last two processes of a program have crashed, both recently."""
+    lines = LogTail(supervisor_log, READ_BYTES_MAX).new_lines()
+    ends = [found.groups() for found in map(_ENDED.match, lines) if found and found[3] == name]
+    since_ms = time.monotonic() * 1_000 - CRASH_LOOP_MS
+    return len(ends) > 1 and all(
+        verb == "exited"
+        and cause not in {*_ORDERLY_ENDS, _REFUSED_START}
+        and monotonic_ms(stamp) > since_ms
+        for stamp, verb, _, cause in ends[-2:]
+    )
 
 
 class CrashParser:

@@ -3,10 +3,19 @@
 from typing import Final
 
 from ..common.program import PROGRAM
-from ..errors import WrongDirectory
+from ..errors import CorruptRecord, WrongDirectory
 
 STANDALONE: Final = "state"
 """The name of the directory of a node that `raftcache node` has started, in its folder."""
+
+
+class OtherFormat(WrongDirectory):
+    """Another version of the program has written a file, which may well be sound."""
+
+
+def is_damage(error: Exception) -> bool:
+    """Return whether an error says that a node's data is damaged, incomplete or not its own."""
+    return isinstance(error, CorruptRecord | WrongDirectory) and not isinstance(error, OtherFormat)
 
 
 def how_to_replace(directory: str, node: str = "") -> str:
@@ -15,8 +24,8 @@ def how_to_replace(directory: str, node: str = "") -> str:
     if name == STANDALONE:
         return f"Move {folder} away and start the node again: it joins with the data of the others"
     return (
-        f"`{PROGRAM} replace {node or name or 'NODE'}` keeps its directory under another name "
-        "and lets the node join again with the data of the others"
+        f"While the other nodes have a leader, `{PROGRAM} replace {node or name or 'NODE'}` keeps "
+        "its directory under another name and lets the node join again with their data"
     )
 
 
@@ -36,7 +45,7 @@ def how_to_begin_again(directory: str) -> str:
 
 def other_format(path: str, found: int, known: int) -> WrongDirectory:
     """Return the error for a file that another version of the program has written."""
-    return WrongDirectory(
+    return OtherFormat(
         f"{path} has format {found}, and this program reads format {known}: "
         f"run the version of Raft Cache that wrote it"
     )

@@ -247,7 +247,7 @@ def _write_first(wal: Wal, batch: WalBatch) -> None:
 def _begin(files: Files, directory: str, identity: Identity, size: int) -> Identity:
     """Begin the log of an incarnation that has none yet; interrupted, it is begun again."""
     for name in files.names(directory):
-        if name not in (IDENTITY_NAME, LOCK_NAME):
+        if name not in (IDENTITY_NAME, LOCK_NAME, "lost+found"):  # It may be a volume.
             files.remove(join(directory, name))
     _make_first_segment(files, directory, identity, WalBatch(HardState(), []), size)
     files.sync_directory(directory)

@@ -50,7 +50,7 @@ class MembershipRequests:
                 time.sleep(RETRY_SECONDS)
         raise NoQuorum(
             "there is no leader, so the members of the cluster can't be read",
-            hint=f"{PROGRAM} start   brings back what is down",
+            hint=f"{PROGRAM} status   says why, and what helps",
         )
 
     def commit(self, fields: dict[str, Any]) -> Members:

@@ -18,6 +18,7 @@ _APPLYING: Final = "applying"
 _WITHOUT_ANSWER: Final = {
     **{state: f"is {state}" for state in ("starting", "paused", "stopped", "down")},
     "killed": "was killed",
+    "crashing": "keeps crashing",
     "crashed": "has crashed",
 }
 _DONE: Final = {"receiving": "received", "loading": "loaded"}

@@ -4,14 +4,17 @@ If a node on this host does not answer, its process shows why: it is paused, sta
 was stopped on purpose. Of a node elsewhere, it is only known that it is unreachable.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from raftcache.common.program import PROGRAM
+from raftcache.monitoring.health.diagnosis import Diagnosis, Obstacle
 from raftcache.monitoring.health.model import Health
 from raftcache.monitoring.health.observations import (
+    CRASHING,
+    DAMAGED,
     Leader,
     Observation,
     alarms_of,
@@ -33,8 +36,6 @@ if TYPE_CHECKING:
 ASK_SECONDS = 0.5
 ANSWER_SECONDS = 2.0
 """How long to wait for a node on another host. With encryption, a reply takes five round trips."""
-OTHER_CLUSTER = "other cluster"
-"""The state of a node that answers, but belongs to another cluster."""
 
 
 class ProcessView(msgspec.Struct, frozen=True):
@@ -45,6 +46,7 @@ class ProcessView(msgspec.Struct, frozen=True):
     pid: int | None = None
     resident_bytes: int | None = None
     supervisor: str | None = None
+    damaged: bool = False
 
 
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,6 +68,8 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """The reply of the node as it was sent, for JSON. Code reads :attr:`reported`."""
     voter: bool = True
     """False for a learner."""
+    damaged: bool = False
+    """Whether its process has ended because it can't use its data."""
 
     @property
     def has_process(self) -> bool:
@@ -80,8 +84,13 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def observation(self) -> Observation:
         """The same for :mod:`raftcache.monitoring.health`."""
+        state = self.state
+        if self.damaged:
+            state = DAMAGED
+        elif state == "crashed" and self.supervisor == "BACKOFF":  # It will be started again.
+            state = CRASHING
         return Observation(
-            self.name, self.state, None if self.status is None else self.reported, self.voter
+            self.name, state, None if self.status is None else self.reported, self.voter
         )
 
 
@@ -120,16 +129,34 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
         """The number of voters that answer."""
         return sum(node.status is not None for node in self.nodes if node.voter)
 
+    @property
+    def _claim(self) -> Leader | None:
+        return None if self.leader is None else Leader(self.leader, self.term or 0)
+
+    def diagnose(self) -> Diagnosis:
+        """Return which nodes can vote, why there can be no leader, and which commands help."""
+        nodes = [node.observation for node in self.nodes]
+        return Diagnosis(nodes, self._claim, is_local=self.supervisor_running is not None)
+
+    def obstacle(self, names: Collection[str] = ()) -> Obstacle | None:
+        """Return why there can be no leader, or why some of these nodes can't catch up with it.
+
+        This is certain only for the nodes of a running supervisord, so it is None otherwise.
+        """
+        return self.diagnose().obstacle_of(names) if self.supervisor_running else None
+
     def assess(self, *, gateway_problem: str = "") -> Health:
         """Return the judgement. ``gateway_problem`` says why the gateway is not ready."""
         has_lost_supervisor = self.supervisor_running is False
         health = assess(
             [node.observation for node in self.nodes],
-            None if self.leader is None else Leader(self.leader, self.term or 0),
+            self._claim,
             is_local=self.supervisor_running is not None,
             other_problem="supervisord does not answer" if has_lost_supervisor else gateway_problem,
         )
-        if gateway_problem and health.leader and not has_lost_supervisor:
+        if has_lost_supervisor:  # The advised commands need it.
+            return msgspec.structs.replace(health, advice=(), next_command="")
+        if gateway_problem and health.leader:
             problem = f"Redis and HTTP clients are not served: {gateway_problem}"
             return msgspec.structs.replace(health, problems=(problem, *health.problems))
         return health
@@ -243,5 +270,6 @@ def _node_view(node: NodeRecord, process: ProcessView, reply: Reply | None) -> N
         else status.metrics.process.memory_bytes,
         supervisor=process.supervisor,
         status=reply,
+        damaged=process.damaged,
         voter=node.voter and role != "removed",
     )

@@ -7,7 +7,7 @@ from typing import Any
 from raftcache.client.client_key import ClientKey
 from raftcache.common.program import PROGRAM
 from raftcache.errors import KeyFileError
-from raftcache.monitoring.health.observations import UNREACHABLE
+from raftcache.monitoring.health.observations import OTHER_CLUSTER, UNREACHABLE
 from raftcache.monitoring.narration.event_times import EventTimes
 from raftcache.status import statuses_of
 
@@ -20,7 +20,6 @@ from ..observe.probe import Prober, is_listening
 from ..observe.view import (
     ANSWER_SECONDS,
     ASK_SECONDS,
-    OTHER_CLUSTER,
     ClusterView,
     ProcessView,
     view_of,

@@ -9,12 +9,12 @@ from typing import Any
 import msgspec
 
 from raftcache.common.program import PROGRAM
+from raftcache.monitoring.health.diagnosis import Obstacle
 
 from ...admin.access import current_view
 from ...admin.cluster import PAUSED, UP
 from ...admin.faults import new_fault_id
 from ...admin.observe.failover import Failover
-from ...admin.observe.majority import Obstacle, find_obstacle
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import HELP
 from ...errors import reporting_changes
@@ -237,7 +237,7 @@ def _report_resumed(call: CommandCall, resumed: list[str]) -> None:
         f"resumed {list_processes(resumed)}" if resumed else "none of these was paused"
     )
     if without_gateway(resumed):
-        warn(call.console, find_obstacle(current_view(call.cluster, call.cluster.load())))
+        warn(call.console, current_view(call.cluster, call.cluster.load()).obstacle())
 
 
 @command(argument("nodes", nargs="*", metavar="NODES", help=_PROCESSES))
@@ -304,7 +304,7 @@ def _report_started(
     """Print which nodes were started; return the fields that the documents have in common."""
     seconds = time.monotonic() - began
     nodes = without_gateway(names)
-    obstacle = find_obstacle(view, nodes)
+    obstacle = view.obstacle(nodes)
     if nodes and obstacle:
         answer = "it answers" if len(nodes) == 1 else "they answer"
         console.say(f"{done} {', '.join(nodes)}: {answer}  ({seconds:.1f} s)")

@@ -22,7 +22,7 @@ from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, CheckFailed, OrchestratorError, UsageError
 from ...progress import ProgressNotes
 from ..command import CommandCall, argument, command, number, request_timeout, switch
-from ..console import Console, columns, has_width, one_line
+from ..console import Console, agrees, columns, has_width, one_line
 from ..fence import FENCE, open_client
 from ..target import hint_for
 from .inspect import collect, show
@@ -262,11 +262,5 @@ def _change_after_question(admin: QueueAdmin, action: str) -> Iterator[int]:
 
 
 def _require_consent(question: str, action: str) -> None:
-    print(f"{question} This can't be undone. [y/N] ", end="", flush=True)
-    try:
-        answer = sys.stdin.readline()
-    except KeyboardInterrupt:
-        answer = ""
-        print()
-    if answer.strip().lower() not in ("y", "yes"):
+    if not agrees(f"{question} This can't be undone."):
         raise CheckFailed(f"nothing was {_DONE[action]}")

@@ -16,14 +16,14 @@ from raftcache.client import Get, Item, RequestError, WrongType
 from raftcache.client.watch import FROM_NOW
 from raftcache.errors import RaftCacheError
 from raftcache.raft.configuration import Configuration
-from raftcache.raft.types import EntryKind
+from raftcache.raft.types import Entry, EntryKind
 from raftcache.storage.backup import SnapshotStream
 from raftcache.storage.directory import open_directory
 from raftcache.storage.files import OS_FILES, kernel_boot_id
 from raftcache.storage.recovery import Recovered
 from raftcache.storage.restore import load_machine, skip_revisions
 from raftcache.storage.snapshot_export import write_snapshot
-from raftcache.storage.snapshot_file import SnapshotReader
+from raftcache.storage.snapshot_file import SnapshotReader, StoredSnapshot
 from raftcache.storage.snapshot_format import SnapshotMeta, SnapshotTime
 from raftcache.store.apply.context import StoreLimits, empty_keyspace
 from raftcache.store.collections.execute import execute
@@ -164,7 +164,10 @@ def _read(directory: str, cluster_id: str, node_id: str) -> Recovered:
 
 def _data(name: str, found: Recovered, notes: ProgressNotes) -> ClusterData:
     return ClusterData(
-        name, _replay(found, notes), found.identity.configuration, _position(found)[0]
+        name,
+        replay(found.snapshot, found.entries, notes),
+        found.identity.configuration,
+        _position(found)[0],
     )
 
 
@@ -176,14 +179,17 @@ def _position(found: Recovered) -> tuple[int, int]:
     return term, index
 
 
-def _replay(found: Recovered, notes: ProgressNotes) -> StateMachine:
+def replay(
+    snapshot: StoredSnapshot | None, entries: Sequence[Entry], notes: ProgressNotes
+) -> StateMachine:
+    """Return the state after a verified snapshot and the entries that follow it."""
     machine = StateMachine()
-    if found.snapshot is not None:
-        reader = SnapshotReader(OS_FILES, found.snapshot.path, cluster_id=found.identity.cluster_id)
+    if snapshot is not None:
+        reader = SnapshotReader(OS_FILES, snapshot.path, cluster_id=None)
         with closing(reader):
             machine = load_machine(reader, lambda share: notes.share("reading the snapshot", share))
-    for number, entry in enumerate(found.entries):
-        notes.share("applying the log", number / len(found.entries))
+    for number, entry in enumerate(entries):
+        notes.share("applying the log", number / len(entries))
         if entry.index <= machine.last_applied:
             continue
         if entry.kind is EntryKind.COMMANDS:

@@ -62,6 +62,15 @@ class ClusterState(ClusterInfo, kw_only=True):
     redis: str = ""
     """Address of the Redis gateway, like ``gateway``. One process serves both."""
 
+    def renew(self) -> None:
+        """Become a new cluster with the same voters. Its new id keeps the old nodes out."""
+        self.nodes = [node for node in self.nodes if node.voter]
+        for node in self.nodes:
+            node.incarnation = 1
+        self.cluster_id = secrets.token_hex(16)
+        self.bootstrapped = False
+        self.change = self.leader = self.old_leader = None
+
     def ports(self) -> list[tuple[str, str, int]]:
         """Return every port of the cluster as (node or gateway, purpose, port)."""
         nodes = [

@@ -14,6 +14,7 @@ from contextlib import closing
 import msgspec
 
 from raftcache.common.program import PROGRAM
+from raftcache.monitoring.health.diagnosis import Obstacle
 from raftcache.monitoring.health.links import cuts_between, reachable_peers
 from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients
 
@@ -21,7 +22,6 @@ from ...admin.cluster import endpoints
 from ...admin.faults import NEW_NODES, LinkFault
 from ...admin.links import LinkState, cuts_around, parse_groups
 from ...admin.observe.failover import WAIT_SECONDS, Failover, await_new_leader
-from ...admin.observe.majority import Obstacle, cut_off, find_obstacle, missing_majority
 from ...admin.observe.probe import Prober
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import Candidates, resolve, split_selectors
@@ -248,10 +248,10 @@ def _await_recovery(paths: Paths, change: RuleChange, began: float, *, wait: boo
             view = observe(paths, state, prober)
             require_running(paths, view)
             late = [name for name in view.running if view.node(name).state != "ready"]
-            is_settled = view.leader is not None and late == cut_off(view, late)
-            if is_settled or missing_majority(view):
+            is_settled = view.leader is not None and late == view.diagnose().cut_off(late)
+            if is_settled or view.obstacle():
                 break
-    obstacle = find_obstacle(view, view.running)
+    obstacle = view.obstacle(view.running)
     before, after = change.before.link_state(), change.after.link_state()
     return HealResult(
         has_ended_faults=has_ended_faults,

@@ -5,7 +5,6 @@ the data from the other nodes. Once no node runs, the data is lost, and the next
 cluster.
 """
 
-import secrets
 import shutil
 from collections.abc import Callable
 
@@ -39,12 +38,7 @@ def reset_if_data_lost(paths: Paths, spec: Spec, notify: Callable[[str], None]) 
     kill_leftovers(state.run_id)
     shutil.rmtree(paths.nodes, ignore_errors=True)
     paths.nodes.mkdir(mode=0o700)
-    state.nodes = [node for node in state.nodes if node.voter]
-    for node in state.nodes:
-        node.incarnation = 1
-    state.cluster_id = secrets.token_hex(16)
-    state.bootstrapped = False
-    state.change = state.leader = state.old_leader = None
+    state.renew()
     save(paths, state)
     notify("no node was running, so the data in memory is lost: this is a new, empty cluster")
 

@@ -10,7 +10,6 @@ from contextlib import contextmanager
 from ...admin.cluster import PLANNED, MembershipChange, NodeRecord
 from ...admin.membership.operation import NewNode, Notify, Operation, names_in
 from ...admin.membership.transfer import Transfer
-from ...admin.observe.majority import missing_majority
 from ...admin.observe.view import ClusterView
 from ...errors import NoQuorum, OrchestratorError, TryAgain
 from ..access import LocalAccess, observe_once, require_running
@@ -42,13 +41,8 @@ class LocalOperation(Operation):
         deadline = time.monotonic() + ELECTION_SECONDS * self.state.slowness
         while True:
             view = observe_once(self.paths, self.state)
-            works = view.leader is not None and view.answering >= view.quorum
-            if (
-                works
-                or len(view.running) < view.quorum
-                or missing_majority(view)
-                or time.monotonic() > deadline
-            ):
+            is_decided = view.assess().leader or view.diagnose().missing_majority()
+            if is_decided or time.monotonic() > deadline:
                 break
         self.state.saw_leader(view.leader, view.term)
         return view
@@ -117,6 +111,8 @@ def begin(
         state = load_existing(paths)
         operation = LocalOperation(paths, state, notify)
         if state.change is not None:
+            if state.change.step != PLANNED and operation.view.obstacle():
+                require_quorum(operation.view)
             resolve_interrupted(state, operation.executor(), notify, given_up=names_in(given_up))
             before = operation.before
             operation = LocalOperation(paths, state, notify)
@@ -182,14 +178,15 @@ def try_resolve_interrupted(
             view = observe_once(paths, state)
             if state.change is None or not view.supervisor_running:
                 return
-            if state.change.step != PLANNED and (view.leader is None or missing_majority(view)):
+            if state.change.step != PLANNED and (view.leader is None or view.obstacle()):
                 raise NoQuorum("there is no leader")
             work = LocalExecutor(state, MembershipEffects(paths, state), notify=notify)
             resolve_interrupted(state, work, notify, seconds=seconds)
     except TryAgain as error:
         if state.change is not None:
             notify(f"`{state.change.words}` is not finished yet: {error.message}")
-    except OrchestratorError as error:
+    except (OrchestratorError, OSError) as error:
         assert state is not None, "it was loaded"
         words = "" if state.change is None else f"`{state.change.words}` is not finished: "
-        notify(f"{words}{error.message}")
+        hint = error.hint if isinstance(error, OrchestratorError) else ""
+        notify("\n  ".join([f"{words}{error}", *hint.splitlines()]))

@@ -12,6 +12,7 @@ from ...admin.observe.view import ClusterView
 from ...errors import Unfinished
 from ...progress import polling
 from ..access import LocalAccess, observe_once
+from ..folder.data_folders import move_data
 from ..folder.fault_file import end_process_faults, follow_members
 from ..folder.node_settings import extend_settings
 from ..folder.paths import Paths
@@ -73,7 +74,7 @@ class MembershipEffects(MembershipRequests):
         directory = self._paths.data(name)
         kept = self._paths.nodes / where
         if directory.is_dir() and not kept.exists():
-            directory.rename(kept)
+            move_data(directory, kept)
         if ".removed-" in where:
             for older in self._paths.nodes.glob(f"{name}.removed-*"):
                 if older != kept:

@@ -25,7 +25,7 @@ from ...status import Status
 from ..api.context import Context
 from ..settings import NodeAddress, Settings
 from .incidents import Incidents
-from .logs import LogFollower, log_paths
+from .logs import LogFollower, is_damaged, log_paths
 from .processes import UNKNOWN, ProcessChange, ProcessState, ProcessWatch, process_state
 
 TOPICS = (b"raft", b"live")
@@ -354,7 +354,7 @@ class _Collector:
         self._shown.update({name: state for name, state in states.items() if name not in changing})
         nodes = [
             {"id": node.id, "process": process.state, "memory_bytes": process.memory_bytes}
-            | {"address": node.client}
+            | {"address": node.client, "damaged": is_damaged(node, process.state)}
             for node in self._nodes
             for process in [self._shown.get(node.id, UNKNOWN)]
         ]

@@ -15,6 +15,7 @@ import msgspec
 
 from ...monitoring.health.load import LoadMeter
 from ...monitoring.health.observations import (
+    DAMAGED,
     SILENT,
     UNREACHABLE,
     Observation,
@@ -25,6 +26,7 @@ from ...monitoring.health.verdict import assess
 from ...status import Status
 from ..api.context import Context
 from .incidents import Incidents
+from .logs import is_damaged
 from .processes import ProcessWatch
 
 KEPT_MS: Final = 3_600_000
@@ -123,7 +125,11 @@ class LastHour:
                 self._processes.on_event(event)
         self._processes.look(names, lambda: at_ms)
         states = self._processes.states
-        return {name: _PROCESS_STATES.get(states[name].state, SILENT) for name in absent}
+        found = {name: _PROCESS_STATES.get(states[name].state, SILENT) for name in absent}
+        for node in self._context.nodes:
+            if node.id in found and is_damaged(node, states[node.id].state):
+                found[node.id] = DAMAGED
+        return found
 
 
 def _statuses_in(replies: Mapping[str, Mapping[str, Any] | None]) -> dict[str, Status]:

@@ -4,10 +4,17 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from ...common.incidents import STAMP_LENGTH, SUPERVISOR, CrashParser, monotonic_ms
+from ...common.incidents import (
+    STAMP_LENGTH,
+    SUPERVISOR,
+    CrashParser,
+    ends_with_damage,
+    monotonic_ms,
+)
 from ...common.log_tail import LogTail
 from ...common.names import GATEWAY
 from ..settings import NodeAddress
+from .processes import ENDED
 
 PAST_BYTES = 16 * 1024
 """How much of the end of a log is read first."""
@@ -20,6 +27,11 @@ def log_paths(nodes: Sequence[NodeAddress]) -> dict[str, Path]:
         folder = next(iter(paths.values())).parent
         paths |= {name: folder / f"{name}.log" for name in (GATEWAY, SUPERVISOR)}
     return paths
+
+
+def is_damaged(node: NodeAddress, process: str) -> bool:
+    """Return whether a node, whose process is in this state, has ended because of its data."""
+    return process == ENDED.state and bool(node.log) and ends_with_damage(Path(node.log))
 
 
 class LogFollower:

@@ -47,6 +47,8 @@ _INTO: Final = {
     "stopped": _Change("down", "was stopped", "were stopped"),
     "crashed": _Change("down", "has crashed", "have crashed"),
     "down": _Change("down", "was killed, or has crashed", "were killed, or have crashed"),
+    "crashing": _Change("down", "keeps crashing", "keep crashing"),
+    "damaged": _Change("down", "is damaged", "are damaged"),
     "starting": _Change("down", "has ended", "have ended"),
     "paused": _Change("paused", "is paused", "are paused"),
 }

@@ -31,7 +31,9 @@ class NodeHealth(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def word(self) -> str:
-        """The condition for a table: more exactly if the node is down, or does not answer."""
+        """The condition for a table, or a more exact word if there is one."""
+        if self.label in {"no leader", "joining"}:
+            return self.label
         return self.state if self.condition in {"down", "unknown"} else self.condition
 
 
@@ -77,6 +79,10 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
     """What fails for the users of the cluster, the worst problem first."""
     evictions: str = ""
     """The recent evictions in words. They are normal in a cache, so they are not a problem."""
+    advice: tuple[str, ...] = ()
+    """What to do about the nodes that do not work, in this order."""
+    next_command: str = ""
+    """The first command in ``advice``, for screens with little room."""
 
     def headlines(self, queue_problems: Sequence[str]) -> list[str]:
         """Return what a screen says first. Without a leader, no queue can have a worker."""

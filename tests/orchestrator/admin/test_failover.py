@@ -147,7 +147,7 @@ def test_status_reports_a_removed_node_that_still_runs(capsys: pytest.CaptureFix
     assert whole.size == 2
     console = Console("status", as_json=False)
     status._report(console, whole, whole.assess(), None, queues=Queues("n1", []), more=[])
-    assert "bin/cluster remove n3   ends that" in capsys.readouterr().out
+    assert "bin/cluster remove n3\n" in capsys.readouterr().out
 
 
 def test_leader_of_the_later_term_wins_over_a_stale_leader() -> None:

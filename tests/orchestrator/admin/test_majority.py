@@ -4,7 +4,6 @@ from itertools import permutations, product
 
 import pytest
 
-from orchestrator.admin.observe.majority import find_obstacle, missing_majority
 from tests.support.views import node, view_of
 
 NAMES = ("n1", "n2", "n3")
@@ -38,7 +37,7 @@ def view(states, isolated=(), leader=None):
     ],
 )
 def test_the_remedy_is_a_command_that_suffices(states, isolated, reason, commands):
-    missing = missing_majority(view(states.split(), isolated))
+    missing = view(states.split(), isolated).obstacle()
 
     assert missing.reason.startswith(f"no majority: {reason}")
     assert missing.remedy == f"bin/cluster {commands}   restores the majority"
@@ -48,7 +47,7 @@ def test_the_remedy_restores_a_majority_in_every_state():
     undone = {"start": "killed", "resume": "paused", "heal": ""}
     for states in product(("behind", "killed", "paused"), repeat=3):
         for isolated in ((), ("n1",)):
-            missing = missing_majority(view(states, isolated))
+            missing = view(states, isolated).obstacle()
             if missing is None:
                 assert states.count("behind") >= 2
                 continue
@@ -56,38 +55,38 @@ def test_the_remedy_restores_a_majority_in_every_state():
             after = ["behind" if state in map(undone.get, verbs) else state for state in states]
             known = isolated if "behind" in states and "heal" not in verbs else ()
 
-            assert missing_majority(view(after, known)) is None, (states, isolated)
+            assert view(after, known).obstacle() is None, (states, isolated)
 
 
 @pytest.mark.parametrize("state", ["starting", "silent"])
 def test_a_node_that_may_still_answer_counts(state):
-    assert missing_majority(view(["behind", state, "killed"])) is None
+    assert view(["behind", state, "killed"]).obstacle() is None
 
 
 def test_a_node_that_supervisord_starts_again_counts():
     crashed = node("n2", state="crashed", pid=None, supervisor="BACKOFF")
 
-    assert missing_majority(view_of(node("n1"), crashed, node("n3", pid=None))) is None
+    assert view_of(node("n1"), crashed, node("n3", state="down")).obstacle() is None
 
 
 def test_a_learner_does_not_count():
-    nodes = node("n1"), node("n2", pid=None), node("n3", pid=None), node("n4", voter=False)
+    nodes = node("n1"), node("n2", state="down"), node("n3", state="down"), node("n4", voter=False)
 
-    assert "1 of 3 nodes runs" in missing_majority(view_of(*nodes)).reason
+    assert "1 of 3 nodes runs" in view_of(*nodes).obstacle().reason
 
 
 def test_nodes_of_other_hosts_may_run_although_they_do_not_answer():
     nodes = [node(name, state="unreachable", pid=None) for name in NAMES]
 
-    assert missing_majority(view_of(*nodes, supervisor_running=None)) is None
+    assert view_of(*nodes, supervisor_running=None).obstacle() is None
 
 
 def test_a_node_can_be_cut_off_from_the_leader():
     seen = view(["behind"] * 3, ["n1"], leader="n2")
 
-    assert find_obstacle(seen, ["n3"]) is None
-    assert find_obstacle(seen, NAMES).reason.startswith("n1 is cut off from the leader n2")
+    assert seen.obstacle(["n3"]) is None
+    assert seen.obstacle(NAMES).reason.startswith("n1 is cut off from the leader n2")
 
 
 def test_a_leader_that_is_cut_off_itself_is_about_to_be_replaced():
-    assert find_obstacle(view(["behind"] * 3, ["n1"], leader="n1"), NAMES) is None
+    assert view(["behind"] * 3, ["n1"], leader="n1").obstacle(NAMES) is None

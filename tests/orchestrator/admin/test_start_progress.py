@@ -182,7 +182,7 @@ def test_a_start_that_a_full_disk_prevents_names_the_disk(tmp_path: Path) -> Non
 
     error = readiness._explain(paths, view, ["n1"], {}, 60.0)
 
-    assert "n1 is not ready: behind after 60 s; no_space: the disk is full" in error.message
+    assert "n1 is not ready: no leader after 60 s; no_space: the disk is full" in error.message
 
 
 @pytest.mark.parametrize(("wait_s", "stays_behind"), [(60.0, False), (0.1, True)])

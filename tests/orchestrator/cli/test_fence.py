@@ -12,7 +12,7 @@ from raftcache.client import Client
 from tests.support.shell import cluster_in
 from tests.support.waiting import BOUND_S
 
-WITHOUT_WRITES = {"get", "ttl", "keys", "watch", "lock", "export", "snapshot"}
+WITHOUT_WRITES = {"get", "ttl", "keys", "watch", "lock", "export", "snapshot", "recover"}
 """`lock` has a fence of its own, and `snapshot restore` needs a cluster that is down."""
 WRITES = [
     "set a 2",

@@ -20,7 +20,7 @@ CLEAN_UP = {"lock", "node", "gateway", "demo", "run", "chaos", "simulate", "benc
 LINES = [
     *("up", "up --wipe", "down", "down --wipe", "start", "restart", "restart --rolling", "resume"),
     *("kill n1", "kill n1 --for 1s", "stop n1", "pause n1", "partition n1|n2", "isolate n1"),
-    *("link n1 n2", "heal", "add", "remove n1", "replace n1", "scale 5", "transfer"),
+    *("link n1 n2", "heal", "add", "remove n1", "replace n1", "scale 5", "transfer", "recover"),
     *("add --endpoints 127.0.0.1:1", "snapshot save f", "snapshot restore f --wipe", "export"),
     *("import", "set k v", "incr k", "append k v", "copy k t", "expire k 1s", "delete k"),
     *("delete --prefix p", "queue q retry", "init", "render compose"),

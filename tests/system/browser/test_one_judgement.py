@@ -22,7 +22,7 @@ from orchestrator.verification.chaos.reporting.html_report import faults_of_repo
 from orchestrator.verification.chaos.scenario import ScheduledStep, Step
 from orchestrator.verification.report.report import Run, render
 from tests.support.effort import scaled
-from tests.support.shell import Shell
+from tests.support.shell import SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import BOUND_S, wait_until
 
 from .page import LivePage
@@ -94,8 +94,9 @@ class Faults:
 
 def of_text(text, verdict):
     """Read the table and the verdict of `status` or `top`."""
-    words = "ready|behind|cut off|paused|killed|stopped"
+    words = "ready|behind|no leader|cut off|paused|killed|stopped"
     rows = dict(re.findall(rf"^[> ]*(n\d) .*?\b({words})\b", text, re.MULTILINE))
+    rows = {name: word.replace("no leader", "behind") for name, word in rows.items()}
     conditions = {name: re.sub("killed|stopped", "down", word) for name, word in rows.items()}
     found = re.search(rf"^{verdict}(?:(n\d) leads in term)?", text, re.MULTILINE)
     spare = re.search(r"^(?:(\d) nodes? may fail|one more failure would stop)", text, re.MULTILINE)
@@ -242,3 +243,18 @@ def test_status_top_page_and_report_show_the_injected_faults(watched):
             eventually(lambda line=line, before=before: is_listed(line, before))
         injector.heal(BOUND_S)
         leader = await_agreement(observers, injector, Faults().expected())
+
+
+def test_the_page_names_a_damaged_node_and_the_command_that_helps(browser, tmp_path):
+    yaml = SMALL_LOG + "base_port: auto\nnodes: 1\ngateway: {http: auto}\n"
+    with cluster_in(tmp_path, yaml) as shell:
+        shell.document("set", "key", "value")
+        with LivePage(browser, shell.document("up")["page"]) as page:
+            shell.document("kill", "n1")
+            (tmp_path / ".cluster/nodes/n1/identity").unlink()
+            shell.document("start", code=78)
+
+            page.see("#summary", "n1 is damaged")
+            assert page.tab.inner_text("#next-command") == "bin/cluster recover"
+
+        assert shell.document("recover", "--yes")["keys"] == 1

@@ -138,6 +138,7 @@ class Screen(msgspec.Struct, kw_only=True):
         load = self.load
         style = _VERDICT_STYLES.get(health.verdict, "bad")
         verdict = wrap(f"{self.cluster}: {health.verdict}, {health.summary}", width)
+        advice = wrap(f"run:  {health.next_command}", width) if health.next_command else []
         rates = (
             f"{format_number(load.operations)} operations/s ({format_number(load.reads)} reads, "
             f"{format_number(load.writes)} writes)"
@@ -147,6 +148,7 @@ class Screen(msgspec.Struct, kw_only=True):
             *self._problems(width),
             *(Part(line, style) for line in verdict),
             Part(health.tolerance, style),
+            *(Part(line, "bold") for line in advice),
             Part(f"{time.strftime('%H:%M:%S')}   {rates}"),
             Part(f"{format_number(load.keys)} keys   {latency}"),
             Part(_cache(load)),

@@ -20,8 +20,15 @@ export function drawHeader(page, view) {
   const needsToken = page.connectionState === "refused" || page.access.isReadOnly;
   set(byId("token-button"), { class: needsToken ? "primary" : null });
   drawVerdict(view, sentenceOf(page, view));
+  drawAdvice(page, view);
   drawFailedJobs(page, view);
   drawWarnings(page, view);
+}
+
+/* Only the present state of a live cluster can be repaired. */
+function drawAdvice(page, { next_command = "", advice = [] }) {
+  const command = page.isPast || page.isRecording ? "" : next_command;
+  write(set(byId("next-command"), { title: advice.join("\n") }), command).hidden = !command;
 }
 
 /* A recording may lack the field `warnings`. */

@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from raftcache.gateway.live.last_hour import KEPT_MS, RECHECK_SECONDS, SAMPLE_SECONDS, LastHour
+from raftcache.gateway.settings import NodeAddress
 from raftcache.metrics import BOUNDS_SECONDS
 
 NAMES = ("n1", "n2", "n3")
@@ -16,7 +17,8 @@ LISTS = [{"database": number, "type": "list", "elements": 4, "longest": 3} for n
 
 
 def recorder(*, is_remote=False):
-    return LastHour(Mock(nodes=NAMES, settings=Mock(is_remote=is_remote)), Mock())
+    nodes = [NodeAddress(name, "") for name in NAMES]
+    return LastHour(Mock(nodes=nodes, settings=Mock(is_remote=is_remote)), Mock())
 
 
 def replies(at_ms, leader="n1", term=1):

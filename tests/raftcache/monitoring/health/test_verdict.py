@@ -220,7 +220,7 @@ def test_a_joint_configuration_needs_both_majorities():
 def test_nodes_without_data_are_no_quorum():
     joining = {"role": "joining", "leader": None, "voters": []}
 
-    assert "1 of 3 nodes answer and have data" in judged(3, n2=joining, n3=joining).summary
+    assert "n2 and n3 lost their state" in judged(3, n2=joining, n3=joining).summary
     assert judged(3, None, everyone=joining).summary == "the nodes have no data, and ask to join"
 
 

@@ -1,0 +1,103 @@
+"""`recover`: rebuilds a cluster whose majority is damaged."""
+
+from typing import Any
+
+from raftcache.common.names import join_names
+from raftcache.common.program import PROGRAM
+from raftcache.storage.salvage import Findings, Salvage
+
+from ...display import counted, from_here
+from ...errors import CheckFailed
+from ...hosting.lifecycle.recover import recover_cluster
+from ..command import CommandCall, command, switch
+from ..console import Console, agrees
+from ..status_table import key_count, view_as_json
+
+
+@command(switch("--yes", help="do not ask"))
+def run_recover(call: CommandCall) -> None:
+    """Rebuild a cluster whose majority is damaged, from the data that is left.
+
+    It combines the newest sound snapshot of any node with the most up-to-date log that continues
+    it. It shows what it has found, and whether writes may be missing, and asks. Then it restores
+    this data to a new cluster with the same addresses, and starts it. As after `snapshot restore`,
+    all sessions have ended. The old folders are kept. After an interruption, repeat the command.
+
+    It refuses with exit code 64 if `start` or `replace` can repair the cluster. With --json,
+    `writes_may_be_missing` is null if the command has continued an interrupted recovery.
+
+    Examples:
+        bin/cluster recover
+        bin/cluster recover --yes --json   # for a script
+    """
+    console = call.console
+    fields: dict[str, Any] = {"writes_may_be_missing": None, "index": None, "folders": None}
+
+    def confirm(found: Salvage) -> None:
+        _print_findings(console, found)
+        fields.update(_as_json(found))
+        if not call.options.yes and (console.as_json or not agrees("Rebuild the cluster?")):
+            raise CheckFailed(
+                f"nothing was done; {_loss(found)}" if console.as_json else "nothing was done",
+                hint=f"{PROGRAM} recover --yes   does not ask",
+            )
+
+    kept, started = recover_cluster(call.paths, confirm, console.note)
+    view = started.view
+    keys = key_count(view) or 0
+    console.say(
+        f"recovered {counted(keys, 'key')}: {view.leader} leads {counted(len(view.nodes), 'node')}"
+    )
+    console.say(f"  the old folders are kept in {from_here(kept)}")
+    console.document(**fields, keys=keys, kept=str(kept), view=view_as_json(view))
+
+
+def _print_findings(console: Console, found: Salvage) -> None:
+    rows = [
+        [name, f"up to entry {own.snapshot_index:,}" if own.snapshot else "none", _log_of(own)]
+        for name, own in found.findings.items()
+    ]
+    console.table(["node", "sound snapshot", "log"], rows, "lll")
+    sources = [f"the snapshot of {found.snapshot_node}"] if found.snapshot_node else []
+    sources += [f"the log of {name}" for name in found.log.nodes]
+    console.say()
+    console.say_wrapped(
+        f"the data up to entry {found.log.end.last_index:,} is in {join_names(sources)}"
+    )
+    console.say_wrapped(console.paint(_loss(found), "green" if found.is_complete else "yellow"))
+    console.say_wrapped("all sessions will end, with their locks and the keys bound to them")
+    console.say_now("")
+
+
+def _log_of(own: Findings) -> str:
+    if own.end is None:
+        return "none"
+    if own.is_damaged and not own.end.last_index:
+        return "damaged, no entry can be read"
+    if own.is_damaged:
+        return f"damaged, the last readable entry is {own.end.last_index:,}"
+    return f"sound, up to entry {own.end.last_index:,}"
+
+
+def _loss(found: Salvage) -> str:
+    if found.is_complete:
+        return "no acknowledged write is missing"
+    if found.newest_end > found.log.end:
+        why = f"the log went on to entry {found.newest_end.last_index:,}, but has a gap"
+    else:
+        why = "the damaged or lost logs may have had later entries"
+    return f"acknowledged writes may be missing: {why}"
+
+
+def _as_json(found: Salvage) -> dict[str, Any]:
+    folders = [
+        {
+            "node": name,
+            "snapshot_index": own.snapshot_index,
+            "last_index": None if own.end is None else own.end.last_index,
+            "damaged": own.is_damaged,
+        }
+        for name, own in found.findings.items()
+    ]
+    index = found.log.end.last_index
+    return {"writes_may_be_missing": not found.is_complete, "index": index, "folders": folders}

@@ -1,0 +1,63 @@
+"""Sets the data folder of a stopped node aside, also if the folder is a volume of its own."""
+
+import errno
+import os
+import shutil
+from pathlib import Path
+
+from raftcache.storage.identity import IDENTITY_NAME
+
+from ...errors import BadConfiguration
+from ...files import sync_folder
+
+
+def move_data(folder: Path, kept: Path) -> None:
+    """Move a node's files to ``kept``, which exists only once it has all of them.
+
+    After an interruption, another call moves the remaining files.
+
+    Raises:
+        BadConfiguration: the file system refused. No file is lost.
+    """
+    try:
+        if folder.is_symlink() or not _rename(folder, kept):
+            _move_files(folder, kept)
+    except OSError as error:
+        raise BadConfiguration(
+            f"{folder} can't be moved to {kept}: {error.strerror}",
+            hint="correct that, or move the files there yourself; then repeat the command",
+        ) from error
+    sync_folder(kept.parent)
+    sync_folder(folder.parent)
+
+
+def data_files(folder: Path) -> list[Path]:
+    """Return a node's files. Its identity is first, because no node starts with only the rest."""
+    files = [path for path in folder.iterdir() if path.is_file()] if folder.is_dir() else []
+    return sorted(files, key=lambda path: path.name != IDENTITY_NAME)
+
+
+def _rename(folder: Path, kept: Path) -> bool:
+    """Rename a folder; return False if it is a mount point, or in a lower layer of an overlay."""
+    try:
+        folder.rename(kept)
+    except OSError as error:
+        if error.errno not in {errno.EBUSY, errno.EXDEV}:
+            raise
+        return False
+    return True
+
+
+def _move_files(folder: Path, kept: Path) -> None:
+    unfinished = kept.with_name(f"{kept.name}.unfinished")
+    unfinished.mkdir(mode=0o700, exist_ok=True)
+    files = data_files(folder)
+    for file in files:
+        with Path(shutil.copy2(file, unfinished)).open("rb") as copy:
+            os.fsync(copy.fileno())
+    sync_folder(unfinished)
+    sync_folder(unfinished.parent)
+    for file in files:
+        file.unlink()
+    sync_folder(folder)
+    unfinished.rename(kept)

@@ -1,0 +1,322 @@
+"""Decides which nodes can vote, why there can be no leader, and which commands help.
+
+Nodes that are down or paused, and links that are cut, stay so until a command changes that. So it
+is of no use to wait for them. A node whose data is unknown, because it does not answer, is assumed
+to have all data. So the advice is never to rebuild a cluster that another command could repair.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Set as AbstractSet
+from itertools import chain, combinations
+from typing import Final, NamedTuple
+
+from ...alarms import follower_with_lost_entries
+from ...common.names import in_order, join_names, natural_key
+from ...common.program import PROGRAM
+from .links import Pair, cuts_of, is_cut, links_of, reachable_peers
+from .observations import (
+    CRASHING,
+    DAMAGED,
+    DOWN_STATES,
+    OTHER_CLUSTER,
+    SILENT,
+    UNREACHABLE,
+    Leader,
+    Observation,
+    Voters,
+    majority,
+)
+
+_MANUAL: Final = "docs/operate/troubleshooting.md#a-majority-lost-its-data"
+_RESCUE_FILE: Final = "rescue.snapshot"
+
+
+class Command(NamedTuple):
+    """A command of the command line, with the nodes that it applies to."""
+
+    verb: str
+    nodes: Sequence[str] = ()
+
+    def __str__(self) -> str:
+        """Return the command as it is typed."""
+        return f"{PROGRAM} {self.verb} {','.join(self.nodes)}".rstrip()
+
+
+class Obstacle(NamedTuple):
+    """What keeps nodes from working, and which commands help."""
+
+    reason: str
+    commands: Sequence[Command]
+    """Empty if the nodes run on other hosts."""
+    effect: str
+    """What the commands do. Without commands, what the operator can do."""
+    needs_new_cluster: bool = False
+    """Whether these nodes can never have a leader again."""
+
+    @property
+    def command_line(self) -> str:
+        """The commands as they are typed."""
+        return " && ".join(map(str, self.commands))
+
+    @property
+    def remedy(self) -> str:
+        """The commands as they are typed, with their effect."""
+        return f"{self.command_line}   {self.effect}".strip()
+
+
+def without_any_data(reason: str) -> Obstacle:
+    """Return the obstacle of a cluster from whose folders no data can be recovered."""
+    commands = [Command("snapshot restore FILE --wipe"), Command("up")]
+    effect = f"restores a backup; without a backup, `{PROGRAM} up --wipe` begins empty"
+    return Obstacle(reason, commands, effect, needs_new_cluster=True)
+
+
+class Diagnosis:
+    """The diagnosis of a cluster at one moment.
+
+    Args:
+        nodes: all of its nodes.
+        claim: the result of :func:`.observations.latest_leader`.
+        is_local: whether the nodes run on this host, so that commands can start and stop them.
+    """
+
+    def __init__(
+        self, nodes: Sequence[Observation], claim: Leader | None, *, is_local: bool
+    ) -> None:
+        ordered = sorted(nodes, key=lambda node: natural_key(node.id))
+        self.nodes = {node.id: node for node in ordered}
+        self._claim = claim
+        self._is_local = is_local
+        self._is_volatile = any(node.reported.durability == "memory" for node in nodes)
+        self.voters = Voters.of(ordered, None if claim is None else claim.id)
+        if is_local and claim is None and not self.voters.everyone <= self.nodes.keys():
+            self.voters = Voters.listed(ordered)  # The nodes that answer have missed a removal.
+        self.unlisted = in_order(self.voters.everyone - self.nodes.keys())
+        """Voters that were added without the knowledge of the observer."""
+        self.links = links_of(ordered)
+        self.cuts = cuts_of(self.links)
+        self._usable = [node.id for node in ordered if not self._why_no_vote(node)]
+        self.can_vote = [name for name in self._usable if self.nodes[name].status is not None]
+        """The nodes that answer and have their log. Of these, only :attr:`voters` are counted."""
+        absent = self._in_state(*DOWN_STATES, "paused")
+        self.may_vote = [name for name in self._usable if name not in absent] + self.unlisted
+        """The same, and the nodes that may yet answer without a command."""
+
+    def can_elect(self, names: Sequence[str], cuts: AbstractSet[Pair] | None = None) -> bool:
+        """Return whether one of these nodes can get a majority of votes from them (§5.2)."""
+        reachable = reachable_peers(self.cuts if cuts is None else cuts, names)
+        votes = {
+            candidate: [voter for voter in peers if not self._refuses(voter, candidate)]
+            for candidate, peers in reachable.items()
+            if not self._node(candidate).lacks_snapshot
+        }
+        return self.voters.can_elect(votes)
+
+    def missing_majority(self) -> Obstacle | None:
+        """Return why no leader can be elected or commit anything; None if a leader may exist."""
+        if self.can_elect(self.may_vote) or self._is_forming():
+            return None
+        if commands := self._restoring_commands():
+            reason = f"no majority: {self.data_problems() or self._too_few_run()}"
+            if not self._is_local:
+                return Obstacle(reason, [], "restore the links between the nodes")
+            return Obstacle(reason, commands, "restores the majority")
+        return self._lost_majority()
+
+    def obstacle_of(self, names: Collection[str]) -> Obstacle | None:
+        """Return why there can be no leader, or why some of these nodes can't catch up with it."""
+        if missing := self.missing_majority():
+            return missing
+        if self._claim is not None and (apart := self.cut_off(names)):
+            return Obstacle(
+                f"{_subject(apart, 'is', 'are')} cut off from the leader {self._claim.id}, "
+                "and can't catch up",
+                [Command("heal")],
+                f"restores {'its' if len(apart) == 1 else 'their'} links",
+            )
+        return self._lost_entries() if set(names) & set(self.with_lost_entries) else None
+
+    def cut_off(self, names: Iterable[str]) -> list[str]:
+        """Return the nodes among ``names`` that answer, but whose link to the leader is cut."""
+        if self._claim is None or not self.keeps_leader([*self.can_vote, *self.unlisted]):
+            return []
+        answering = [name for name in names if self._node(name).status is not None]
+        return [name for name in answering if is_cut(self.cuts, name, self._claim.id)]
+
+    def keeps_leader(self, names: Sequence[str]) -> bool:
+        """Return whether enough of these nodes may follow the last leader to be a majority."""
+        if self._claim is None:
+            return False
+        leader, term = self._claim
+        near = [name for name in names if not is_cut(self.cuts, leader, name)]
+        following = [name for name in near if (self._node(name).reported.term or 0) <= term]
+        return self.voters.spare(following) >= 0
+
+    @property
+    def with_lost_entries(self) -> list[str]:
+        """The followers that can't catch up, because they lack entries that they had confirmed."""
+        alarms = self._node(self._claim.id).reported.alarms if self._claim else []
+        followers = set(map(follower_with_lost_entries, alarms))
+        return [name for name in self.can_vote if name in followers]
+
+    def data_problems(self) -> str:
+        """Describe the voters whose data keeps them from voting or from leading, if any."""
+        voters = [node for node in self.nodes.values() if node.id in self.voters.everyone]
+        groups: dict[tuple[str, str], list[str]] = {}
+        for node in voters:
+            if predicate := self._why_no_vote(node) or self._why_no_lead(node):
+                groups.setdefault(predicate, []).append(node.id)
+        return "; ".join(_subject(names, *predicate) for predicate, names in groups.items())
+
+    def advice(self) -> list[str]:
+        """Return what to do, in this order. Without a majority, no node can be replaced."""
+        missing = self.missing_majority()
+        repairs = self._repairs() if self._is_local and not missing else ()
+        lines = [f"{found.reason}:  {found.remedy}" for found in (*repairs, *self._unexplained())]
+        return [missing.remedy, *lines] if missing else lines
+
+    def next_command(self) -> str:
+        """Return the first command of the advice; empty if there is nothing to run."""
+        if not self._is_local:
+            return ""
+        first = self.missing_majority() or next(chain(self._repairs(), self._unexplained()), None)
+        return "" if first is None else first.command_line
+
+    def _node(self, name: str) -> Observation:
+        return self.nodes.get(name) or Observation(name, UNREACHABLE)
+
+    def _in_state(self, *states: str) -> list[str]:
+        return [node.id for node in self.nodes.values() if node.state in states]
+
+    def _is_forming(self) -> bool:
+        """Return whether the nodes are new, and still look for each other to create a cluster."""
+        statuses = [node.status for node in self.nodes.values() if node.status is not None]
+        return bool(statuses) and all(
+            status.role == "joining" and not status.cluster_id for status in statuses
+        )
+
+    def _why_no_vote(self, node: Observation) -> tuple[str, str] | None:
+        """Return why no start lets a node vote, in words for one node and for several."""
+        is_joining = node.reported.role == "joining"
+        if node.state == DAMAGED:
+            return "is damaged", "are damaged"
+        if node.state == "removed":
+            return "was removed", "were removed"
+        if self._is_volatile and (is_joining or node.state in DOWN_STATES):
+            return "had its data only in memory", "had their data only in memory"
+        # The vote of a replaced node passes to its new incarnation only while there is a leader.
+        awaits_vote = node.reported.joins and node.id in self.voters.everyone and not self._claim
+        if is_joining or awaits_vote:
+            return "lost its state", "lost their state"
+        return None
+
+    def _why_no_lead(self, node: Observation) -> tuple[str, str] | None:
+        if node.lacks_snapshot:
+            return "has no sound snapshot", "have no sound snapshot"
+        if any(self._refuses(voter, node.id) for voter in self.can_vote):
+            return "lacks the newest entries", "lack the newest entries"
+        return None
+
+    def _refuses(self, voter: str, candidate: str) -> bool:
+        """Return whether a voter's log is more up to date (§5.4.1), although it can't lead.
+
+        Any other voter with such a log becomes a candidate itself.
+        """
+        own, other = self._node(voter).reported, self._node(candidate).status
+        if other is None or not self._node(voter).lacks_snapshot:
+            return False
+        if own.leader is not None and own.leader.id == candidate:
+            return False  # The log has grown between the two replies.
+        if own.last_term is None or other.last_term is None:
+            return own.last_index > other.last_index
+        return (own.last_term, own.last_index) > (other.last_term, other.last_index)
+
+    def _too_few_run(self) -> str:
+        voters = self.voters.decisive(self.may_vote)
+        count, quorum = len(voters.intersection(self.may_vote)), majority(voters)
+        running = f"{count} of {len(voters)} nodes {'runs' if count == 1 else 'run'}"
+        if count < quorum:
+            return f"{running}, and {quorum} must agree"
+        return f"{running}, but no {quorum} of them reach each other"
+
+    def _restoring_commands(self) -> list[Command]:
+        """Return the fewest commands that may restore a majority; empty if no commands can."""
+        voters = self.voters.everyone.intersection(self._usable)
+        start = Command("start", [name for name in self._in_state(*DOWN_STATES) if name in voters])
+        resume = Command("resume", [name for name in self._in_state("paused") if name in voters])
+        heal = Command("heal")
+        for count in (1, 2, 3):
+            for chosen in combinations((start, resume, heal), count):
+                restored = [name for command in chosen for name in command.nodes]
+                if self.can_elect(self.may_vote + restored, set() if heal in chosen else self.cuts):
+                    return list(chosen)
+        return []
+
+    def _lost_majority(self) -> Obstacle:
+        reason = f"no majority can be restored: {self.data_problems()}"
+        if not self._is_local:
+            commands = []
+            effect = f"create a new cluster from the data that is left ({_MANUAL})"
+        elif self._is_volatile:
+            commands = [Command("down"), Command("up")]
+            effect = "makes a new, empty cluster"
+            if self.can_vote:
+                best = max(self.can_vote, key=lambda name: self.nodes[name].reported.applied or 0)
+                commands.insert(0, Command(f"snapshot save {_RESCUE_FILE} --from", [best]))
+                effect = f"saves what {best} has, and {effect}"
+        elif all(node.lacks_snapshot for node in self.nodes.values()):
+            return without_any_data(reason)
+        else:
+            commands = [Command("recover")]
+            effect = f"rebuilds the cluster from the data that is left ({_MANUAL})"
+        return Obstacle(reason, commands, effect, needs_new_cluster=True)
+
+    def _repairs(self) -> Iterator[Obstacle]:
+        """Yield what brings back each node of a cluster that has a majority."""
+        for states, words, verb in (
+            (DOWN_STATES, "down", "start"),
+            (("paused",), "paused", "resume"),
+            (("removed",), "removed, and still running", "remove"),
+        ):
+            if names := self._in_state(*states):
+                yield Obstacle(
+                    f"{_subject(names, 'is', 'are')} {words}", [Command(verb, names)], ""
+                )
+        if self.with_lost_entries:
+            yield self._lost_entries()
+        if names := self._in_state(DAMAGED):
+            yield _replacement(f"{_subject(names, 'is', 'are')} damaged", names)
+
+    def _lost_entries(self) -> Obstacle:
+        assert self._claim is not None, "only a leader notices lost entries"
+        names = self.with_lost_entries
+        reason = f"{_subject(names, 'has', 'have')} lost confirmed entries"
+        if self.can_elect([name for name in self._usable if name not in names], set()):
+            return _replacement(reason, names)
+        # The other nodes can't commit a replacement. A new term resets `match_index` (Figure 2).
+        return Obstacle(reason, [Command("restart", [self._claim.id])], "sends the entries again")
+
+    def _unexplained(self) -> Iterator[Obstacle]:
+        """Yield where to look for the cause if a node fails for an unknown reason."""
+        for state, singular, plural in (
+            ("crashed", "has crashed", "have crashed"),
+            (CRASHING, "keeps crashing", "keep crashing"),
+            (SILENT, "does not answer", "do not answer"),
+        ):
+            if names := self._in_state(state):
+                yield Obstacle(_subject(names, singular, plural), [Command("logs", names)], "")
+        if names := self._in_state(UNREACHABLE):
+            reason = f"{', '.join(names)} can't be reached from this host"
+            yield Obstacle(reason, [], "check the process and the network")
+        if names := self._in_state(OTHER_CLUSTER):
+            reason = f"another cluster runs at the address of {', '.join(names)}"
+            yield Obstacle(reason, [], "a node may have been started with an old data folder")
+
+
+def _replacement(reason: str, names: list[str]) -> Obstacle:
+    return Obstacle(reason, [Command("replace", names)], "copies the data from the other nodes")
+
+
+def _subject(names: list[str], singular: str, plural: str) -> str:
+    """Return the names, followed by the words that agree with their number."""
+    return f"{join_names(names)} {singular if len(names) == 1 else plural}"

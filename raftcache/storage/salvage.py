@@ -1,0 +1,259 @@
+"""Finds the most recent data in the directories of a cluster that can't elect a leader.
+
+A snapshot has only committed entries, so the newest sound snapshot of any node is the base. Two
+logs that have an entry with the same index and term are equal up to it (§5.3), so the log of one
+node can continue the snapshot or the log of another. The most up-to-date result is chosen (§5.4.1).
+
+Nothing here changes or locks a directory.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import msgspec
+
+from ..errors import CorruptRecord, RaftCacheError
+from ..raft.configuration import Configuration, decode_configuration, majority, server_id_of
+from ..raft.types import Entry, EntryKind, Index, Term
+from .advice import OtherFormat
+from .directory import check_owner, refuse_lost_state
+from .files import Files, join, read_file
+from .identity import Identity
+from .recovery import Recovery
+from .snapshot_catalog import SnapshotCatalog
+from .snapshot_file import StoredSnapshot
+from .wal import decode_batches
+from .wal_format import SECTOR_BYTES, decode_segment_header, segment_name, segment_number
+from .wal_index import SegmentSummary
+from .wal_reader import LogReplay, scan_segment
+
+
+class Position(NamedTuple):
+    """The last entry of a log. The larger position is more up to date (§5.4.1)."""
+
+    term: Term
+    last_index: Index
+
+
+class LogPart(NamedTuple):
+    """Contiguous entries, and the nodes in whose logs they were found."""
+
+    base: Position
+    """The entry before the first."""
+    entries: list[Entry]
+    nodes: tuple[str, ...]
+
+    @property
+    def end(self) -> Position:
+        """The last entry."""
+        return (
+            Position(self.entries[-1].term, self.entries[-1].index) if self.entries else self.base
+        )
+
+    def continued_by(self, other: "LogPart") -> "LogPart | None":
+        """Return this part up to the base of ``other``, and then that; None if they don't meet."""
+        shared = self._replace(entries=self.entries[: other.base.last_index - self.base.last_index])
+        if shared.end != other.base:
+            return None
+        nodes = self.nodes + other.nodes if shared.entries else other.nodes
+        return LogPart(self.base, shared.entries + other.entries, tuple(dict.fromkeys(nodes)))
+
+
+@dataclass(slots=True)
+class Findings:
+    """What the directory of one node has."""
+
+    identity: Identity | None = None
+    snapshot: StoredSnapshot | None = None
+    """Its newest sound snapshot."""
+    end: Position | None = None
+    """The last entry that can be read; None if there is no log."""
+    is_damaged: bool = True
+    """Whether its node can't start with it. Otherwise the log is complete."""
+    lacks_snapshot: bool = False
+    parts: list[LogPart] = field(default_factory=list)
+
+    @property
+    def snapshot_index(self) -> Index:
+        """The last entry of its snapshot; 0 without a snapshot."""
+        return 0 if self.snapshot is None else self.snapshot.meta.last_included_index
+
+
+class Salvage(NamedTuple):
+    """The data that can be recovered."""
+
+    findings: dict[str, Findings]
+    snapshot_node: str | None
+    snapshot: StoredSnapshot | None
+    log: LogPart
+    """The entries after the snapshot. The last entries may never have been committed."""
+
+    @property
+    def configuration(self) -> Configuration:
+        """The newest membership in the data."""
+        for entry in reversed(self.log.entries):
+            if entry.kind is EntryKind.CONFIGURATION:
+                return decode_configuration(entry.data)
+        if self.snapshot is not None:
+            return self.snapshot.meta.configuration
+        identities = [found.identity for found in self.findings.values() if found.identity]
+        newest = max(identities, key=lambda identity: identity.configuration_index, default=None)
+        return Configuration(voters=()) if newest is None else newest.configuration
+
+    @property
+    def newest_end(self) -> Position:
+        """The newest entry in any directory, even if entries before it are lost."""
+        return max([self.log.end, *(found.end for found in self.findings.values() if found.end)])
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the data has every committed entry for certain.
+
+        Such an entry is in the logs of a majority, so each majority must include a complete log.
+        """
+        complete = {
+            server_id_of(name, found.identity.incarnation)
+            for name, found in self.findings.items()
+            if found.identity is not None and not found.is_damaged
+        }
+        configuration = self.configuration
+        sets = [
+            voters for voters in (configuration.voters, configuration.voters_outgoing) if voters
+        ]
+        are_covered = all(len(set(voters) - complete) < majority(len(voters)) for voters in sets)
+        return bool(sets) and are_covered and self.log.end == self.newest_end
+
+
+class Directory(NamedTuple):
+    """The directory of a node. ``boot_id`` is that of its kernel."""
+
+    files: Files
+    path: str
+    cluster_id: str
+    boot_id: str
+    has_diverged: bool = False
+    """Whether the state of its node was wrong, so that its snapshots must not be used."""
+
+
+def salvage(directories: Mapping[str, Directory], notify: Callable[[str], None]) -> Salvage:
+    """Read the directories, which are given by node, and combine what is sound in them.
+
+    Raises:
+        OtherFormat, PermissionError: a file can't be read, although it may be sound.
+    """
+    findings = {}
+    for name, directory in directories.items():
+        notify(f"checking the files of {name}")
+        findings[name] = _check(directory, name)
+    newest = max(findings, key=lambda name: findings[name].snapshot_index)
+    snapshot = findings[newest].snapshot
+    term = 0 if snapshot is None else snapshot.meta.last_included_term
+    base = Position(term, findings[newest].snapshot_index)
+    for name, directory in directories.items():
+        notify(f"reading the log of {name}")
+        _LogReader(directory, name, findings[name], base.last_index).read()
+    parts = [part for found in findings.values() for part in found.parts]
+    return Salvage(findings, newest if snapshot else None, snapshot, _combine(base, parts))
+
+
+def _combine(base: Position, parts: list[LogPart]) -> LogPart:
+    """Return the most up-to-date log after ``base`` that these parts can form."""
+    logs = [LogPart(base, [], ())]
+    for part in sorted(parts, key=lambda part: part.base.last_index):
+        if joined := next(filter(None, (log.continued_by(part) for log in logs)), None):
+            logs.append(joined)
+    return max(logs, key=lambda log: log.end)
+
+
+def _check(directory: Directory, name: str) -> Findings:
+    """Check a directory as the start of its node does, and find its newest sound snapshot."""
+    files, path, cluster_id, boot_id, has_diverged = directory
+    found = Findings()
+    if has_diverged:
+        return found
+    with _tolerating_damage():
+        found.identity = check_owner(files, path, cluster_id, name, None)
+        refuse_lost_state(path, found.identity, boot_id)
+        recovered = Recovery(files, path, found.identity, may_lack_snapshot=True).check()
+        found.lacks_snapshot = recovered.lacks_snapshot
+        found.snapshot = recovered.snapshot
+        found.is_damaged = False
+    found.snapshot = found.snapshot or _newest_snapshot(SnapshotCatalog(files, path, cluster_id))
+    return found
+
+
+def _newest_snapshot(catalog: SnapshotCatalog) -> StoredSnapshot | None:
+    """Unlike :meth:`SnapshotCatalog.find`, also skip foreign files and unreadable blocks."""
+    with _tolerating_damage():
+        for position in catalog.positions():
+            with _tolerating_damage(), closing(catalog.open(position)) as reader:
+                return reader.verify()
+    return None
+
+
+class _LogReader:
+    """Adds the sound parts of a log to the findings. After damage, it reads the next segment."""
+
+    def __init__(self, directory: Directory, name: str, found: Findings, after: Index) -> None:
+        self._directory = directory
+        self._name = name
+        self._found = found
+        self._after = after
+        self._log = LogReplay()
+        self._next_frame: tuple[int, int] | None = None
+        """The number and the chained checksum of the frame that continues the log."""
+
+    def read(self) -> None:
+        with _tolerating_damage():
+            names = self._directory.files.names(self._directory.path)
+            for segment in sorted(filter(None, map(segment_number, names))):
+                with _tolerating_damage():
+                    self._read_segment(join(self._directory.path, segment_name(segment)))
+        self._keep_part()
+
+    def _read_segment(self, path: str) -> None:
+        data = read_file(self._directory.files, path, bytes_max=2**31)
+        header = decode_segment_header(data[:SECTOR_BYTES], path)
+        if header.cluster_id != self._directory.cluster_id:
+            return
+        if (header.first_frame, header.chain) != self._next_frame:
+            self._keep_part()
+            self._log = LogReplay()
+            self._log.start_after((header.last_index, header.last_term))
+        self._log.wal_index.segments.append(SegmentSummary(header.segment))
+        try:
+            scan = scan_segment(path, data, header)
+        except CorruptRecord as error:
+            scan = scan_segment(path, data[: error.offset], header)
+        for _, payload in scan.frames:
+            for batch in decode_batches(payload):
+                if batch.base is not None:  # The snapshot that replaced the log may be damaged.
+                    self._keep_part()
+                if self._log.take(batch):
+                    return
+        self._next_frame = scan.number, scan.chain
+        self._log.forget_before(self._after)
+
+    def _keep_part(self) -> None:
+        log, found = self._log, self._found
+        if not log.wal_index.segments:
+            return
+        last_index, last_term = log.wal_index.last
+        found.end = Position(last_term, last_index)
+        index = max(self._after, log.begin[0])
+        if (term := log.term_at(index)) is not None:
+            found.parts.append(
+                LogPart(Position(term, index), log.entries_after(index), (self._name,))
+            )
+
+
+@contextmanager
+def _tolerating_damage() -> Iterator[None]:
+    """End the block if a file is damaged or missing."""
+    try:
+        yield
+    except (RaftCacheError, OSError, msgspec.DecodeError) as error:
+        if isinstance(error, OtherFormat) or isinstance(error.__cause__ or error, PermissionError):
+            raise

@@ -1,0 +1,154 @@
+"""The diagnosis predicts what simulated nodes do, and its advice leads to a working cluster."""
+
+from itertools import product
+
+import pytest
+
+from orchestrator.hosting.lifecycle.recover import once_started
+from raftcache.alarms import snapshot_lost
+from raftcache.errors import CorruptRecord
+from raftcache.monitoring.health.diagnosis import Diagnosis
+from raftcache.monitoring.health.observations import Observation, latest_leader, state_of
+from raftcache.monitoring.health.verdict import assess
+from raftcache.status import Status
+from tests.support.damaged_folders import (
+    cluster_with,
+    files_of,
+    last_index,
+    salvage_of,
+    with_damaged_log,
+    with_damaged_snapshots,
+)
+from tests.support.views import node
+
+NAMES = ["n1", "n2", "n3"]
+FOLDERS = {
+    "sound": files_of,
+    "behind": lambda name: files_of(name, missed=1),
+    "down": files_of,
+    "empty": lambda _: {},
+    "no_snapshot": lambda name: with_damaged_snapshots(files_of(name)),
+    "damaged_log": lambda name: with_damaged_log(files_of(name)),
+}
+ELECTION_MS = 1_000
+CATCH_UP_MS = 5_000
+
+
+def health_of(*nodes, is_local=True):
+    return assess(nodes, latest_leader(nodes, is_local=is_local), is_local=is_local)
+
+
+def start(cluster, names, absent):
+    """Start nodes; return the health before they can hold an election, and afterwards."""
+    for name in names:
+        try:
+            cluster.start(name)
+            del absent[name]
+        except CorruptRecord:
+            absent[name] = "damaged"
+
+    def observe(name):
+        if name in absent:
+            return Observation(name, absent[name])
+        status = Status.of(cluster.ask(name, "status"))
+        return Observation(name, state_of(status), status)
+
+    before = health_of(*map(observe, NAMES))
+    deadline_ms = cluster.scheduler.now_ms + ELECTION_MS
+    while cluster.leader() is None and cluster.scheduler.now_ms < deadline_ms:
+        cluster.run_ms(50)
+    while cluster.leader() and any(observe(name).state == "behind" for name in NAMES):
+        cluster.run_ms(100)
+        assert cluster.scheduler.now_ms < deadline_ms + CATCH_UP_MS
+    after = health_of(*map(observe, NAMES))
+    assert (before.summary == "an election is in progress") == (cluster.leader() is not None)
+    assert before.next_command == after.next_command
+    return after
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kinds", list(product(FOLDERS, repeat=3)), ids="-".join)
+def test_every_combination_of_three_nodes(kinds):
+    def named(*wanted):
+        return [name for name, kind in zip(NAMES, kinds, strict=True) if kind in wanted]
+
+    cluster = cluster_with(*(FOLDERS[kind](name) for name, kind in zip(NAMES, kinds, strict=True)))
+    found = salvage_of(cluster)
+    absent = dict.fromkeys(NAMES, "stopped")
+
+    first = last = start(cluster, sorted({*NAMES} - {*named("down")}), absent)
+    if named("down") and first.leader:
+        cluster.start(*named("down"))
+        cluster.elect()
+    elif named("down"):
+        last = start(cluster, named("down"), absent)
+
+    stopped = [once_started(node(name, state="down"), found) for name in NAMES]
+    assert bool(Diagnosis(stopped, None, is_local=True).missing_majority()) == (not last.leader)
+    if not last.leader:
+        verb = "snapshot restore" if named("no_snapshot") == NAMES else "recover"
+        assert first.next_command.startswith(f"bin/cluster {verb}")
+        assert len(first.advice) == 1
+    elif named("down"):
+        assert first.next_command == f"bin/cluster start {','.join(named('down'))}"
+    if last.leader and named("damaged_log"):
+        assert last.next_command == f"bin/cluster replace {named('damaged_log')[0]}"
+    elif last.leader and "stopped" not in absent.values():
+        assert (last.verdict, last.advice) == ("ok", ())
+
+    has_snapshot = bool(named("sound", "behind", "down", "damaged_log"))
+    assert found.is_complete == (has_snapshot and len(named("empty", "damaged_log")) < 2)
+    if has_snapshot and named("sound", "down", "no_snapshot"):
+        assert found.log.end.last_index == last_index()
+
+
+def answering(name, **fields):
+    status = Status.of({"role": "follower", "term": 3, "voters": NAMES} | fields)
+    return Observation(name, state_of(status), status)
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "command"),
+    [
+        ((2, 9), (2, 9), "start n3"),
+        ((2, 9), (3, 5), "start n3"),
+        ((3, 5), (2, 9), "start n3   restores the majority"),
+        ((None, 9), (2, 8), "start n3   restores the majority"),
+    ],
+)
+def test_logs_are_compared_by_term_and_then_by_index(own, other, command):
+    health = health_of(
+        answering("n1", alarms=[snapshot_lost(4)], last_term=own[0], last_index=own[1]),
+        answering("n2", last_term=other[0], last_index=other[1]),
+        Observation("n3", "killed"),
+    )
+
+    assert health.advice[0].endswith(command)
+
+
+def test_a_replaced_node_does_not_vote_before_it_is_promoted():
+    health = health_of(answering("n1"), answering("n2", joins=True), Observation("n3", "killed"))
+
+    assert (health.verdict, health.next_command) == ("no quorum", "bin/cluster start n3")
+
+
+def test_removed_voters_that_only_an_outdated_node_knows_are_not_awaited():
+    outdated = answering("n1", voters=[*NAMES, "n4", "n5"])
+
+    health = health_of(outdated, Observation("n2", "killed"), Observation("n3", "killed"))
+
+    assert health.advice == ("bin/cluster start n2,n3   restores the majority",)
+    assert health.node("n1").word == "no leader"
+
+
+def test_nodes_of_other_hosts_get_no_local_command():
+    empty = [answering(name, role="joining", cluster_id="a") for name in ("n1", "n2")]
+
+    health = health_of(*empty, answering("n3"), is_local=False)
+
+    assert health.advice[0].startswith("create a new cluster")
+    assert not health.next_command
+
+
+def test_nodes_that_are_creating_a_cluster_have_lost_nothing():
+    assert not health_of(*(answering(name, role="joining") for name in NAMES)).advice

@@ -1,0 +1,115 @@
+"""What can be recovered from damaged directories, and whether that is all."""
+
+import errno
+
+import pytest
+from msgspec.structs import replace
+
+from raftcache.raft.types import Entry, EntryKind
+from raftcache.storage.advice import OtherFormat
+from raftcache.storage.identity import decode_identity, encode_identity
+from raftcache.storage.salvage import LogPart, Position, _combine
+from raftcache.storage.wal_format import SECTOR_BYTES
+from tests.support.damaged_folders import (
+    cluster_with,
+    files_of,
+    flipped,
+    history,
+    last_index,
+    salvage_of,
+    segments_in,
+    with_damaged_log,
+    with_damaged_snapshots,
+)
+
+pytestmark = pytest.mark.slow
+
+
+def test_logs_are_chained_unless_there_is_a_gap():
+    logs = [with_damaged_snapshots(files_of(name)) for name in ("n1", "n2")]
+    sources = set()
+    for missed in range(1, len(history())):
+        found = salvage_of(cluster_with(*logs, files_of("n3", missed)))
+
+        meets = last_index(missed) >= found.findings["n1"].parts[0].base.last_index
+        end = last_index(0 if meets else missed)
+        assert (found.is_complete, found.newest_end.last_index) == (meets, last_index())
+        indexes = [entry.index for entry in found.log.entries]
+        assert indexes == list(range(found.findings["n3"].snapshot_index + 1, end + 1))
+        sources.add(found.log.nodes)
+    assert sources >= {("n1",), ("n3", "n1"), ("n3",)}
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        flipped,
+        lambda data, offset: data[:offset],
+        lambda data, offset: data[:offset].ljust(len(data), b"\0"),
+    ],
+    ids=["flipped", "truncated", "zeroed"],
+)
+def test_a_log_is_read_up_to_its_damage(damage):
+    files = files_of("n1", len(history()) - 1)
+    (name,) = segments_in(files)
+    sound = salvage_of(cluster_with(files, {}, {})).log.entries
+    lengths = []
+    for offset in range(34, len(files[name]), SECTOR_BYTES):
+        found = salvage_of(cluster_with(files | {name: damage(files[name], offset)}, {}, {}))
+
+        assert found.log.entries == sound[: len(found.log.entries)]
+        assert not found.is_complete
+        lengths.append(len(found.log.entries))
+    assert lengths == sorted(lengths)
+    assert set(lengths) == set(range(len(sound) + 1))
+
+
+def test_damage_before_the_snapshot_and_a_lost_identity_cost_no_entry():
+    files = with_damaged_log(files_of("n1"), segment=0)
+    del files["identity"], files[segments_in(files)[1]]
+
+    assert salvage_of(cluster_with(files, {}, {})).log.end.last_index == last_index()
+
+
+def test_only_the_log_of_a_diverged_node_is_used():
+    cluster = cluster_with(files_of("n1"), files_of("n2", missed=10), {})
+    assert salvage_of(cluster).snapshot_node == "n1"
+
+    found = salvage_of(cluster, diverged=["n1"])
+
+    assert (found.snapshot_node, found.log.end.last_index) == ("n2", last_index())
+    assert found.findings["n1"].is_damaged
+
+
+def part(node, base, *terms):
+    entries = [
+        Entry(index=index, term=term, kind=EntryKind.NOOP, data=b"")
+        for index, term in enumerate(terms, base[1] + 1)
+    ]
+    return LogPart(Position(*base), entries, (node,))
+
+
+def test_a_later_term_wins_over_a_longer_log_and_other_histories_are_not_joined():
+    parts = [part("n1", (1, 5), 1, 1, 1, 1), part("n2", (1, 5), 1, 2), part("n3", (3, 8), 3)]
+
+    assert _combine(Position(1, 5), parts) == parts[1]
+
+
+def test_a_file_of_another_release_is_not_taken_for_damage():
+    files = files_of("n1")
+    files["identity"] = encode_identity(replace(decode_identity(files["identity"], ""), format=99))
+
+    with pytest.raises(OtherFormat):
+        salvage_of(cluster_with(files, {}, {}))
+
+
+def test_an_unreadable_disk_is_damage_but_a_missing_permission_is_not():
+    cluster = cluster_with(files_of("n1"), files_of("n2"), {})
+    disk = cluster.hosts["n1"].disk
+    disk.fail("read", errno.EIO, times=1_000)
+    assert salvage_of(cluster).findings["n1"].is_damaged
+
+    disk.stop_failing()
+    disk.fail("open", errno.EACCES)
+    with pytest.raises(PermissionError):
+        salvage_of(cluster)
