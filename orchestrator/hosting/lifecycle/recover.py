@@ -107,6 +107,7 @@ def _examine(paths: Paths, state: ClusterState, notify: Notify) -> Salvage:
     _require_lost_majority(view, found)
     if ahead := _ahead_in_memory(view, found):
         # Its disk was damaged while it ran. To send a snapshot, it writes one to its own folder.
+        paths.data(ahead).mkdir(mode=0o700, parents=True, exist_ok=True)
         with suppress(OrchestratorError), temporary_folder(paths.state) as scratch:
             save_snapshot(paths, scratch / "snapshot", node=ahead, notify=notify)
         found = _read_folders(paths, state, notify)

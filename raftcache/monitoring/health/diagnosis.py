@@ -10,7 +10,7 @@ from collections.abc import Set as AbstractSet
 from itertools import chain, combinations
 from typing import Final, NamedTuple
 
-from ...alarms import follower_with_lost_entries
+from ...alarms import Alarm, follower_with_lost_entries
 from ...common.names import in_order, join_names, natural_key
 from ...common.program import PROGRAM
 from .links import Pair, cuts_of, is_cut, links_of, reachable_peers
@@ -286,6 +286,9 @@ class Diagnosis:
             yield self._lost_entries()
         if names := self._in_state(DAMAGED):
             yield _replacement(f"{_subject(names, 'is', 'are')} damaged", names)
+        names = [name for name in self.can_vote if self.nodes[name].has_alarm(Alarm.LOG_DELETED)]
+        if names and self.voters.spare(self.voters.everyone) > 0:
+            yield _replacement(f"{_subject(names, 'has', 'have')} lost a log file", names)
 
     def _lost_entries(self) -> Obstacle:
         assert self._claim is not None, "only a leader notices lost entries"

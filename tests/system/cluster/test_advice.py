@@ -145,6 +145,15 @@ def test_a_damaged_node_is_replaced_once_the_others_run(operator):
     operator.assert_repaired()
 
 
+def test_running_nodes_whose_logs_were_deleted_are_replaced(operator):
+    for file in operator.paths.nodes.glob("n[12]/wal-0*"):
+        file.unlink()
+
+    operator.follow("replace n1,n2")
+
+    operator.assert_repaired()
+
+
 def test_two_damaged_logs_are_recovered_after_a_question(operator, monkeypatch):
     operator.cluster.kill("n1,n2")
     operator.damage("n[12]/wal-0*")
@@ -179,8 +188,7 @@ def test_the_snapshot_of_one_node_is_combined_with_the_log_of_another(operator):
 
 def test_data_that_is_only_in_the_memory_of_the_last_node_is_recovered(operator):
     operator.cluster.kill("n1,n2")
-    operator.damage("n3/wal-0*")
-    for name in ("n1", "n2"):
+    for name in ("n1", "n2", "n3"):
         shutil.rmtree(operator.paths.data(name))
 
     assert operator.advice("start", code=75) == "bin/cluster recover"
