@@ -120,7 +120,7 @@ def test_a_new_cluster_continues_with_the_data_of_the_only_host_that_is_left(hos
         lambda: all(host.status().get("alarms") for host in nodes), "they notice what is lost"
     )
     _, printed, _ = run_here("status", "--endpoints", hosts.addresses(nodes))
-    assert "no quorum: 1 of 3 nodes answer and have data" in printed
+    assert "no quorum: no majority can be restored" in printed
     assert printed.count("data_is_gone") == 1
     third.stop()
 
