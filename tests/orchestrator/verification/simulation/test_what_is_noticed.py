@@ -43,7 +43,7 @@ CASES: list[tuple[str, dict[str, Any], str]] = [
     (
         "opens the directory of another node",
         {"faults": ["swap_directories"]},
-        "what is not its own",
+        "foreign files",
     ),
     ("shows a page of several moments", {"mix": ["set", "range_at_rev"]}, "shows later ones"),
     ("trusts the kernel's cache after a failed sync", {"faults": ["lose_sync"]}, ""),
