@@ -10,9 +10,11 @@ import os
 import signal
 import sys
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from types import FrameType
 from typing import TYPE_CHECKING
+
+from raftcache.common.imports import permanent_imports
 
 from ..errors import EXIT_BROKEN_PIPE, EXIT_INTERRUPTED, EXIT_OUTPUT_FAILED
 from .blocking_output import OutputFailed, make_output_blocking
@@ -40,7 +42,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             if code is not None:
                 return code
         _escape_unknown_characters()
-        from .dispatch import run
+        with permanent_imports() if arguments is None else nullcontext():
+            from .dispatch import run
 
         _handle_interrupts()
         try:

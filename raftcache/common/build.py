@@ -3,6 +3,7 @@
 import os
 import zlib
 from functools import cache
+from io import FileIO
 from pathlib import Path
 from typing import Final
 
@@ -25,7 +26,8 @@ def build_in(package: Path = PACKAGE) -> str:
         folders[:] = sorted(name for name in folders if name != "__pycache__")
         for name in sorted(name for name in files if name.endswith(_SUFFIXES) and name[0] != "."):
             try:
-                data = Path(folder, name).read_bytes()
+                with FileIO(f"{folder}/{name}") as file:  # pathlib would double the time.
+                    data = file.readall()
             except OSError:  # An upgrade has just removed it.
                 continue
             title = os.fsencode(f"{folder.removeprefix(top)}/{name} {len(data)} ")

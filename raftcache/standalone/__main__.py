@@ -4,11 +4,14 @@ import os
 import signal
 import sys
 
+from ..common.imports import permanent_imports
+
 if __name__ == "__main__":
     # Until the node has handlers of its own, a signal ends it at once: its directory is always
     # consistent. As process 1 of a container it would otherwise ignore signals.
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: os._exit(0))
-    from .main import main
+    with permanent_imports():
+        from .main import main
 
     sys.exit(main(sys.argv[1:]))

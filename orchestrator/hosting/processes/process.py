@@ -8,6 +8,7 @@ cluster also carry the id of the run in their environment (``RAFTCACHE_RUN_ID``)
 import os
 import signal
 from collections.abc import Iterator
+from io import FileIO
 from pathlib import Path
 from typing import NamedTuple
 
@@ -166,13 +167,13 @@ def children_of(parents: list[Process]) -> list[Process]:
 
 
 def _all_pids() -> list[int]:
-    return sorted(int(folder.name) for folder in _PROC.iterdir() if folder.name.isdigit())
+    return sorted(int(name) for name in os.listdir(_PROC) if name.isdigit())  # noqa: PTH208 - faster
 
 
 def variable_of(pid: int, name: str) -> bytes | None:
     """Return a variable with which a process was started; None if it has none, or that's hidden."""
     try:
-        environment = _environment(_PROC / str(pid))
+        environment = _environment(pid)
     except OSError:  # it has ended, or belongs to another user
         return None
     _, found, rest = (b"\0" + environment).partition(f"\0{name}=".encode())
@@ -249,16 +250,22 @@ def _mounts(pid: str) -> str:
     return str((_PROC / pid / "ns" / "mnt").readlink())
 
 
-def _environment(folder: Path) -> bytes:
+def _read(name: str) -> bytes:
+    """Read a file in /proc. Commands do so for all processes, for which pathlib is too slow."""
+    with FileIO(f"{_PROC}/{name}") as file:
+        return file.readall()
+
+
+def _environment(pid: int) -> bytes:
     """Return the environment of a process, from another thread if the main thread has ended.
 
     Raises:
         OSError: the process has ended, or belongs to another user.
     """
     try:
-        return (folder / "environ").read_bytes()
+        return _read(f"{pid}/environ")
     except ProcessLookupError:
-        for thread in (folder / "task").iterdir():
-            if thread.name != folder.name:
-                return (thread / "environ").read_bytes()
+        for thread in os.listdir(f"{_PROC}/{pid}/task"):  # noqa: PTH208 - faster
+            if int(thread) != pid:
+                return _read(f"{pid}/task/{thread}/environ")
         raise

@@ -4,12 +4,12 @@
 standard library, because the installed package may belong to another release by now.
 """
 
+import gc
 import json
 import runpy
 import sys
 from importlib.machinery import ModuleSpec, SourceFileLoader
 from importlib.util import spec_from_file_location
-from pathlib import Path
 from typing import TypeAlias
 
 SavedFiles: TypeAlias = dict[str, tuple[float, str]]
@@ -45,7 +45,7 @@ class _Finder:
         self._files = files
 
     def find_spec(self, name: str, _path: object, _target: object = None) -> ModuleSpec | None:
-        stem = Path(self._root, *name.split("."))
+        stem = "/".join([self._root.rstrip("/"), *name.split(".")])
         for path in (f"{stem}/__init__.py", f"{stem}.py"):
             if path in self._files:
                 return spec_from_file_location(name, path, loader=_Loader(name, path, self._files))
@@ -58,6 +58,7 @@ def main() -> None:
         root, files = json.loads(sys.stdin.buffer.readline())
     except (ValueError, ConnectionError):  # The gateway has ended.
         return
+    gc.disable()  # The sandbox enables it after its imports.
     sys.meta_path.insert(0, _Finder(root, files))
     runpy.run_module(sys.argv[-1], run_name="__main__")
 
