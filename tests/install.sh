@@ -27,9 +27,10 @@ EOF
 install_system() {
     packages=
     # program:package
-    for pair in chromium:chromium fish:fish haproxy:haproxy ip:iproute2 nutcracker:nutcracker \
-        openssl:openssl promtool:prometheus redis-server:redis-server sidekiq:ruby-sidekiq \
-        strace:strace systemd-analyze:systemd systemd-nspawn:systemd-container zsh:zsh; do
+    for pair in chromium:chromium chromium-headless-shell:chromium-headless-shell fish:fish \
+        haproxy:haproxy ip:iproute2 nutcracker:nutcracker openssl:openssl promtool:prometheus \
+        redis-server:redis-server sidekiq:ruby-sidekiq strace:strace systemd-analyze:systemd \
+        systemd-nspawn:systemd-container zsh:zsh; do
         command -v "${pair%:*}" >/dev/null || packages="$packages ${pair#*:}"
     done
     [ -n "$packages" ] || return 0

@@ -1,9 +1,12 @@
 """The releases. Each is a commit, and has a folder here with what was recorded from it."""
 
+import fcntl
 import io
 import json
 import lzma
+import shutil
 import subprocess
+import sys
 import tarfile
 from pathlib import Path
 from typing import Any
@@ -25,6 +28,8 @@ SUPPORTED_RELEASES = RELEASES[RELEASES.index("a5b116db") :]
 """The releases whose running nodes work with the current code."""
 UNSUPPORTED_RELEASES = [release for release in RELEASES if release not in SUPPORTED_RELEASES]
 PACKAGES = ("raftcache", "orchestrator")
+COMPILED = Path(sys.prefix) / "releases"
+"""A cache in the virtual environment, which all runs and their workers share."""
 
 
 def releases_with(name: str) -> list[str]:
@@ -51,7 +56,23 @@ def decompress(release: str, name: str, folder: Path) -> Path:
 
 
 def check_out(release: str, folder: Path) -> None:
-    """Write the source of a release, from the project's history."""
+    """Write the source of a release, from the project's history.
+
+    It includes the bytecode, which each process of each test would otherwise compile again.
+    """
+    COMPILED.mkdir(exist_ok=True)
+    with (COMPILED / f"{release}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (COMPILED / release).exists():
+            unfinished = COMPILED / f"{release}.new"
+            _write_source(release, unfinished)
+            subprocess.run([sys.executable, "-m", "compileall", "-q", unfinished], check=True)
+            unfinished.rename(COMPILED / release)
+    for package in PACKAGES:
+        shutil.copytree(COMPILED / release / package, folder / package, dirs_exist_ok=True)
+
+
+def _write_source(release: str, folder: Path) -> None:
     packed = subprocess.run(
         ["git", "archive", release, *PACKAGES],
         cwd=HERE.parents[1],

@@ -24,7 +24,9 @@ ARGUMENTS = [
 @pytest.fixture(scope="package")
 def browser():
     """Return Chromium. It ends before other tests: an event loop runs as long as Playwright."""
-    found = shutil.which("chromium-browser") or program("chromium", "system")
+    # The headless shell has the same engine, but builds no toolbar for each window.
+    installed = shutil.which("chromium-headless-shell") or shutil.which("chromium-browser")
+    found = installed or program("chromium", "system")
     with package("playwright.sync_api", "python").sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=found, args=ARGUMENTS)
         yield browser

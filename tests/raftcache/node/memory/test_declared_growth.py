@@ -1,5 +1,6 @@
 """No request grows the data by more than the leader has reserved for it."""
 
+from hashlib import sha256
 from itertools import product
 from types import SimpleNamespace
 
@@ -41,19 +42,21 @@ from raftcache.store.model.commands import (
     encode_commands,
 )
 from raftcache.store.model.records import memory_costs
+from tests.raftcache.store.snapshots import restored, slices_of
 from tests.support.effort import thinned
 
 pytestmark = pytest.mark.sampled
 
 LIMITS = Limits(cache_bytes=2**40)
 FEW = 40
+WITH_LARGE_COLLECTIONS = ("a long list", "a long zset", "consumer groups")
 
 
 class Leader:
     """A store with two quotas: one takes the cache for nearly empty, one examines each write."""
 
-    def __init__(self):
-        self.store = StateMachine()
+    def __init__(self, store=None):
+        self.store = store or StateMachine()
         raft = SimpleNamespace(current_term=0)
         node = SimpleNamespace(store=self.store, limits=LIMITS, raft=raft)
         evictor = SimpleNamespace(forget=lambda _: None, staged_by=lambda _: None, chosen={})
@@ -90,9 +93,31 @@ class Leader:
         return msgspec.msgpack.decode(encode_reply(decoded[-1], header, results[-1]))
 
 
-def send(case):
+@pytest.fixture(scope="module")
+def snapshots():
+    """The states that several cases share, by the digest of the requests that build them."""
+    return {}
+
+
+def prepared(case, snapshots):
+    """Return a leader with the data of a case, and the case's request."""
+    if not case.title.startswith(WITH_LARGE_COLLECTIONS):
+        leader = Leader()
+        return leader, case.prepare(leader.write)
+    requests = []
+    fields = case.prepare(requests.append)
+    digest = sha256(msgspec.msgpack.encode(requests)).digest()
+    if digest in snapshots:
+        return Leader(restored(snapshots[digest])), fields
     leader = Leader()
-    fields = case.prepare(leader.write)
+    for request in requests:
+        leader.write(request)
+    snapshots[digest] = slices_of(leader.store)
+    return leader, fields
+
+
+def send(case, snapshots):
+    leader, fields = prepared(case, snapshots)
     try:
         request = decode_request(msgspec.msgpack.encode(fields), LIMITS)
     except Refused:
@@ -122,14 +147,14 @@ def test_every_operation_of_batches_is_repeated_in_each_kind_of_them():
 
 
 @pytest.mark.parametrize("case", thinned(worst_cases(FEW)), ids=title_of)
-def test_worst_arguments_stay_within_the_reservation(case):
-    send(case)
+def test_worst_arguments_stay_within_the_reservation(case, snapshots):
+    send(case, snapshots)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("case", worst_cases(), ids=title_of)
-def test_worst_requests_at_their_limits_stay_within_the_reservation(case):
-    send(case)
+def test_worst_requests_at_their_limits_stay_within_the_reservation(case, snapshots):
+    send(case, snapshots)
 
 
 STEPS = [
