@@ -134,8 +134,8 @@ def pages_of(collection: Collection) -> list[Iterator[Page]]:
 def replaced_bytes(before: Collection, after: Collection) -> int:
     """Return the size of the pages that an action has rewritten or removed.
 
-    ``after`` must be the result of one action on ``before``. Only then is the size the same on all
-    nodes: other collections share pages on one node, but not on a node that has loaded a snapshot.
+    The size is the same on all nodes only if ``after`` is the result of one action on ``before``:
+    other collections share pages on one node, but not on a node that has loaded a snapshot.
     """
     return (
         unshared_bytes(before.root, after.root)

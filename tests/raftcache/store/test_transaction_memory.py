@@ -1,4 +1,4 @@
-"""Open transactions count the collections that they keep, and snapshots store each page once."""
+"""Transactions and snapshots count the pages that they keep, and snapshots store each page once."""
 
 import tracemalloc
 from random import Random
@@ -123,6 +123,47 @@ def test_reader_counts_the_memory_that_it_keeps(kind, change, way):
     counted = counted_bytes(store)
 
     assert 0.85 * counted < freed_by_abort(store) < 1.05 * counted
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("_traced")
+@pytest.mark.parametrize("way", ["one by one", "large transaction"])
+@pytest.mark.parametrize("change", CHANGES)
+@pytest.mark.parametrize("kind", ["list", "zset"])
+def test_snapshot_counts_the_memory_that_it_keeps(kind, change, way):
+    store = apply(Store(), add(kind, KEY, range(COUNT)))
+    scan = store.machine.begin_snapshot().records
+    for request in [*add(kind, KEY, [COUNT]), *WAYS[way](CHANGES[change](kind))]:
+        apply(store, [request])
+        counted = scan.pre_image_bytes
+
+    before = tracemalloc.get_traced_memory()[0]
+    scan.end()
+
+    assert 0.85 * counted < before - tracemalloc.get_traced_memory()[0] < 1.05 * counted
+
+
+@pytest.mark.parametrize("kind", a.COLLECTION_TYPES)
+def test_snapshot_counts_a_page_once_however_often_it_is_rewritten(kind):
+    store = apply(Store(), add(kind, KEY, range(COUNT)))
+    scan = store.machine.begin_snapshot().records
+
+    for number in range(COUNT, COUNT + 40):
+        apply(store, add(kind, KEY, [number]))
+        assert 0 < scan.pre_image_bytes < 4 * pages.PAGE_BYTES_MAX
+
+    scan.take(2**20, 0)
+    assert scan.pre_image_bytes == 0
+
+
+def test_snapshot_counts_a_large_string_only_when_it_is_replaced():
+    store = apply(Store(), [{"op": "set", "key": KEY, "value": bytes(100_000)}])
+    scan = store.machine.begin_snapshot().records
+
+    apply(store, [{"op": "expire", "key": KEY, "ttl_ms": 1_000}])
+    assert scan.pre_image_bytes < 1_000
+    apply(store, [delete(KEY)])
+    assert scan.pre_image_bytes > 100_000
 
 
 @pytest.mark.parametrize("way", WAYS)

@@ -10,7 +10,8 @@ from orchestrator.verification.simulation.profile import Profile
 from raftcache.node.requests import router
 from raftcache.node.snapshots import download, flow_control
 from raftcache.raft.messages import AppendEntries
-from tests.support.simulated_nodes import alarms, commit_index, elected, keep_copies
+from raftcache.store.collections.actions import Pop, Push
+from tests.support.simulated_nodes import alarms, commit_index, configure, elected, keep_copies
 
 pytestmark = pytest.mark.slow
 
@@ -87,6 +88,37 @@ def test_small_writes_count_with_the_sectors_that_they_take_on_disk() -> None:
     for _ in range(900):
         assert cluster.ask(leader, "incr", key=b"n")["ok"]
         assert cluster.hosts[leader].disk.used_bytes <= writer.sizing.disk_bytes
+
+
+def test_busy_backlog_beside_a_full_cache_does_not_make_writes_wait_for_a_snapshot() -> None:
+    profile = msgspec.structs.replace(ALONE, cache_bytes=1_024 * KIB, eviction="allkeys-lru")
+    writer, cluster, leader, _ = started(profile)
+    configure(cluster, leader, never_evict=("redis/15/",), max_job_percent=50)
+    process = cluster.process(leader)
+
+    def change_backlog(action):
+        return cluster.ask(leader, "collection", key=b"redis/15/jobs", type="list", action=action)
+
+    while change_backlog(Push([bytes(500)] * 8))["ok"]:
+        pass
+    for number in range(200):
+        assert cluster.ask(leader, "set", key=b"redis/0/%d" % number, value=VALUE)["ok"]
+    assert process.server.store.key_count < 150
+    assert cluster.ask(leader, "snapshot", admin=True, timeout_ms=60_000)["ok"]
+    assert change_backlog(Pop(20))["ok"]
+    process.worker.paused = True
+    taking = cluster.request(leader, "snapshot", admin=True, timeout_ms=60_000)
+
+    for _ in range(40):
+        assert change_backlog(Pop(1))["ok"]
+        assert change_backlog(Push([b"job"]))["ok"]
+        assert cluster.ask(leader, "set", key=b"redis/0/page", value=b"1")["ok"]
+
+    assert not taking.done
+    process.worker.resume()
+    assert writer.write(40) == {"ok"}
+    assert writer.disk_peak <= writer.sizing.disk_bytes
+    assert writer.memory_peak <= writer.sizing.log_bytes
 
 
 def test_leader_keeps_a_bounded_log_for_a_follower_that_is_down() -> None:
