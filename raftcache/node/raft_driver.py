@@ -39,7 +39,7 @@ class RaftDriver:
         self._storage = node.storage
         self._outbox = node.outbox
         self._router = router
-        self._snapshots = snapshots
+        self._snapshots = snapshots.snapshots
         self._last_ticket = 0
         self._ready: Ready | None = None
         """The ``Ready`` that :meth:`run` has started and :meth:`apply` will complete."""
@@ -126,6 +126,10 @@ class RaftDriver:
         budget = self._node.budget
         store = self._node.store
         snapshots = self._snapshots
+        if snapshots.taking is not None and snapshots.taking.delays_entries:
+            self._raft.postpone(entries[0].index - 1)
+            self._scheduler.wake(Task.REPLICATE)
+            return
         budget.begin()
         for entry in entries:
             snapshots.on_applied(len(entry.data))
@@ -139,6 +143,7 @@ class RaftDriver:
             if budget.is_used_up:
                 self._raft.postpone(entry.index)
                 break
+        snapshots.on_work(budget.spent_seconds)
         if self._raft.has_unapplied:
             self._scheduler.wake(Task.REPLICATE)
 

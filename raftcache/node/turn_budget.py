@@ -14,18 +14,25 @@ class Budget:
 
     def __init__(self, clock: Callable[[], float] | None) -> None:
         self._elapsed = clock or self._count
-        self._most = APPLY_MS / 1_000 if clock else APPLY_STEPS
+        self._unit_seconds = 1.0 if clock else APPLY_MS / 1_000 / APPLY_STEPS
         self._steps = 0
-        self._end = 0.0
+        self._began = 0.0
+        self.spent_seconds = 0.0
+        """The time from :meth:`begin` to the end of the last step."""
 
     def begin(self) -> None:
-        """Start to apply entries or to answer reads."""
-        self._end = self._elapsed() + self._most
+        """Start to apply entries, to answer reads, or to read a slice of a snapshot."""
+        self._began = self._elapsed()
+
+    def end_step(self) -> float:
+        """Update and return :attr:`spent_seconds`."""
+        self.spent_seconds = (self._elapsed() - self._began) * self._unit_seconds
+        return self.spent_seconds
 
     @property
     def is_used_up(self) -> bool:
         """Whether the rest must wait for the next turn. Read it once after each step."""
-        return self._elapsed() >= self._end
+        return self.end_step() >= APPLY_MS / 1_000
 
     def _count(self) -> float:
         self._steps += 1

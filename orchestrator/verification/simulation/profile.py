@@ -60,6 +60,8 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """The size of the log that stays in memory after a snapshot."""
     held_bytes: int = DEFAULTS.snapshot_wal_bytes
     """The same while a snapshot is being sent."""
+    replay_seconds: float = SnapshotSizes().replay_seconds
+    """After how much applying a snapshot is due. Each entry counts as a step of a turn's budget."""
     job_us: tuple[int, int] = (50, 1_000)
     """How long a job on a snapshot file takes."""
     bulk_loss: int = 0

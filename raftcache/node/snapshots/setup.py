@@ -20,7 +20,7 @@ class JobRunner(Protocol):
 
 
 class SnapshotSizes(msgspec.Struct, frozen=True, kw_only=True):
-    """The sizes of the parts of a snapshot, and of the log that stays in memory, in bytes."""
+    """The sizes of the parts of a snapshot, and of the log that stays in memory."""
 
     slice_bytes: int = 16 * 1024
     """A slice, which one turn of the loop reads; more while much is written (``in_progress``)."""
@@ -39,6 +39,8 @@ class SnapshotSizes(msgspec.Struct, frozen=True, kw_only=True):
     held_bytes: int = 64 * 1024 * 1024
     """The maximum that stays in memory for a follower that receives a snapshot, unless the snapshot
     is larger."""
+    replay_seconds: float = 3.0
+    """After this much time spent applying, a snapshot of little data is due (``when_due``)."""
 
 
 class SnapshotSetup(msgspec.Struct, frozen=True):

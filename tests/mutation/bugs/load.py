@@ -58,8 +58,8 @@ LOAD_BUGS = (
         "writes a large state again for a little log",
         "the work for snapshots is in proportion to what is written",
         Edit(
-            f"{_SNAPSHOTS}.take:Snapshots._due_bytes",
-            "max(self._setup.log_bytes, growth * last_bytes / 2)",
+            f"{_SNAPSHOTS}.when_due:SnapshotSchedule.due_bytes",
+            "max(self._setup.log_bytes, growth * newest_bytes / 2)",
             "self._setup.log_bytes",
         ),
     ),

@@ -13,6 +13,7 @@ from orchestrator.verification.simulation.profiles import PROFILES, draw_profile
 from orchestrator.verification.simulation.run import RunOptions
 from orchestrator.verification.simulation.workload.clients import Workload
 from raftcache.node.requests import watches
+from raftcache.node.snapshots import in_progress
 from raftcache.store.state import sessions
 from raftcache.store.state.sessions import SessionLimits
 from tests.support.disks import ScriptedDisk
@@ -29,6 +30,15 @@ TESTED_ELSEWHERE = {"swarm", "no_faults", "watch", "overload", "bounded", "consu
 @pytest.mark.parametrize("seed", range(1, 1 + scaled(60)))
 def test_invariants_hold_for_the_fixed_seeds(seed: int) -> None:
     run_and_check(seed, SHORTER)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(1, 1 + scaled(8)))
+def test_invariants_hold_with_snapshots_that_are_due_by_work(seed: int, monkeypatch) -> None:
+    monkeypatch.setattr(in_progress, "HEAD_START_SECONDS", 0)
+    changes = {"events": 2_000, "replay_seconds": 0.01, "snapshot_log_bytes": 2**26}
+
+    run_and_check(seed, RunOptions(changes=changes))
 
 
 @pytest.mark.parametrize("group", sorted({point.group for point in POINTS.values()}))

@@ -1,13 +1,14 @@
-"""When snapshots start, and how they are throttled."""
+"""How snapshots are throttled."""
 
 import msgspec
 import pytest
 
 from orchestrator.verification.simulation.profile import CALM
-from raftcache.node.snapshots.in_progress import AVERAGED_TICKS, QUIET_TICKS, SnapshotThrottle
+from raftcache.node.snapshots import in_progress
+from raftcache.node.snapshots.in_progress import AVERAGED_TICKS, QUIET_SLICES, SnapshotThrottle
 from raftcache.node.snapshots.setup import SnapshotSizes
 from raftcache.node.snapshots.take import Snapshots
-from tests.support.simulated_nodes import SNAPPY, elected, fill, snapshot_size
+from tests.support.simulated_nodes import elected, fill
 
 SLOW = msgspec.structs.replace(CALM, slice_bytes=256, pace_bytes=1)
 SIZES = SnapshotSizes(slice_bytes=100, pace_bytes_min=200, pace_bytes=10_000)
@@ -33,41 +34,6 @@ def test_a_snapshot_takes_many_ticks_and_writes_go_on_meanwhile() -> None:
     cluster.start(leader)
     cluster.elect()
     assert len(set(cluster.digests().values())) == 1
-
-
-@pytest.mark.slow
-def test_the_larger_a_snapshot_the_more_log_comes_before_the_next() -> None:
-    cluster, leader, _ = elected(profile=SNAPPY)
-    for number in range(100):
-        assert cluster.ask(leader, "set", key=b"%d" % number, value=bytes(1_000))["ok"]
-    assert cluster.ask(leader, "snapshot", admin=True)["ok"]
-    before = cluster.published[leader, "snapshot_started"]
-    log_bytes = snapshot_size(cluster, leader) // 2
-
-    fill(cluster, leader, int(0.5 * log_bytes / 200))
-    early = cluster.published[leader, "snapshot_started"] - before
-    fill(cluster, leader, int(1.5 * log_bytes / 200))
-
-    assert early == 0
-    assert 1 <= cluster.published[leader, "snapshot_started"] - before <= 3
-
-
-@pytest.mark.slow
-def test_a_growing_cache_takes_its_next_snapshot_later() -> None:
-    cluster, leader, _ = elected(profile=SNAPPY)
-    for number in range(30):
-        assert cluster.ask(leader, "set", key=b"%d" % number, value=bytes(1_000))["ok"]
-    for _ in range(2):
-        assert cluster.ask(leader, "snapshot", admin=True)["ok"]
-    snapshots = cluster.process(leader).server.snapshots.snapshots
-    due_bytes = [snapshots._due_bytes]
-
-    for key, size in ((b"0", 1_000), (b"new", 7_000)):
-        assert cluster.ask(leader, "set", key=key, value=bytes(size))["ok"]
-        due_bytes.append(snapshots._due_bytes)
-
-    assert due_bytes[1] == due_bytes[0]
-    assert due_bytes[2] == pytest.approx(1.2 * due_bytes[0], rel=0.02)
 
 
 @pytest.mark.slow
@@ -134,12 +100,12 @@ def test_slices_are_larger_while_no_request_arrives() -> None:
     throttle = SnapshotThrottle(SIZES)
     found = []
 
-    for _ in range(QUIET_TICKS):
-        throttle.on_tick()
+    for _ in range(QUIET_SLICES):
+        throttle.on_cut(100, 0.01)
         found.append(throttle.slice_bytes)
     throttle.on_request()
 
-    assert found == [100] * (QUIET_TICKS - 1) + [400]
+    assert found == [100] * (QUIET_SLICES - 1) + [400]
     assert throttle.slice_bytes == 100
 
 
@@ -152,10 +118,52 @@ def test_a_snapshot_that_a_majority_waits_for_is_cut_as_fast_as_the_disk_takes_i
     assert throttle.allows_slice(is_idle=False)
 
 
+def test_a_pause_of_the_process_does_not_let_entries_wait_for_the_whole_snapshot() -> None:
+    throttle = SnapshotThrottle(SIZES)
+    for _ in range(10):
+        throttle.on_work(60)
+
+    slices(throttle, is_idle=False)
+
+    assert 0 < throttle.spent_seconds < 0.5
+
+
+@pytest.fixture
+def taking(monkeypatch):
+    """Return a cluster of one node whose slow snapshot of about 100 slices has just begun."""
+    monkeypatch.setattr(in_progress, "HEAD_START_SECONDS", 0)
+    profile = msgspec.structs.replace(SLOW, nodes=1, disk_us=(50, 50), job_us=(1, 1))
+    cluster, leader, _ = elected(profile=profile)
+    fill(cluster, leader, 10, size=2_000)
+    call = cluster.request(leader, "snapshot", admin=True, timeout_ms=60_000)
+    cluster.run_until(lambda: cluster.published[leader, "snapshot_started"])
+    return cluster, leader, call
+
+
+def test_few_entries_are_applied_during_a_snapshot_however_short_they_are(taking) -> None:
+    cluster, leader, call = taking
+    entries = 0
+
+    while not call.done:
+        entries = cluster.ask(leader, "incr", key=b"n")["value"]
+
+    assert 20 < entries < 45
+
+
+def test_entries_do_not_wait_for_the_disk_of_a_snapshot(taking) -> None:
+    cluster, leader, call = taking
+    cluster.process(leader).worker.paused = True
+
+    fill(cluster, leader, 60, size=1)
+
+    assert not call.done
+
+
 def slices(throttle: SnapshotThrottle, *, is_idle: bool) -> list[int]:
     """Take as many slices as the throttle allows, and return their sizes."""
     sizes = []
     while throttle.allows_slice(is_idle=is_idle):
         sizes.append(throttle.slice_bytes)
-        throttle.on_cut(sizes[-1])
+        throttle.on_cut(sizes[-1], 0.01)
+        throttle.on_request()
     return sizes

@@ -222,7 +222,7 @@ def test_a_follower_with_a_damaged_newest_snapshot_starts_from_an_older_one(seed
     cluster, leader, (victim, _) = elected(seed, SNAPPY)
     fill(cluster, leader, 60)
     cluster.kill(victim, power=True)
-    assert len(cluster.hosts[victim].snapshots()) == 2
+    assert len(cluster.hosts[victim].snapshots()) >= 2  # A power cut can undo a removal.
     cluster.hosts[victim].damage_snapshot(Random(seed))
 
     recovered: Recovered = cluster.start(victim).recovered

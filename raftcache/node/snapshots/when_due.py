@@ -1,0 +1,151 @@
+"""Decides when the next snapshot is due: by the size of the log, or by its replay time.
+
+The size bounds the disk space (thesis §5.1.2). It says little about the duration of a start,
+because a short command can change thousands of elements. So a node also adds up the time that it
+spends applying entries, which a start would spend again.
+
+The aim is that a start takes at most three times as long as a start from a fresh snapshot, plus
+5 s. The node also measures how long it takes to serialise a snapshot, and derives the time for
+loading from that. So the rule holds on fast and slow hosts alike.
+"""
+
+from collections import deque
+from random import Random
+
+from ...raft.types import Index
+from ..context import NodeContext
+from ..scheduler import Task
+from .setup import SnapshotSetup
+
+BEHIND_ENTRIES = 64
+"""A node that has more committed entries to apply is catching up, mostly after a start."""
+BEHIND_FACTOR = 8
+"""While it is catching up, a snapshot is due after this many times the usual amount of log."""
+GROWTH_MAX = 1.5
+"""While the data grows, the next snapshot is expected to be up to this many times as large."""
+START_FACTOR = 2.6
+"""A snapshot is due when a start would take this many times as long as loading a fresh snapshot,
+plus ``SnapshotSizes.replay_seconds``. The rest of the aim is for the entries that are applied
+during the snapshot (``in_progress``)."""
+LOAD_SHARE = 0.6
+"""Loading a snapshot takes at least this share of the time for serialising it."""
+KEY_SECONDS = 1e-6
+BYTE_SECONDS = 5e-10
+"""How long a fast host takes to load a key and a byte."""
+TAIL_SHARE = 0.3
+"""The tail that stays for followers takes up to this share of ``replay_seconds`` to apply."""
+TAIL_STEPS = 8
+"""The start of the tail is recorded this often within that time."""
+
+
+class SnapshotSchedule:
+    """Counts what was applied since the last snapshot began."""
+
+    def __init__(self, node: NodeContext, setup: SnapshotSetup, random: Random) -> None:
+        self._node = node
+        self._setup = setup
+        self._random = random
+        self._draw_shares()
+        self._step_seconds_max = setup.sizes.replay_seconds * TAIL_SHARE / TAIL_STEPS
+        self._slowness = 1.0
+        """How many times as long as on a fast host it takes to load a snapshot."""
+        self.on_loaded()
+
+    def on_loaded(self) -> None:
+        """Start to count at a state that was loaded from a snapshot."""
+        self._replay_end: Index | None = None
+        """The last entry that was committed when this node began to apply entries."""
+        self._tail_steps: deque[Index] = deque([0], maxlen=TAIL_STEPS)
+        """Recent entries, between which the same time was spent on applying."""
+        self._step_seconds = 0.0
+        self.reset()
+
+    def reset(self) -> None:
+        """Start to count at the present state."""
+        self.log_bytes = 0
+        self._replay_seconds = 0.0
+        self._data_bytes = self._node.store.data_bytes
+        self._last_estimate = self._estimate_seconds()
+        self._has_failed = False
+
+    def on_begun(self) -> None:
+        """Record that a snapshot of the present state has begun."""
+        self._draw_shares()
+        self.reset()
+
+    def on_taken(self, seconds: float) -> None:
+        """Record how long it took to serialise that snapshot."""
+        self._slowness = LOAD_SHARE * seconds / self._last_estimate
+
+    def on_failed(self) -> None:
+        """Record that the snapshot has failed, so that the next one is due."""
+        self._has_failed = True
+
+    def on_work(self, seconds: float) -> None:
+        """Count the time in which a turn has applied entries."""
+        if self._replay_end is None:
+            state = self._node.raft.state
+            self._replay_end = max(state.commit_index, state.leader_commit or 0)
+        self._replay_seconds += seconds
+        self._step_seconds += seconds
+        if self._step_seconds >= self._step_seconds_max:
+            steps, self._step_seconds = divmod(self._step_seconds, self._step_seconds_max)
+            self._tail_steps += [self._node.store.last_applied] * min(int(steps), TAIL_STEPS)
+            self._node.scheduler.wake_at_tick(Task.SNAPSHOT_TIMERS)
+
+    @property
+    def tail_start(self) -> Index:
+        """A follower that lacks this entry should get the next snapshot instead of the log."""
+        return self._tail_steps[0]
+
+    def is_due(self, newest_bytes: int) -> bool:
+        """Return whether a snapshot should begin, given the size of the newest snapshot."""
+        is_long = self.log_bytes >= self.due_bytes(newest_bytes)
+        return is_long or self._has_failed or self._is_start_too_slow()
+
+    def due_bytes(self, newest_bytes: int) -> int:
+        """Return after how much log the next snapshot is due.
+
+        A large snapshot takes long, however little log it replaces, so the interval is at least
+        half its size. While a cache fills up, the next snapshot is larger than the last, so the
+        interval grows with the data.
+        """
+        store = self._node.store
+        growth = min(max(1, store.data_bytes / max(1, self._data_bytes)), GROWTH_MAX)
+        is_behind = self._node.raft.state.commit_index - store.last_applied > BEHIND_ENTRIES
+        factor = BEHIND_FACTOR if is_behind or self._is_replaying else 1
+        return int(
+            factor * self._bytes_share * max(self._setup.log_bytes, growth * newest_bytes / 2)
+        )
+
+    def _is_start_too_slow(self) -> bool:
+        """Return whether loading the last snapshot and replaying its log would take too long.
+
+        After most of the data was deleted, the loading alone may take too long.
+        """
+        last_seconds = self._slowness * self._last_estimate
+        start_seconds = last_seconds + self._replay_seconds / self._time_share
+        excess_seconds = start_seconds - self._setup.sizes.replay_seconds
+        if excess_seconds < 0 or self._is_replaying:
+            return False
+        growth = min(self._estimate_seconds() / self._last_estimate, GROWTH_MAX)
+        return excess_seconds >= START_FACTOR * growth * last_seconds
+
+    @property
+    def _is_replaying(self) -> bool:
+        """Whether a start is under way, which a snapshot would prolong."""
+        return self._replay_end is None or self._node.store.last_applied < self._replay_end
+
+    def _estimate_seconds(self) -> float:
+        """Return how long a fast host would take to load the present state."""
+        store = self._node.store
+        return KEY_SECONDS * store.keyspace.table.record_count + BYTE_SECONDS * store.snapshot_bytes
+
+    def _draw_shares(self) -> None:
+        """Draw when the next snapshot is due.
+
+        If all nodes took theirs at once, all would be slow.
+        """
+        chance = self._random.random()
+        self._bytes_share = 0.75 + 0.5 * chance
+        self._time_share = 0.8 + 0.2 * chance

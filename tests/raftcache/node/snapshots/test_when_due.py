@@ -1,0 +1,116 @@
+"""A snapshot is due by the size of the log, and by the time that its replay would take."""
+
+import msgspec
+import pytest
+
+from orchestrator.verification.simulation.profile import Profile
+from raftcache.node.turn_budget import APPLY_MS, APPLY_STEPS
+from tests.support.simulated_nodes import SNAPPY, caught_up, elected, fill, ready, snapshot_size
+
+ENTRIES = 60
+BY_TIME = Profile(replay_seconds=ENTRIES * APPLY_MS / APPLY_STEPS / 1_000, slice_bytes=4_096)
+"""A simulated entry takes as long as a slice. The log never reaches its size for a snapshot."""
+ALONE = msgspec.structs.replace(BY_TIME, nodes=1, history_bytes=1_024, value_bytes_max=10_000)
+
+pytestmark = pytest.mark.slow
+
+
+def entries_until_snapshot(cluster, node):
+    before = cluster.published[node, "snapshot_taken"]
+    for count in range(10 * ENTRIES):
+        if cluster.published[node, "snapshot_taken"] > before:
+            return count
+        fill(cluster, node, 1, size=1)
+    pytest.fail("no snapshot was taken")
+
+
+def with_much_data():
+    cluster, node, _ = ready(profile=ALONE)
+    for number in range(200):
+        assert cluster.ask(node, "set", key=b"large/%d" % number, value=bytes(10_000))["ok"]
+    assert cluster.ask(node, "snapshot", admin=True, timeout_ms=60_000)["ok"]
+    return cluster, node
+
+
+def test_short_entries_make_a_snapshot_due_on_every_node() -> None:
+    cluster, leader, followers = ready(profile=BY_TIME)
+
+    intervals = [entries_until_snapshot(cluster, leader) for _ in range(3)]
+
+    assert all(0.7 * ENTRIES < entries < 1.5 * ENTRIES for entries in intervals)
+    assert all(cluster.published[name, "snapshot_taken"] >= 2 for name in followers)
+
+
+def test_the_longer_a_snapshot_takes_the_more_work_comes_before_the_next() -> None:
+    cluster, node = with_much_data()
+
+    assert entries_until_snapshot(cluster, node) > 2 * ENTRIES
+
+
+def test_a_snapshot_is_due_when_most_of_the_data_is_gone() -> None:
+    cluster, node = with_much_data()
+
+    assert cluster.ask(node, "delete_range", prefix=b"large/")["ok"]
+    fill(cluster, node, 2, size=1)
+
+    cluster.run_until(lambda: snapshot_size(cluster, node) < 100_000)
+
+
+def test_a_start_with_a_long_log_takes_its_snapshot_after_the_replay() -> None:
+    cluster, leader, (follower, _) = ready(profile=BY_TIME)
+    cluster.process(follower).worker.paused = True
+    fill(cluster, leader, 3 * ENTRIES, size=1)
+    cluster.kill(follower)
+
+    cluster.start(follower)
+    cluster.run_until(lambda: cluster.published[follower, "snapshot_taken"])
+
+    assert cluster.process(follower).server.snapshots.snapshots.newest_index > 3 * ENTRIES
+
+
+@pytest.mark.parametrize(("missed", "installed"), [(ENTRIES // 10, 0), (ENTRIES // 2, 1)])
+def test_a_follower_gets_the_snapshot_instead_of_a_tail_with_much_work(missed, installed) -> None:
+    cluster, leader, (follower, _) = ready(profile=BY_TIME)
+    entries_until_snapshot(cluster, leader)
+    caught_up(cluster)
+    cluster.kill(follower)
+    fill(cluster, leader, missed, size=1)
+    assert cluster.ask(leader, "snapshot", admin=True)["ok"]
+
+    cluster.start(follower)
+    caught_up(cluster)
+
+    assert cluster.published[follower, "snapshot_installed"] == installed
+
+
+def test_the_larger_a_snapshot_the_more_log_comes_before_the_next() -> None:
+    cluster, leader, _ = elected(profile=SNAPPY)
+    for number in range(100):
+        assert cluster.ask(leader, "set", key=b"%d" % number, value=bytes(1_000))["ok"]
+    assert cluster.ask(leader, "snapshot", admin=True)["ok"]
+    before = cluster.published[leader, "snapshot_started"]
+    log_bytes = snapshot_size(cluster, leader) // 2
+
+    fill(cluster, leader, int(0.5 * log_bytes / 200))
+    early = cluster.published[leader, "snapshot_started"] - before
+    fill(cluster, leader, int(1.5 * log_bytes / 200))
+
+    assert early == 0
+    assert 1 <= cluster.published[leader, "snapshot_started"] - before <= 3
+
+
+def test_a_growing_cache_takes_its_next_snapshot_later() -> None:
+    cluster, leader, _ = elected(profile=SNAPPY)
+    for number in range(30):
+        assert cluster.ask(leader, "set", key=b"%d" % number, value=bytes(1_000))["ok"]
+    for _ in range(2):
+        assert cluster.ask(leader, "snapshot", admin=True)["ok"]
+    snapshots = cluster.process(leader).server.snapshots.snapshots
+    due_bytes = [snapshots.schedule.due_bytes(snapshots.newest.size_bytes)]
+
+    for key, size in ((b"0", 1_000), (b"new", 7_000)):
+        assert cluster.ask(leader, "set", key=key, value=bytes(size))["ok"]
+        due_bytes.append(snapshots.schedule.due_bytes(snapshots.newest.size_bytes))
+
+    assert due_bytes[1] == due_bytes[0]
+    assert due_bytes[2] == pytest.approx(1.2 * due_bytes[0], rel=0.02)
