@@ -14,6 +14,6 @@ def test_each_step_is_compared_with_redis_or_an_idle_cluster():
     done = run_benchmark("scale", "snapshots", "--keys", "2000")
 
     assert done.stdout.startswith("| | 2,000 keys |")
-    assert done.stdout.count("times Redis'") == 4
+    assert done.stdout.count("times Redis'") == 5
     assert done.stdout.count("times the idle") == 2
     assert "| elections during the load |" in done.stdout

@@ -5,7 +5,8 @@
 Three nodes (fsync) get keys with random names, values of 100 bytes, and times to live, in batches
 from one client. A follower is killed and started right after this bulk load. Then one follower
 takes a snapshot and starts from it, `snapshot save` makes a backup, and all nodes take a snapshot
-at once. During the last two steps, another client sends a request every 10 ms.
+at once. During the last two steps, another client sends a request every 10 ms. The first start and
+a second backup are measured while a client writes 40 times a second.
 
 A Redis server gets the same keys. It saves them or starts from its file right after each step that
 is compared with it, because the speed of a host varies.
@@ -45,11 +46,13 @@ SHAPE: Final = "cache: {max_bytes: 1536MiB, eviction: volatile-lru}\nstorage: {d
 FIRST_SHARE: Final = 10
 """The rate of the whole load is compared with the rate of its first tenth."""
 IDLE_SECONDS: Final = 1.0
+WRITES_PER_SECOND: Final = 40
 _SCATTER: Final = 2_654_435_761
 """An odd number, so that its multiples modulo 2**32 are distinct."""
 _DAY_SECONDS: Final = 86_400
 
 Row = tuple[str, str]
+Step = Callable[[], object]
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -99,20 +102,22 @@ class Steps:
     def run(self, count: int, folder: Path) -> Iterator[Row]:
         """Yield each result when it is known."""
         yield from self._bulk_load(count)
-        yield "start after a kill at the end of the load", self._start()
+        yield "start after a kill at the end of the load", self._start(self._duration_with_writes)
         names = [node.name for node in self._cluster.state.nodes]
         take_snapshots(self._cluster, names)  # No other snapshot is in progress afterwards.
         self._write()
         self._cluster.wait("ready")  # A follower without this write would reuse its snapshot.
         seconds = duration_of(partial(take_snapshots, self._cluster, [self._follower()]))
         yield "one snapshot on an idle cluster", beside_redis(seconds, self._peer.save)
-        yield "start from a fresh snapshot", self._start()
+        yield "start from a fresh snapshot", self._start(duration_of)
         self._write()
-        save = [ROOT / "bin" / "cluster", "snapshot", "save", "backup.snapshot"]
+        save = [ROOT / "bin" / "cluster", "snapshot", "save", "--force", "backup.snapshot"]
         backup = partial(subprocess.run, save, cwd=folder, check=True, stdout=subprocess.DEVNULL)
         seconds, reads = beside_idle(self._read, backup)
         yield "`snapshot save`", beside_redis(seconds, self._peer.save)
         yield "median read during a backup", reads
+        seconds = self._duration_with_writes(backup)
+        yield "`snapshot save` while a client writes", beside_redis(seconds, self._peer.save)
         _, writes = beside_idle(self._write, partial(take_snapshots, self._cluster, names))
         yield "median write while all nodes take a snapshot", writes
 
@@ -139,9 +144,16 @@ class Steps:
         view = self._cluster.wait("leader")
         return next(node.name for node in view.nodes if node.name != view.leader)
 
-    def _start(self) -> str:
+    def _duration_with_writes(self, step: Step) -> float:
+        with ThreadPoolExecutor(1) as pool:
+            running = pool.submit(duration_of, step)
+            while not running.done():
+                time.sleep(max(0, 1 / WRITES_PER_SECOND - duration_of(self._write)))
+            return running.result()
+
+    def _start(self, measure_step: Callable[[Step], float]) -> str:
         self._cluster.kill(self._follower())
-        seconds = duration_of(partial(self._cluster.start, seconds=WAIT_SECONDS_MAX))
+        seconds = measure_step(partial(self._cluster.start, seconds=WAIT_SECONDS_MAX))
         self._peer.stop()
         return beside_redis(seconds, self._peer.start_again)
 
@@ -167,20 +179,20 @@ def fill_redis(peer: Redis, count: int) -> None:
     peer.save()
 
 
-def duration_of(step: Callable[[], object]) -> float:
+def duration_of(step: Step) -> float:
     """Return how many seconds a step takes."""
     began = time.perf_counter()
     step()
     return time.perf_counter() - began
 
 
-def beside_redis(seconds: float, redis_step: Callable[[], object]) -> str:
+def beside_redis(seconds: float, redis_step: Step) -> str:
     """Run the corresponding step of Redis, and return a cell with both durations."""
     redis_seconds = duration_of(redis_step)
     return f"{seconds:.1f} s, {seconds / redis_seconds:.1f} times Redis' {redis_seconds:.1f} s"
 
 
-def beside_idle(request: Callable[[], object], step: Callable[[], object]) -> tuple[float, str]:
+def beside_idle(request: Step, step: Step) -> tuple[float, str]:
     """Return the duration of a step, and a cell with the latency of a request during the step."""
     rest = partial(time.sleep, IDLE_SECONDS)
     _, before = latencies_during(rest, request)
@@ -190,9 +202,7 @@ def beside_idle(request: Callable[[], object], step: Callable[[], object]) -> tu
     return seconds, f"{busy_ms:.1f} ms, {busy_ms / idle_ms:.1f} times the idle {idle_ms:.1f} ms"
 
 
-def latencies_during(
-    step: Callable[[], object], request: Callable[[], object]
-) -> tuple[float, list[float]]:
+def latencies_during(step: Step, request: Step) -> tuple[float, list[float]]:
     """Repeat a request during a step. Return the seconds of the step, and of each request."""
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(duration_of, step)
