@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from ..errors import CorruptRecord, RaftCacheError
+from ..errors import RaftCacheError
 from ..raft.configuration import Configuration, decode_configuration, majority, server_id_of
 from ..raft.types import Entry, EntryKind, Index, Term
 from .advice import OtherFormat
@@ -26,8 +26,8 @@ from .snapshot_catalog import SnapshotCatalog
 from .snapshot_file import StoredSnapshot
 from .wal import decode_batches
 from .wal_format import SECTOR_BYTES, decode_segment_header, segment_name, segment_number
-from .wal_index import SegmentSummary
-from .wal_reader import LogReplay, scan_segment
+from .wal_index import SegmentSummary, WalBatch
+from .wal_reader import LogReplay, intact_frames
 
 
 class Position(NamedTuple):
@@ -194,14 +194,15 @@ def _newest_snapshot(catalog: SnapshotCatalog) -> StoredSnapshot | None:
 
 
 class _LogReader:
-    """Adds the sound parts of a log to the findings. After damage, it reads the next segment."""
+    """Adds the sound parts of a log to the findings. A new part begins after each damage."""
 
     def __init__(self, directory: Directory, name: str, found: Findings, after: Index) -> None:
         self._directory = directory
         self._name = name
         self._found = found
         self._after = after
-        self._log = LogReplay()
+        self._log: LogReplay | None = None
+        """The present part; None after damage, until a frame shows the position in the log."""
         self._next_frame: tuple[int, int] | None = None
         """The number and the chained checksum of the frame that continues the log."""
 
@@ -211,35 +212,47 @@ class _LogReader:
             for segment in sorted(filter(None, map(segment_number, names))):
                 with _tolerating_damage():
                     self._read_segment(join(self._directory.path, segment_name(segment)))
-        self._keep_part()
+        self._end_part()
 
     def _read_segment(self, path: str) -> None:
         data = read_file(self._directory.files, path, bytes_max=2**31)
         header = decode_segment_header(data[:SECTOR_BYTES], path)
         if header.cluster_id != self._directory.cluster_id:
             return
-        if (header.first_frame, header.chain) != self._next_frame:
-            self._keep_part()
-            self._log = LogReplay()
-            self._log.start_after((header.last_index, header.last_term))
-        self._log.wal_index.segments.append(SegmentSummary(header.segment))
-        try:
-            scan = scan_segment(path, data, header)
-        except CorruptRecord as error:
-            scan = scan_segment(path, data[: error.offset], header)
-        for _, payload in scan.frames:
+        if self._log is None or (header.first_frame, header.chain) != self._next_frame:
+            self._begin_part((header.last_index, header.last_term))
+            self._next_frame = header.first_frame, header.chain
+        for frame, payload in intact_frames(data, header):
+            if (frame.number, frame.chain) != self._next_frame:
+                self._end_part()
             for batch in decode_batches(payload):
-                if batch.base is not None:  # The snapshot that replaced the log may be damaged.
-                    self._keep_part()
-                if self._log.take(batch):
-                    return
-        self._next_frame = scan.number, scan.chain
-        self._log.forget_before(self._after)
+                self._take(batch)
+            self._next_frame = frame.number + 1, frame.check
+        if self._log is not None:
+            self._log.forget_before(self._after)
 
-    def _keep_part(self) -> None:
+    def _take(self, batch: WalBatch) -> None:
+        if batch.base is not None:  # The snapshot that replaced the log may be damaged.
+            self._begin_part(batch.base)
+        elif self._log is None and batch.entries:
+            # Only a no-op begins a term, so any other entry has the term of its predecessor.
+            first = batch.entries[0]
+            base_index = first.index if first.kind is EntryKind.NOOP else first.index - 1
+            self._begin_part((base_index, first.term))
+        if self._log is not None and self._log.take(batch):
+            self._end_part()
+
+    def _begin_part(self, base: tuple[Index, Term]) -> None:
+        self._end_part()
+        self._log = LogReplay()
+        self._log.start_after(base)
+        self._log.wal_index.segments.append(SegmentSummary(0))
+
+    def _end_part(self) -> None:
         log, found = self._log, self._found
-        if not log.wal_index.segments:
+        if log is None:
             return
+        self._log = None
         last_index, last_term = log.wal_index.last
         found.end = Position(last_term, last_index)
         index = max(self._after, log.begin[0])

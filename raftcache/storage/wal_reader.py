@@ -6,6 +6,7 @@ parts of it still have the segment's fill pattern. Everything else is damage, an
 replace the entries of earlier ones.
 """
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from ..errors import CorruptRecord
@@ -74,6 +75,21 @@ def scan_segment(path: str, data: bytes, header: SegmentHeader) -> SegmentScan:
             scan.number += 1
             scan.chain = frame.check
     return scan
+
+
+def intact_frames(data: bytes, header: SegmentHeader) -> Iterator[tuple[FrameHeader, bytes]]:
+    """Yield each intact frame of a segment that holds batches, also after damage."""
+    check = segment_check(data)
+    offset, end = SECTOR_BYTES, written_end(data, header.fill)
+    while offset < end:
+        frame = decode_header(data, offset)
+        if frame is None or frame.segment_check != check:
+            offset += SECTOR_BYTES
+            continue
+        payload = decode_payload(data, offset, frame)
+        if payload is not None and frame.kind == FrameKind.BATCHES:
+            yield frame, payload
+        offset += frame_bytes(frame.length)
 
 
 def torn_bytes(scan: SegmentScan) -> int:

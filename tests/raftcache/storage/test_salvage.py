@@ -9,7 +9,9 @@ from raftcache.raft.types import Entry, EntryKind
 from raftcache.storage.advice import OtherFormat
 from raftcache.storage.identity import decode_identity, encode_identity
 from raftcache.storage.salvage import LogPart, Position, _combine
-from raftcache.storage.wal_format import SECTOR_BYTES
+from raftcache.storage.wal import decode_batches
+from raftcache.storage.wal_format import HEADER_BYTES, SECTOR_BYTES, decode_segment_header
+from raftcache.storage.wal_reader import scan_segment
 from tests.support.damaged_folders import (
     cluster_with,
     files_of,
@@ -69,6 +71,32 @@ def test_damage_before_the_snapshot_and_a_lost_identity_cost_no_entry():
     del files["identity"], files[segments_in(files)[1]]
 
     assert salvage_of(cluster_with(files, {}, {})).log.end.last_index == last_index()
+
+
+def with_damaged_frames(files):
+    """Yield the entries of each frame, and the files with damage in that frame."""
+    for name in segments_in(files):
+        data = files[name]
+        header = decode_segment_header(data[:SECTOR_BYTES], name)
+        for offset, payload in scan_segment(name, data, header).frames:
+            indexes = [entry.index for batch in decode_batches(payload) for entry in batch.entries]
+            for place in (8, HEADER_BYTES):
+                yield indexes, files | {name: flipped(data, offset + place)}
+
+
+@pytest.mark.parametrize("missed", range(4))
+def test_the_frames_after_damage_are_used_if_another_file_has_the_damaged_entries(missed):
+    files, lagging = files_of("n1", missed), files_of("n2", missed + 1)
+    sound = salvage_of(cluster_with(files, {}, {}))
+    for indexes, damaged in with_damaged_frames(files):
+        lost = [index for index in indexes if index > sound.log.base.last_index]
+
+        alone = salvage_of(cluster_with(damaged, {}, {})).log
+        together = salvage_of(cluster_with(damaged, lagging, {})).log
+
+        assert alone.end.last_index == (lost[0] - 1 if lost else last_index(missed))
+        assert alone.entries == sound.log.entries[: len(alone.entries)]
+        assert (together.end == sound.log.end) == (last_index(missed) not in lost)
 
 
 def test_only_the_log_of_a_diverged_node_is_used():
