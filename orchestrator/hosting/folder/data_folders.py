@@ -1,4 +1,4 @@
-"""Sets the data folder of a stopped node aside, also if the folder is a volume of its own."""
+"""Moves and deletes the data of stopped nodes, also if a folder is a volume of its own."""
 
 import errno
 import os
@@ -29,6 +29,21 @@ def move_data(folder: Path, kept: Path) -> None:
         ) from error
     sync_folder(kept.parent)
     sync_folder(folder.parent)
+
+
+def delete_all(nodes: Path) -> None:
+    """Delete the folder with the data of all nodes. Volumes are emptied, and keep their paths."""
+    discarded = nodes.with_name("discarded")
+    shutil.rmtree(discarded, ignore_errors=True)
+    is_renamed = nodes.is_dir() and _rename(nodes, discarded)
+    shutil.rmtree(discarded if is_renamed else nodes, ignore_errors=True)
+    if is_renamed and discarded.exists() and not has_files(discarded):
+        discarded.rename(nodes)
+
+
+def has_files(folder: Path) -> bool:
+    """Return whether a folder has more than empty folders, such as empty volumes."""
+    return any(path.is_symlink() or not path.is_dir() for path in folder.rglob("*"))
 
 
 def data_files(folder: Path) -> list[Path]:

@@ -11,6 +11,7 @@ import msgspec
 from raftcache.common.program import PROGRAM
 
 from ...errors import NoCluster
+from ..folder.data_folders import delete_all
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, load_existing, locked, save_if_possible
 from ..processes.ports import is_free, is_used_by_others, owner_of
@@ -168,14 +169,11 @@ def kill_leftovers(run_id: str) -> int:
 def delete_data(paths: Paths) -> None:
     """Delete the data, logs and state of the cluster, but not the lock, which the caller holds."""
     # In this order, an interruption leaves either the whole cluster or nothing that looks like one.
-    discarded = paths.state / "discarded"
-    shutil.rmtree(discarded, ignore_errors=True)
     sockets = paths.sockets
     paths.cluster_json.unlink(missing_ok=True)
     paths.token.unlink(missing_ok=True)
-    if paths.nodes.is_dir():
-        paths.nodes.rename(discarded)
-    for folder in (sockets, paths.run, paths.logs, discarded):
+    delete_all(paths.nodes)
+    for folder in (sockets, paths.run, paths.logs):
         shutil.rmtree(folder, ignore_errors=True)
 
 

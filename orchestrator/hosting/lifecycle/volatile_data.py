@@ -37,7 +37,7 @@ def reset_if_data_lost(paths: Paths, spec: Spec, notify: Callable[[str], None]) 
         return
     kill_leftovers(state.run_id)
     shutil.rmtree(paths.nodes, ignore_errors=True)
-    paths.nodes.mkdir(mode=0o700)
+    paths.nodes.mkdir(mode=0o700, exist_ok=True)
     state.renew()
     save(paths, state)
     notify("no node was running, so the data in memory is lost: this is a new, empty cluster")
