@@ -18,14 +18,14 @@ import msgspec
 from ...client.raw import EventSubscription
 from ...common.build import running_build
 from ...common.program import PROGRAM
-from ...monitoring.health.tracker import HealthTracker
+from ...monitoring.health.tracker import SILENT_MS, HealthTracker
 from ...monitoring.narration.event_times import EventTimes, now_us
 from ...monitoring.narration.stream import Narrator, order_of, time_of
 from ...status import Status
 from ..api.context import Context
 from ..settings import NodeAddress, Settings
 from .incidents import Incidents
-from .logs import LogFollower, is_damaged, log_paths
+from .logs import LogFollower, failure_of, log_paths
 from .processes import UNKNOWN, ProcessChange, ProcessState, ProcessWatch, process_state
 
 TOPICS = (b"raft", b"live")
@@ -346,6 +346,10 @@ class _Collector:
             self._held += [{**event, "text": text}, self._members(at_ms, now_ms)]
         return min([until_ms, *(pending.after_ms for pending in self._changes)])
 
+    def _failure_of(self, node: NodeAddress, process: ProcessState, now_ms: float) -> str:
+        is_heard = now_ms - self._state_ms.get(node.id, 0) < SILENT_MS
+        return "" if is_heard and process.state == "running" else failure_of(node, process.state)
+
     def _members(self, at_ms: float, now_ms: float) -> dict[str, Any]:
         """Return the event that lists all nodes, with the states that are shown at a time."""
         self._members_ms = now_ms
@@ -354,7 +358,7 @@ class _Collector:
         self._shown.update({name: state for name, state in states.items() if name not in changing})
         nodes = [
             {"id": node.id, "process": process.state, "memory_bytes": process.memory_bytes}
-            | {"address": node.client, "damaged": is_damaged(node, process.state)}
+            | {"address": node.client, "failure": self._failure_of(node, process, now_ms)}
             for node in self._nodes
             for process in [self._shown.get(node.id, UNKNOWN)]
         ]

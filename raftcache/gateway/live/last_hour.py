@@ -15,7 +15,6 @@ import msgspec
 
 from ...monitoring.health.load import LoadMeter
 from ...monitoring.health.observations import (
-    DAMAGED,
     SILENT,
     UNREACHABLE,
     Observation,
@@ -26,7 +25,7 @@ from ...monitoring.health.verdict import assess
 from ...status import Status
 from ..api.context import Context
 from .incidents import Incidents
-from .logs import is_damaged
+from .logs import failure_of
 from .processes import ProcessWatch
 
 KEPT_MS: Final = 3_600_000
@@ -127,8 +126,8 @@ class LastHour:
         states = self._processes.states
         found = {name: _PROCESS_STATES.get(states[name].state, SILENT) for name in absent}
         for node in self._context.nodes:
-            if node.id in found and is_damaged(node, states[node.id].state):
-                found[node.id] = DAMAGED
+            if node.id in found and (failure := failure_of(node, states[node.id].state)):
+                found[node.id] = failure
         return found
 
 

@@ -9,10 +9,12 @@ from ...common.incidents import (
     SUPERVISOR,
     CrashParser,
     ends_with_damage,
+    keeps_crashing,
     monotonic_ms,
 )
 from ...common.log_tail import LogTail
 from ...common.names import GATEWAY
+from ...monitoring.health.observations import CRASHING, DAMAGED
 from ..settings import NodeAddress
 from .processes import ENDED
 
@@ -29,9 +31,14 @@ def log_paths(nodes: Sequence[NodeAddress]) -> dict[str, Path]:
     return paths
 
 
-def is_damaged(node: NodeAddress, process: str) -> bool:
-    """Return whether a node, whose process is in this state, has ended because of its data."""
-    return process == ENDED.state and bool(node.log) and ends_with_damage(Path(node.log))
+def failure_of(node: NodeAddress, process: str) -> str:
+    """Return the state of a node that does not answer, if the logs tell more than its process."""
+    if not node.log or process not in {ENDED.state, "running"}:
+        return ""
+    paths = log_paths([node])
+    if process == ENDED.state and ends_with_damage(paths[node.id]):
+        return DAMAGED
+    return CRASHING if keeps_crashing(paths[SUPERVISOR], node.id) else ""
 
 
 class LogFollower:

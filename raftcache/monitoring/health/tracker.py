@@ -10,7 +10,7 @@ from ..narration.stream import order_of, time_of
 from .history import History
 from .load import LoadMeter
 from .model import Health
-from .observations import DAMAGED, SILENT, UNREACHABLE, Observation, latest_leader, state_of
+from .observations import SILENT, UNREACHABLE, Observation, latest_leader, state_of
 from .verdict import assess
 
 Event: TypeAlias = Mapping[str, Any]
@@ -266,8 +266,7 @@ class HealthTracker:
         }
         for member in event["nodes"]:
             if member["process"] != "unknown":
-                state = _PROCESS_STATES.get(member["process"], "running")
-                state = DAMAGED if member.get("damaged") else state
+                state = member.get("failure") or _PROCESS_STATES.get(member["process"], "running")
                 self._cluster.nodes[member["id"]].set_process(state, at_ms)
         self._began_ms = at_ms if self._began_ms is None else self._began_ms
 

@@ -4,8 +4,10 @@ The expectation is derived from the faults alone. Nothing is assumed about how s
 """
 
 import json
+import os
 import random
 import re
+import signal
 import time
 from collections import Counter
 from contextlib import ExitStack, closing
@@ -16,6 +18,7 @@ import pytest
 
 from orchestrator.cli.commands.top.terminal import Monitor
 from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.supervision.supervisor import Supervisor
 from orchestrator.verification.chaos.injection.faults import FaultInjector
 from orchestrator.verification.chaos.reporting.event_log import EventLog
 from orchestrator.verification.chaos.reporting.html_report import faults_of_report
@@ -245,16 +248,32 @@ def test_status_top_page_and_report_show_the_injected_faults(watched):
         leader = await_agreement(observers, injector, Faults().expected())
 
 
-def test_the_page_names_a_damaged_node_and_the_command_that_helps(browser, tmp_path):
+def test_the_page_names_a_crashing_or_damaged_node_and_the_command_that_helps(browser, tmp_path):
     yaml = SMALL_LOG + "base_port: auto\nnodes: 1\ngateway: {http: auto}\n"
     with cluster_in(tmp_path, yaml) as shell:
         shell.document("set", "key", "value")
+        paths = Cluster.at(tmp_path / "cluster.yaml").paths
         with LivePage(browser, shell.document("up")["page"]) as page:
+            killed = set()
+
+            def crash():
+                pid = Supervisor(paths).children()["n1"].pid
+                if pid and pid not in killed:
+                    killed.add(pid)
+                    os.kill(pid, signal.SIGKILL)
+                is_labelled = page.find("#ring", "crashing").count()
+                return is_labelled and page.text("#next-command") == "bin/cluster logs n1"
+
+            wait_until(crash, "the page advises to read the log")
+            shell.document("up")
+            page.see("#summary", "leads in term")
             shell.document("kill", "n1")
             (tmp_path / ".cluster/nodes/n1/identity").unlink()
             shell.document("start", code=78)
 
             page.see("#summary", "n1 is damaged")
             assert page.tab.inner_text("#next-command") == "bin/cluster recover"
+            page.tab.set_viewport_size({"width": 360, "height": 740})
+            assert page.tab.is_visible("#next-command")
 
         assert shell.document("recover", "--yes")["keys"] == 1
