@@ -109,12 +109,12 @@ def snapshot_lost(index: int) -> str:
 
 
 def log_deleted(paths: Sequence[str], advice: str) -> str:
-    """Return the alarm for a running node whose log lacks these files."""
+    """Return the alarm for a running node that has lost these files of its log or identity."""
     more = f" (the first of {len(paths)} files)" if len(paths) > 1 else ""
     return _alarm(
         Alarm.LOG_DELETED,
-        f"{paths[0]} is missing{more}, so the node may be unable to start again. While it runs, "
-        f"save the data with `{PROGRAM} snapshot save FILE`. {advice}",
+        f"{paths[0]} is missing or truncated{more}, so the node may be unable to start again. "
+        f"While it runs, save the data with `{PROGRAM} snapshot save FILE`. {advice}",
     )
 
 

@@ -1,5 +1,7 @@
 """What users can do about a directory that a node can't use."""
 
+import os
+from contextlib import suppress
 from typing import Final
 
 from ..common.program import PROGRAM
@@ -16,6 +18,17 @@ class OtherFormat(WrongDirectory):
 def is_damage(error: Exception) -> bool:
     """Return whether an error says that a node's data is damaged, incomplete or not its own."""
     return isinstance(error, CorruptRecord | WrongDirectory) and not isinstance(error, OtherFormat)
+
+
+def with_absolute_paths(message: str, directory: str) -> str:
+    """Complete the paths in a message, because its reader has another working directory.
+
+    A local node opens its directory by a relative path, so that the cluster's folder can be moved.
+    """
+    if directory.startswith("../"):
+        with suppress(FileNotFoundError):  # The working directory was deleted.
+            return message.replace(directory, os.path.abspath(directory))  # noqa: PTH100
+    return message
 
 
 def how_to_replace(directory: str, node: str = "") -> str:

@@ -15,8 +15,8 @@ from typing import NamedTuple
 from ...alarms import log_deleted
 from ...errors import CorruptRecord, RaftCacheError
 from ...raft.types import Index
-from ...storage.advice import how_to_begin_again, how_to_replace
-from ...storage.files import existing_names
+from ...storage.advice import how_to_begin_again, how_to_replace, with_absolute_paths
+from ...storage.files import file_size, join
 from ...storage.identity import IDENTITY_NAME
 from ...storage.snapshot_file import StoredSnapshot, explained
 from ..context import NodeContext
@@ -30,7 +30,7 @@ FILE_CHECK_MS = 2_000
 class _Listing(NamedTuple):
     """What the directory lacks and has."""
 
-    missing_segments: list[str]
+    lost_files: list[str]
     snapshot_sizes: dict[Index, int] | None
     """None: the directory was emptied. It must stay empty, so that the node can join again."""
 
@@ -53,7 +53,7 @@ class FileRepair:
         self._verifying: dict[Index, list[Callable[[], None]]] = {}
         """For each snapshot that is being verified, the calls that wait for the result."""
         self._has_lost_snapshot = False
-        self._missing_segments: list[str] = []
+        self._lost_files: list[str] = []
         self._is_listing = False
         self._listed_ms = 0
 
@@ -63,8 +63,8 @@ class FileRepair:
         return bool(self._verifying)
 
     def alarms(self) -> list[str]:
-        """Return an alarm if a part of the log was missing at the last check."""
-        if not self._missing_segments:
+        """Return an alarm if the identity or a part of the log was missing at the last check."""
+        if not self._lost_files:
             return []
         node = self._node
         directory = self._opened.directory
@@ -72,7 +72,7 @@ class FileRepair:
             advice = f"Then stop the cluster, and {how_to_begin_again(directory)}"
         else:
             advice = f"Then stop the node. {how_to_replace(directory, node.info.node_id)}"
-        return [log_deleted(self._missing_segments, advice)]
+        return [with_absolute_paths(log_deleted(self._lost_files, advice), directory)]
 
     def verify(self, index: Index, then: Callable[[], None] = lambda: None) -> None:
         """Read the snapshot that ends with this entry, and begin its repair if it needs one."""
@@ -83,7 +83,7 @@ class FileRepair:
         self._verifying[index].append(then)
 
     def check_if_due(self) -> None:
-        """Look for deleted files and a truncated snapshot, without reading any file."""
+        """Look for deleted and truncated files, without reading any file."""
         node = self._node
         is_due = node.now_ms >= max(node.started_ms, self._listed_ms) + FILE_CHECK_MS
         if is_due and not self._is_listing and self._opened.wal is not None:
@@ -118,15 +118,17 @@ class FileRepair:
         opened = self._opened
         assert opened.wal is not None, "a node without a disk has nothing to check"
         with explained("read", opened.directory):
-            missing = opened.wal.missing_segments()
-            is_emptied = IDENTITY_NAME not in existing_names(opened.files, opened.directory)
-        return _Listing(missing, None if is_emptied else opened.catalog.sizes())
+            lost = opened.wal.lost_segments()
+            identity = join(opened.directory, IDENTITY_NAME)
+            if not file_size(opened.files, identity):
+                return _Listing([*lost, identity], None)
+        return _Listing(lost, opened.catalog.sizes())
 
     def _on_listed(self, listing: _Listing | RaftCacheError) -> None:
         self._is_listing = False
         if isinstance(listing, RaftCacheError):
             return  # For example, no file descriptor was free. The next check may succeed.
-        self._missing_segments, sizes = listing
+        self._lost_files, sizes = listing
         snapshots = self._snapshots
         if sizes is None:
             return

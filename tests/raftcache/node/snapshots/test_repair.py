@@ -154,15 +154,26 @@ def test_no_snapshot_is_written_into_a_directory_that_was_emptied():
     assert host.files() == []
 
 
+def test_a_deleted_identity_raises_an_alarm():
+    cluster, name, disk, _ = with_snapshot()
+    path = f"{cluster.hosts[name].directory}/identity"
+    disk.remove(path)
+
+    [alarm] = check_files(cluster, name)
+
+    assert alarm.startswith(f"log_deleted: {path} is missing")
+
+
+@pytest.mark.parametrize("damage", ["delete", "truncate"])
 @pytest.mark.parametrize("place", [0, 1, -1], ids=["oldest", "middle", "open"])
-def test_a_deleted_log_file_raises_an_alarm_until_the_node_would_have_freed_it(place):
+def test_a_lost_log_file_raises_an_alarm_until_the_node_would_have_freed_it(place, damage):
     cluster, name, _ = ready(profile=replace(ALONE, snapshot_log_bytes=10**6))
     fill(cluster, name, 40)
     host = cluster.hosts[name]
     segments = list(filter(segment_number, host.files()))
     assert len(segments) >= 3
     path = f"{host.directory}/{segments[place]}"
-    host.disk.remove(path)
+    DAMAGE[damage](host.disk, path)
 
     [alarm] = check_files(cluster, name)
     assert alarm.startswith(f"log_deleted: {path} is missing")
