@@ -46,7 +46,7 @@ class Candidates(msgspec.Struct, frozen=True):
     silent: frozenset[str] = frozenset()
     """Nodes with a process that have not answered. Any of them may be the leader."""
     may_elect: bool = True
-    """Whether a majority of the voters runs, so that there can be a new leader at any time."""
+    """Whether there can be a new leader at any time."""
 
 
 def resolve(
@@ -77,7 +77,7 @@ def depending_on_leader(texts: Iterable[str]) -> set[str]:
 def lacks_leader(texts: Iterable[str], candidates: Candidates) -> bool:
     """Return whether selectors depend on a leader that is unknown.
 
-    If too few nodes run for an election, and each says that it does not lead, all are followers.
+    If no leader can be elected, and each node says that it does not lead, all are followers.
     """
     if candidates.leader is not None:
         return False

@@ -226,7 +226,7 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
             old_leader=state.old_leader,
             learners=frozenset(node.name for node in self.nodes if not node.voter),
             silent=frozenset(up).difference(self.statuses),
-            may_elect=sum(self.node(name).voter for name in self.running) >= self.quorum,
+            may_elect=self.diagnose().missing_majority() is None,
         )
 
 

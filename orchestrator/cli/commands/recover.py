@@ -1,7 +1,5 @@
 """`recover`: rebuilds a cluster whose majority is damaged."""
 
-from typing import Any
-
 from raftcache.common.names import join_names
 from raftcache.common.program import PROGRAM
 from raftcache.storage.salvage import Findings, Salvage
@@ -23,33 +21,32 @@ def run_recover(call: CommandCall) -> None:
     this data to a new cluster with the same addresses, and starts it. As after `snapshot restore`,
     all sessions have ended. The old folders are kept. After an interruption, repeat the command.
 
-    It refuses with exit code 64 if `start` or `replace` can repair the cluster. With --json,
-    `writes_may_be_missing` is null if the command has continued an interrupted recovery.
+    It refuses with exit code 64 if `start` or `replace` can repair the cluster.
 
     Examples:
         bin/cluster recover
         bin/cluster recover --yes --json   # for a script
     """
     console = call.console
-    fields: dict[str, Any] = {"writes_may_be_missing": None, "index": None, "folders": None}
 
     def confirm(found: Salvage) -> None:
         _print_findings(console, found)
-        fields.update(_as_json(found))
         if not call.options.yes and (console.as_json or not agrees("Rebuild the cluster?")):
             raise CheckFailed(
                 f"nothing was done; {_loss(found)}" if console.as_json else "nothing was done",
                 hint=f"{PROGRAM} recover --yes   does not ask",
             )
 
-    kept, started = recover_cluster(call.paths, confirm, console.note)
+    kept, findings, started = recover_cluster(call.paths, confirm, console.note)
     view = started.view
     keys = key_count(view) or 0
     console.say(
         f"recovered {counted(keys, 'key')}: {view.leader} leads {counted(len(view.nodes), 'node')}"
     )
+    if findings["writes_may_be_missing"]:
+        console.say(console.paint("  acknowledged writes may be missing", "yellow"))
     console.say(f"  the old folders are kept in {from_here(kept)}")
-    console.document(**fields, keys=keys, kept=str(kept), view=view_as_json(view))
+    console.document(**findings, keys=keys, kept=str(kept), view=view_as_json(view))
 
 
 def _print_findings(console: Console, found: Salvage) -> None:
@@ -59,10 +56,11 @@ def _print_findings(console: Console, found: Salvage) -> None:
     ]
     console.table(["node", "sound snapshot", "log"], rows, "lll")
     sources = [f"the snapshot of {found.snapshot_node}"] if found.snapshot_node else []
-    sources += [f"the log of {name}" for name in found.log.nodes]
+    if nodes := found.log.nodes:
+        sources.append(f"the {'log' if len(nodes) == 1 else 'logs'} of {join_names(nodes)}")
     console.say()
     console.say_wrapped(
-        f"the data up to entry {found.log.end.last_index:,} is in {join_names(sources)}"
+        f"the data up to entry {found.log.end.last_index:,} is in {', and '.join(sources)}"
     )
     console.say_wrapped(console.paint(_loss(found), "green" if found.is_complete else "yellow"))
     console.say_wrapped("all sessions will end, with their locks and the keys bound to them")
@@ -87,17 +85,3 @@ def _loss(found: Salvage) -> str:
     else:
         why = "the damaged or lost logs may have had later entries"
     return f"acknowledged writes may be missing: {why}"
-
-
-def _as_json(found: Salvage) -> dict[str, Any]:
-    folders = [
-        {
-            "node": name,
-            "snapshot_index": own.snapshot_index,
-            "last_index": None if own.end is None else own.end.last_index,
-            "damaged": own.is_damaged,
-        }
-        for name, own in found.findings.items()
-    ]
-    index = found.log.end.last_index
-    return {"writes_may_be_missing": not found.is_complete, "index": index, "folders": folders}

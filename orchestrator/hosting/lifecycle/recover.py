@@ -8,7 +8,9 @@ is unchanged. From then on, `up` refuses to start, and another `recover` continu
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
+
+import msgspec
 
 from raftcache.alarms import snapshot_lost
 from raftcache.common.incidents import DIVERGED_DATA, ends_with_damage
@@ -24,7 +26,7 @@ from raftcache.storage.salvage import Directory, Salvage, salvage
 from ...admin.observe.view import ClusterView, NodeView
 from ...admin.snapshots import save_backup, saving
 from ...errors import BadConfiguration, CheckFailed, OrchestratorError, UsageError
-from ...files import sync_folder, temporary_folder
+from ...files import format_json, replace_file, sync_folder, temporary_folder
 from ...progress import ProgressNotes, polling
 from ..access import observe_once
 from ..config.cluster_file import read_spec
@@ -44,6 +46,8 @@ from .volatile_data import MEMORY, require_same_durability
 SILENCE_SECONDS = 10.0
 """How long a node that starts may take to answer, or to refuse its data."""
 _POLL_SECONDS = 0.1
+_FINDINGS_FILE = "findings.json"
+_REPEAT = f"{PROGRAM} recover   continues, once the cause is corrected"
 
 Notify = Callable[[str], None]
 
@@ -53,6 +57,8 @@ class Rebuilt(NamedTuple):
 
     kept: Path
     """The folder with the old folders of the nodes."""
+    findings: dict[str, Any]
+    """What the old folders had, also if an interrupted command has read them."""
     started: StartResult
 
 
@@ -80,8 +86,9 @@ def recover_cluster(paths: Paths, confirm: Callable[[Salvage], None], notify: No
         if paths.recovery_snapshot.exists():
             _restore(paths, state, spec, notify)
         kept = max(paths.recovered_snapshots()).parent
+        findings = msgspec.json.decode((kept / _FINDINGS_FILE).read_bytes())
     try:
-        return Rebuilt(kept, start_cluster(paths, slow=state.slow, notify=notify))
+        return Rebuilt(kept, findings, start_cluster(paths, slow=state.slow, notify=notify))
     except OrchestratorError as error:
         end_recovery(paths)
         error.message = f"the cluster was rebuilt, but `up` has failed: {error.message}"
@@ -193,13 +200,39 @@ def _save_data(paths: Paths, state: ClusterState, found: Salvage, notes: Progres
         raise BadConfiguration(
             f"nothing was recovered, because the cluster has not ended: {'; '.join(leftovers)}"
         )
+    try:
+        _write_snapshot(paths, state, found, notes)
+    except OrchestratorError as error:
+        error.hint = f"the cluster is stopped, and its data is unchanged\n{_REPEAT}"
+        raise
+
+
+def _write_snapshot(
+    paths: Paths, state: ClusterState, found: Salvage, notes: ProgressNotes
+) -> None:
+    work = paths.recovery_snapshot.parent
     with saving():
         machine = replay(found.snapshot, found.log.entries, notes)
         data = ClusterData("", machine, found.configuration, found.log.end.term)
-        paths.recovery_snapshot.parent.mkdir(mode=0o700, exist_ok=True)
+        work.mkdir(mode=0o700, exist_ok=True)
         sync_folder(paths.nodes)
+        replace_file(work / _FINDINGS_FILE, format_json(_summarize(found)))
         stream = snapshot_stream(data, state.cluster_id, notes)
         save_backup(stream, paths.recovery_snapshot, notes, force=False)
+
+
+def _summarize(found: Salvage) -> dict[str, Any]:
+    folders = [
+        {
+            "node": name,
+            "snapshot_index": own.snapshot_index,
+            "last_index": None if own.end is None else own.end.last_index,
+            "damaged": own.is_damaged,
+        }
+        for name, own in found.findings.items()
+    ]
+    index = found.log.end.last_index
+    return {"writes_may_be_missing": not found.is_complete, "index": index, "folders": folders}
 
 
 def _restore(paths: Paths, state: ClusterState, spec: Spec, notify: Notify) -> None:
@@ -219,7 +252,7 @@ def _restore(paths: Paths, state: ClusterState, spec: Spec, notify: Notify) -> N
     try:
         bootstrap_nodes(paths, state, spec, seed)
     except BadConfiguration as error:
-        raise BadConfiguration(error.message, hint=f"{PROGRAM} recover   continues") from error
+        raise BadConfiguration(error.message, hint=_REPEAT) from error
     finally:
         seed.free()
     state.bootstrapped = True

@@ -162,6 +162,15 @@ def resolve_interrupted(
         notify(f"`{change.words}` is finished")
 
 
+def _require_no_obstacle(change: MembershipChange, view: ClusterView) -> None:
+    """Raise NoQuorum if it is of no use to wait for a change now."""
+    new_nodes = change.added + [name for name in change.replaced if name in change.cleared]
+    if obstacle := view.obstacle(new_nodes):
+        raise NoQuorum(obstacle.reason, hint=obstacle.remedy)
+    if view.leader is None:
+        raise NoQuorum("there is no leader")
+
+
 def try_resolve_interrupted(
     paths: Paths, notify: Notify, *, seconds: float | None = RESOLVE_SECONDS
 ) -> None:
@@ -178,8 +187,8 @@ def try_resolve_interrupted(
             view = observe_once(paths, state)
             if state.change is None or not view.supervisor_running:
                 return
-            if state.change.step != PLANNED and (view.leader is None or view.obstacle()):
-                raise NoQuorum("there is no leader")
+            if state.change.step != PLANNED:
+                _require_no_obstacle(state.change, view)
             work = LocalExecutor(state, MembershipEffects(paths, state), notify=notify)
             resolve_interrupted(state, work, notify, seconds=seconds)
     except TryAgain as error:

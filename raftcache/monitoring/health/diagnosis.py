@@ -127,6 +127,9 @@ class Diagnosis:
         """Return why there can be no leader, or why some of these nodes can't catch up with it."""
         if missing := self.missing_majority():
             return missing
+        if paused := [name for name in self._in_state("paused") if name in names]:
+            reason = f"{_subject(paused, 'is', 'are')} paused"
+            return Obstacle(reason, [Command("resume", paused)], "")
         if self._claim is not None and (apart := self.cut_off(names)):
             return Obstacle(
                 f"{_subject(apart, 'is', 'are')} cut off from the leader {self._claim.id}, "
@@ -288,7 +291,7 @@ class Diagnosis:
             yield _replacement(f"{_subject(names, 'is', 'are')} damaged", names)
         names = [name for name in self.can_vote if self.nodes[name].has_alarm(Alarm.LOG_DELETED)]
         if names and self.voters.spare(self.voters.everyone) > 0:
-            yield _replacement(f"{_subject(names, 'has', 'have')} lost a log file", names)
+            yield _replacement(f"{_subject(names, 'has', 'have')} lost a file", names)
 
     def _lost_entries(self) -> Obstacle:
         assert self._claim is not None, "only a leader notices lost entries"

@@ -143,3 +143,16 @@ def test_a_former_leader_is_not_selected_while_its_successor_is_silent():
     for word in ("leader", "followers"):
         with pytest.raises(NoQuorum, match="no answer from n2"):
             view.select(new_state(Spec(), 3, 7400), [word])
+
+
+def test_no_selector_waits_for_an_election_among_nodes_that_cannot_vote():
+    empty = {"role": "joining", "cluster_id": "c"}
+    nodes = [
+        node("n1", status={"role": "follower"}),
+        node("n2", status=empty),
+        node("n3", status=empty),
+    ]
+
+    view = view_of(*nodes, leader=None)
+
+    assert view.select(new_state(Spec(), 3, 7400), ["followers"]) == ["n1", "n2", "n3"]

@@ -17,6 +17,7 @@ from orchestrator.hosting.access import LocalAccess, observe
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.lifecycle import new_cluster, recover
 from raftcache.client import Client
+from raftcache.errors import StorageError
 from raftcache.storage.wal_format import SECTOR_BYTES
 from tests.support.damaged_folders import flipped
 from tests.support.shell import cluster_in
@@ -137,6 +138,7 @@ def test_a_damaged_node_is_replaced_once_the_others_run(operator):
 
     for *command, code in (("recover", 64), ("start", "n1", 78), ("replace", "n1", 69)):
         assert operator.advice(*command, code=code) == "bin/cluster start n2"
+    assert f" {operator.paths.data('n1')}/wal-0" in operator.shell("logs", "n1")[1]
     operator.follow("start n2")
     for *command, code in (("recover", 64), ("up", 78), ("replace", "n2", 69)):
         assert operator.advice(*command, code=code) == "bin/cluster replace n1"
@@ -149,6 +151,8 @@ def test_running_nodes_whose_logs_were_deleted_are_replaced(operator):
     for file in operator.paths.nodes.glob("n[12]/wal-0*"):
         file.unlink()
 
+    alarm = f"log_deleted: {operator.paths.data('n1')}/wal-0"
+    wait_until(lambda: alarm in operator.shell("status")[1], "the alarm names the file")
     operator.follow("replace n1,n2")
 
     operator.assert_repaired()
@@ -233,7 +237,10 @@ def test_a_recovery_is_repeated_after_an_interruption_at_each_step(operator, mon
             assert operator.advice("status", code=69) == "bin/cluster recover"
             operator.shell.document("down")
 
-    assert contents(Path(operator.shell.document("recover", "--yes")["kept"])) == before
+    result = operator.shell.document("recover", "--yes")
+    assert contents(Path(result["kept"])) == before
+    assert result["writes_may_be_missing"] is True
+    assert [folder["damaged"] for folder in result["folders"]] == [True, True, False]
     operator.assert_repaired()
     assert operator.shell("recover", "--yes")[0] == 64
 
@@ -305,6 +312,37 @@ def test_a_node_that_keeps_crashing_is_not_called_silent(operator):
     assert health.node("n1").word == "crashing"
     assert health.advice[0] == "n1 keeps crashing:  bin/cluster logs n1"
     assert health.node("n2").word in {"silent", "starting"}
+    operator.assert_repaired()
+
+
+def test_no_other_command_waits_for_a_new_member_that_is_cut_off_or_paused(operator):
+    shell = operator.shell
+    shell.document("isolate", "n1")
+    shell.document("replace", "n1", "--timeout", "100ms", code=75)
+    wait_until(lambda: "n1" in operator.cluster.status().statuses, "n1 answers")
+
+    assert "not finished: n1 is cut off" in shell("status")[2]
+    assert "not finished: n1 is cut off" in shell("up")[2]
+    operator.cluster.pause("n1")
+    shell.document("heal")
+    assert "not finished: n1 is paused" in shell("status")[2]
+    operator.follow("resume n1")
+
+    operator.assert_repaired()
+
+
+def test_a_recovery_on_a_full_disk_says_how_to_continue(operator, monkeypatch):
+    def fail(*_):
+        raise StorageError("No space left on device")
+
+    operator.cluster.kill("n1,n2")
+    operator.damage("n[12]/wal-0*")
+    with monkeypatch.context() as patch:
+        patch.setattr("orchestrator.admin.snapshots.write_backup", fail)
+        code, _, err = operator.shell("recover", "--yes")
+
+    assert (code, "the cluster is stopped" in err, "bin/cluster recover" in err) == (1, True, True)
+    operator.shell.document("recover", "--yes")
     operator.assert_repaired()
 
 
