@@ -109,6 +109,7 @@ PHRASES = {
     "and a channel {}": [limits.CHANNEL_BYTES_MAX],
     "until the commit, for at most {} s": [protocol.HOLD_MS_MAX / 1_000],
     "after {} commands or {} keys": [budget.SMALL_CALLS, budget.SMALL_KEYS],
+    "up to {} commands that run like scripts": [limits.COMPUTED_PER_COMMIT_MAX],
     "Up to {} scripts share": [limits.SCRIPTS_PER_COMMIT_MAX],
     "{} lines per run": [limits.SCRIPT_LOG_LINES_MAX],
     "{} Lua processes of its own, and {} more": [limits.LUA_PROCESSES_MAX] * 2,

@@ -80,6 +80,8 @@ SCRIPT_LOG_LINES_MAX: Final = 10
 """The lines that one run of a script can log."""
 SCRIPTS_PER_COMMIT_MAX: Final = 64
 """How many scripts share a commit."""
+COMPUTED_PER_COMMIT_MAX: Final = 250
+"""How many commands of one pipeline share a commit if they run like scripts, but without Lua."""
 LUA_PROCESSES_MAX: Final = 8
 """The maximum number of Lua processes per role. Read-only scripts have a second such pool."""
 

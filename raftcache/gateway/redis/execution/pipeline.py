@@ -7,7 +7,7 @@ plain commands between them.
 
 import logging
 from collections import deque
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Iterable
 from itertools import chain, islice
 from operator import attrgetter, itemgetter, methodcaller
 from typing import Any, Final, Protocol
@@ -25,7 +25,7 @@ from ..cluster.deadline import Callers, Deadline
 from ..commands.effects import is_truncated, needs_large_transaction
 from ..commands.error_replies import reply_of
 from ..commands.plans import Plan
-from ..limits import SCRIPTS_PER_COMMIT_MAX
+from ..limits import COMPUTED_PER_COMMIT_MAX, SCRIPTS_PER_COMMIT_MAX
 from ..resp.replies import QUEUED, Reply, ReplyError
 from ..scripts.commands import ScriptCommand, can_join_script
 from . import mixed
@@ -91,7 +91,7 @@ class Pipeline:
         self._meter = client.meter
         self._backend = client.gateway.backend
         self._scripts = client.gateway.scripts
-        self._shared_max = SCRIPTS_PER_COMMIT_MAX
+        self._shared_max = COMPUTED_PER_COMMIT_MAX
         """How many commands may try to share the commit of a script."""
         self._owner = owner
         self._sent: list[Plan] = []
@@ -258,19 +258,10 @@ class Pipeline:
 
         The last reply is returned. The earlier replies are passed directly to the connection.
         """
-        others: list[Plan | ScriptCommand] = []
-        for step in islice(self.steps, 1, self._shared_max):
-            if not (
-                isinstance(step, ScriptCommand) or (type(step) is Plan and can_join_script(step))
-            ):
-                break
-            others.append(step)
-        # Trailing plain commands run outside the script's commit, where they cannot conflict.
-        while others and isinstance(others[-1], Plan):
-            others.pop()
+        others = _sharing_commit(islice(self.steps, self._shared_max))[1:]
         *replies, last = await self._scripts.run_some(first, others, self._client.deadline)
         shared = self._shared_max if len(replies) == len(others) else len(replies) + 1
-        self._shared_max = min(SCRIPTS_PER_COMMIT_MAX, 2 * shared)
+        self._shared_max = min(COMPUTED_PER_COMMIT_MAX, 2 * shared)
         self._passed_on = replies
         self._pass_on(replies)
         return last
@@ -328,6 +319,24 @@ class Pipeline:
     def _resume(self) -> None:
         self.is_waiting = False
         self._owner.advance()
+
+
+def _sharing_commit(steps: Iterable[Work]) -> list[Plan | ScriptCommand]:
+    """Return the leading steps that can share a commit. The first step runs in a Lua process."""
+    sharing: list[Plan | ScriptCommand] = []
+    has_script = False
+    for step in steps:
+        if isinstance(step, ScriptCommand):
+            has_script = has_script or step.row.compute is None
+        elif type(step) is not Plan or not can_join_script(step):
+            break
+        if has_script and len(sharing) >= SCRIPTS_PER_COMMIT_MAX:
+            break
+        sharing.append(step)
+    # Trailing plain commands run outside the script's commit, where they cannot conflict.
+    while isinstance(sharing[-1], Plan):
+        sharing.pop()
+    return sharing
 
 
 def _can_join(operations: list[Fields], lane: Lane) -> bool:

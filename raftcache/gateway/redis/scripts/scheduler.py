@@ -178,7 +178,7 @@ class Scheduler:
             while group := batch.next_group():
                 attempt = await self._attempt(batch, group)
                 if attempt is _Attempt.COMMITTED:
-                    batch.group_max = SCRIPTS_PER_COMMIT_MAX
+                    batch.group_max = None
                 elif attempt is _Attempt.ABANDONED:
                     batch.group_max = len(group)
                 elif group[0].conflicts > 1:  # A smaller group is more likely to succeed.

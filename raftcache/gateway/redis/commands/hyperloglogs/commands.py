@@ -26,7 +26,7 @@ def pfadd(execute: Execute, database: Database, arguments: Arguments) -> Reply:
     has_changed = counter.add(_with_time_checks(execute, arguments[2:]))
     if before is not None and not has_changed:
         return 0
-    execute(_write_changes(database, arguments[1], before, counter.encode()))
+    execute(_write_changes(database, arguments[1], before, counter))
     return 1
 
 
@@ -67,16 +67,15 @@ def _write(database: Database, name: bytes, value: bytes) -> Plan:
     return set_(database, [b"SET", name, value, b"KEEPTTL"])
 
 
-def _write_changes(database: Database, name: bytes, before: bytes | None, after: bytes) -> Plan:
+def _write_changes(
+    database: Database, name: bytes, before: bytes | None, counter: HyperLogLog
+) -> Plan:
     """Return a plan that sends only the changed bytes, such as one register of a dense value."""
-    if before is None or len(after) < len(before):
+    after = counter.encode()
+    if before is None or (changed := counter.changed_bytes(before, after)) is None:
         return _write(database, name, after)
     database.checked(after)
-    changed_bits = int.from_bytes(before) ^ int.from_bytes(after[: len(before)])
-    difference = changed_bits.to_bytes(len(before)).ljust(len(after), b"\xff")
-    start = len(after) - len(difference.lstrip(b"\0"))
-    stop = len(difference.rstrip(b"\0"))
-    return setrange(database, [b"SETRANGE", name, b"%d" % start, after[start:stop]])
+    return setrange(database, [b"SETRANGE", name, b"%d" % changed.start, after[changed]])
 
 
 ROWS: Final = (

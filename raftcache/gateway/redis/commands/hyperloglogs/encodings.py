@@ -11,6 +11,7 @@ The sparse encoding is a sequence of runs. It stores each rank ``r`` and length 
 import base64
 import re
 import string
+from array import array
 from bisect import bisect_left, bisect_right
 from itertools import accumulate
 from operator import mul
@@ -19,7 +20,9 @@ from typing import Final, Self
 from ...resp.replies import ReplyError
 from .registers import REGISTER_COUNT
 
-DENSE_BYTES: Final = REGISTER_COUNT * 6 // 8
+_REGISTER_BITS: Final = 6
+_REGISTER_MASK: Final = (1 << _REGISTER_BITS) - 1
+DENSE_BYTES: Final = REGISTER_COUNT * _REGISTER_BITS // 8
 _SPARSE_BYTES_MAX: Final = 2_984
 """With the header, this is the default of Redis' ``hll-sparse-max-bytes``."""
 _DAMAGED: Final = "INVALIDOBJ Corrupted HLL object detected"
@@ -35,39 +38,53 @@ _SHORT_ZEROS_MAX: Final = 64
 _EQUAL_RANKS_MAX: Final = 4
 _JOINING_STEPS: Final = 5
 """Redis joins runs only this close to a change. Doing the same gives the same bytes."""
-_LONG_ZEROS: Final = re.compile(rb"[\x40-\x7f].?", re.DOTALL)
+_LONG_ZEROS: Final = re.compile(rb"[\x40-\x7f].", re.DOTALL)
 _RANKS: Final = bytes((byte >> 2 & 0x1F) + 1 if byte & 0x80 else 0 for byte in range(256))
 _LENGTHS: Final = bytes((byte & (0x03 if byte & 0x80 else 0x3F)) + 1 for byte in range(256))
 """``_RANKS`` and ``_LENGTHS`` decode a run of one byte."""
 _SINGLE_REGISTERS: Final = [bytes([rank]) for rank in _RANKS]
 
+_RECENT_MAX: Final = 256
+_RECENT_ENDS: Final[dict[bytes, "array[int]"]] = {}
+"""The ends of the runs in the last encoded sparse values, so that the next ``PFADD`` has them."""
+
 
 class Dense:
     """Registers in the dense encoding. Base64 converts between six and eight bits quickly."""
 
-    def __init__(self, registers: bytes) -> None:
-        self._registers = bytearray(registers)
+    def __init__(self, data: bytes) -> None:
+        self._data = bytearray(data + b"\0")
+        """With the extra byte, each register lies within two bytes."""
+        self.changed = slice(DENSE_BYTES, 0)
+        """The bytes that may have changed."""
 
     @classmethod
-    def decode(cls, data: bytes) -> Self:
-        """Read ``DENSE_BYTES`` bytes."""
-        return cls(base64.b64encode(data[::-1]).translate(_DIGITS_TO_RANKS)[::-1])
+    def from_registers(cls, registers: bytes) -> Self:
+        """Pack registers that have one byte each."""
+        return cls(base64.b64decode(registers[::-1].translate(_RANKS_TO_DIGITS))[::-1])
 
     def encode(self) -> bytes:
         """Return the bytes that follow the header."""
-        return base64.b64decode(self._registers[::-1].translate(_RANKS_TO_DIGITS))[::-1]
+        return bytes(self._data[:DENSE_BYTES])
 
     def registers(self) -> bytes:
         """Return one byte for each register."""
-        return bytes(self._registers)
+        return base64.b64encode(self.encode()[::-1]).translate(_DIGITS_TO_RANKS)[::-1]
 
     def rank_at(self, index: int) -> int:
         """Return the rank in a register."""
-        return self._registers[index]
+        offset, shift = divmod(index * _REGISTER_BITS, 8)
+        return (self._data[offset] | self._data[offset + 1] << 8) >> shift & _REGISTER_MASK
 
     def put(self, index: int, rank: int) -> Self:
         """Change a register, and return the encoding to continue with."""
-        self._registers[index] = rank
+        offset, shift = divmod(index * _REGISTER_BITS, 8)
+        flipped_bits = (rank ^ self.rank_at(index)) << shift
+        self._data[offset] ^= flipped_bits & 0xFF
+        self._data[offset + 1] ^= flipped_bits >> 8
+        start = offset + (0 if flipped_bits & 0xFF else 1)
+        stop = offset + (2 if flipped_bits >> 8 else 1)
+        self.changed = slice(min(self.changed.start, start), max(self.changed.stop, stop))
         return self
 
 
@@ -76,8 +93,10 @@ class Sparse:
 
     def __init__(self, data: bytes) -> None:
         self._data = bytearray(data)
-        self._ends = [*accumulate(_run_lengths(data))]
+        self._ends = _RECENT_ENDS[data][:] if data in _RECENT_ENDS else _ends_of(data, 0)
         """For each byte, the index of the first register after its run."""
+        self.changed = slice(len(data), 0)
+        """The bytes that may have changed."""
 
     @classmethod
     def empty(cls) -> Self:
@@ -86,13 +105,18 @@ class Sparse:
 
     def encode(self) -> bytes:
         """Return the bytes that follow the header."""
-        return bytes(self._data)
+        data = bytes(self._data)
+        if len(data) <= _SPARSE_BYTES_MAX:
+            _RECENT_ENDS[data] = self._ends[:]
+            if len(_RECENT_ENDS) > _RECENT_MAX:
+                del _RECENT_ENDS[next(iter(_RECENT_ENDS))]
+        return data
 
     def registers(self) -> bytes:
         """Return one byte for each register."""
-        if self._ends[-1:] != [REGISTER_COUNT]:
+        if not self._ends or self._ends[-1] != REGISTER_COUNT:
             raise ReplyError(_DAMAGED)
-        data = self.encode()
+        data = bytes(self._data)
         return b"".join(map(mul, map(_SINGLE_REGISTERS.__getitem__, data), _run_lengths(data)))
 
     def rank_at(self, index: int) -> int:
@@ -103,7 +127,7 @@ class Sparse:
         """Change a register, and return the encoding to continue with."""
         if rank <= _SPARSE_RANK_MAX and self._split_run(index, rank):
             return self
-        return Dense(self.registers()).put(index, rank)
+        return Dense.from_registers(self.registers()).put(index, rank)
 
     def _offset_of(self, index: int) -> int:
         """Return the offset of the run that contains a register."""
@@ -147,7 +171,10 @@ class Sparse:
     def _replace(self, start: int, stop: int, runs: bytes) -> None:
         first = self._first_index(start)
         self._data[start:stop] = runs
-        self._ends[start:stop] = [first + end for end in accumulate(_run_lengths(runs))]
+        self._ends[start:stop] = _ends_of(runs, first)
+        if len(runs) != stop - start:  # All later runs have moved.
+            stop = len(self._data)
+        self.changed = slice(min(self.changed.start, start), max(self.changed.stop, stop))
 
 
 def _run(rank: int, length: int) -> bytes:
@@ -160,11 +187,18 @@ def _run(rank: int, length: int) -> bytes:
     return (0x4000 | (length - 1)).to_bytes(2)
 
 
+def _ends_of(runs: bytes, first_index: int) -> "array[int]":
+    return array("I", list(accumulate(_run_lengths(runs), initial=first_index)))[1:]
+
+
 def _run_lengths(data: bytes) -> list[int]:
     """Return for each byte the length of the run that begins there, or else 0."""
     data = data[: 2 * (REGISTER_COUNT + 1)]  # This is enough to see that a value is too long.
-    lengths = [*data.translate(_LENGTHS)]
+    data += b"\0"  # A damaged value may end in the middle of a run.
+    lengths = list(data.translate(_LENGTHS))
     for run in _LONG_ZEROS.finditer(data):
-        length = (int.from_bytes(run[0].ljust(2, b"\0")) & 0x3FFF) + 1
-        lengths[run.start() : run.end()] = (length, 0)[: len(run[0])]
+        start = run.start()
+        lengths[start] = ((data[start] & 0x3F) << 8 | data[start + 1]) + 1
+        lengths[start + 1] = 0
+    lengths.pop()
     return lengths

@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Iterable
+from functools import lru_cache
 from itertools import compress
 from typing import Final
 
@@ -36,7 +37,7 @@ class HyperLogLog:
         if encoding == _SPARSE:
             self._body = Sparse(data)
         elif encoding == _DENSE and len(data) == DENSE_BYTES:
-            self._body = Dense.decode(data)
+            self._body = Dense(data)
         else:
             raise ReplyError(_OTHER_STRING)
 
@@ -51,13 +52,20 @@ class HyperLogLog:
         header = _HEADER.pack(_MAGIC, encoding, self._unused, self._cached_count | _OUTDATED)
         return header + self._body.encode()
 
+    def changed_bytes(self, before: bytes, after: bytes) -> slice | None:
+        """Return the part of the string that :meth:`add` has changed, or None for all of it."""
+        if len(after) < len(before) or after[: _HEADER.size] != before[: _HEADER.size]:
+            return None
+        changed = self._body.changed
+        return slice(_HEADER.size + changed.start, _HEADER.size + changed.stop)
+
     def registers(self) -> bytes:
         """Return one byte for each register."""
         return self._body.registers()
 
     def count(self) -> int:
         """Return the estimated number of distinct elements."""
-        return estimate(self.registers()) if self._cached_count & _OUTDATED else self._cached_count
+        return _estimate_of(self.encode()) if self._cached_count & _OUTDATED else self._cached_count
 
     def add(self, elements: Iterable[bytes]) -> bool:
         """Add elements, and return whether a register has changed."""
@@ -71,7 +79,7 @@ class HyperLogLog:
             is_dense = is_dense or source.is_dense
         self._cached_count |= _OUTDATED
         if is_dense:
-            self._body = Dense(registers)
+            self._body = Dense.from_registers(registers)
         else:
             self._raise_registers(compress(enumerate(registers), registers))
 
@@ -83,3 +91,9 @@ class HyperLogLog:
                 self._cached_count |= _OUTDATED
                 has_changed = True
         return has_changed
+
+
+@lru_cache(maxsize=128)
+def _estimate_of(value: bytes) -> int:
+    """Count a value. Redis caches the count in the value itself, which would take a commit here."""
+    return estimate(HyperLogLog(value).registers())

@@ -7,6 +7,8 @@ import pytest
 import redis
 from msgspec.structs import force_setattr
 
+from raftcache.gateway.redis.limits import COMPUTED_PER_COMMIT_MAX, SCRIPTS_PER_COMMIT_MAX
+from raftcache.gateway.redis.scripts import group_runs
 from tests.support.effort import scaled
 from tests.support.redis_cluster import OK, Cluster, operations_in, run
 from tests.support.redis_gateway import RedisGateway, Wire
@@ -155,6 +157,35 @@ def test_a_commit_has_the_changed_register_or_the_final_value(cluster, count, si
     [commit] = cluster.writes
     assert [len(write["value"]) for write in operations_in(commit)] == [size]
     assert run(cluster.wire, "TTL k; PFCOUNT k") == [b":100\r\n", b":%d\r\n" % count]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("size", [1, 7])
+def test_pipelined_additions_to_copies_of_a_value_give_the_bytes_of_redis(compare, size):
+    for first in range(0, 2_100, 300):
+        commands = [["COPY", "a", "b", "REPLACE"]]
+        for start in range(first, first + 300, size):
+            numbers = range(start, start + size)
+            commands += (["PFADD", key, *(f"{key}{n}" for n in numbers)] for key in "ab")
+        replies = compare(*commands, ["GET", "a"], ["GET", "b"])
+
+    assert DENSE in replies[-1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("first", "limit"),
+    [(["PFADD", "k"], COMPUTED_PER_COMMIT_MAX), (["EVAL", "return 1", 0], SCRIPTS_PER_COMMIT_MAX)],
+)
+def test_more_additions_share_a_commit_if_no_script_joins_them(cluster, monkeypatch, first, limit):
+    monkeypatch.setattr(group_runs, "GROUP_SECONDS", 1_000)
+    commit_counts = []
+    for count in (limit, limit + 1):
+        cluster.reset()
+        cluster.wire.ask_all([first, *(["PFADD", n % 50, n] for n in range(count - 1))])
+        commit_counts.append(len(cluster.writes))
+
+    assert commit_counts == [1, 2]
 
 
 def test_a_full_cache_refuses_growth_and_still_counts(cluster):
