@@ -5,6 +5,8 @@ and a value. A collection's digest and memory usage are sums over its pages, and
 all nodes. The encoding, the limits and the splitting rule are therefore part of command version 7.
 """
 
+from bisect import bisect_right
+from itertools import accumulate
 from typing import ClassVar, Final, Literal, TypeAlias
 
 import msgspec
@@ -60,6 +62,13 @@ def items_of(data: bytes) -> list[bytes]:
     return data[1:].split(SEPARATOR) if data.startswith(SEPARATOR) else _decode(data)
 
 
+def first_key(data: bytes, width: Width) -> bytes:
+    """Return the field ``first`` for the data of a valid page."""
+    if width == 1:
+        return b""
+    return data[1 : data.index(SEPARATOR, 1)] if data.startswith(SEPARATOR) else _decode(data)[0]
+
+
 def page_from(data: bytes, width: Width) -> Page:
     """Return the page with this data.
 
@@ -111,17 +120,15 @@ def _joined_if_fitting(items: list[bytes]) -> bytes | None:
 def _divided(items: list[bytes], width: Width, *, fill: bool) -> list[list[bytes]]:
     items_max = PAGE_ITEMS_MAX if fill else PAGE_ITEMS_MAX * 2 // 3
     bytes_max = PAGE_BYTES_MAX if fill else PAGE_BYTES_MAX * 2 // 3
+    offsets = list(accumulate(map(len, items), initial=0))[::width]
     parts = []
     start = 0
-    used = 0
-    for position in range(0, len(items), width):
-        needed = len(items[position]) + (len(items[position + 1]) if width > 1 else 0)
-        if position > start and (used + needed > bytes_max or position + width - start > items_max):
-            parts.append(items[start:position])
-            start = position
-            used = 0
-        used += needed
-    return [*parts, items[start:]]
+    while start * width < len(items):
+        fitting = bisect_right(offsets, offsets[start] + bytes_max) - 1
+        stop = max(start + 1, min(fitting, start + items_max // width))
+        parts.append(items[start * width : stop * width])
+        start = stop
+    return parts
 
 
 def _packed(items: list[bytes], joined: bytes, width: Width) -> Page:

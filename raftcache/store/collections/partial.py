@@ -13,7 +13,7 @@ from itertools import accumulate, chain, zip_longest
 from ...common.progress import report_progress
 from .actions import ReadPages, Wanted
 from .outcome import Leaf, Outcome, StreamOutcome
-from .pages import Gap, Page, Width, page_from
+from .pages import Gap, Page, Width, first_key, make_page
 from .tree import Node, first_rank, leaf_at_key, leaf_at_rank, leaves_of
 from .values import NO_REMOVALS, Collection, Removals, from_pages, width_of
 
@@ -52,8 +52,11 @@ def _wanted(
         rank = pages.start
         stop = min(pages.stop, root.count)
         if pages.key is not None and rank < stop:
-            path, _ = leaf_at_key(root, pages.key)
-            rank = min(max(first_rank(path), rank), stop - 1)
+            path, page = leaf_at_key(root, pages.key)
+            if rank <= (start := first_rank(path)) < stop:
+                yield pages.tree, start, page
+                continue
+            rank = min(max(start, rank), stop - 1)
             stop = rank + 1
         while rank < stop:
             _, page, start = leaf_at_rank(root, rank)
@@ -129,7 +132,9 @@ def filled(copy: Collection, outcome: Outcome) -> Collection:
 def _leaves(tree: int, outline: list[Leaf], width: Width) -> list[Page | Gap]:
     starts = accumulate((count for count, _, _ in outline), initial=0)
     return [
-        Gap(count, first, tree, start) if data is None else page_from(data, width)
+        Gap(count, first, tree, start)
+        if data is None
+        else make_page(data, count, first_key(data, width))
         for (count, first, data), start in zip(outline, starts, strict=False)
     ]
 

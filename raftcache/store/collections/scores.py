@@ -13,6 +13,8 @@ _SIGN: Final = 1 << 63
 _ALL_BITS: Final = (1 << 64) - 1
 _SCORE_BYTES: Final = 8
 _NEGATIVE_ZERO: Final = _DOUBLE.pack(-0.0)
+_INVERTED: Final = bytes(byte ^ 0xFF for byte in range(256))
+_WITH_SIGN: Final = [bytes([byte | 0x80]) for byte in range(256)]
 
 pack_score: Final = _DOUBLE.pack
 
@@ -25,13 +27,20 @@ def unpack_score(value: bytes) -> float:
 
 def score_prefix(score: float, *, after: bool = False) -> bytes:
     """Return a score's key prefix in the score tree; with ``after``, the next higher prefix."""
-    bits = int.from_bytes(pack_score(score + 0.0))
-    return ((bits ^ _ALL_BITS if bits & _SIGN else bits | _SIGN) + after).to_bytes(_SCORE_BYTES)
+    prefix = _prefix_of(pack_score(score))
+    return (int.from_bytes(prefix) + 1).to_bytes(_SCORE_BYTES) if after else prefix
+
+
+def _prefix_of(value: bytes) -> bytes:
+    """Invert all bits of a packed score below zero, and set the sign bit of any other score."""
+    if value > _NEGATIVE_ZERO:
+        return value.translate(_INVERTED)
+    return _WITH_SIGN[value[0]] + value[1:]
 
 
 def element_by_score(member: bytes, value: bytes) -> tuple[bytes, bytes]:
     """Convert an element of the member tree to its key and value in the score tree."""
-    return score_prefix(unpack_score(value)) + member, b"-" if value == _NEGATIVE_ZERO else b""
+    return _prefix_of(value) + member, b"-" if value == _NEGATIVE_ZERO else b""
 
 
 def member_in(key: bytes) -> bytes:

@@ -161,7 +161,8 @@ def updated(root: Node | None, keys: Sequence[bytes], decide: Decide) -> Node | 
         next_key = key_after(path)
         end = _end_of_page(keys, position, next_key)
         is_append = next_key is None and (not items or items[-2] < keys[position])
-        if _update_items(items, keys[position:end], decide):
+        change = _append_items if is_append else _update_items
+        if change(items, keys[position:end], decide):
             root = replaced(path, pages_with(items, 2, fill=is_append))
         position = end
         report_progress()
@@ -183,6 +184,15 @@ def _update_items(items: list[bytes], keys: Sequence[bytes], decide: Decide) -> 
             items[position : position + 2 * exists] = () if new is None else (key, new)
             is_changed = True
     return is_changed
+
+
+def _append_items(items: list[bytes], keys: Sequence[bytes], decide: Decide) -> bool:
+    """Like :func:`_update_items`, for keys that follow all keys of the page."""
+    original_length = len(items)
+    for key in with_progress(keys):
+        if (value := decide(key, None)) is not None:
+            items += key, value
+    return len(items) > original_length
 
 
 def _end_of_page(keys: Sequence[bytes], position: int, next_key: bytes | None) -> int:

@@ -126,7 +126,7 @@ def encode(reply: Reply, protocol: int) -> bytes:
         return b"_\r\n" if protocol == 3 else b"$-1\r\n" if reply is None else b"*-1\r\n"
     if isinstance(reply, list | dict):
         head, items = _head_and_items(reply, protocol)
-        return b"".join([head, *[encode(item, protocol) for item in items]])
+        return head + encode_all(items, protocol)
     if isinstance(reply, Status):
         return b"+%b\r\n" % reply.translate(_ONE_LINE)
     if isinstance(reply, ReplyError):
@@ -156,7 +156,7 @@ def encode_in_pieces(reply: list[Any] | dict[Any, Any], protocol: int) -> Iterat
     for start in range(0, len(items), ITEMS_PER_PIECE):
         some = items[start : start + ITEMS_PER_PIECE]
         if _AGGREGATES.isdisjoint(map(type, some)):
-            yield b"".join([encode(item, protocol) for item in some])
+            yield encode_all(some, protocol)
             continue
         for item in some:
             if type(item) in _AGGREGATES:

@@ -42,8 +42,10 @@ Scored: TypeAlias = dict[bytes, float]
 Aggregate: TypeAlias = Callable[[float, float], float]
 
 _EVERYTHING: Final = Slice(Members())
-_FIRST_CHUNK: Final = 128
-"""The first chunk is small, so that a count with ``LIMIT`` reads few members."""
+_FEW_MEMBERS: Final = 128
+"""Looking up this many members costs about as much as a round trip."""
+_FIRST_CHUNK: Final = 2_048
+"""Reading this many members in order costs about as much as a round trip."""
 _LARGEST_CHUNK: Final = 100_000
 _MEMBERS_PER_LOOKUP: Final = 8
 """Reading this many members in order costs about as much as looking one up."""
@@ -82,10 +84,15 @@ class _Source:
         """Return members of this set, including all ``candidates`` that it contains.
 
         The candidates must be sorted. If there are few members between the first and the last
-        candidate, that whole range is read and returned.
+        candidate, that whole range is read and returned. Counting that range takes up to two round
+        trips, which do not pay off for few candidates or a small set.
         """
         if not (candidates and self.length):
             return {}
+        if len(candidates) <= _FEW_MEMBERS:
+            return self._look_up(list(candidates))
+        if self.length <= _FIRST_CHUNK:
+            return _joined(self.chunks())
         between = Members(next(iter(candidates)), next(reversed(candidates)))
         if self._read(Count(between))["count"] <= _MEMBERS_PER_LOOKUP * len(candidates):
             return _joined(self.chunks(Slice(between), _LARGEST_CHUNK))
@@ -132,9 +139,11 @@ def _union(sources: Sequence[_Source], aggregate: Aggregate) -> Iterator[Scored]
     yield union
 
 
-def _intersection(sources: Sequence[_Source], aggregate: Aggregate) -> Iterator[Scored]:
+def _intersection(
+    sources: Sequence[_Source], aggregate: Aggregate, first_chunk: int = _FIRST_CHUNK
+) -> Iterator[Scored]:
     smallest, *others = _by_length(sources)
-    for chunk in smallest.chunks():
+    for chunk in smallest.chunks(first=first_chunk):
         common = smallest.weighted(chunk)
         for source in others:
             scores = source.covering(common)
@@ -170,7 +179,7 @@ def _within_limit(members: list[bytes]) -> Iterator[list[bytes]]:
 def _cardinality(sources: Sequence[_Source], limit: int) -> int:
     """Count the members of an intersection, up to a limit unless that is 0."""
     total = 0
-    for chunk in _intersection(sources, max):
+    for chunk in _intersection(sources, max, _FEW_MEMBERS if limit else _FIRST_CHUNK):
         total += len(chunk)
         if 0 < limit <= total:
             return limit

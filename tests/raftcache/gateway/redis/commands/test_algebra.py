@@ -6,6 +6,7 @@ import pytest
 import redis
 
 from raftcache.store.collections.actions import ELEMENTS_MAX
+from tests.support.redis_cluster import operations_in
 from tests.support.redis_gateway import intercept_requests
 from tests.support.waiting import BOUND_S
 
@@ -34,6 +35,7 @@ def test_large_sets_get_the_replies_of_redis(r, real_redis):
             client.sinter("all", "thirds", "sparse"),
             client.sdiff("all", "sparse", "thirds"),
             client.sdiff("sparse", "all"),
+            [client.sinter("few", "thirds"), client.sdiff("few", "sparse")],
             [client.sintercard(2, ["all", "thirds"], limit) for limit in (0, 128, 129, 10**6)],
             client.sunionstore("all", "all", "sparse"),
             client.smembers("all"),
@@ -69,6 +71,23 @@ def test_only_the_pages_that_matter_are_read(r, monkeypatch, command):
     r.execute_command(*command.split())
 
     assert 0 < sum(page_counts) < 30  # The data has more than 300 pages.
+
+
+@pytest.mark.parametrize("command", ["SINTER", "SDIFF", "SUNION", "ZINTER 2", "SINTERCARD 2"])
+def test_each_small_set_needs_one_request_for_its_inner_pages(r, monkeypatch, command):
+    r.sadd("a", *NAMES[:2_000])
+    r.sadd("b", *NAMES[1_000:3_000])
+    keys = []
+
+    async def record_keys(request):
+        reads = operations_in({"op": request.op, **request.fields})
+        keys.extend(read["key"] for read in reads if "mod_rev" in read)
+        return await request.send()
+
+    intercept_requests(monkeypatch, record_keys)
+    r.execute_command(*command.split(), "a", "b")
+
+    assert keys == [b"redis/0/a", b"redis/0/b"]
 
 
 def test_a_union_never_sees_a_member_between_two_sets(r):
