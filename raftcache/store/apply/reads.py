@@ -169,24 +169,30 @@ def _page(
     """
     skips_collections = not query.keys_only and type(query) is Range
     size_max = min(context.limits.page_bytes, context.reply_budget)
-    is_query = context.is_query
+    is_query, limit, has_values = context.is_query, query.limit, not query.keys_only
     items: list[Item] = []
     used = 0
     more = False
     for key, record in records:
         stored = record.value
-        value = stored if type(stored) is bytes and not query.keys_only else None
-        size = ITEM_OVERHEAD_BYTES + len(key) + (0 if value is None else len(value))
-        if items and (len(items) >= query.limit or used + size > size_max):
+        is_string = type(stored) is bytes
+        value: Any = None
+        size = ITEM_OVERHEAD_BYTES + len(key)
+        if has_values and is_string:
+            value = stored
+            size += len(value)
+        if (len(items) >= limit or used + size > size_max) and items:
             more = True
             break
         used += size
-        if value is None and skips_collections:
-            report_progress()
-        elif type(stored) is not bytes or ((record.deadline_ms or record.session) and is_query):
+        if is_string and (
+            type(record) is Record or not (is_query and (record.deadline_ms or record.session))
+        ):
+            items.append(Item(key, value, record.mod_rev, record.create_rev, record.key_version))
+        elif is_string or not skips_collections:
             items.append(_detailed_item(key, value, record, context.now_ms))
         else:
-            items.append(Item(key, value, record.mod_rev, record.create_rev, record.key_version))
+            report_progress()
     if len(items) == 1 and context.fits_reply(value := items[0].value):
         used -= ITEM_OVERHEAD_BYTES + len(value or b"")  # fits_reply has accounted for the value.
     context.reply_budget -= used
@@ -195,8 +201,8 @@ def _page(
 
 def _detailed_item(key: bytes, value: bytes | None, record: Record, now_ms: int) -> Item:
     ttl_ms = max(0, record.deadline_ms - now_ms) if record.deadline_ms else None
-    revisions = record.mod_rev, record.create_rev, record.key_version
-    fields = key, value, *revisions, ttl_ms, record.session or None
+    session = record.session or None
+    fields = key, value, record.mod_rev, record.create_rev, record.key_version, ttl_ms, session
     if isinstance(record.value, bytes):
         return ItemWithLifetime(*fields)
     return CollectionItem(*fields, record.value.type, record.value.length, record.value.size)

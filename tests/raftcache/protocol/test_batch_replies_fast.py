@@ -1,4 +1,4 @@
-"""The fast path for batch and group replies gives the same bytes as the general path."""
+"""The fast path for batch, group and range replies gives the same bytes as the general path."""
 
 from typing import Any
 
@@ -15,10 +15,14 @@ from raftcache.store.collections.outcome import Outcome
 from raftcache.store.model.results import (
     BatchResult,
     ChunkResult,
+    CollectionItem,
     CollectionResult,
     DeleteResult,
     Failure,
     GetResult,
+    Item,
+    ItemWithLifetime,
+    RangeResult,
     SetResult,
     TxnResult,
 )
@@ -59,6 +63,21 @@ def test_fast_group_reply_equals_the_general_encoding(kind: type[TxnResult]) -> 
     result = kind(True, [*results, TxnResult(True, results), TxnResult(False, [])])
 
     general = _encode(ASKED, HEADER, _FIELDS[kind](result), ok=True)
+
+    assert encode_reply(ASKED, HEADER, result) == general
+
+
+@pytest.mark.parametrize("value", [None, b"", b"v"])
+def test_fast_page_equals_the_general_encoding(value: bytes | None) -> None:
+    items = [
+        Item(b"a", value, 1, 2, 3),
+        ItemWithLifetime(b"b", value, 1, 2, 3, 4, None),
+        ItemWithLifetime(b"c", value, 1, 2, 3, None, 5),
+        CollectionItem(b"d", None, 1, 2, 3, 4, 5, "set", 6, 7),
+    ]
+    result = RangeResult(items, len(items), True, 8)
+
+    general = _encode(ASKED, HEADER, _FIELDS[RangeResult](result), ok=True)
 
     assert encode_reply(ASKED, HEADER, result) == general
 

@@ -5,6 +5,7 @@ commits, large flushes and many small writes compact it. The listing then begins
 read-only transaction, for which the nodes keep the changed keys.
 """
 
+import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -31,8 +32,10 @@ async def run(
     page = await backend.request(plan.operations[0], deadline)
     if not page["more"]:
         return plan.answer([page])
-    del page
     listing = _Listing(backend, plan.operations[0], database, pattern, deadline)
+    if backend.can_start_large_read:  # Commands that wait must not hold a page each.
+        listing.first_page = page
+    del page
     async with backend.large_read(deadline):
         with contextlib.suppress(Compacted):
             return await listing.from_history()
@@ -54,6 +57,8 @@ class _Listing:
         pattern: Pattern,
         deadline: Deadline,
     ) -> None:
+        self.first_page: Fields | None = None
+        """The result of ``first``, if :meth:`from_history` need not read it again."""
         self._backend = backend
         self._first = first
         self._database = database
@@ -69,7 +74,9 @@ class _Listing:
         revision: Fields = {}
 
         async def read(operation: Fields) -> Fields:
-            page = await self._backend.request(operation | revision, self._deadline)
+            page, self.first_page = self.first_page, None
+            if page is None:
+                page = await self._backend.request(operation | revision, self._deadline)
             revision["at_rev"] = page["at_rev"]
             return page
 
@@ -97,15 +104,23 @@ class _Listing:
         return await self._names(partial(self._backend.request, deadline=self._deadline))
 
     async def _names(self, read: Callable[[Fields], Awaitable[Fields]]) -> Reply:
-        operation = self._first
         found: list[bytes] = []
         size = 0
-        while True:
-            page = await read(operation)
-            names = [*filter(self._pattern.matches, names_in(self._database, page))]
+        page: Fields | None = await read(self._first)
+        while page is not None:
+            if page["more"]:  # The leader lists the next page while this page is filtered.
+                following = self._first | {"after": page["items"][-1]["key"]}
+                page, names = await asyncio.gather(read(following), self._take_matches(page))
+            else:
+                page, names = None, await self._take_matches(page)
             found += names
             size += sum(map(len, names)) + ELEMENT_OVERHEAD_BYTES * len(names)
             check_reply_size(size, TRANSACTION_REPLY_BYTES_MAX, "use SCAN")
-            if not page["more"]:
-                return found
-            operation = self._first | {"after": page["items"][-1]["key"]}
+        return found
+
+    async def _take_matches(self, page: Fields) -> list[bytes]:
+        """Return the matching names of a page, and free its items."""
+        await asyncio.sleep(0)  # The client sends its requests in the next iteration of the loop.
+        names = names_in(self._database, page)
+        del page["items"]
+        return list(filter(self._pattern.matches, names))

@@ -511,6 +511,11 @@ class Backend:
         self.quorum.report(error)
         return error
 
+    @property
+    def can_start_large_read(self) -> bool:
+        """Whether :meth:`large_read` would not wait."""
+        return not self._large_reads.locked()
+
     def large_read(self, deadline: Deadline) -> contextlib.AbstractAsyncContextManager[None]:
         """Wait until there is memory for a reply that is collected from several requests."""
         return self._slot_in(self._large_reads, deadline)

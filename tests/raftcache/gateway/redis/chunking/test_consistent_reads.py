@@ -127,6 +127,14 @@ def test_keys_needs_no_write_while_the_history_has_its_revision(cluster):
     assert cluster.writes == []
 
 
+def test_keys_reads_its_first_page_once(cluster):
+    commit(cluster, setting(NAMES))
+
+    assert cluster.wire.ask("KEYS", "*") == command(*NAMES)
+    pages = [request for request in cluster.node.requests if request.get("keys_only")]
+    assert len({page["id"] for page in pages if "after" not in page}) == 1 < len(pages)
+
+
 def versions_in(reply):
     return [line for line in reply.split() if line.startswith(b"version-")]
 

@@ -446,6 +446,6 @@ def test_keys_of_a_large_database_handles_errors_between_parts(r, native, fail):
     native.set_many(numbered(10_001, b"redis/0/"))
 
     compacted, aborted = errors.Compacted("compacted"), errors.Conflict("aborted")
-    for outcomes in ([None, None, compacted], [None, None, compacted, None, aborted]):
+    for outcomes in ([None, compacted], [None, compacted, None, aborted]):
         fail(outcomes)
         assert r.keys() == [*numbered(10_001, b"")]
