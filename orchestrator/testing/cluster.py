@@ -16,12 +16,15 @@ from typing import Any, Self, TypeVar, Unpack, overload
 
 from raftcache.client import Client, RequestError
 from raftcache.client.client_base import BytesOptions, CodecOptions
+from raftcache.common.redis_databases import job_databases_of
 from raftcache.monitoring.health.diagnosis import Obstacle
 
 from ..admin.observe.failover import Failover
 from ..admin.observe.view import ClusterView
 from ..admin.selectors import depending_on_leader, lacks_leader
-from ..errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain
+from ..errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain, UsageError
+from ..hosting.config import FILE_NAME
+from ..hosting.config.cluster_file import read_spec
 from ..hosting.folder.logs import last_lines
 from ..hosting.lifecycle.link_control import LinkChange
 from ..hosting.temporary import TemporaryCluster
@@ -90,6 +93,23 @@ class RaftCluster:
     def redis_url(self) -> str:
         """The URL for clients of Redis. The first use starts a gateway."""
         return self._site.serve_redis()
+
+    @property
+    def job_url(self) -> str:
+        """The URL of a job database, whose commands wait through an outage instead of failing.
+
+        That is database 15, or the highest database in the test's own ``cache.never_evict``.
+
+        Raises:
+            UsageError: that setting lists no database.
+        """
+        databases = job_databases_of(read_spec(self.folder / FILE_NAME).spec.never_evict)
+        if not databases:
+            raise UsageError(
+                "raft_cluster.job_url: this cluster has no job database: "
+                "add 15 to cache.never_evict in the settings of the test"
+            )
+        return f"{self.redis_url}/{databases[-1]}"
 
     def endpoint(self, node: str) -> str:
         """Return the client endpoint of a node."""

@@ -23,6 +23,8 @@ DURABILITIES = ("os", "memory", "fsync")
 _OPTIONS = ("nodes", "durability", "fresh", "settings")
 _OURS = ("cluster", "nodes", "base_port", "chaos", "gateway")
 """Settings of cluster.yaml that the fixture sets."""
+_JOB_SETTINGS = {"never_evict": [15], "max_job_percent": 50}
+"""The job database of the shipped cluster.yaml, for tests that don't set ``never_evict``."""
 
 
 class Shape(msgspec.Struct, frozen=True):
@@ -83,6 +85,9 @@ def _settings(shape: Shape, settings: Any) -> str:
         )
     storage = {"durability": shape.durability, **settings.get("storage", {})}
     asked = {**settings, "storage": storage}
+    cache = settings.get("cache") or {}
+    if isinstance(cache, Mapping) and "never_evict" not in cache:
+        asked["cache"] = {**_JOB_SETTINGS, **cache}
     for name, value in settings.items():
         if name == "gateway" and isinstance(value, Mapping) and [*value] == ["large_transactions"]:
             asked[name] = {**value, "redis": "auto"}

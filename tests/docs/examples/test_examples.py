@@ -164,11 +164,10 @@ def test_cached_function_is_computed_by_only_one_worker(
     assert sum(len(lines) for lines in printed) == 4, "only one prints that it computes"
 
 
-@pytest.mark.raft_cluster(settings={"cache": {"never_evict": [15]}})
 def test_the_worker_of_celery_goes_on_after_a_failover(
     raft_cluster: RaftCluster, start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("JOBS_URL", f"{raft_cluster.redis_url}/15")
+    monkeypatch.setenv("JOBS_URL", raft_cluster.job_url)
     start("celery_tasks.py", "work", endpoints=[])
     sender = start("celery_tasks.py", "send", "to be", "or not to", endpoints=[])
     assert sender.rest() == ["5 words in all"]

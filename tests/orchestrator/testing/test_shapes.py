@@ -6,7 +6,9 @@ import pytest
 
 from orchestrator.errors import UsageError
 from orchestrator.hosting.config.cluster_file import parse_spec, read_spec
+from orchestrator.hosting.config.example import example
 from orchestrator.hosting.temporary import CLIENTS, TemporaryCluster
+from orchestrator.testing.cluster import RaftCluster
 from orchestrator.testing.pool import Shape, read_shape
 
 
@@ -61,3 +63,30 @@ def test_limits_of_the_marker_are_added_to_those_of_the_fixture() -> None:
         site.down()
 
     assert (spec.value_bytes, spec.clients) == (8 * 1024 * 1024, CLIENTS)
+
+
+@pytest.mark.parametrize("settings", [{}, {"cache": {"max_bytes": "8MiB"}}])
+def test_the_job_database_is_that_of_the_shipped_file(settings: dict[str, Any]) -> None:
+    spec = parse_spec(read_shape(Shape(), (), {"settings": settings}).settings.encode()).spec
+    shipped = parse_spec(example().encode()).spec
+
+    assert spec.never_evict == shipped.never_evict
+    assert spec.max_job_percent == shipped.max_job_percent
+
+
+@pytest.mark.parametrize(
+    ("cache", "database"),
+    [({}, 15), ({"never_evict": [3, 0]}, 3), ({"never_evict": ["sessions/"]}, None)],
+)
+def test_the_job_url_follows_the_settings(cache, database, tmp_path, monkeypatch) -> None:
+    site = TemporaryCluster(shape=read_shape(Shape(), (), {"settings": {"cache": cache}}).settings)
+    monkeypatch.setattr(site, "serve_redis", lambda: "redis://gateway")
+    cluster = RaftCluster(site, tmp_path)
+    try:
+        if database is None:
+            with pytest.raises(UsageError, match="no job database: add 15"):
+                _ = cluster.job_url
+        else:
+            assert cluster.job_url == f"redis://gateway/{database}"
+    finally:
+        site.down()
