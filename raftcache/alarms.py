@@ -11,16 +11,23 @@ from typing import Final, Self
 from .common.program import PROGRAM
 
 CACHE_IS_FULL: Final = "the cache is full"
+CACHE_IS_ALMOST_FULL: Final = "the cache is almost full"
 JOB_MEMORY_IS_FULL: Final = "the memory for jobs is full"
 JOB_MEMORY_IS_ALMOST_FULL: Final = "the memory for jobs is almost full"
 DISK_IS_FULL: Final = "the disk is full, or file descriptors have run out"
 _WORKERS_WAIT: Final = "workers wait for memory"
+IMPLIED_WARNINGS: Final = {
+    CACHE_IS_FULL: CACHE_IS_ALMOST_FULL,
+    JOB_MEMORY_IS_FULL: JOB_MEMORY_IS_ALMOST_FULL,
+}
+"""The warning that need not be shown beside each of these problems."""
 _SEPARATOR: Final = ": "
 
 
 class Alarm(StrEnum):
     """The kinds of alarms. The value is the code."""
 
+    CACHE_ALMOST_FULL = "cache_almost_full"
     DATA_IS_GONE = "data_is_gone"
     DIVERGED = "diverged"
     JOBS_ALMOST_FULL = "jobs_almost_full"
@@ -64,6 +71,8 @@ def memory_problem_of(alarm: str) -> str | None:
     match Alarm.of(alarm):
         case Alarm.OVER_QUOTA:
             return CACHE_IS_FULL if CACHE_IS_FULL in alarm else JOB_MEMORY_IS_FULL
+        case Alarm.CACHE_ALMOST_FULL:
+            return CACHE_IS_ALMOST_FULL
         case Alarm.JOBS_ALMOST_FULL:
             return JOB_MEMORY_IS_ALMOST_FULL
         case Alarm.WORKERS_WAIT:
@@ -182,6 +191,14 @@ def not_restored(path: str) -> str:
 def over_quota(reason: str) -> str:
     """Return the alarm for a full cache. ``reason`` is also in the errors of refused writes."""
     return _alarm(Alarm.OVER_QUOTA, f"writes are refused, because {reason}")
+
+
+def cache_almost_full(percent: int, reason: str) -> str:
+    """Return the alarm for a cache of which more than ``percent`` can't be evicted."""
+    return _alarm(
+        Alarm.CACHE_ALMOST_FULL,
+        f"the cache is more than {percent}% full of data that can't be evicted: {reason}",
+    )
 
 
 def jobs_almost_full(percent: int, reason: str) -> str:

@@ -184,7 +184,7 @@ class Server(NodeContext):
         """Create each part after those that it needs."""
         random = self._random
         self.maintenance = maintenance = Maintenance(self, self._now_us)
-        self._quota = Quota(self, Evictor(self, maintenance.usage))
+        self._quota = Quota(self, Evictor(self, maintenance.usage), maintenance.time.present_ms)
         entries = EntryBuilder(self, maintenance, self._quota, random)
         process_id = random.getrandbits(PROCESS_BITS)
         self.router = RequestRouter(
@@ -253,7 +253,7 @@ class Server(NodeContext):
             *storage_alarms(self, self.disk),
             *self.snapshots.repair.alarms(),
             *self.maintenance.state_checker.alarms,
-            *self._quota.alarms(),
+            *self._quota.alarms.active(),
             *self._check_restore(),
             *self.router.alarms(),
         ]
@@ -316,6 +316,8 @@ class Server(NodeContext):
             self.router.on_forwarded_reply(answer.number, answer.frame)
         self.peers.on_heard(frame.source, frame.reply_to)
         self.maintenance.on_peer_frame(frame)
+        if frame.refusals != self.outbox.refusals:
+            self._quota.alarms.on_peer_frame(frame)
         if frame.chunks or frame.acks:
             self.snapshots.on_peer_frame(frame)
 

@@ -72,6 +72,14 @@ class KeysRead(msgspec.Struct, frozen=True, array_like=True, gc=False):
     keys: list[bytes]
 
 
+class RefusedWrite(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The last write that lacked memory at a limit. Its alarm ends at a cluster time."""
+
+    limit: str
+    growth: int
+    until_ms: int
+
+
 class PeerFrame(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Everything that one node sends to another after one step.
 
@@ -79,7 +87,7 @@ class PeerFrame(msgspec.Struct, frozen=True, array_like=True, gc=False):
     the newest command version that the sender can read. ``time_ms`` is the cluster time, sent only
     by a leader (others: 0). ``reply_to`` is the sender's peer endpoint, which a lagging receiver
     may not have in its log yet. ``clock_id`` identifies the clock by which the sender honours read
-    leases (0: none).
+    leases (0: none). ``refusals`` count only if the sender is the leader.
     """
 
     cluster_id: str
@@ -96,6 +104,7 @@ class PeerFrame(msgspec.Struct, frozen=True, array_like=True, gc=False):
     reply_to: str = ""
     keys_read: list[KeysRead] = []
     clock_id: int = 0
+    refusals: tuple[RefusedWrite, ...] = ()
 
 
 _encoder = msgspec.msgpack.Encoder()

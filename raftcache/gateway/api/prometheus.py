@@ -79,6 +79,11 @@ _GAUGES: Final[Sequence[tuple[str, str, Read[float]]]] = (
         lambda status: Alarm.OVER_QUOTA in map(Alarm.of, status.alarms),
     ),
     (
+        "raftcache_cache_almost_full",
+        "Whether the cache is almost full of data that can't be evicted.",
+        lambda status: Alarm.CACHE_ALMOST_FULL in map(Alarm.of, status.alarms),
+    ),
+    (
         "raftcache_jobs_almost_full",
         "Whether the job databases have almost used up their share of the cache.",
         lambda status: Alarm.JOBS_ALMOST_FULL in map(Alarm.of, status.alarms),

@@ -24,16 +24,21 @@ class _Cause(NamedTuple):
 
 
 def explain_full_cache(keyspace: Keyspace, limits: Limits) -> str:
+    """Say that the cache is full, and why."""
+    return f"{CACHE_IS_FULL}: {explain_unevictable_data(keyspace, limits)}"
+
+
+def explain_unevictable_data(keyspace: Keyspace, limits: Limits) -> str:
     """Name the largest part of the data that can't be evicted, and what frees it."""
     cause = max(_causes(keyspace, limits.eviction))
     limit = format_size(limits.cache_bytes)
     if not cause.size:
         return (
-            f"{CACHE_IS_FULL}: the keys of a request need more than {limit}. "
+            f"the keys of a request need more than {limit}. "
             "Use fewer keys at once, or raise cache.max_bytes"
         )
     return (
-        f"{CACHE_IS_FULL}: {cause.subject} take {format_size(cause.size)} of {limit}. "
+        f"{cause.subject} take {format_size(cause.size)} of {limit}. "
         f"{cause.remedy}, or raise cache.max_bytes"
     )
 

@@ -2,9 +2,7 @@
 
 from typing import Any, Final
 
-from ...alarms import jobs_almost_full, workers_wait
 from ...operations import JobWrite
-from ...settings import JOB_SHARE_SETTING
 from ...store.model.commands import RESERVING
 from ..context import NodeContext
 from .dry_runs import DryRuns
@@ -12,12 +10,8 @@ from .exemptions import storing_parts
 from .explanation import explain_job_share
 from .job_reserve import RESERVE_PERCENT, JobReserve
 
-WARNING_PERCENT: Final = 80
-"""There is an alarm when the job databases use more than this part of their share."""
 KEPT_FREE_PERCENT: Final = 10
 """Workers may exceed their reserve as long as this percentage of the cache stays free."""
-WAITING_MS: Final = 5_000
-"""How long a worker counts as waiting after a refusal. Its gateway retries sooner than that."""
 
 
 class JobShare:
@@ -27,7 +21,6 @@ class JobShare:
         self._dry_runs = dry_runs
         self._node = node
         self.reserve = JobReserve(node, b"share")
-        self._workers_wait_until_ms = 0
 
     @property
     def is_limited(self) -> bool:
@@ -50,25 +43,6 @@ class JobShare:
     def why_full(self) -> str:
         """The error message for writes that are refused because the job databases are full."""
         return explain_job_share(self._node.store.keyspace, self._node.limits)
-
-    def note_refusal(self, kind: JobWrite | None) -> None:
-        """Record that a write of this kind was refused, at either limit."""
-        if kind == "worker":
-            self._workers_wait_until_ms = self._node.now_ms + WAITING_MS
-
-    def warnings(self) -> list[str]:
-        """Return the alarm for workers that wait for memory, or for an almost full share."""
-        if self._node.now_ms < self._workers_wait_until_ms:
-            share = f" or {JOB_SHARE_SETTING}" if self.is_limited else ""
-            return [workers_wait(f"cache.max_bytes{share}"), *self._share_warnings()]
-        return self._share_warnings()
-
-    def _share_warnings(self) -> list[str]:
-        limits = self._node.limits
-        used = self._node.store.keyspace.table.job_bytes
-        if self.is_limited and used * 100 > limits.job_bytes_max * WARNING_PERCENT:
-            return [jobs_almost_full(WARNING_PERCENT, self.why_full)]
-        return []
 
     def update_reserve(self) -> None:
         """Give the reserve the current limit and usage."""

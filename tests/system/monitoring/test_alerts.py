@@ -18,6 +18,7 @@ HEALTHY = {
     "has_leader": "1x30",
     "alarms": "0x30",
     "over_quota": "0x30",
+    "cache_almost_full": "0x30",
     "jobs_almost_full": "0x30",
     "job_bytes": "0x30",
     "job_limit_bytes": "50x30",
@@ -42,6 +43,10 @@ CHANGES = {
     "full, evicts": (FULL | {"evicted_keys_total": "0+9x30"}, []),
     "full, can evict": (FULL | {"evictable_bytes": "20x30"}, []),
     "almost full": (FULL | {"evictable_bytes": "19x30"}, ["MemoryAlmostFull"]),
+    "almost full, evicts the rest": (
+        FULL | {"alarms": "1x30", "cache_almost_full": "1x30", "evicted_keys_total": "0+9x30"},
+        ["MemoryAlmostFull"],
+    ),
     "refuses writes": (
         FULL | {"alarms": "1x30", "over_quota": "1x30"},
         ["MemoryAlmostFull", "RefusesWrites"],

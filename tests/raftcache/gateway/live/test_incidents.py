@@ -17,6 +17,7 @@ CRASH = "WARN exited: n1 (terminated by SIGSEGV (core dumped); not expected)"
 SPAWN = "INFO spawned: 'n1' with pid 7"
 MEMORY_PROBLEMS = {
     Alarm.OVER_QUOTA: "the memory for jobs is full",
+    Alarm.CACHE_ALMOST_FULL: "the cache is almost full",
     Alarm.JOBS_ALMOST_FULL: "the memory for jobs is almost full",
     Alarm.WORKERS_WAIT: "workers wait for memory",
 }

@@ -16,6 +16,11 @@ ALMOST_FULL = alarms.jobs_almost_full(80, "database 15")
     [
         ([alarms.slow_write(300)], ()),
         ([alarms.over_quota(alarms.CACHE_IS_FULL)], ("writes are refused: the cache is full",)),
+        ([alarms.cache_almost_full(80, "keys")], ("the cache is almost full",)),
+        (
+            [alarms.over_quota(alarms.CACHE_IS_FULL), alarms.cache_almost_full(80, "keys")],
+            ("writes are refused: the cache is full",),
+        ),
         ([ALMOST_FULL], ("the memory for jobs is almost full",)),
         (
             [ALMOST_FULL, alarms.workers_wait("it"), alarms.over_quota("database 15")],

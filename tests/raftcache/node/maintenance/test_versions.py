@@ -156,6 +156,11 @@ def test_divergence_without_a_majority_raises_an_alarm() -> None:
     assert alarm.startswith("diverged: ")
     assert "no majority" in alarm
 
+    cluster.kill(leader)
+    cluster.start(leader)
+    cluster.run_ms(3_000)
+    assert cluster.ask(cluster.elect(), "status")["alarms"] == [alarm]
+
 
 @pytest.mark.parametrize(
     ("error", "code", "advice"),

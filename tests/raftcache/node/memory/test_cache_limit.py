@@ -59,7 +59,7 @@ def test_only_what_the_present_policy_allows_is_evicted():
         limit(cluster, eviction, 1_000)
         cluster.run_ms(1_000)
         assert len(keys(cluster, leader)) == left
-        assert alarms(cluster, leader) == ["over_quota"]
+        assert alarms(cluster, leader) == ["over_quota", "cache_almost_full"]
 
     limit(cluster, "none", MIB)
     assert put(cluster, leader, b"new")["ok"]

@@ -3,13 +3,12 @@
 import msgspec
 import pytest
 
-from raftcache.alarms import code_of
 from raftcache.common.redis_databases import RESERVES_PREFIX
 from raftcache.node.memory.job_reserve import cache_reserve_bytes
-from raftcache.node.memory.job_share import WAITING_MS
+from raftcache.node.memory.memory_alarms import WAITING_MS
 from raftcache.node.scheduler import CHECK_MS
 from raftcache.settings import GIB, KIB, MIB, Limits
-from tests.support.simulated_nodes import configure, ready
+from tests.support.simulated_nodes import alarms, configure, ready
 
 from .full_cache import CACHE_BYTES, keys, put
 
@@ -67,7 +66,7 @@ class Cache:
         return self.write(kind, {"op": "set", "key": JOB, "value": value})["ok"]
 
     def alarms(self):
-        return [*map(code_of, self.ask("status")["alarms"])]
+        return alarms(self.cluster, self.leader)
 
 
 @AT_BOTH_LIMITS
@@ -239,11 +238,63 @@ def test_an_alarm_lasts_as_long_as_workers_wait(percent, limit):
 
 def test_an_alarm_warns_before_producers_are_refused():
     cache = Cache(50)
-    for size, alarms in (
+    for size, expected in (
         (SHARE_BYTES * 8 // 10, []),
         (SHARE_BYTES * 8 // 10 + 1, ["jobs_almost_full"]),
         (SHARE_BYTES, ["over_quota", "jobs_almost_full"]),
         (1_000, []),
     ):
         assert cache.fill_to(size)
-        assert cache.alarms() == alarms
+        assert cache.alarms() == expected
+
+
+@pytest.mark.parametrize(
+    ("eviction", "fields", "warns"),
+    [
+        ("none", {"key": b"page", "ttl_ms": HOUR_MS}, True),
+        ("volatile-lru", {"key": b"page"}, True),
+        ("volatile-lru", {"key": b"page", "ttl_ms": HOUR_MS}, False),
+        ("allkeys-lru", {"key": b"page"}, False),
+        ("allkeys-lru", {"key": b"page~pinned"}, True),
+        ("allkeys-lru", {"key": b"kept/page", "ttl_ms": HOUR_MS}, True),
+        ("allkeys-lru", {"key": JOB}, True),
+    ],
+)
+def test_unevictable_data_warns_before_a_refusal_and_after_a_restart(eviction, fields, warns):
+    cache = Cache(100)
+    cache.configure(eviction=eviction)
+    overhead = cache.store.record_bytes(fields["key"], 0, timed="ttl_ms" in fields)
+    size = CACHE_BYTES * 8 // 10 - overhead
+    expected = ["cache_almost_full"] if warns else []
+
+    assert cache.ask("set", value=bytes(size), **fields)["ok"]
+    assert cache.alarms() == []
+    assert cache.ask("set", value=bytes(size + 1), **fields)["ok"]
+    assert cache.alarms() == expected
+
+    cache.restart()
+    cache.cluster.run_ms(500)
+    assert [alarms(cache.cluster, name) for name in cache.cluster.names] == [expected] * 3
+
+
+@AT_BOTH_LIMITS
+@pytest.mark.parametrize(
+    ("kind", "percent_used", "alarm"), [(None, 60, "over_quota"), ("worker", 190, "workers_wait")]
+)
+def test_the_alarm_of_a_refusal_survives_a_failover(percent, limit, kind, percent_used, alarm):
+    cache = Cache(percent)
+    cluster = cache.cluster
+    assert cache.fill_to(limit * min(100, percent_used) // 100)
+    assert cache.fill_to(limit * percent_used // 100, kind)
+    assert not cache.write(kind, {"op": "set", "key": JOB + b"2", "value": bytes(limit // 2)})["ok"]
+    raised = cache.alarms()
+    assert alarm in raised
+    cluster.run_ms(100)
+
+    cluster.kill(cache.leader)
+    cache.leader = cluster.elect()
+    assert cache.alarms() == raised
+
+    assert cache.ask("delete", key=JOB)["ok"]
+    cluster.run_ms(WAITING_MS)
+    assert not any(alarms(cluster, process.name) for process in cluster.running)

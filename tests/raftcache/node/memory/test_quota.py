@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.gateway.api.prometheus import exposition
-from raftcache.node.memory import evictor, quota
+from raftcache.node.memory import evictor, memory_alarms, quota
 from raftcache.node.requests import log_entries
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
@@ -294,7 +294,7 @@ def test_quota_alarm_is_on_every_node_until_there_is_space() -> None:
 
 
 def test_the_alarm_for_a_large_write_ends_when_none_follows(monkeypatch: Any) -> None:
-    monkeypatch.setattr(quota, "ALARM_MS", 500)
+    monkeypatch.setattr(memory_alarms, "ALARM_MS", 500)
     cluster, leader, _ = filled("volatile-lru", sets(b"stays", 100), sets(b"timed", 5, **TTL))
 
     assert cluster.ask(leader, "set", key=b"k", value=b"v" * 5_000)["error"] == "over_quota"
@@ -317,7 +317,7 @@ def test_the_alarm_starts_when_a_small_key_no_longer_fits() -> None:
     cluster, leader, _ = filled("none", sets(b"stays", 10))
 
     for missing in (0, 1):
-        limit(cluster, "none", weight(cluster, leader) + quota.SMALL_KEY_BYTES - missing)
+        limit(cluster, "none", weight(cluster, leader) + memory_alarms.SMALL_KEY_BYTES - missing)
         assert has_alarm(cluster, leader) == missing
 
 
