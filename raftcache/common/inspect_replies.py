@@ -213,6 +213,27 @@ class GroupInfo(msgspec.Struct, frozen=True):
     """How long ago a consumer last took or acknowledged entries, if the node remembers that."""
     unserved_ms: int = 0
     """How long it is known to have had a lag or pending entries without being served."""
+    connected_workers: int | None = None
+    """The open connections that have read from it, or None if they were not counted."""
+
+
+class JobQueue(msgspec.Struct, frozen=True):
+    """A queue in a job database, named after its main key. None means "not counted"."""
+
+    database: int
+    key: bytes
+    type: str
+    waiting: int
+    needs_workers: bool = True
+    """False if the key is not known to hold jobs that could run now."""
+    delayed: int | None = None
+    pending: int | None = None
+    failed: int | None = None
+    waiting_workers: int | None = None
+    connected_workers: int | None = None
+    """The open connections that have asked it for a job."""
+    last_served_ms: int | None = None
+    unserved_ms: int | None = None
 
 
 class QueueInfo(msgspec.Struct, frozen=True):

@@ -4,6 +4,7 @@ Each request does a bounded amount of work, and tells where the next one continu
 returned but the errors of jobs, and nothing counts as a use of a key.
 """
 
+import time
 from bisect import bisect_right
 from collections import Counter
 from heapq import nlargest
@@ -45,6 +46,7 @@ from ..store.state.keyspace import Keyspace
 from .context import NodeContext
 from .jobs.backlog import BacklogReport, with_served_times
 from .jobs.consumer_groups import GroupReport
+from .jobs.job_queues import QueueReport
 from .lock_holders import lock_holders
 from .messages.pending import Pending
 
@@ -52,7 +54,9 @@ PAGE_KEYS: Final = 1_000
 """About how many keys one request examines. That takes a few milliseconds."""
 LARGEST_KEYS: Final = 10
 LONGEST_COLLECTIONS: Final = 20
-"""The number of lists, and the number of sorted sets, shown for each job database."""
+"""The number of lists, and the number of sorted sets, listed for each job database."""
+EXAMINED_COLLECTIONS: Final = 100
+"""The number of lists, and the number of sorted sets, whose queues are described."""
 BOUND_KEYS_SHOWN: Final = 10
 ERRORS_READ: Final = 500
 """Of this many jobs of a queue the errors are read."""
@@ -79,7 +83,8 @@ def answer_inspect(node: NodeContext, pending: Pending) -> None:
         case "backlog":
             found = _backlog(node, prefix, time_ms)
         case "groups":
-            found = GroupReport(node.store, time_ms).page(prefix, after)
+            connected = node.waiting_workers.connected(node.now_ms)
+            found = GroupReport(node.store, time_ms, connected).page(prefix, after)
         case "sessions":
             found = _sessions(keyspace, arguments["after_session"], time_ms)
         case "locks":
@@ -105,9 +110,15 @@ def _backlog(node: NodeContext, name: bytes, time_ms: int) -> dict[str, Any]:
     if index is None:
         return {"items": None}
     report = BacklogReport(node.store, index, node.waiting_workers.counts(node.now_ms), time_ms)
+    connected = node.waiting_workers.connected(node.now_ms)
+    idle = report.idle(LONGEST_COLLECTIONS, name)
+    drained = report.drained(connected, LONGEST_COLLECTIONS, name) if connected else []
+    queues = QueueReport(node.store.keyspace, report, connected, round(time.time() * 1_000))
     return {
         "items": report.longest(LONGEST_COLLECTIONS, name),
-        "idle": report.idle(LONGEST_COLLECTIONS, name),
+        "idle": idle,
+        "queues": queues.queues_of([*report.longest(EXAMINED_COLLECTIONS, name), *idle, *drained]),
+        "has_more": index.has_more_than(EXAMINED_COLLECTIONS),
     }
 
 

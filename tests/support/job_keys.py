@@ -15,12 +15,14 @@ JOB_KEYS = [
     ("RQ", b"rq:queue:default", "list", b"17"),
     ("RQ", b"rq:job:17", "hash", b"status"),
     ("RQ", b"rq:workers", "set", b"rq:worker:1"),
+    ("RQ", b"shop:queues", "set", b"shop:queue:default"),
     ("Dramatiq", b"dramatiq:default", "list", b"17"),
     ("Dramatiq", b"shop:__heartbeats__", "zset", b"17"),
     ("Huey", b"huey.redis.shop", "list", b"task"),
     ("Huey", b"huey.redis.shop", "zset", b"task"),
     ("Huey", b"huey.schedule.shop", "zset", b"task"),
     ("Huey", b"huey.results.shop", "hash", b"17"),
+    ("Huey", b"huey.r.shop.17", "string", b"result"),
     ("BullMQ", b"bull:mail:meta", "hash", b"version"),
     ("BullMQ", b"bull:mail:wait", "list", b"17"),
     ("BullMQ", b"{shop}:mail:marker", "zset", b"0"),
@@ -28,6 +30,7 @@ JOB_KEYS = [
     ("Sidekiq", b"queue:default", "list", SIDEKIQ_JOB),
     ("Sidekiq", b"schedule", "zset", SIDEKIQ_JOB),
     ("Sidekiq", b"shop:retry", "zset", SIDEKIQ_JOB),
+    ("taskiq", b"taskiq", "list", b"{}"),
 ]
 
 CACHE_KEYS = [
@@ -40,6 +43,7 @@ CACHE_KEYS = [
     (b"bull:17", "hash", b"weight"),
     (b"user:17:meta", "hash", b"version"),
     (b"map:17:marker", "zset", b"harbour"),
+    (b"airport:queues", "set", b"security"),
     (b"recent", "list", b"/home"),
 ]
 

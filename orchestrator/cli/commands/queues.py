@@ -12,7 +12,7 @@ from raftcache.common.inspect_replies import GroupInfo, QueueInfo
 from raftcache.common.program import PROGRAM
 from raftcache.limits import INT64_MAX
 from raftcache.monitoring.inspection import topics
-from raftcache.monitoring.inspection.queue_table import rows_of
+from raftcache.monitoring.inspection.queue_table import QueueRow, rows_of
 from raftcache.monitoring.inspection.steps import Collection, as_json
 from raftcache.status import CollectionLength
 
@@ -122,8 +122,9 @@ def _show_listed(call: CommandCall) -> int:
         listed = [*(report.longest or ()), *report.idle]
         backlog = [item for item in listed if is_called(item.key, name)]
         groups = [group for group in report.groups if is_called(group.key, name)]
-        if backlog or groups:
-            return _show_backlog(call, backlog, groups)
+        job_queues = [queue for queue in report.job_queues or () if is_called(queue.key, name)]
+        if rows := rows_of([*(job_queues or backlog), *groups]):
+            return _show_backlog(call, rows, backlog, groups)
         queues = [queue for queue in report.queues if is_called(queue.name, name)]
         if queues and name != "list":
             return _show_work_queue(call, queues)
@@ -134,9 +135,11 @@ def _show_listed(call: CommandCall) -> int:
 
 
 def _show_backlog(
-    call: CommandCall, backlog: list[CollectionLength], groups: list[GroupInfo]
+    call: CommandCall,
+    rows: list[QueueRow],
+    backlog: list[CollectionLength],
+    groups: list[GroupInfo],
 ) -> int:
-    rows = rows_of([*backlog, *groups])
     if action := call.options.action:
         raise CheckFailed(
             f"nothing was {_DONE[action]}: `{action}` is only for work queues, and this is a key "
@@ -144,7 +147,7 @@ def _show_backlog(
             hint="use the tools of its job system, which also update the other keys of the jobs",
         )
     print_queue_table(call.console, rows)
-    call.console.document(backlog=as_json(backlog), groups=as_json(groups))
+    call.console.document(backlog=as_json(backlog), groups=as_json(groups), table=as_json(rows))
     return EXIT_OK
 
 

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable
 from functools import cache
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 
 class KeyPattern(NamedTuple):
@@ -50,6 +50,36 @@ class Bindings(NamedTuple):
     """How the names of the sets end whose queues hold no jobs."""
 
 
+JobState: TypeAlias = Literal["waiting", "delayed", "pending", "failed", "timed", "uncounted"]
+"""The score of a ``timed`` job is its due time in Unix milliseconds, which decides its state."""
+
+
+class StateKey(NamedTuple):
+    """A key with the jobs of a queue that are in one state."""
+
+    state: JobState
+    type: str
+    name: bytes
+    """The placeholders ``<prefix>`` and ``<queue>`` stand for any text."""
+
+
+class Layout(NamedTuple):
+    """The keys of one queue. The first key is the main key, whose name the screens show."""
+
+    keys: tuple[StateKey, ...]
+    evidence: bytes = b""
+    """A key that must exist, if other programs could choose the same names. In its name,
+    ``<element>`` stands for the first element of the examined key."""
+    evidence_element: bytes = b""
+    """A regular expression that the first element of the evidence must match."""
+    default_prefix: bytes = b""
+    """A regular expression for the prefixes that need no evidence."""
+    is_polled: bool = False
+    """Whether workers poll through a pool of connections, so that they can't be counted."""
+    running_prefix: bytes = b""
+    """A ``timed`` job is running if a key with this prefix and the job's ID exists."""
+
+
 class Library(NamedTuple):
     """What is known about a job library. An empty regular expression matches nothing."""
 
@@ -72,6 +102,9 @@ class Library(NamedTuple):
     """Whether its short scripts take as long in Redis as long scripts of other programs."""
 
     # Queues
+    layouts: tuple[Layout, ...] = ()
+    bookkeeping: bytes = b""
+    """A regular expression for the lists and sorted sets that belong to no queue."""
     queue_lists: bytes = b""
     """A regular expression for the lists that are queues, whatever else their names resemble."""
     queue_zsets: bytes = b""
@@ -126,6 +159,76 @@ _SIDEKIQ_JOB: Final = rb'"jid": ?"'
 _SIDEKIQ_PROCESS: Final = rb":\d+:[0-9a-f]{12}"
 _SIDEKIQ_RETRIES: Final = KeyPattern("zset", b"retry", _NAMESPACE, element=_SIDEKIQ_JOB)
 
+_RQ_QUEUE: Final = Layout(
+    (
+        StateKey("waiting", "list", b"<prefix>:queue:<queue>"),
+        StateKey("delayed", "zset", b"<prefix>:scheduled:<queue>"),
+        StateKey("delayed", "zset", b"<prefix>:deferred:<queue>"),
+        StateKey("delayed", "zset", b"<prefix>:ready:<queue>"),
+        StateKey("pending", "zset", b"<prefix>:wip:<queue>"),
+        StateKey("failed", "zset", b"<prefix>:failed:<queue>"),
+        StateKey("uncounted", "zset", b"<prefix>:finished:<queue>"),
+        StateKey("uncounted", "zset", b"<prefix>:canceled:<queue>"),
+        StateKey("uncounted", "list", b"<prefix>:queue:<queue>:intermediate"),
+    ),
+    evidence=b"<prefix>:queues",
+    evidence_element=rb":queue:",
+    default_prefix=rb"rq",
+)
+_DRAMATIQ_QUEUE: Final = Layout(
+    (
+        StateKey("waiting", "list", b"<prefix>:<queue>"),
+        StateKey("delayed", "hash", b"<prefix>:<queue>.DQ.msgs"),
+        StateKey("failed", "zset", b"<prefix>:<queue>.XQ"),
+        StateKey("uncounted", "list", b"<prefix>:<queue>.DQ"),
+    ),
+    evidence=b"<prefix>:__heartbeats__",
+    default_prefix=rb"dramatiq",
+    is_polled=True,
+)
+_HUEY_QUEUE: Final = Layout(
+    (
+        StateKey("waiting", "list", b"huey.redis.<queue>"),
+        StateKey("waiting", "zset", b"huey.redis.<queue>"),
+        StateKey("delayed", "zset", b"huey.schedule.<queue>"),
+    )
+)
+_BULLMQ_QUEUE: Final = Layout(
+    (
+        StateKey("waiting", "list", b"<prefix>:wait"),
+        StateKey("waiting", "zset", b"<prefix>:prioritized"),
+        StateKey("delayed", "zset", b"<prefix>:delayed"),
+        StateKey("delayed", "zset", b"<prefix>:waiting-children"),
+        StateKey("delayed", "list", b"<prefix>:paused"),
+        StateKey("pending", "list", b"<prefix>:active"),
+        StateKey("failed", "zset", b"<prefix>:failed"),
+        StateKey("uncounted", "zset", b"<prefix>:completed"),
+        StateKey("uncounted", "zset", b"<prefix>:marker"),
+        StateKey("uncounted", "zset", b"<prefix>:repeat"),
+    ),
+    evidence=b"<prefix>:meta",
+    default_prefix=rb"bull:[^:]+",
+)
+_SIDEKIQ_SETS: Final = (
+    StateKey("delayed", "zset", b"<prefix>schedule"),
+    StateKey("delayed", "zset", b"<prefix>retry"),
+    StateKey("failed", "zset", b"<prefix>dead"),
+)
+"""Each set has jobs of all queues."""
+_ARQ_QUEUE: Final = Layout(
+    (StateKey("timed", "zset", b"<prefix>"),),
+    evidence=b"arq:job:<element>",
+    default_prefix=rb"arq:queue",
+    running_prefix=b"arq:in-progress:",
+)
+_SAQ_QUEUE: Final = Layout(
+    (
+        StateKey("waiting", "list", b"saq:<queue>:queued"),
+        StateKey("pending", "list", b"saq:<queue>:active"),
+        StateKey("uncounted", "zset", b"saq:<queue>:stats"),
+    )
+)
+
 LIBRARIES: Final = (
     Library(
         "Celery",
@@ -138,6 +241,7 @@ LIBRARIES: Final = (
         ),
         prefixes=(b"celery", b"_kombu.", b"unacked"),
         bindings=Bindings(_CELERY_BINDING, _CELERY_SEPARATOR, (b"pidbox", b"celeryev")),
+        bookkeeping=rb"_kombu\.binding|unacked_index\Z|celery-taskset-meta-",
         reply_lists=rb"\.pidbox",
         other_lists=rb"celery-taskset-meta-",
         priority_separator=_CELERY_SEPARATOR,
@@ -165,8 +269,11 @@ LIBRARIES: Final = (
             KeyPattern("list", b"rq:queue:", after=_ANY),
             KeyPattern("hash", b"rq:job:", after=_ANY),
             KeyPattern("set", b"rq:workers"),
+            KeyPattern("set", b":queues", _ANY, element=rb":queue:"),
         ),
         prefixes=(b"rq:",),
+        layouts=(_RQ_QUEUE,),
+        bookkeeping=rb"\Arq:(executions:|cron_|rl:.*:allowed\Z)|:executions:[0-9a-f-]{32,36}\Z",
         queue_lists=rb"\Arq:queue:[^:]*\Z",
         other_lists=rb":intermediate\Z",
         worker_keys=(
@@ -180,6 +287,8 @@ LIBRARIES: Final = (
         keys=(KeyPattern("list", b"dramatiq:", after=_ANY), _DRAMATIQ_HEARTBEATS),
         has_arbitrary_lists=True,
         has_slow_scripts=True,
+        layouts=(_DRAMATIQ_QUEUE,),
+        bookkeeping=rb":__heartbeats__\Z",
         queue_lists=rb"\Adramatiq:[^:]*\Z",
         reply_lists=rb"\Adramatiq-results:|\A[0-9a-f]{32}\Z",
         polled_suffix=b".msgs",
@@ -200,8 +309,10 @@ LIBRARIES: Final = (
             KeyPattern("list", b"huey.redis.", after=_ANY),
             KeyPattern("zset", b"huey.", after=rb"(redis|schedule)\..*"),
             KeyPattern("hash", b"huey.results.", after=_ANY),
+            KeyPattern("string", b"huey.r.", after=_ANY),
         ),
         prefixes=(b"huey.",),
+        layouts=(_HUEY_QUEUE,),
         queue_lists=rb"\Ahuey\.redis\.",
         queue_zsets=rb"\Ahuey\.redis\.",
         reply_lists=rb"\Ahuey\.notify\.",
@@ -211,7 +322,10 @@ LIBRARIES: Final = (
                 "hash", b"huey.results.", after=_ANY, element=rb"(?s)huey\.utils.{1,8}Error"
             ),
         ),
-        shared_keys=(KeyPattern("hash", b"huey.results.", after=_ANY),),
+        shared_keys=(
+            KeyPattern("hash", b"huey.results.", after=_ANY),
+            KeyPattern("string", b"huey.r.", after=_ANY),
+        ),
         sender_ids=(
             IdPattern(KeyPattern("list", b"huey.redis.", after=_ANY), _HUEY_ID),
             IdPattern(KeyPattern("zset", b"huey.redis.", after=_ANY), _HUEY_ID),
@@ -229,6 +343,8 @@ LIBRARIES: Final = (
             KeyPattern("zset", b":marker", rb"[^:]*:.+", element=rb"\A[01]\Z"),
         ),
         has_slow_scripts=True,
+        layouts=(_BULLMQ_QUEUE,),
+        bookkeeping=rb"\Abull:[^:]+:.+:(logs|unsuccessful)\Z|:metrics:(completed|failed):data\Z",
         queue_zsets=rb":prioritized\Z",
         other_lists=rb":(active|paused|logs|metrics:\w+:data)\Z",
         awaited_suffix=b":marker",
@@ -254,6 +370,8 @@ LIBRARIES: Final = (
             + _SIDEKIQ_PROCESS
             + rb"(:work|:workers|-signals)?\Z"
         ),
+        layouts=tuple(Layout((key,), key.name, _SIDEKIQ_JOB) for key in _SIDEKIQ_SETS),
+        bookkeeping=_SIDEKIQ_PROCESS + rb"(:rtt|-signals)\Z",
         queue_lists=rb"\Aqueue:",
         other_lists=rb":rtt\Z",
         worker_keys=(
@@ -268,6 +386,7 @@ LIBRARIES: Final = (
     Library(
         "Resque",
         "3.0",
+        layouts=(Layout((StateKey("failed", "list", b"resque:failed"),)),),
         other_lists=rb"\Aresque:failed\Z",
         worker_keys=(
             KeyPattern("string", b":pruning_dead_workers_in_progress", _ANY),
@@ -279,12 +398,19 @@ LIBRARIES: Final = (
     Library(
         "arq",
         "0.28",
+        layouts=(_ARQ_QUEUE,),
         worker_keys=(KeyPattern("string", b"arq:", after=rb"(in-progress|retry|result):.+"),),
     ),
     Library(
         "SAQ",
         "0.26",
+        layouts=(_SAQ_QUEUE,),
         worker_keys=(KeyPattern("string", b"saq:", after=rb"(?!job:).+:(schedule|sweep)"),),
+    ),
+    Library(
+        "taskiq",
+        "0.13",
+        keys=(KeyPattern("list", b"taskiq"), KeyPattern("stream", b"taskiq")),
     ),
 )
 

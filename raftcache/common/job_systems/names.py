@@ -18,7 +18,7 @@ _OTHER_NAMES: Final = any_of(library.other_names for library in LIBRARIES)
 def job_system_of(name: bytes, key_type: str, element: bytes = b"") -> str | None:
     """Return the job system that has written a key; None for any other key.
 
-    ``element`` is any element of a list or member of a sorted set. Keys with generic names are not
+    ``element`` is any element of a list, a set or a sorted set. Keys with generic names are not
     recognized without it.
     """
     for library in LIBRARIES:
@@ -62,9 +62,9 @@ class JobNames:
         self.systems.add(library.name)
         self._owns_all_lists |= library.has_arbitrary_lists
         namespace = name.partition(pattern.marker)[0]
-        if not library.prefixes:
-            self._add(namespace + b":" if pattern.before else pattern.marker)
-        for prefix in library.prefixes:
+        follows_custom_prefix = pattern.marker.startswith(b":")
+        prefixes = (b":",) if follows_custom_prefix else library.prefixes
+        for prefix in prefixes or (pattern.marker,):
             self._add(namespace + prefix)
         bindings = library.bindings
         if bindings and pattern.marker == bindings.marker and not name.endswith(bindings.ignored):

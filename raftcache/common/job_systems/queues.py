@@ -16,6 +16,7 @@ _QUEUE_LISTS: Final = any_of(library.queue_lists for library in LIBRARIES)
 _QUEUE_ZSETS: Final = any_of(library.queue_zsets for library in LIBRARIES)
 _REPLY_LISTS: Final = any_of(library.reply_lists for library in LIBRARIES)
 _OTHER_LISTS: Final = any_of(library.other_lists for library in LIBRARIES)
+_BOOKKEEPING: Final = any_of(library.bookkeeping for library in LIBRARIES)
 
 
 def needs_workers(name: bytes, key_type: str) -> bool:
@@ -28,6 +29,11 @@ def needs_workers(name: bytes, key_type: str) -> bool:
 def has_replies(name: bytes) -> bool:
     """Return whether a client that pops from a list wants a reply or a result, and not a job."""
     return bool(_REPLY_LISTS.search(name)) and not _QUEUE_LISTS.search(name)
+
+
+def is_bookkeeping(name: bytes) -> bool:
+    """Return whether a library keeps something other than jobs in this list or sorted set."""
+    return has_replies(name) or bool(_BOOKKEEPING.search(name))
 
 
 def marker_of(name: bytes) -> bytes | None:

@@ -1,11 +1,11 @@
 """The table of queues that `queue`, `top` and the live page show, and the problems in it."""
 
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import Final, TypeAlias
 
 import msgspec
 
-from ...common.inspect_replies import GroupInfo, QueueInfo
+from ...common.inspect_replies import GroupInfo, JobQueue, QueueInfo
 from ...common.job_systems.queues import needs_workers
 from ...status import CollectionLength
 
@@ -13,6 +13,8 @@ STALLED_MS: Final = 10_000
 """A queue is a problem when its jobs have waited this long, and no worker has taken any."""
 _NAMED_PROBLEMS: Final = 3
 _NAME_BYTES: Final = 60
+
+AnyQueue: TypeAlias = QueueInfo | JobQueue | CollectionLength | GroupInfo
 
 
 class QueueRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -27,18 +29,27 @@ class QueueRow(msgspec.Struct, frozen=True, kw_only=True):
     group: bytes | None = None
     waiting: int
     needs_workers: bool = True
-    """False if ``waiting`` is the length of a key with scheduled, running or finished jobs."""
+    """If False, ``waiting`` counts the elements of a key whose state is not known."""
     delayed: int | None = None
     pending: int | None = None
     failed: int | None = None
     workers: int | None = None
+    """The blocking pops that wait for it, or the consumers of a group, running or not."""
+    connected_workers: int | None = None
+    """The open connections that have asked it for a job. Their workers are idle or busy."""
     oldest_ms: int | None = None
     last_served_ms: int | None = None
     unserved_ms: int | None = None
     is_stalled: bool = False
 
+    def waiting_text(self) -> str:
+        """Return the waiting jobs for a table. A mere length is in parentheses."""
+        if self.needs_workers:
+            return f"{self.waiting:,}"
+        return f"({self.waiting:,})" if self.waiting else "-"
 
-def rows_of(queues: Iterable[QueueInfo | CollectionLength | GroupInfo]) -> list[QueueRow]:
+
+def rows_of(queues: Iterable[AnyQueue]) -> list[QueueRow]:
     """Return a row for each queue. The queues that need attention come first."""
     return sorted(map(_row_of, queues), key=_urgency, reverse=True)
 
@@ -49,7 +60,8 @@ def problems_in(rows: Sequence[QueueRow]) -> list[str]:
     names_database = len({row.database for row in rows} - {None}) > 1
     problems = [_problem(row, names_database=names_database) for row in stalled[:_NAMED_PROBLEMS]]
     if len(stalled) > _NAMED_PROBLEMS:
-        problems.append(f"at least {len(stalled):,} queues have no worker")
+        seconds = STALLED_MS // 1_000
+        problems.append(f"no job taken for {seconds} s or more in at least {len(stalled):,} queues")
     return problems
 
 
@@ -68,10 +80,12 @@ def in_largest_unit(milliseconds: int) -> tuple[int, str]:
     return seconds, "s"
 
 
-def _row_of(queue: QueueInfo | CollectionLength | GroupInfo) -> QueueRow:
+def _row_of(queue: AnyQueue) -> QueueRow:
     match queue:
         case QueueInfo():
             row, has_workers = _native_row(queue), bool(queue.claimed)
+        case JobQueue():
+            row, has_workers = _job_queue_row(queue), bool(queue.waiting_workers)
         case CollectionLength():
             row, has_workers = _collection_row(queue), bool(queue.waiting_workers)
         case GroupInfo():  # Dead consumers stay in their group, and keep their pending entries.
@@ -99,6 +113,21 @@ def _native_row(queue: QueueInfo) -> QueueRow:
     )
 
 
+def _job_queue_row(queue: JobQueue) -> QueueRow:
+    return QueueRow(
+        type=queue.type,
+        name=queue.key,
+        database=queue.database,
+        waiting=queue.waiting,
+        needs_workers=queue.needs_workers,
+        delayed=queue.delayed,
+        pending=queue.pending,
+        failed=queue.failed,
+        workers=queue.waiting_workers,
+        connected_workers=queue.connected_workers,
+    )
+
+
 def _collection_row(item: CollectionLength) -> QueueRow:
     return QueueRow(
         type=item.type,
@@ -119,6 +148,7 @@ def _group_row(group: GroupInfo) -> QueueRow:
         waiting=group.lag,
         pending=group.pending,
         workers=group.consumers,
+        connected_workers=group.connected_workers,
     )
 
 
@@ -132,6 +162,12 @@ def _problem(row: QueueRow, *, names_database: bool) -> str:
         name += f" (group {printable_name(row.group, _NAME_BYTES)})"
     if names_database and row.database is not None:
         name += f" in database {row.database}"
-    jobs = "1 job" if row.waiting == 1 else f"{row.waiting:,} jobs"
     count, unit = in_largest_unit(row.unserved_ms or 0)
-    return f"{name}: {jobs}, no worker for {count} {unit}"
+    facts = [_counted(row.waiting, "job"), f"no job taken for {count} {unit}"]
+    if row.connected_workers is not None:
+        facts.append(f"{_counted(row.connected_workers, 'worker')} connected")
+    return f"{name}: {', '.join(facts)}"
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"1 {noun}" if count == 1 else f"{count:,} {noun}s"

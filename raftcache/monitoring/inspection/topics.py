@@ -19,6 +19,7 @@ from ...common.inspect_replies import (
     SLOW_MS,
     CommandTotals,
     GroupInfo,
+    JobQueue,
     KeyCount,
     KeySize,
     MemoryPage,
@@ -85,10 +86,15 @@ class Queues(msgspec.Struct, frozen=True):
     """All of these queues in the same form."""
     problems: list[str] = []
     has_leader: bool = True
+    job_queues: list[JobQueue] | None = None
+    """The queues of the job databases. Compatibility with 0.5.0: its nodes list only keys."""
+    has_more_keys: bool = False
+    """Whether the job databases have shorter lists or sorted sets that were not examined."""
 
     def with_table(self) -> "Queues":
         """Return the report with the ``table`` and the ``problems`` that follow from its queues."""
-        table = rows_of([*self.queues, *(self.longest or ()), *self.idle, *self.groups])
+        keys = [*(self.longest or ()), *self.idle] if self.job_queues is None else []
+        table = rows_of([*self.queues, *(self.job_queues or ()), *keys, *self.groups])
         return msgspec.structs.replace(self, table=table, problems=problems_in(table))
 
 
@@ -100,10 +106,12 @@ class Groups(msgspec.Struct):
 
 
 class Backlog(msgspec.Struct, frozen=True):
-    """The fields ``longest`` and ``idle`` of :class:`Queues`, as a node returns them."""
+    """The fields of :class:`Queues` about job databases, as a node returns them."""
 
     longest: list[CollectionLength] | None = msgspec.field(default=None, name="items")
     idle: list[CollectionLength] = []
+    queues: list[JobQueue] | None = None
+    has_more: bool = False
 
 
 def memory(
@@ -182,7 +190,8 @@ def queue_summary(statuses: dict[str, Status]) -> Collection[Queues]:
     """Like :func:`queues`, with a bounded number of requests. It may leave out work queues."""
     reader = PageReader(statuses)
     work_queues = []
-    if any(status.jobs and status.jobs.waiting for status in statuses.values()):
+    totals = [status.jobs for status in statuses.values() if status.jobs]
+    if any(jobs.waiting or jobs.failed for jobs in totals):
         work_queues = yield from reader.items("queues", "after", QueueInfo, SUMMARIZED_QUEUES)
     return (yield from _with_redis_queues(Queues(reader.node, work_queues), statuses))
 
@@ -196,6 +205,8 @@ def _with_redis_queues(
         report,
         longest=collections.longest,
         idle=collections.idle,
+        job_queues=collections.queues,
+        has_more_keys=collections.has_more,
         warnings=[*job_warnings(statuses.values())],
         groups=consumer_groups.items,
         has_more_groups=consumer_groups.has_more,

@@ -1,7 +1,7 @@
 """The ``backlog`` topic of ``inspect``: queue lengths, waiting workers and last-served times."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 import msgspec
 
@@ -13,6 +13,7 @@ from ...status import CollectionLength
 from ...store.machine import StateMachine
 from ...store.model.records import Record
 from ...store.state.backlog import BACKLOG_TYPES, BacklogIndex
+from .waiting_workers import ConnectedCounts
 
 
 class BacklogReport:
@@ -34,18 +35,34 @@ class BacklogReport:
     def longest(self, count: int, name: bytes) -> list[CollectionLength]:
         """Return the longest keys of each database and type, and the keys with this name."""
         items = dict.fromkeys([*self._index.longest(count), *self._named(name)])
-        return [*map(self._describe, items)]
+        return [*map(self.describe, items)]
 
     def idle(self, count: int, name: bytes) -> list[CollectionLength]:
         """Return the empty queues with the most waiting workers, plus any called ``name``."""
+        return self._empty(self._workers, count, name)
+
+    def drained(
+        self, connected: ConnectedCounts, count: int, name: bytes
+    ) -> list[CollectionLength]:
+        """Like :meth:`idle`, for the connected workers, which may all be busy."""
+        by_key = {
+            (database, key, key_type): workers
+            for (database, key, key_type, _), workers in connected.items()
+            if workers and key_type in BACKLOG_TYPES
+        }
+        return self._empty(by_key, count, name)
+
+    def _empty(
+        self, by_key: Mapping[tuple[int, bytes, str], int], count: int, name: bytes
+    ) -> list[CollectionLength]:
         empty: Counter[CollectionLength] = Counter()
-        for (database, awaited, key_type), workers in self._workers.items():
+        for (database, awaited, key_type), workers in by_key.items():
             queue = CollectionLength(database, *queue_of_waiter(awaited, key_type), length=0)
             is_job_database = REDIS_PREFIXES[database] in self._index.databases
             if is_job_database and not self._keyspace.has(REDIS_PREFIXES[database] + queue.key):
                 empty[queue] = max(empty[queue], workers)
         return [
-            self._describe(queue)
+            self.describe(queue)
             for rank, (queue, _) in enumerate(empty.most_common())
             if rank < count or queue.key == name
         ]
@@ -57,7 +74,8 @@ class BacklogReport:
             if not isinstance(value, bytes) and value.type in BACKLOG_TYPES:
                 yield CollectionLength(database, name, value.type, value.length)
 
-    def _describe(self, item: CollectionLength) -> CollectionLength:
+    def describe(self, item: CollectionLength) -> CollectionLength:
+        """Add to a key its waiting workers, and when it was served."""
         key = REDIS_PREFIXES[item.database] + item.key
         record = self._keyspace.get(key)
         served_ms = self._served.time_of(key)
@@ -67,6 +85,12 @@ class BacklogReport:
             last_served_ms=None if served_ms is None else self._time_ms - served_ms,
             unserved_ms=0 if record is None else self._time_ms - self._unserved_since(key, record),
         )
+
+    def age_of(self, key: bytes) -> int | None:
+        """Return how long ago a key was created, if that is known."""
+        record = self._keyspace.get(key)
+        created_ms = None if record is None else self._keyspace.times.time_of(record.create_rev)
+        return None if created_ms is None else self._time_ms - created_ms
 
     def _count_workers(self, key: bytes, item: CollectionLength) -> int | None:
         count = self._workers[item.database, item.key, item.type]
@@ -89,7 +113,7 @@ class BacklogReport:
 
 
 def with_served_times(store: StateMachine, queue: QueueInfo, time_ms: int) -> QueueInfo:
-    """Add to a work queue when it was last served, and how long its jobs have had no worker."""
+    """Add to a work queue when it was last served, and for how long no waiting job was taken."""
     keyspace = store.keyspace
     free_ms = keyspace.jobs.first_due_ms(queue.prefix)
     for job_id in keyspace.jobs.ready(queue.prefix, 1):

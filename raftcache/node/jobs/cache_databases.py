@@ -18,11 +18,9 @@ from ...common.job_systems.names import (
 )
 from ...operations import REDIS_PREFIXES
 from ...status import UnprotectedJobs
-from ...store.collections.pages import items_of
-from ...store.collections.tree import page_at_rank
-from ...store.collections.values import Collection
-from ...store.model.records import Record, Span, prefix_end
+from ...store.model.records import Span, prefix_end
 from ...store.state.keyspace import Keyspace
+from .records import element_of, type_of
 
 SCANNED_KEYS: Final = 2_000
 """How many keys one search scans, in all databases together."""
@@ -32,8 +30,6 @@ _PROBED_KEYS: Final = 4
 """How many keys are examined at each end of the range of names that begin with a marker."""
 _SAMPLED_KEYS: Final = 20
 """How many keys are examined at each end of a range of names that no job system uses."""
-_ELEMENT_BYTES: Final = 2_048
-"""How much of each end of an element is examined."""
 
 
 class JobSearch:
@@ -84,8 +80,8 @@ class _DatabaseSearch:
                 continue
             name, key_type, element = (
                 key.removeprefix(self.prefix),
-                _type_of(record),
-                _element_of(record),
+                type_of(record),
+                element_of(record),
             )
             if system := job_system_of(name, key_type, element):
                 self._found[system] = key
@@ -98,7 +94,7 @@ class _DatabaseSearch:
         for key in self._sample_beside_jobs(keyspace):
             if (record := keyspace.get(key)) is None:
                 continue
-            key_type = _type_of(record)
+            key_type = type_of(record)
             is_cached = record.deadline_ms or key_type in CACHE_TYPES
             if is_cached and not self._names.owns(key.removeprefix(self.prefix), key_type):
                 keys += 1
@@ -142,23 +138,3 @@ def _keys_at_ends(keyspace: Keyspace, span: Span, count: int) -> list[bytes]:
     if len(keys) == count:
         keys += islice(keyspace.keys_in(span, reverse=True), count)
     return [*dict.fromkeys(keys)]
-
-
-def _type_of(record: Record) -> str:
-    return record.value.type if isinstance(record.value, Collection) else "string"
-
-
-def _element_of(record: Record) -> bytes:
-    """Return the ends of the first element of a list or sorted set, or else nothing."""
-    value = record.value
-    if (
-        not isinstance(value, Collection)
-        or value.type not in ("list", "zset")
-        or value.root is None
-    ):
-        return b""
-    _, page, _ = page_at_rank(value.root, 0)
-    element = items_of(page.data)[0]
-    if len(element) > 2 * _ELEMENT_BYTES:
-        return element[:_ELEMENT_BYTES] + element[-_ELEMENT_BYTES:]
-    return element

@@ -15,6 +15,7 @@ from ...store.collections.values import Collection
 from ...store.machine import StateMachine
 from ...store.model.records import Record, Span
 from ...store.state.served_times import group_key, group_start_key
+from .waiting_workers import ConnectedCounts
 
 PAGE_GROUPS: Final = 200
 """A page ends after the stream with which it has this many groups. No stream lists more groups."""
@@ -23,7 +24,10 @@ PAGE_GROUPS: Final = 200
 class GroupReport:
     """Describes consumer groups at the cluster time ``time_ms``."""
 
-    def __init__(self, store: StateMachine, time_ms: int) -> None:
+    def __init__(
+        self, store: StateMachine, time_ms: int, connected: ConnectedCounts | None = None
+    ) -> None:
+        self._connected = connected
         self._keyspace = store.keyspace
         self._served = store.served_times
         self._time_ms = time_ms
@@ -52,6 +56,7 @@ class GroupReport:
         if record is None or not isinstance(stream := record.value, Collection):  # It was flushed.
             return
         prefix = next(filter(key.startswith, REDIS_PREFIXES))
+        database, name = REDIS_PREFIXES.index(prefix), key.removeprefix(prefix)
         for row in group_rows(stream):
             served_ms = self._served.time_of(group_key(key, row.name))
             since_ms = max(
@@ -60,15 +65,21 @@ class GroupReport:
                 self._has_entries_since(record, stream, row),
             )
             yield GroupInfo(
-                database=REDIS_PREFIXES.index(prefix),
-                key=key.removeprefix(prefix),
+                database=database,
+                key=name,
                 group=row.name,
                 lag=row.undelivered,
                 pending=row.pending,
                 consumers=row.consumers,
                 last_served_ms=None if served_ms is None else self._time_ms - served_ms,
                 unserved_ms=self._time_ms - since_ms,
+                connected_workers=self._count_connected(database, name, row.name),
             )
+
+    def _count_connected(self, database: int, name: bytes, group: bytes) -> int | None:
+        if self._connected is None:
+            return None
+        return self._connected.get((database, name, "stream", group), 0)
 
     def _has_entries_since(self, record: Record, stream: Collection, row: GroupRow) -> int:
         """Estimate the cluster time since which a group has had its lag, or else pending entries.

@@ -56,6 +56,10 @@ class BacklogIndex:
                 name = key.removeprefix(REDIS_PREFIXES[database])
                 yield CollectionLength(database, name, kind, length)
 
+    def has_more_than(self, count: int) -> bool:
+        """Return whether :meth:`longest` leaves out any collection."""
+        return any(len(entries) > count for entries in self._by_length.values())
+
     def free(self, count: int) -> bool:
         """Free some entries of a discarded index. Return True when all entries are freed."""
         for entries in self._by_length.values():

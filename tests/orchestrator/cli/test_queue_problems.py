@@ -11,7 +11,7 @@ from raftcache.status import CollectionLength
 @pytest.mark.parametrize(
     ("has_leader", "first_line"),
     [
-        (True, "celery: 300 jobs, no worker for 95 s"),
+        (True, "celery: 300 jobs, no job taken for 95 s"),
         (False, "workers can't take jobs: the cluster has no leader"),
     ],
 )

@@ -16,7 +16,8 @@ from tests.support.job_keys import CACHE_KEYS, JOB_KEYS
 @pytest.mark.parametrize(("system", "name", "key_type", "element"), JOB_KEYS)
 def test_a_key_of_a_job_system_is_recognized_only_with_its_type(system, name, key_type, element):
     assert job_system_of(name, key_type, element) == system
-    assert job_system_of(name, "stream", element) is None
+    other_type = "hash" if system == "taskiq" else "stream"
+    assert job_system_of(name, other_type, element) is None
 
 
 @pytest.mark.parametrize(("name", "key_type", "element"), CACHE_KEYS)

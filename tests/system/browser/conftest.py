@@ -10,7 +10,13 @@ from tests.support.shell import Shell
 
 from .page import LivePage
 
-YAML = "base_port: auto\nnodes: 3\ngateway: {http: auto}\nchaos: {enabled: true}\n"
+YAML = """\
+base_port: auto
+nodes: 3
+gateway: {http: auto}
+chaos: {enabled: true}
+cache: {never_evict: [15]}
+"""
 ARGUMENTS = [
     "--disable-background-networking",
     "--disable-component-update",

@@ -60,6 +60,18 @@ def test_jobs_in_a_cache_database_have_a_warning(page: LivePage, cache: Client) 
     page.tab.locator("#warning-badge").wait_for(state="hidden")
 
 
+def test_the_failed_jobs_of_a_library_are_counted(page: LivePage, cache: Client) -> None:
+    push_job(cache, b"redis/15/celery")
+    assert page.see("dd[data-field=queues]", "1 waiting").inner_text() == "1 waiting"
+
+    push_job(cache, b"redis/15/resque:failed")
+
+    page.see("dd[data-field=queues]", "1 waiting, 1 failed")
+    page.see("#verdict button", "1 failed job").click()
+    page.see("#all-queues .badge.bad", "1")
+    assert page.tab.locator("#failed-jobs").is_hidden()
+
+
 def test_many_jobs_have_pages_and_are_discarded_together(page: LivePage, cache: Client) -> None:
     queue = cache.queue("mail")
     queue.put_many(["job"] * (CHANGED_AT_ONCE + 5))
@@ -73,7 +85,7 @@ def test_many_jobs_have_pages_and_are_discarded_together(page: LivePage, cache: 
     page.button("Discard").click()
 
     page.see("#failed-jobs .result", f"Discarded {CHANGED_AT_ONCE + 5} jobs of mail.")
-    page.see("#failed-jobs", "There are no failed jobs.")
+    page.see("#failed-jobs", "No native queue has failed jobs.")
     page.tab.locator("#failed-badge").wait_for(state="hidden")
     assert (queue.stats().waiting, queue.stats().failed) == (1, 0)
 
@@ -124,13 +136,13 @@ def test_a_queue_without_a_worker_comes_first(page: LivePage, cache: Client, she
     page.tab.set_viewport_size({"width": 390, "height": 664})
     queue = cache.queue(MARKUP)
     queue.put_many(["job"] * 3)
-    problem = f"{MARKUP}: 3 jobs, no worker for "
+    problem = f"{MARKUP}: 3 jobs, no job taken for "
 
     page.see("#verdict.warn #problems", problem)
     wait_until(lambda: shell("status")[1].startswith(problem), "status begins with the queue")
     assert shell.status("ok")["ok"]
     page.open_tab("Queues")
-    page.see("#all-queues tr", "not served")
+    page.see("#all-queues tr", "no job taken")
     assert page.tab.locator("#all-queues").bounding_box()["y"] < 200
 
     page.open_tab("Cluster")

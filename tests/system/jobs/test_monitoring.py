@@ -1,5 +1,7 @@
 """What a node reports about the senders and the workers of real job systems."""
 
+import signal
+
 import pytest
 import redis
 
@@ -22,7 +24,7 @@ def nodes(tmp_path):
         yield started
 
 
-@pytest.mark.parametrize("system", SYSTEMS)
+@pytest.mark.parametrize("system", [*SYSTEMS, "taskiq"])
 def test_a_job_in_a_cache_database_is_noticed_without_a_worker(system, nodes, tmp_path):
     with RedisGateway(nodes.endpoints) as gateway, JobSystem(system, tmp_path) as jobs:
         jobs.start(SENDER, f"{gateway.redis_url}/1")
@@ -52,6 +54,34 @@ def test_the_workers_at_two_gateways_are_counted(system, nodes, tmp_path):
             jobs.start(name, f"{gateway.redis_url}/15")
 
         wait_until(lambda: len(WORKERS) in workers_of_served_queues(), "both workers wait")
+
+
+@pytest.mark.parametrize("system", ["celery", "rq", "bullmq", "taskiq"])
+def test_a_busy_worker_is_connected_until_it_dies(system, nodes, tmp_path, monkeypatch):
+    def connected():
+        queues = nodes.done("n1", "inspect", topic="backlog").get("queues", [])
+        groups = nodes.done("n1", "inspect", topic="groups")["items"]
+        return [queue["connected_workers"] for queue in queues + groups]
+
+    monkeypatch.setenv("PAUSABLE", "1")
+    paused = tmp_path / "paused"
+    paused.touch()
+    with (
+        RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as gateway,
+        JobSystem(system, tmp_path) as jobs,
+    ):
+        jobs.callback(paused.unlink, missing_ok=True)
+        jobs.start(SENDER, f"{gateway.redis_url}/15")
+        for _ in range(5):
+            jobs.send()
+        wait_until(lambda: not jobs.unanswered(), "the jobs are accepted")
+        jobs.start(WORKERS[0], f"{gateway.redis_url}/15")
+        wait_until(lambda: jobs.runs() and connected() == [1], "the busy worker is counted")
+
+        jobs.send_signal(WORKERS[0], signal.SIGKILL)
+        paused.unlink()  # RQ runs the job in another process group, which shares the connection.
+
+        wait_until(lambda: connected() == [0], "no worker is connected")
 
 
 @pytest.mark.parametrize("way", ["command", "transaction", "script"])

@@ -27,7 +27,7 @@ _BAR_WIDTH = 12
 _NAME_CHARACTERS = 70
 _HINTS = 10
 _UNKNOWN = "(dim)unknown"
-_GROUP_LEGEND = "For a consumer group, `waiting` is its lag, and `workers` are its consumers."
+_GROUP_LEGEND = "For a consumer group, `waiting` is its lag."
 _LENGTH_LEGEND = "A length in parentheses may count scheduled, running or finished jobs."
 
 
@@ -200,10 +200,12 @@ def print_queues(console: Console, report: Queues, limit: int) -> None:
     left_out = {*[row for row in report.table if row.database is not None][limit:]}
     if report.table:
         print_queue_table(console, [row for row in report.table if row not in left_out])
-    elif report.longest is not None:
+    elif report.longest is not None and not report.has_more_keys:
         console.say("the job databases have no backlog" if report.warnings else "no queues")
     if left_out:
         console.say(f"{len(left_out):,} more; --limit or --json shows them")
+    if report.has_more_keys:
+        console.say(f"only the longest keys were examined: `{PROGRAM} queue NAME` finds any key")
     if report.has_more_groups:
         console.say(f"not all consumer groups were read: `{PROGRAM} queue NAME` finds any stream")
     if report.longest is None:
@@ -223,18 +225,19 @@ def print_queue_table(console: Console, queues: list[QueueRow]) -> None:
     console.table(head, [[row[title] for title in head] for row in rows], sides, optional=optional)
     if any(queue.type == "group" for queue in queues):
         console.say_wrapped(console.paint(_GROUP_LEGEND, "dim"))
-    if not all(queue.needs_workers for queue in queues):
+    if any(queue.waiting and not queue.needs_workers for queue in queues):
         console.say_wrapped(console.paint(_LENGTH_LEGEND, "dim"))
 
 
 def _queue_cells(queue: QueueRow) -> dict[str, str]:
     group = "" if queue.group is None else f" (group {_text(queue.group)})"
+    waiting = queue.waiting_text()
     return {
-        "waiting": f"{queue.waiting:,}" if queue.needs_workers else f"(dim)({queue.waiting:,})",
+        "waiting": f"(dim){waiting}" if waiting.startswith("(") else waiting,
         "delayed": _count(queue.delayed, "-"),
         "pending": _count(queue.pending, "-"),
         "failed": f"(red){queue.failed:,}" if queue.failed else _count(queue.failed, "-"),
-        "workers": _count(queue.workers, "-"),
+        "workers": _count(queue.connected_workers, "-"),
         "oldest": _span(queue.oldest_ms, "-"),
         "last served": ("(yellow)" if queue.is_stalled else "") + _last_served(queue),
         "type": queue.type,
@@ -247,7 +250,7 @@ def _last_served(queue: QueueRow) -> str:
     if queue.last_served_ms is not None:
         return f"{_span(queue.last_served_ms)} ago"
     if queue.unserved_ms is None:
-        return _UNKNOWN
+        return _UNKNOWN if queue.needs_workers else "-"
     return f"not in {_span(queue.unserved_ms)}" if queue.waiting and queue.needs_workers else "-"
 
 

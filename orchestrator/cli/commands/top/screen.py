@@ -41,9 +41,9 @@ _HELP = (
     "ops/s    operations that it executes; those of a batch count one by one",
     "p99      99 % of its requests were answered within this time",
     "waiting  jobs for workers, or the lag of a group; (7): length of another key",
-    "workers  workers that wait for a list, or the consumers of a group",
+    "workers  open connections that have asked the queue for a job, idle or busy",
     "others   sessions that wait for a lock, or share a semaphore",
-    "-        not known",
+    "-        not known, or not counted",
 )
 _BARS = "▁▂▃▄▅▆▇█"
 _SCALE_CHARACTERS = len("ops/s   0 to 1,000,000, last 60 s")
@@ -51,6 +51,9 @@ _VERDICT_STYLES = {"ok": "good", "degraded": "warning", "unknown": "warning"}
 _NODE_STYLES = {"ready": "", "down": "bad"}
 _PANEL_GAP = "   "
 _PANELS_WIDTH_MAX = 123
+_PANEL_LINES_MIN = 5
+_SMALLEST_GROUP_LINES = 3
+"""An empty line, a head and a row."""
 _PROBLEM_LINES_MAX = 2
 _EVENT_LINES_MIN = 3
 """The table of nodes scrolls rather than leaving less room."""
@@ -105,9 +108,11 @@ class Screen(msgspec.Struct, kw_only=True):
         else:
             title, texts = f"log of {self.chosen}", self.log
         top = [*summary, *table]
+        if self.log is None and not texts:
+            return top + self._usage(width, height - len(top))
         if self.log is None:
             free = height - len(top) - 2
-            top += self._usage(width, free - max(1, min(len(texts), max(2, free // 4))))
+            top += self._usage(width, free - min(len(texts), max(1, free // 6)))
         top += [Part(""), Part(title, "bold")]
         room = height - len(top)
         if room <= 0:
@@ -118,12 +123,21 @@ class Screen(msgspec.Struct, kw_only=True):
         return [*top, *map(Part, wrapped[-room:] or ["  none yet"])]
 
     def _usage(self, width: int, height: int) -> list[Part]:
-        """Return as many groups of panels as there is room for. They share it equally."""
+        """Return as many groups of panels as there is room for.
+
+        They share it equally, but a group gets a few rows before the next group gets any.
+        """
         width = min(width, _PANELS_WIDTH_MAX)
-        groups = panels(self.usage)[: max(0, height // 3)]
+        groups = panels(self.usage)
         parts: list[Part] = []
         for number, group in enumerate(groups):
-            room = (height - len(parts)) // (len(groups) - number) - 1
+            free = height - len(parts) - 1
+            later = sum(1 + max(panel.height for panel in each) for each in groups[number + 1 :])
+            room = min(free, max(_PANEL_LINES_MIN, free // (len(groups) - number), free - later))
+            if free - room < _SMALLEST_GROUP_LINES:
+                room = free
+            if room < _SMALLEST_GROUP_LINES - 1:
+                break
             share = (width - len(_PANEL_GAP) * (len(group) - 1)) // len(group)
             columns = [panel.lines(share, room) for panel in group]
             head, *rows = (

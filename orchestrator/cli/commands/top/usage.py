@@ -18,6 +18,7 @@ _SAMPLE_SECONDS = 1.0
 _HOT_KEYS = 20
 _NAME_CHARACTERS_MAX = 200
 _HOLDER_CHARACTERS_MAX = 16
+_QUEUE_HEAD = ("queues", "type", "db", "waiting", "delayed", "pending", "failed", "workers")
 
 Row = tuple[str, ...]
 
@@ -36,14 +37,19 @@ class Panel(msgspec.Struct, frozen=True):
     head: Row
     rows: list[Row] | None
 
+    @property
+    def height(self) -> int:
+        """The lines that the whole table needs."""
+        return 2 if self.rows is None else 1 + len(self.rows)
+
     def lines(self, width: int, height: int) -> list[str]:
         """Return the head and the first rows. Names are shortened to fit."""
         title, *units = self.head
-        if not self.rows:
-            return [title, "  not known" if self.rows is None else "  none"]
+        if self.rows is None:
+            return [title, "  not known"]
         rows = [(f"  {name}", *cells) for name, *cells in self.rows[: height - 1]]
         if len(rows) < len(self.rows):
-            title += f" ({len(self.rows):,})"
+            title += f" ({len(rows):,} of {len(self.rows):,})"
         table = [(title, *units), *rows]
         widths = [max(map(len, column)) + 1 for column in zip(*table, strict=True)][1:]
         room = max(1, width - sum(widths))
@@ -64,15 +70,17 @@ def collect(prober: Prober, answering: Callable[[], Sequence[str]]) -> Usage:
 
 
 def panels(usage: Usage) -> list[tuple[Panel, ...]]:
-    """Return the tables, in groups that stand side by side."""
+    """Return the tables that are not empty, in groups that stand side by side."""
     queues = None if usage.queues is None else [*map(_queue, usage.queues.table)]
-    return [
-        (Panel(("queues", "type", "db", "waiting", "pending", "failed", "workers"), queues),),
+    groups = [
+        (Panel(_QUEUE_HEAD, queues),),
         (
             Panel(("locks", "holder", "others"), _locks(usage.clients)),
             Panel(("hot keys", "reads/s", "writes/s"), _hot_keys(usage.hot)),
         ),
     ]
+    shown = [tuple(panel for panel in group if panel.rows != []) for group in groups]
+    return [group for group in shown if group]
 
 
 def _queue(queue: QueueRow) -> Row:
@@ -81,8 +89,8 @@ def _queue(queue: QueueRow) -> Row:
         _name(queue.namespace + queue.name) + group,
         queue.type,
         format_number(queue.database),
-        f"{queue.waiting:,}" if queue.needs_workers else f"({queue.waiting:,})",
-        *map(format_number, (queue.pending, queue.failed, queue.workers)),
+        queue.waiting_text(),
+        *map(format_number, (queue.delayed, queue.pending, queue.failed, queue.connected_workers)),
     )
 
 

@@ -19,7 +19,8 @@ export class Chart {
     this.canvas = element("canvas", { role: "img", tabindex: 0 });
     this.legend = element("p", { class: "values" });
     this.tooltip = element("div", { class: "tooltip", hidden: "" });
-    place.append(element("figure", { class: "panel" }, element("figcaption", {}, title, this.latest), this.legend, this.canvas, this.tooltip));
+    this.figure = element("figure", { class: "panel" }, element("figcaption", {}, title, this.latest), this.legend, this.canvas, this.tooltip);
+    place.append(this.figure);
     this.canvas.addEventListener("pointermove", (event) => this.point((event.offsetX - LEFT) / (this.canvas.clientWidth - LEFT - RIGHT)));
     for (const kind of ["pointerleave", "blur"]) this.canvas.addEventListener(kind, () => this.point(null));
     this.canvas.addEventListener("keydown", (event) => {

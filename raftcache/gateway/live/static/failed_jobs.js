@@ -16,7 +16,7 @@ export class FailedJobs {
     this.all = element("div", { class: "buttons", hidden: true },
       button("Retry all", () => this.change("retry"), { class: "action" }),
       button("Discard all", () => this.change("discard"), { class: "action danger" }));
-    this.panel = new Panel(place, "failed-jobs", "Failed jobs", this.all);
+    this.panel = new Panel(place, "failed-jobs", "Failed jobs of native queues", this.all);
     this.note = element("p", { class: "hint refusal" });
     this.result = element("p", { class: "result", role: "status" });
     this.back = button("Previous", () => this.turnTo(this.starts.slice(0, -1)), { hidden: true });
@@ -75,7 +75,7 @@ export class FailedJobs {
     Object.assign(this, { shownQueue: queue, next });
     this.all.hidden = !jobs.length;
     this.panel.say(jobs.length ? `${counted(queue.failed, "job")} in the queue ${queueText(queue)}.` : "");
-    const list = jobs.length ? element("ol", { "data-queue": escaped(fromJson(queue.prefix)) }, ...jobs.map((job) => this.row(job))) : nothing("There are no failed jobs.");
+    const list = jobs.length ? element("ol", { "data-queue": escaped(fromJson(queue.prefix)) }, ...jobs.map((job) => this.row(job))) : nothing("No native queue has failed jobs.");
     this.drawButtons(list);
     this.panel.show(list);
     this.back.disabled = this.starts.length === 1;

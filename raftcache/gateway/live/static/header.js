@@ -45,8 +45,10 @@ function drawWarnings(page, { nodes, warnings = [] }) {
 }
 
 /* The verdict is about the nodes. Failed jobs need attention even if it is OK. */
-function drawFailedJobs(page, { leader, nodes }) {
-  const failed = [leader, ...nodes].find((node) => node?.isUp && node.status?.jobs)?.status.jobs.failed ?? 0;
+function drawFailedJobs(page, { leader, nodes, queues }) {
+  const native = [leader, ...nodes].find((node) => node?.isUp && node.status?.jobs)?.status.jobs.failed ?? 0;
+  const ofLibraries = (queues?.job_queues ?? []).reduce((sum, queue) => sum + (queue.failed ?? 0), 0);
+  const failed = native + ofLibraries;
   const badge = write(byId("failed-badge"), counted(failed, "failed job"));
   badge.hidden = !failed;
   badge.onclick = () => page.tabs.show("queues");

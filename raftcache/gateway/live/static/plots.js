@@ -10,15 +10,16 @@ const SPAN_MS_MIN = 60 * 1000;
 const COLOURS = 6;
 const WHOLE_STEPS = 3; // an axis that is so long has no fractions
 
-/* A chart has lines for `fields` of the whole cluster, or a line for a field `ofNodes`. */
+/* A chart has lines for `fields` of the whole cluster, or a line for a field `ofNodes`.
+   A chart with `isOptional` is hidden while it has no value above zero. */
 export const TRAFFIC_CHARTS = [
   { title: "Operations per second", format: count, fields: { reads: "reads", writes: "writes" } },
   { title: "Latency of requests", format: milliseconds, fields: { median: "p50_ms", "99th percentile": "p99_ms" } },
 ];
 
 export const BACKLOG_CHARTS = [
-  { title: "Backlog of native queues", format: count, least: WHOLE_STEPS, fields: { "waiting jobs": "waiting_jobs", failed: "failed_jobs" } },
-  { title: "Backlog of the job databases", format: count, least: WHOLE_STEPS, fields: { "in lists": "list_elements", "in sorted sets": "sorted_set_elements" } },
+  { title: "Backlog of native queues", isOptional: true, format: count, least: WHOLE_STEPS, fields: { "waiting jobs": "waiting_jobs", failed: "failed_jobs" } },
+  { title: "Elements in the job databases", isOptional: true, format: count, least: WHOLE_STEPS, fields: { "in lists": "list_elements", "in sorted sets": "sorted_set_elements" } },
 ];
 
 export const CLUSTER_CHARTS = [
@@ -55,7 +56,11 @@ export class Plots {
     const marks = feed.filter((event) => event.is_fault && event.t_ms >= from && event.t_ms <= to).map((event) => event.t_ms);
     const gaps = recording.periods().filter((period) => signOfVerdict(period.verdict).tone === "bad" && period.to > from && period.from < to);
     const latest = view.summary && to - points.at(-1)?.t_ms < (points.at(-1)?.valid_ms ?? VALID_MS) ? points.at(-1) : null;
-    for (const { kind, chart } of this.charts) chart.draw({ recording, points, from, to, marks, gaps, latest, series: this.seriesOf(kind, view) });
+    for (const { kind, chart } of this.charts) {
+      const series = this.seriesOf(kind, view);
+      chart.figure.hidden = Boolean(kind.isOptional) && !series.some(({ of }) => points.some(of));
+      chart.draw({ recording, points, from, to, marks, gaps, latest, series });
+    }
   }
 
   /* There are fewer colours than a cluster may have nodes: the selected nodes get theirs first. */

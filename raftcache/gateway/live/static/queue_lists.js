@@ -11,8 +11,8 @@ const QUEUES_SHOWN = 500;
 const IDLE_SHARE = 10;
 const NODE_TIMEOUT_MS = 2000; // the gateway's ANSWER_SECONDS
 const TYPES = { native: "native queue", list: "list", zset: "sorted set", group: "consumer group" };
-const FIGURES = { waiting: "Waiting", delayed: "Delayed", pending: "Pending", failed: "Failed", workers: "Workers", oldest_ms: "Oldest", unserved_ms: "Last served" };
-const GROUP_FIGURES = { waiting: "Lag", workers: "Consumers" };
+const FIGURES = { waiting: "Waiting", delayed: "Delayed", pending: "Pending", failed: "Failed", connected_workers: "Workers", oldest_ms: "Oldest", unserved_ms: "Last served" };
+const GROUP_FIGURES = { waiting: "Lag" };
 
 /* A long table must not push the failed jobs and the charts out of sight. */
 const scrolling = (label, table) => element("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": label }, table);
@@ -20,10 +20,12 @@ const scrolling = (label, table) => element("div", { class: "scroll", tabindex: 
 export class QueueLists {
   constructor(place, page) {
     this.page = page;
+    this.place = place;
+    this.hasNativeQueues = false;
     this.queues = new Panel(byId("queue-table"), "all-queues", "Queues");
     this.failed = new FailedJobs(place, page, () => this.poll.now());
     this.errors = new Panel(place, "queue-errors", "Errors of native queues");
-    // The banner names the queues without a worker, so the other tabs need the report too.
+    // The banner names the queues that are not served, so the other tabs need the report too.
     const isWanted = () => !page.isRecording && (page.tab === "queues" || (!page.isPast && mayHaveBacklog(page.view())));
     const timeoutMs = () => (page.view().verdict === "ok" ? 0 : NODE_TIMEOUT_MS);
     this.poll = new Poll((isCurrent) => this.load(isCurrent), isWanted, IDLE_SHARE, timeoutMs);
@@ -37,9 +39,14 @@ export class QueueLists {
     page.onEvents(update);
     page.onChange(() => {
       update();
-      place.hidden = byId("queue-table").hidden = page.isRecording;
+      this.showPanels();
       write(byId("queues-note"), page.isRecording ? "A recording has no keys." : "Only the charts follow the time bar.").hidden = !page.isPast;
     });
+  }
+
+  showPanels() {
+    byId("queue-table").hidden = this.page.isRecording;
+    this.place.hidden = this.page.isRecording || !this.hasNativeQueues;
   }
 
   async load(isCurrent) {
@@ -54,10 +61,12 @@ export class QueueLists {
   describe(report) {
     this.page.queues = report;
     const workQueues = [...report.queues].sort((a, b) => b.failed - a.failed || b.waiting - a.waiting);
+    this.hasNativeQueues = workQueues.length > 0;
+    this.showPanels();
     this.failed.take(workQueues);
     this.drawErrors(workQueues.slice(0, QUEUES_SHOWN));
     const shown = report.table.slice(0, QUEUES_SHOWN);
-    if (!shown.length) return [omissionsOf(report), nothing("There are no queues.")];
+    if (!shown.length) return [omissionsOf(report), nothing("No queues were found.")];
     const fields = Object.keys(FIGURES).filter((field) => shown.some((queue) => queue[field] !== null));
     const headings = [["Queue", "name"], ["Type", "type"], ...fields.map((field) => [FIGURES[field], "number"])];
     const rows = shown.map((queue) => [nameOf(queue), typeOf(queue), ...fields.map((field) => this.cell(queue, field))]);
@@ -75,8 +84,9 @@ export class QueueLists {
   figure(queue, field) {
     if (field === "unserved_ms") return lastServed(queue);
     if (field === "oldest_ms") return duration(queue.oldest_ms);
-    if (field === "waiting" && !queue.needs_workers) return `(${count(queue.waiting)})`;
+    if (field === "waiting" && !queue.needs_workers) return queue.waiting ? `(${count(queue.waiting)})` : UNKNOWN;
     if (field !== "failed" || !queue.failed) return count(queue[field]);
+    if (queue.type !== "native") return element("span", { class: "badge bad" }, count(queue.failed));
     return button(count(queue.failed), () => this.failed.select(queue.prefix),
       { class: "badge bad", "aria-label": `${count(queue.failed)} failed in ${queueText(queue)}` });
   }
@@ -88,7 +98,7 @@ export class QueueLists {
       ...(queue.has_more_reasons ? [[reason(queue, "(not all errors are counted)"), "", ""]] : []),
     ]);
     const headings = [["Error", "reason"], ["Failed", "number"], ["Retrying", "number"]];
-    this.errors.show(reasons.length ? scrolling("Errors", grid(headings, reasons)) : nothing("There are no errors."));
+    this.errors.show(reasons.length ? scrolling("Errors", grid(headings, reasons)) : nothing("No errors are recorded."));
   }
 }
 
@@ -100,7 +110,7 @@ function mayHaveBacklog({ leader }) {
 function nameOf(queue) {
   const group = queue.group === null ? "" : ` (group ${keyText(queue.group)})`;
   const name = element("span", { class: "mono" }, queueText(queue) + group);
-  return queue.is_stalled ? element("span", {}, name, " ", element("span", { class: "badge warn" }, "not served")) : name;
+  return queue.is_stalled ? element("span", {}, name, " ", element("span", { class: "badge warn" }, "no job taken")) : name;
 }
 
 const typeOf = ({ type, database }) => TYPES[type] + (database === null ? "" : `, database ${database}`);
@@ -110,18 +120,20 @@ function lastServed({ waiting, needs_workers, last_served_ms, unserved_ms }) {
   return waiting && needs_workers && unserved_ms !== null ? `not in ${duration(unserved_ms)}` : UNKNOWN;
 }
 
-function omissionsOf({ table, longest, has_more_groups }) {
+function omissionsOf({ table, longest, has_more_keys, has_more_groups }) {
   return [
     table.length > QUEUES_SHOWN && `The ${QUEUES_SHOWN} most urgent of ${count(table.length)} queues.`,
     !longest && "The nodes are still counting the lists and sorted sets.",
+    has_more_keys && "Only the longest lists and sorted sets were examined.",
     has_more_groups && "Not all consumer groups were read.",
   ].filter(Boolean).join(" ");
 }
 
 function legendOf(queues) {
   return [
-    queues.some((queue) => queue.type === "group") && "For a consumer group, Waiting is its lag, and Workers are its consumers, running or not.",
-    queues.some((queue) => queue.type === "list") && "The workers of a list count only while they wait for a job.",
-    queues.some((queue) => !queue.needs_workers) && "A length in parentheses may count scheduled, running or finished jobs.",
+    queues.some((queue) => queue.type === "group") && "For a consumer group, Waiting is its lag.",
+    queues.some((queue) => queue.connected_workers !== null) && "Workers are the open connections that have asked the queue for a job, idle or busy.",
+    queues.some((queue) => queue.needs_workers && queue.failed === null) && "Failed jobs are counted only where a number is shown.",
+    queues.some((queue) => queue.waiting && !queue.needs_workers) && "A length in parentheses may count scheduled, running or finished jobs.",
   ].filter(Boolean).join(" ");
 }

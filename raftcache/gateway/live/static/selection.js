@@ -82,11 +82,24 @@ function overviewOf({ leader, summary, may_fail, load, queues }) {
   });
 }
 
-/* The past has no report of the queues. There, all elements of the lists in job databases count as waiting. */
-function describeQueues({ waiting_jobs, failed_jobs, list_elements }, report) {
-  if (typeof waiting_jobs !== "number") return UNKNOWN;
-  const reported = report?.table.filter((queue) => queue.needs_workers).reduce((sum, queue) => sum + queue.waiting, 0);
-  return `${count(reported ?? waiting_jobs + (list_elements ?? 0))} waiting, ${count(failed_jobs)} failed`;
+/* Without a report of the queues, as in the past, only the jobs of native queues are counted. */
+function describeQueues({ waiting_jobs, failed_jobs }, report) {
+  if (report) return describeReport(report);
+  if (!waiting_jobs && !failed_jobs) return UNKNOWN;
+  return `native: ${count(waiting_jobs)} waiting, ${count(failed_jobs)} failed`;
+}
+
+/* A sum of zero is shown only if every queue was counted. */
+function describeReport({ table, longest, has_more_keys, has_more_groups }) {
+  const isComplete = longest && !has_more_keys && !has_more_groups;
+  const waitingIn = (queue) => (queue.needs_workers || !queue.waiting ? queue.waiting : null);
+  const figures = { waiting: table.map(waitingIn), failed: table.map((queue) => queue.failed) };
+  const parts = Object.entries(figures).flatMap(([state, jobs]) => {
+    const sum = jobs.reduce((total, number) => total + (number ?? 0), 0);
+    const isCounted = isComplete && jobs.length && !jobs.includes(null);
+    return sum || isCounted ? [`${count(sum)} ${state}`] : [];
+  });
+  return parts.length ? (isComplete ? "" : "at least ") + parts.join(", ") : UNKNOWN;
 }
 
 /* Returns what explains the signs of the picture. */

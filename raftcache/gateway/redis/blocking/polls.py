@@ -59,6 +59,8 @@ class Polls:
 
     async def run(self, plan: Plan, deadline: Deadline, link: Link) -> Reply:
         """Return the reply of a poll."""
+        for write in _writes_of(plan):
+            self._backend.job_writes.connected.note_operation(link.caller, write)
         if self._is_busy(plan):
             return await self._write(plan, deadline, link)
         previews = [_preview(operation) for operation in plan.operations if "action" in operation]

@@ -1,4 +1,4 @@
-"""Tells every node how many workers wait for each key at this gateway.
+"""Tells every node how many workers each queue has at this gateway.
 
 The nodes add up the reports of all gateways in their memory. Nothing is written to the log.
 """
@@ -8,23 +8,30 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from ....common.job_systems.queues import limit_report
-from ....operations import WaitingCount
+from ....errors import BadRequest
+from ....operations import ConnectedCount, WaitingCount
 from .nodes import Nodes
 
 PAUSE_SECONDS: Final = 1.0
 
 
 async def report_workers(nodes: Nodes, count: Callable[[], Iterable[WaitingCount]]) -> None:
-    """Send a report after each pause while workers wait, and an empty report afterwards.
+    """Send a report after each pause. An empty report says that no worker is connected.
 
     Compatibility with 0.3.0: its nodes refuse the reports, which has no other effect.
     """
-    had_workers = False
     while True:
         await asyncio.sleep(PAUSE_SECONDS)
         waiting = limit_report(count())
-        if waiting or had_workers:
-            fields = {"instance": nodes.gateway_id, "waiting": waiting}
-            for endpoint in nodes.endpoints:
-                nodes.backend.start(nodes.ask_one(endpoint, "redis_workers", fields))
-        had_workers = bool(waiting)
+        connected = nodes.backend.job_writes.connected.count()
+        for endpoint in nodes.endpoints:
+            nodes.backend.start(_send(nodes, endpoint, waiting, connected))
+
+
+async def _send(
+    nodes: Nodes, endpoint: str, waiting: list[WaitingCount], connected: list[ConnectedCount] | None
+) -> None:
+    fields = {"instance": nodes.gateway_id, "waiting": waiting}
+    reply = await nodes.ask_one(endpoint, "redis_workers", {**fields, "connected": connected})
+    if isinstance(reply, BadRequest):  # Compatibility with 0.5.0: its nodes refuse `connected`.
+        await nodes.ask_one(endpoint, "redis_workers", fields)

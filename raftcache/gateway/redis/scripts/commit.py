@@ -57,11 +57,15 @@ async def commit_group(
 def _note_workers(backend: Backend, writers: list[ScriptTransaction], writes: list[Fields]) -> None:
     callers = [caller for writer in writers for caller in writer.deadline.callers]
     backend.job_writes.note_workers((*dict.fromkeys(callers),), writes)
+    scripts = []
     for writer in writers:
         for caller in writer.deadline.callers:
             for step in writer.steps:
                 if isinstance(step.task, Script):
                     backend.job_writes.note_script(caller, step.task.arguments)
+                    scripts.append((caller, step.task.keys))
+    if len(callers) > 1:
+        backend.job_writes.connected.note_scripts(scripts, writes)
 
 
 async def _send(

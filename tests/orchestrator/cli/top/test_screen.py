@@ -107,9 +107,9 @@ def test_the_screen_shows_queues_locks_hot_keys_and_the_scale_of_the_load(height
     lines = [" ".join(line.split()) for line in shown(judged(3), height=height, usage=USAGE)]
 
     assert "ops/s ▃▁█ 0 to 3, last 2 s" in lines
-    assert any(line.startswith("queues (52) type db waiting pending failed") for line in lines)
-    assert "mail native - 1,200 4 17 -" in lines
-    assert "celery list 15 5,000 - - -" in lines or height == 24
+    assert any(" of 52) type db waiting delayed pending failed" in line for line in lines)
+    assert "mail native - 1,200 0 4 17 -" in lines
+    assert "celery list 15 5,000 - - - -" in lines or height == 24
     assert "report web1 1 user:\\x1b1 400 0" in lines
     assert "queue mail 0 45" in lines or height == 24
     assert "event 99" in lines
@@ -140,5 +140,19 @@ def test_the_screen_begins_with_the_problems_of_users():
 
     first, second, *_ = shown(health, usage=Usage(Queues("n1", [], [celery]).with_table()))
 
-    assert first == "writes are refused: the cache is full; celery: 300 jobs, no worker for 95 s"
+    assert first == "writes are refused: the cache is full; celery: 300 jobs, no job taken for 95 s"
     assert second.startswith("demo: degraded, n1 leads")
+
+
+@pytest.mark.parametrize("events", [[], ["event"]])
+def test_empty_panels_leave_their_room_to_the_queues(events):
+    lists = [CollectionLength(15, b"q%d" % n, "list", 9, unserved_ms=95_000) for n in range(4)]
+    usage = Usage(
+        Queues("n1", [], lists).with_table(), Clients([], [], {}), Hot(1, 0, 0, [], [], {})
+    )
+
+    lines = shown(judged(4), usage=usage, events=events)
+
+    assert sum(line.startswith("  q") for line in lines) == 4
+    assert not any(line.startswith(("locks", "hot keys")) for line in lines)
+    assert ("events" in lines) == bool(events)

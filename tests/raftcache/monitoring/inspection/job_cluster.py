@@ -25,9 +25,10 @@ class Jobs:
         reply = self.cluster.ask(self.leader, **request)
         assert reply["ok"], reply
 
-    def report(self, gateway, *waiting):
+    def report(self, gateway, *waiting, connected=None):
+        fields = {"instance": gateway, "waiting": waiting, "connected": connected}
         for name in self.cluster.names:
-            assert self.cluster.ask(name, "redis_workers", instance=gateway, waiting=waiting)["ok"]
+            assert self.cluster.ask(name, "redis_workers", **fields)["ok"]
 
     def queues(self):
         return collect(self.cluster, topics.queues())

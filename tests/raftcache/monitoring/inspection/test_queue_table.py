@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.common.inspect_replies import GroupInfo, QueueInfo
+from raftcache.common.inspect_replies import GroupInfo, JobQueue, QueueInfo
 from raftcache.common.job_keys import COUNTER, DATA, JOBS, encode_state, job_key
 from raftcache.monitoring.inspection.queue_table import STALLED_MS, problems_in, rows_of
 from raftcache.status import CollectionLength
@@ -16,6 +16,10 @@ def redis_list(key=b"celery", length=300, database=15, unserved_ms=95_000, **fie
     return CollectionLength(database, key, "list", length, unserved_ms=unserved_ms, **fields)
 
 
+def with_workers(count):
+    return JobQueue(15, b"a", "list", 2, connected_workers=count, unserved_ms=85_000)
+
+
 def native(claimed):
     return QueueInfo(b"mail", b"", MAIL, 1, 0, claimed, 0, 0, [], False, unserved_ms=600_000)
 
@@ -27,16 +31,18 @@ def group(lag):
 @pytest.mark.parametrize(
     ("queue", "problems"),
     [
-        (redis_list(), ["celery: 300 jobs, no worker for 95 s"]),
-        (redis_list(b"\x1b\n\xff"), ["\\x1b\\n\\xff: 300 jobs, no worker for 95 s"]),
-        (redis_list(unserved_ms=STALLED_MS), ["celery: 300 jobs, no worker for 10 s"]),
+        (redis_list(), ["celery: 300 jobs, no job taken for 95 s"]),
+        (redis_list(b"\x1b\n\xff"), ["\\x1b\\n\\xff: 300 jobs, no job taken for 95 s"]),
+        (redis_list(unserved_ms=STALLED_MS), ["celery: 300 jobs, no job taken for 10 s"]),
         (redis_list(unserved_ms=STALLED_MS - 1), []),
         (redis_list(unserved_ms=None), []),
         (redis_list(waiting_workers=1), []),
         (redis_list(b"bull:mail:active"), []),
-        (native(claimed=0), ["mail: 1 job, no worker for 10 min"]),
+        (native(claimed=0), ["mail: 1 job, no job taken for 10 min"]),
+        (with_workers(1), ["a: 2 jobs, no job taken for 85 s, 1 worker connected"]),
+        (with_workers(0), ["a: 2 jobs, no job taken for 85 s, 0 workers connected"]),
         (native(claimed=1), []),
-        (group(lag=1_000), ["orders (group billing): 1,000 jobs, no worker for 95 s"]),
+        (group(lag=1_000), ["orders (group billing): 1,000 jobs, no job taken for 95 s"]),
         (group(lag=0), []),
     ],
 )
@@ -52,8 +58,8 @@ def test_the_longest_stalled_queues_come_first_with_their_databases():
 
     assert [row.waiting for row in rows] == [6, 5, 4, 3, 2, 800, 900]
     first, _, _, last = problems_in(rows)
-    assert first == "celery in database 6: 6 jobs, no worker for 95 s"
-    assert last == "at least 5 queues have no worker"
+    assert first == "celery in database 6: 6 jobs, no job taken for 95 s"
+    assert last == "no job taken for 10 s or more in at least 5 queues"
 
 
 def put_job(jobs, job_id, due_ms=0):
