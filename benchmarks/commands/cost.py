@@ -3,10 +3,11 @@
     benchmarks/run cost [COMMIT] [--calls 200] [--no-strace]
 
 One caller makes gets, sets, and sets into a full cache, with Client and through the Redis gateway.
-The clock of the processes is stopped, so timers add nothing. The counts of bytecodes and event loop
-iterations are reproducible even on a busy host. System calls and context switches depend on the
-host's load. This needs Linux, and strace for the system calls. Both versions use the Python and the
-packages of this checkout.
+The clock of the processes is stopped, so timers add nothing. In two further rows it advances by 2
+and by 20 ms after each set, which adds the work at ticks and heartbeats. The counts of bytecodes
+and event loop iterations are reproducible even on a busy host. System calls and context switches
+depend on the host's load. This needs Linux, and strace for the system calls. Both versions use the
+Python and the packages of this checkout.
 """
 
 import argparse
@@ -23,6 +24,8 @@ from ..versions import checked_out
 
 OPERATIONS: Final = {"get": "get", "set": "set", "set-new": "set, full cache"}
 PROTOCOLS: Final = {"native": "", "redis": "Redis "}
+INTERVALS_MS: Final = (2, 20)
+"""The time between two sets: about that of a caller that never pauses, and a light load."""
 COLUMNS: Final = ("bytecodes", "system calls", "context switches", "loop iterations")
 
 Costs: TypeAlias = dict[tuple[str, str], Cost]
@@ -36,12 +39,23 @@ def measure(name: str, checkout: Path, calls: int, *, strace: bool) -> Costs:
     with CountedCluster(name, checkout) as cluster:
         for operation, words in OPERATIONS.items():
             if operation == "set-new":
+                costs |= _sets_with_timers(cluster, calls)
                 cluster.ask("fill")
             for protocol in cluster.protocols:
                 title = PROTOCOLS[protocol] + words
                 print(f"{name}: {title}", file=sys.stderr)
                 for role, cost in cluster.count(protocol, operation, calls, strace=strace).items():
                     costs[title, role] = cost
+    return costs
+
+
+def _sets_with_timers(cluster: CountedCluster, calls: int) -> Costs:
+    costs: Costs = {}
+    for interval_ms in INTERVALS_MS:
+        title = f"set every {interval_ms} ms"
+        print(f"{cluster.name}: {title}", file=sys.stderr)
+        for role, cost in cluster.count_with_timers("set", calls, interval_ms).items():
+            costs[title, role] = cost
     return costs
 
 

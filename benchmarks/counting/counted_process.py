@@ -31,6 +31,8 @@ THREADS: Final = ("worker", "loop")
 _WORKER, _LOOP = range(len(THREADS))
 _CHECK_SECONDS: Final = 0.5
 """How often a waiting process checks whether the clock runs again."""
+_STEP_CHECK_SECONDS: Final = 0.01
+"""How often while bytecodes are counted, because the clock may then advance in steps."""
 _PR_SET_PTRACER: Final = 0x59616D61
 _OWN_FILES: Final = str(Path(__file__).parent)
 _real_ns: Final = time.monotonic_ns
@@ -56,12 +58,16 @@ class Control(_Shared):
 
 
 class Counts(_Shared):
-    """What a process has done, and which of its ``THREADS`` have input and wait for a permit."""
+    """What a process has done, and which of its ``THREADS`` have input and wait for a permit.
+
+    ``due_ns`` is the time at which the latest wait of its main thread ends without input.
+    """
 
     _fields_ = (
         ("pid", ctypes.c_int64),
         ("bytecodes", ctypes.c_int64),
         ("iterations", ctypes.c_int64),
+        ("due_ns", ctypes.c_int64),
         ("ready", ctypes.c_bool * len(THREADS)),
     )
 
@@ -109,10 +115,14 @@ class Probe:
     def _wait(self, poll: Callable[[float], Any], seconds: float | None) -> Any:
         """Wait for a result, or until this many seconds have passed on the clock that may stop."""
         until_ns = NEVER_NS if seconds is None or seconds < 0 else self.now_ns() + seconds * 1e9
+        is_main = threading.get_native_id() == self._counts.pid
+        if is_main:
+            self._counts.due_ns = int(until_ns)
         while True:
+            most = _STEP_CHECK_SECONDS if is_main and self._control.is_counting else _CHECK_SECONDS
             left = max(0, until_ns - self.now_ns()) / 1e9
             is_stopped = _real_ns() >= self._control.stop_ns
-            found = poll(_CHECK_SECONDS if left and is_stopped else min(left, _CHECK_SECONDS))
+            found = poll(most if left and is_stopped else min(left, most))
             if self.now_ns() >= until_ns or found:
                 return found
             if is_stopped and not os.access(f"/proc/{self._control.pid}", os.F_OK):

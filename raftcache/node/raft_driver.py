@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from ..common.progress import REPORTED_BYTES, report_progress
 from ..raft.core import PersistMark, Ready
 from ..raft.lease import vote_delay_us
+from ..raft.log import data_bytes_of
 from ..raft.messages import Message
 from ..raft.replication import waits_for_own_disk
 from ..raft.types import Entry, EntryKind
@@ -41,6 +42,10 @@ class RaftDriver:
         self._router = router
         self._snapshots = snapshots.snapshots
         self._last_ticket = 0
+        self._progress_tick = 0
+        """The tick at which the disk has last finished a write, or entries began to wait for it."""
+        self.applied_bytes = 0
+        """The size of all entries that this process has applied."""
         self._ready: Ready | None = None
         """The ``Ready`` that :meth:`run` has started and :meth:`apply` will complete."""
         self._unpersisted: deque[tuple[int, PersistMark | None, list[Message]]] = deque()
@@ -49,6 +54,13 @@ class RaftDriver:
     def awaits_disk(self) -> bool:
         """Whether something was handed to the disk and is not durable yet."""
         return self._last_ticket > self._storage.persisted
+
+    @property
+    def write_ticks(self) -> int:
+        """How many ticks have passed while a write has waited without progress."""
+        if not self._unpersisted or self._unpersisted[0][0] <= self._storage.persisted:
+            return 0
+        return self._scheduler.ticks - self._progress_tick
 
     @property
     def wants_disk(self) -> bool:
@@ -67,18 +79,29 @@ class RaftDriver:
 
     def run(self, now_us: int) -> None:
         """Carry out a ``Ready`` up to the messages; :meth:`apply` does the rest."""
-        self._ready = ready = self._raft.ready(now_us)
+        state = self._raft.state
+        deferred_ticks = state.deferred_ticks
+        ready = self._raft.ready(now_us)
         scheduler = self._scheduler
         scheduler.ready.discard(Task.REPLICATE)  # This `Ready` has all that was proposed.
-        scheduler.wake(Task.APPLY)
-        if ready.mark is not None or ready.committed:
+        if (
+            ready.committed
+            or ready.reads_released
+            or ready.reads_refused
+            or self._router.has_readers
+        ):
+            self._ready = ready
+            scheduler.wake(Task.APPLY)
+        if state.room_bytes <= 0:
             scheduler.wake_at_tick(*LOG_TIMERS)
-        if delay_us := vote_delay_us(self._raft.state):
+        if delay_us := vote_delay_us(state):
             scheduler.wake_at(Task.REPLICATE, self._node.now_ms + 1 + delay_us // 1_000)
         # (1) Persist. The write starts after the messages of this turn (``WalWriter.begin``):
         # a leader sends in parallel with its own write (§10.2.1). A batch survives as a whole or
         # not at all.
         if ready.mark is not None:
+            if not self._unpersisted:
+                self._progress_tick = scheduler.ticks - deferred_ticks
             batch = WalBatch(ready.hard_state, ready.entries, ready.base)
             self._last_ticket = self._storage.submit(batch)
         # (2) A leader sends entries without waiting for its own disk.
@@ -102,7 +125,7 @@ class RaftDriver:
             return False
         if ready.mark is None and not self._outbox.has_any:
             return False
-        return sum([len(entry.data) for entry in ready.committed]) >= LONG_BYTES
+        return data_bytes_of(ready.committed) >= LONG_BYTES
 
     def apply(self) -> None:
         """Apply committed entries, then reply (steps 4 and 5).
@@ -133,6 +156,7 @@ class RaftDriver:
         budget.begin()
         for entry in entries:
             snapshots.on_applied(len(entry.data))
+            self.applied_bytes += len(entry.data)
             if entry.kind is EntryKind.COMMANDS:
                 self._router.on_applied(entry, store.apply(entry.index, entry.data))
                 if len(entry.data) > REPORTED_BYTES:
@@ -146,6 +170,7 @@ class RaftDriver:
         snapshots.on_work(budget.spent_seconds)
         if self._raft.has_unapplied:
             self._scheduler.wake(Task.REPLICATE)
+            self._scheduler.wake_at_tick(*LOG_TIMERS)
 
     def on_persisted(self) -> bool:
         """Send what waited for the disk, in its order; return whether anything did."""
@@ -154,6 +179,7 @@ class RaftDriver:
         count = len(behind_disk)
         while behind_disk and behind_disk[0][0] <= persisted:
             _, mark, messages = behind_disk.popleft()
+            self._progress_tick = self._scheduler.ticks
             self._outbox.add_messages(messages)
             if mark is not None:
                 self._raft.advance(mark)

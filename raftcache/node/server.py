@@ -42,6 +42,7 @@ from .leadership.read_lease import LeasePolicy, LeaseSetup
 from .leadership.readiness import ReadinessTracker
 from .leadership.transfer import Transfers
 from .live_events import LiveEvents, LiveTopic
+from .maintenance.log_thresholds import LogThresholds
 from .maintenance.maintenance import Maintenance
 from .membership.changes import MEMBER_OPS, Membership
 from .membership.peers import Announcement, PeerRegistry
@@ -144,6 +145,7 @@ class Server(NodeContext):
             snapshot=log_start(recovered),
             trace=self._on_trace,
         )
+        raft.state.traces_commits = False
         self._decoder = setup.decoder or RequestDecoder(limits)
         super().__init__(
             info=info,
@@ -203,7 +205,7 @@ class Server(NodeContext):
         self._leadership = LeadershipObserver(self, self.readiness, self.router, self.membership)
         self.operations = NodeOperations(self, self.snapshots, self.status)
         self._timers = RaftTimers(self, maintenance.time, self.readiness)
-        self.on_ticks_passed = self._timers.on_ticks_passed
+        self._thresholds = LogThresholds(self, self._driver, snapshots)
         self.on_progress = BusyHeartbeats(self, self._now_us).take_due
         self.live = setup.live and LiveEvents(self, setup.live, self.status, self.readiness)
 
@@ -261,6 +263,15 @@ class Server(NodeContext):
             self._alarm_log.update(alarms)
             self._alarms_due_ms = self.now_ms + ALARM_CHECK_MS
         return alarms
+
+    def on_ticks_passed(self) -> None:
+        """Add the timers whose thresholds are reached, and count the ticks.
+
+        This needs no wake-up of its own, because a node has a turn for each heartbeat.
+        """
+        if self.disk.has_long_write or self._thresholds.take_due():
+            self.scheduler.ready.update((Task.TICK, *LOG_TIMERS))
+        self._timers.on_ticks_passed()
 
     def on_client(self, socket: int, frames: list[bytes]) -> None:
         """Take one message from the clients' or the administrators' socket."""
@@ -338,10 +349,13 @@ class Server(NodeContext):
         was_following = (
             state.role is Role.FOLLOWER and state.persisted_hard_state == state.hard_state
         )
+        has_written = self._driver.on_persisted()
         # The acknowledgement of a follower is complete: it needs no rule of Raft.
-        if not (self._driver.on_persisted() and was_following):
+        if not (has_written and was_following):
             self.scheduler.wake(Task.REPLICATE)
-        self.scheduler.wake_at_tick(*LOG_TIMERS)
+        # Other results may have changed the files or the free space.
+        if not has_written or state.has_room != self.storage.has_room:
+            self.scheduler.wake_at_tick(*LOG_TIMERS)
 
     def on_not_sent(self, outgoing: Outgoing) -> None:
         """Handle a frame that could not be sent. Raft repeats its messages; requests wait."""
@@ -383,11 +397,10 @@ class Server(NodeContext):
         return output
 
     def _on_trace(self, event: TraceEvent) -> None:
-        if event.kind != "committed":
-            self.events.on_trace(event)
-            self.scheduler.wake(Task.LEADERSHIP)
-            if event.kind in {"configured", "installed"}:
-                self.invalidate_header()
+        self.events.on_trace(event)
+        self.scheduler.wake(Task.LEADERSHIP)
+        if event.kind in {"configured", "installed"}:
+            self.invalidate_header()
 
     def _maintain(self) -> None:
         """Follow changed settings, and propose what the cluster needs without a request."""
@@ -416,8 +429,8 @@ class Server(NodeContext):
         self.router.retry_waiting()
         self.router.expire(self.now_ms)
         self.operations.on_tick()
-        if self.router.is_idle and self.operations.is_idle:
-            self.scheduler.wake_at(Task.DEADLINES, self.router.watches.next_deadline_ms)
+        if self.operations.is_idle:
+            self.scheduler.wake_at(Task.DEADLINES, self.router.next_deadline_ms)
         else:
             self.scheduler.wake_at_tick(Task.DEADLINES)
 
@@ -486,6 +499,7 @@ class Server(NodeContext):
 
     def _administer(self, pending: Pending) -> None:
         """Carry out a request about the cluster, as its leader."""
+        self.scheduler.wake_at_tick(Task.DEADLINES)
         if pending.request.op == TRANSFER_OP:
             self.transfers.start(pending)
         elif pending.request.op == BARRIER_OP:
@@ -504,12 +518,13 @@ class Server(NodeContext):
     def _route(self, pending: Pending) -> None:
         request = pending.request
         if request.is_own:
-            self.scheduler.wake_at_tick(Task.DEADLINES)
             self.refresh_header()
             if request.op in LEADER_OPS:
                 self.router.route(pending)
             else:
                 self.operations.answer(pending)
+                if not self.operations.is_idle:
+                    self.scheduler.wake_at_tick(Task.DEADLINES)
         elif self.peers.is_removed:
             self.replies.refuse(pending, "no_leader", self.peers.removed_message)
         elif request.local and request.query is not None:

@@ -1,7 +1,7 @@
 """Decides when a learner has caught up, so that it can become a voter (thesis §4.2.1)."""
 
 from .state import CatchUp, Progress, ProgressState, RaftState
-from .types import Index, Role, ServerId
+from .types import Index, ServerId
 
 
 def is_caught_up(state: RaftState, peer: ServerId) -> bool:
@@ -26,8 +26,6 @@ def on_tick(state: RaftState) -> None:
 
     They decide when a learner may vote. Those of voters are only shown in the status.
     """
-    if state.role is not Role.LEADER:
-        return
     for progress in state.progress.values():
         _tick_round(progress, state.log.last_index, state.options.election_ticks_min)
 

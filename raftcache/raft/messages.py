@@ -72,6 +72,7 @@ class AppendEntries(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
 
     ``read_round`` is the newest round of leadership confirmation (thesis §6.4); 0: there was none.
     ``wants_lease``: whoever answers promises to honour a read lease (thesis §6.4.1).
+    ``may_defer``: the entries are committed, and may be written later (``deferred_writes``).
     """
 
     source: ServerId
@@ -83,6 +84,7 @@ class AppendEntries(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
     leader_commit: Index
     read_round: int = 0
     wants_lease: bool = False
+    may_defer: bool = False
 
 
 class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6):

@@ -193,10 +193,14 @@ class StateMachine:
             if count
         ]
 
-    def prepare_expiry(self, now_ms: int) -> None:
-        """Do work that would delay the entries that expire keys. The state does not change."""
-        self.keyspace.deadlines.prepare(now_ms)
+    def prepare_expiry(self, now_ms: int) -> bool:
+        """Do work that would delay the entries that expire keys. The state does not change.
+
+        Returns:
+            Whether more of that work may be left.
+        """
         self._context.pinned_snapshots.expire(now_ms)
+        return self.keyspace.deadlines.prepare(now_ms)
 
     def non_ephemeral_bytes(self, *, timed: bool) -> int:
         """Return the memory of non-ephemeral keys. With ``timed``, count only keys that expire."""

@@ -14,21 +14,25 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 
 
 @pytest.mark.processes
-def test_the_same_work_has_the_same_count_and_timers_add_nothing():
+def test_the_same_work_has_the_same_count_and_timers_count_when_the_clock_advances():
     program("strace", "system")
 
-    costs = cost.measure("working tree", ROOT, calls=4, strace=True)
+    costs = cost.measure("working tree", ROOT, calls=5, strace=True)
 
-    assert len(costs) == 6 * 3
+    assert len(costs) == 8 * 3
     for (title, role), counted in costs.items():
         if title.endswith("get") and role == "followers":  # The leader has a read lease.
             assert (counted.bytecodes, counted.iterations) == (0, 0)
-        else:
+        elif "every" not in title:
             assert min(counted) > 0, (title, role)
     for title, role in (("set", "client"), ("Redis set", "gateway")):
         same = pytest.approx(costs[title, role].bytecodes, rel=0.03)
         assert costs[f"{title}, full cache", role].bytecodes == same
     assert costs["set, full cache", "leader"].bytecodes > costs["set", "leader"].bytecodes
+    for role in ("leader", "followers"):
+        stopped, busy, light = (costs[f"set{n}", role] for n in ("", " every 2 ms", " every 20 ms"))
+        assert stopped.bytecodes < busy.bytecodes < light.bytecodes
+        assert stopped.iterations < busy.iterations < light.iterations
 
 
 def test_a_ratio_needs_a_count_of_both_versions():

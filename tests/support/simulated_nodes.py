@@ -11,6 +11,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM, Profile
 from orchestrator.verification.simulation.world.calls import SimulatedCall, peer_frame
 from orchestrator.verification.simulation.world.network import isolated
+from raftcache.node.scheduler import Task
 from raftcache.protocol.peer import PeerFrame
 from raftcache.store.model.commands import COMMAND_VERSION
 
@@ -46,6 +47,14 @@ def count_snapshot_bytes(cluster: SimulatedCluster) -> Counter[tuple[str, str]]:
 
     cluster.network.send = count
     return sent
+
+
+def count_tasks(cluster: SimulatedCluster, name: str) -> Counter[Task]:
+    """Return a counter of the tasks that a node runs from now on."""
+    counts, actions = Counter(), cluster.process(name).server.scheduler.actions
+    for task, action in actions.items():
+        actions[task] = lambda task=task, action=action: (counts.update([task]), action())
+    return counts
 
 
 def lose(cluster: SimulatedCluster, test: FrameTest) -> None:

@@ -23,7 +23,7 @@ class ReadinessTracker:
         self._reached: Index = 0
         """The goal of the last round if it ended in time, else 0."""
 
-    def on_tick(self) -> None:
+    def on_tick(self, ticks: int = 1) -> None:
         """Count the ticks of this round, and start the next one when it is complete."""
         state = self._node.raft.state
         if self._term != state.current_term:
@@ -31,7 +31,7 @@ class ReadinessTracker:
             self._goal = 0
             self._ticks = 0
             self._reached = 0
-        self._ticks += 1
+        self._ticks += ticks
         is_over = self._has_applied(self._goal)
         if is_over:
             self._reached = self._goal if self._is_in_time else 0

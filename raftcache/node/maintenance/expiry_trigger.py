@@ -30,17 +30,20 @@ class Expiry:
         """Let the clock tick, and expire keys if no write does."""
         node = self._node
         store = node.store
-        store.prepare_expiry(store.latest_time_ms)
-        # The time is that of the last tick, and the sleep has to end before the deadline.
-        left_ms = store.next_deadline_ms - store.latest_time_ms - 2 * node.tick_ms
-        node.scheduler.wake_at(Task.CLOCK, node.now_ms + left_ms)
-        self._time.on_tick()
+        if store.prepare_expiry(store.latest_time_ms):
+            node.scheduler.wake_at_tick(Task.CLOCK)
         if not self._is_active():
             return
+        self._time.on_tick()
+        deadline_ms = store.next_deadline_ms
+        # The time is that of the last tick, and the sleep has to end before the deadline.
+        left_ms = deadline_ms - store.latest_time_ms - 2 * node.tick_ms
+        node.scheduler.wake_at(Task.CLOCK, node.now_ms + left_ms)
         if store.has_flushed_keys:
+            deadline_ms = store.time_ms
             node.scheduler.wake_at_tick(Task.CLOCK)
         self._rest_ticks = max(0, self._rest_ticks - node.scheduler.take_ticks(Task.CLOCK))
-        if self._must_expire_keys():
+        if self._must_expire_keys(deadline_ms):
             self._expiry_index = self._time.propose([])
             self._rest_ticks = node.raft.state.options.heartbeat_ticks
 
@@ -60,7 +63,7 @@ class Expiry:
         ):
             self._expiry_index = self._time.propose([])
 
-    def _must_expire_keys(self) -> bool:
+    def _must_expire_keys(self, deadline_ms: int) -> bool:
         """Return whether keys are due to expire and no entry under way will expire them.
 
         A delayed job needs such an entry after :data:`STAMP_MS`, for its time stamp.
@@ -70,7 +73,6 @@ class Expiry:
         """
         store = self._node.store
         now_ms = self._time.now_ms
-        deadline_ms = store.time_ms if store.has_flushed_keys else store.next_deadline_ms
         if store.time_ms + STAMP_MS <= now_ms < deadline_ms and store.has_delayed_jobs:
             deadline_ms = now_ms
         if deadline_ms == NEVER or deadline_ms > now_ms or not self._node.raft.accepts_proposals:

@@ -99,6 +99,11 @@ class EvictableKeys:
         return self._cursor is None or evictable >= SHARE_MIN / 2 * count
 
     @property
+    def is_building(self) -> bool:
+        """Whether the index needs further calls of :meth:`update`."""
+        return self._cursor is not None
+
+    @property
     def is_volatile(self) -> bool:
         """Whether the policy evicts only keys that expire."""
         return self._node.limits.eviction.startswith("volatile")

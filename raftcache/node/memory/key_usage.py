@@ -61,7 +61,7 @@ class KeyUsage:
         self._counts_reads = eviction.endswith("lfu") or (eviction != "none" and is_half_full)
         node.store.stats.reports_all_reads = self._counts_reads and eviction != "volatile-lru"
         self.evictable.update(is_needed=eviction != "none" and is_half_full)
-        if node.store.keyspace.table.protected.uncounted:
+        if node.store.keyspace.table.protected.uncounted or self.evictable.is_building:
             node.scheduler.wake_at_tick(Task.KEY_USAGE)
 
     def update(self) -> None:

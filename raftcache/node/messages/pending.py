@@ -11,6 +11,7 @@ import msgspec
 
 from ...protocol.requests import Request
 from ...raft.types import ServerId, Term
+from ...store.model.records import NEVER
 
 TRANSFER_OP = "leader_transfer"
 """A leader that was forwarded this request may reply after it has stepped down: that is how a
@@ -96,6 +97,11 @@ class ForwardedRequests:
         """Yield the requests that wait."""
         return (pending for pending, _ in self._by_number.values())
 
+    @property
+    def next_deadline_ms(self) -> int:
+        """No request times out before this time, which may be ``NEVER``."""
+        return self._next_deadline_ms if self._by_number else NEVER
+
     def add(self, pending: Pending, leader: ServerId, term: Term) -> int:
         """Record that ``pending`` is forwarded to the leader of this term; return its number."""
         self._last_number += 1
@@ -111,7 +117,7 @@ class ForwardedRequests:
 
     def take_expired(self, now_ms: int) -> list[Pending]:
         """Remove and return the requests whose deadline has passed."""
-        if not self._by_number or now_ms < self._next_deadline_ms:
+        if now_ms < self.next_deadline_ms:
             return []
         expired = self._take_if(lambda pending, _: pending.deadline_ms <= now_ms)
         self._next_deadline_ms = min((pending.deadline_ms for pending in self), default=0)

@@ -95,7 +95,9 @@ class NodeMetrics:
         if self._clock is None:
             return
         for message in messages:
-            if type(message) is AppendEntries and message.target not in self._appends:
+            if type(message) is not AppendEntries or message.may_defer:
+                continue
+            if message.target not in self._appends:
                 self._appends[message.target] = (message.prev_log_index, self._clock())
 
     def on_response(self, message: AppendEntriesResponse) -> None:

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from ...limits import GATEWAYS_MAX
 from ...operations import UNSERVED_CHANNELS_MAX
+from ...store.model.records import NEVER
 from ..context import NodeContext
 from ..messages.pending import Pending
 
@@ -86,6 +87,13 @@ class SubscriptionRelay:
         if arguments["leave"] and name in self._gateways:
             self._forget(name)
         self.answer_due()
+
+    @property
+    def next_deadline_ms(self) -> int:
+        """When the first poll or update has waited long enough, or ``NEVER``."""
+        gateways = self._gateways.values()
+        requests = [waiting for gateway in gateways for waiting in (gateway.poll, gateway.send)]
+        return min([waiting.until_ms for waiting in requests if waiting], default=NEVER)
 
     def answer_due(self) -> None:
         """Forget the silent gateways, and answer the requests that need not wait any longer."""

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from ...raft.types import Index, Term
 from ...store.model.commands import READS, Batch, IdempotentBatch, IdempotentCommand
+from ...store.model.records import NEVER
 from ...store.model.results import CollectionResult, Failure, ReplyNotKept
 from ..messages.pending import Pending, RequestGroup
 
@@ -165,6 +166,11 @@ class ProposedTable:
         self._by_key = {}
         for group in groups.values():
             yield from group.requests
+
+    @property
+    def next_deadline_ms(self) -> int:
+        """No request times out before this time, which may be ``NEVER``."""
+        return min([group.deadline_ms for group in self._by_index.values()], default=NEVER)
 
     def take_expired(self, now_ms: int) -> Iterable[Pending]:
         """Remove and return the requests whose deadline has passed."""

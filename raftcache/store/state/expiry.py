@@ -139,10 +139,13 @@ class DeadlineIndex:
                 keys += self._take_following(run_id, time_ms, count_max - len(keys))
         return keys
 
-    def prepare(self, time_ms: int) -> None:
+    def prepare(self, time_ms: int) -> bool:
         """Move entries of extended deadlines that are due by ``time_ms``, and some that are soon.
 
         If ``next_ms`` is then not after ``time_ms``, it is the earliest deadline.
+
+        Returns:
+            Whether another call may find more to move.
         """
         unprepared = self._unprepared
         examined = 0
@@ -154,6 +157,7 @@ class DeadlineIndex:
                     self._add_again(self.remove(entry_ms, key, run_id))
         if self.next_ms <= time_ms:
             self._find_due(time_ms)
+        return examined >= AHEAD_ENTRIES
 
     def compact(self) -> None:
         """Free the memory of runs that have few entries left, or none."""

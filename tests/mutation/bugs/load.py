@@ -13,7 +13,7 @@ LOAD_BUGS = (
         _RULE,
         Edit(
             f"{_DRIVER}.must_send_first",
-            "sum([len(entry.data) for entry in ready.committed]) >= LONG_BYTES",
+            "data_bytes_of(ready.committed) >= LONG_BYTES",
             "False",
         ),
     ),

@@ -88,7 +88,7 @@ TIME_BUGS = (
         "a key goes soon after its deadline, whatever else happens",
         Edit(
             "raftcache.node.maintenance.expiry_trigger:Expiry.on_tick",
-            "if self._must_expire_keys():",
+            "if self._must_expire_keys(deadline_ms):",
             "if False:",
         ),
     ),

@@ -143,6 +143,7 @@ def test_status_reports_current_values() -> None:
     for _ in range(2):
         fill(cluster, leader, 20)
         cluster.run_until(cluster.is_settled)
+        cluster.run_ms(100)  # The slower follower acknowledges at the next heartbeat.
         cluster.kill(away)
         fill(cluster, leader, 7)
         cluster.run_ms(700)

@@ -112,7 +112,8 @@ class _Listing:
                 following = self._first | {"after": page["items"][-1]["key"]}
                 page, names = await asyncio.gather(read(following), self._take_matches(page))
             else:
-                page, names = None, await self._take_matches(page)
+                names = await self._take_matches(page)
+                page = None
             found += names
             size += sum(map(len, names)) + ELEMENT_OVERHEAD_BYTES * len(names)
             check_reply_size(size, TRANSACTION_REPLY_BYTES_MAX, "use SCAN")

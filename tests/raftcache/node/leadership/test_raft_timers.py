@@ -8,10 +8,11 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM
 from raftcache.node.maintenance.state_check import CHECK_TICKS, GRID
-from raftcache.node.scheduler import CHECK_MS, LOG_TIMERS, TIMERS, Task
+from raftcache.node.scheduler import CHECK_MS, TIMERS, Task
 from raftcache.raft.types import Role
 from tests.support.simulated_nodes import (
     commit_index,
+    count_tasks,
     elected,
     elections,
     fill,
@@ -28,14 +29,6 @@ def idle_cluster(seed=1, **fields) -> tuple[SimulatedCluster, str, list[str]]:
     cluster, leader, followers = elected(seed, msgspec.structs.replace(SLEEPY, **fields))
     cluster.run_ms(1_000 + 7 * seed)
     return cluster, leader, followers
-
-
-def count_tasks(cluster: SimulatedCluster, name: str) -> Counter[Task]:
-    """Return a counter of the tasks that a node runs from now on."""
-    counts, actions = Counter(), cluster.process(name).server.scheduler.actions
-    for task, action in actions.items():
-        actions[task] = lambda task=task, action=action: (counts.update([task]), action())
-    return counts
 
 
 def test_idle_nodes_wake_for_little_more_than_heartbeats() -> None:
@@ -128,11 +121,11 @@ def test_the_pause_between_two_comparisons_of_data_includes_idle_ticks() -> None
         assert commit_index(cluster, leader) == written + 1
 
 
-def test_reads_run_no_timer_and_writes_only_those_of_the_log() -> None:
+def test_reads_run_no_timer_and_small_writes_only_those_of_raft_and_expiry() -> None:
     cluster, leader, _ = idle_cluster()
     for op, fields, expected in (
         ("get", {"read": "local"}, set()),
-        ("set", {"value": "v"}, {Task.TICK, Task.CLOCK, Task.DEADLINES, *LOG_TIMERS}),
+        ("set", {"value": "v"}, {Task.TICK, Task.CLOCK}),
     ):
         tasks = count_tasks(cluster, leader)
 

@@ -83,6 +83,8 @@ def test_the_successor_of_a_dead_leader_uses_leases() -> None:
 
 def test_status_tells_that_a_failed_transfer_has_ended_the_leases() -> None:
     cluster, leader = started()
+    state = cluster.process(leader).server.raft.state
+    cluster.run_until(lambda: state.progress["n2#1"].match_index == state.log.last_index)
     cluster.pause("n2")
 
     assert not cluster.ask(leader, "leader_transfer", admin=True, to="n2")["ok"]

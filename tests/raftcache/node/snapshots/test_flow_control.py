@@ -66,8 +66,8 @@ class Writer:
         return all(call.done for call in calls)
 
 
-def started(profile=SMALL, capacity_bytes=None):
-    cluster, leader, followers = elected(profile=profile, capacity_bytes=capacity_bytes)
+def started(profile=SMALL, capacity_bytes=None, seed=1):
+    cluster, leader, followers = elected(seed, profile, capacity_bytes=capacity_bytes)
     cluster.run_ms(3_000)  # until the history has the size of the settings
     return Writer(cluster), cluster, leader, followers
 
@@ -182,19 +182,23 @@ def test_writes_continue_after_the_snapshots_of_all_nodes_have_hung() -> None:
     assert [alarms(cluster, name) for name in cluster.names] == [[], [], []]
 
 
-def test_follower_catches_up_with_one_snapshot_while_clients_write(monkeypatch) -> None:
+@pytest.mark.parametrize("seed", [1, 2, 3, 4])
+def test_follower_catches_up_with_one_snapshot_while_clients_write(monkeypatch, seed) -> None:
     monkeypatch.setattr(flow_control, "WRITE_BYTES_PER_MS", 5)
     monkeypatch.setattr(flow_control, "FOLLOWER_BYTES_PER_MS_MIN", 20)
     monkeypatch.setattr(flow_control, "TRIAL_MS", 3_000)
-    writer, cluster, leader, (_, away) = started()
+    writer, cluster, leader, (_, away) = started(seed=seed)
     cluster.kill(away)
     writer.write(60)
 
-    cluster.start(away)
-    assert writer.write(60) == {"ok"}
+    def catches_up_during_writes() -> bool:
+        committed = commit_index(cluster, leader)
+        assert writer.write(1) == {"ok"}
+        return cluster.process(away).server.store.last_applied >= committed
 
-    assert cluster.published[away, "snapshot_installed"] == 1
-    cluster.run_until(lambda: commit_index(cluster, away) >= commit_index(cluster, leader))
+    cluster.start(away)
+
+    assert any(catches_up_during_writes() for _ in range(60))
     assert cluster.published[away, "snapshot_installed"] == 1
 
 

@@ -131,6 +131,8 @@ def test_slices_are_restored_together_only_when_the_old_state_is_freed(monkeypat
     cluster.run_until(cluster.is_settled)
     lose(cluster, lambda source, target, _: behind in (source, target))
     fill(cluster, leader, 40, size=3_000)
+    cluster.run_ms(1_000)
+    assert cluster.ask(leader, "snapshot", admin=True)["ok"]  # An earlier snapshot is too small.
     snapshots, step = cluster.process(behind).server.snapshots.snapshots, install._Restoring.step
     fed = {True: [], False: []}
 
