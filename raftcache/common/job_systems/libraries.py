@@ -18,6 +18,9 @@ class KeyPattern(NamedTuple):
     """A regular expression for the text after the marker."""
     element: bytes = b""
     """A regular expression that elements must match, for key names that are too generic."""
+    is_generic: bool = False
+    """Whether other programs write such keys too. The pattern then applies only where another key
+    has identified the library."""
 
     def matches(self, name: bytes, key_type: str, element: bytes) -> bool:
         """Return whether a key is of this kind."""
@@ -96,6 +99,8 @@ class Library(NamedTuple):
     other_names: bytes = b""
     """A regular expression for its names that have none of these prefixes."""
     bindings: Bindings | None = None
+    has_namespace: bool = False
+    """Whether all its names begin with the same text, up to the first colon."""
     has_arbitrary_lists: bool = False
     """Whether it names lists with digests, so that any list may be its own."""
     has_slow_scripts: bool = False
@@ -147,12 +152,21 @@ _ID: Final = rb'"([^"]{1,128})"'
 _CELERY_BINDING: Final = b"_kombu.binding."
 _CELERY_SEPARATOR: Final = b"\x06\x16"
 _CELERY_RETRY: Final = KeyPattern(
-    "list", b"", _ANY, element=rb'"retries": ?[1-9](?s:(?!"retries").)*?"delivery_tag": ?"'
+    "list",
+    b"",
+    _ANY,
+    element=rb'"retries": ?[1-9](?s:(?!"retries").)*?"delivery_tag": ?"',
+    is_generic=True,
 )
 _CELERY_CHILD: Final = KeyPattern(
-    "list", b"", _ANY, element=rb'"parent_id": ?"(?s:(?!"parent_id").)*?"delivery_tag": ?"'
+    "list",
+    b"",
+    _ANY,
+    element=rb'"parent_id": ?"(?s:(?!"parent_id").)*?"delivery_tag": ?"',
+    is_generic=True,
 )
 _DRAMATIQ_HEARTBEATS: Final = KeyPattern("zset", b":__heartbeats__", _ANY)
+_DRAMATIQ_RESULT: Final = rb"\A[0-9a-f]{32}\Z"
 _HUEY_SCHEDULE: Final = KeyPattern("zset", b"huey.schedule.", after=_ANY)
 _HUEY_ID: Final = rb"huey\.registry(?s:.{1,32}?)(" + _UUID + rb")"
 _SIDEKIQ_JOB: Final = rb'"jid": ?"'
@@ -255,7 +269,9 @@ LIBRARIES: Final = (
             KeyPattern("zset", b"_kombu.binding", _ANY, _ANY),
             KeyPattern("list", b".pidbox", _ANY, _ANY),
         ),
-        taken_ids=IdPattern(KeyPattern("hash", b"unacked", _ANY), rb'"id": ?' + _ID),
+        taken_ids=IdPattern(
+            KeyPattern("hash", b"unacked", _ANY, is_generic=True), rb'"id": ?' + _ID
+        ),
         sender_ids=(
             IdPattern(KeyPattern("list", b"", _ANY), rb'"parent_id": ?' + _ID),
             IdPattern(_CELERY_RETRY, rb'"id": ?' + _ID),
@@ -288,14 +304,15 @@ LIBRARIES: Final = (
         has_arbitrary_lists=True,
         has_slow_scripts=True,
         layouts=(_DRAMATIQ_QUEUE,),
-        bookkeeping=rb":__heartbeats__\Z",
+        bookkeeping=rb":__heartbeats__\Z|" + _DRAMATIQ_RESULT,
         queue_lists=rb"\Adramatiq:[^:]*\Z",
-        reply_lists=rb"\Adramatiq-results:|\A[0-9a-f]{32}\Z",
+        reply_lists=rb"\Adramatiq-results:",
+        other_lists=_DRAMATIQ_RESULT,
         polled_suffix=b".msgs",
         shared_keys=(
             _DRAMATIQ_HEARTBEATS,
             KeyPattern("list", b"dramatiq-results:", after=_ANY),
-            KeyPattern("list", b"", rb"[0-9a-f]{32}"),
+            KeyPattern("list", b"", _DRAMATIQ_RESULT, is_generic=True),
         ),
         taken_ids=IdPattern(
             KeyPattern("set", b":__acks__.", _ANY, _ANY), rb":__acks__\.([^.]{1,128})\."
@@ -342,6 +359,7 @@ LIBRARIES: Final = (
             KeyPattern("string", b":stalled-check", _ANY),
             KeyPattern("zset", b":marker", rb"[^:]*:.+", element=rb"\A[01]\Z"),
         ),
+        has_namespace=True,
         has_slow_scripts=True,
         layouts=(_BULLMQ_QUEUE,),
         bookkeeping=rb"\Abull:[^:]+:.+:(logs|unsuccessful)\Z|:metrics:(completed|failed):data\Z",
@@ -351,9 +369,15 @@ LIBRARIES: Final = (
         awaiting_suffixes=(b":wait", b":prioritized"),
         worker_keys=(
             KeyPattern("string", b":stalled-check", _ANY),
-            KeyPattern("stream", b":events", rb"[^:]*:.+", element=rb"(?s)event.{0,8}progress"),
+            KeyPattern(
+                "stream",
+                b":events",
+                rb"[^:]*:.+",
+                element=rb"(?s)event.{0,8}progress",
+                is_generic=True,
+            ),
         ),
-        shared_keys=(KeyPattern("list", b":logs", rb"[^:]*:[^:]*:.+"),),
+        shared_keys=(KeyPattern("list", b":logs", rb"[^:]*:[^:]*:.+", is_generic=True),),
     ),
     Library(
         "Sidekiq",
@@ -375,8 +399,10 @@ LIBRARIES: Final = (
         queue_lists=rb"\Aqueue:",
         other_lists=rb":rtt\Z",
         worker_keys=(
-            KeyPattern("hash", b":", rb".*", rb"\d+:[0-9a-f]{12}(:work|:workers)?"),
-            KeyPattern("string", b"stat:processed", _NAMESPACE, rb"(:[-\d]+)?"),
+            KeyPattern(
+                "hash", b":", rb".*", rb"\d+:[0-9a-f]{12}(:work|:workers)?", is_generic=True
+            ),
+            KeyPattern("string", b"stat:processed", _NAMESPACE, rb"(:[-\d]+)?", is_generic=True),
         ),
         shared_keys=(
             _SIDEKIQ_RETRIES,
@@ -386,6 +412,7 @@ LIBRARIES: Final = (
     Library(
         "Resque",
         "3.0",
+        has_namespace=True,
         layouts=(Layout((StateKey("failed", "list", b"resque:failed"),)),),
         other_lists=rb"\Aresque:failed\Z",
         worker_keys=(
@@ -393,7 +420,10 @@ LIBRARIES: Final = (
             KeyPattern("string", b":worker:", _ANY, rb"[^:]+:\d+:.+:started"),
             KeyPattern("hash", b":workers:heartbeat", _ANY),
         ),
-        shared_keys=(KeyPattern("list", b":failed", _ANY, element=rb'"failed_at"'),),
+        shared_keys=(
+            KeyPattern("list", b"resque:failed", element=rb'"failed_at"'),
+            KeyPattern("list", b":failed", _ANY, element=rb'"failed_at"', is_generic=True),
+        ),
     ),
     Library(
         "arq",

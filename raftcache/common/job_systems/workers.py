@@ -2,11 +2,11 @@
 
 import re
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Final, NamedTuple
 
-from .libraries import LIBRARIES, IdPattern, KeyPattern, any_of
+from .libraries import LIBRARIES, IdPattern, KeyPattern, Library, any_of
 
 IDS_MAX: Final = 50_000
 """How many IDs of workers and of taken jobs a gateway remembers."""
@@ -21,15 +21,19 @@ class KeyWrite(NamedTuple):
     type: str
     element: bytes
     """The first element that the write stores in a collection, or its first and last part."""
+    libraries: frozenset[str] = frozenset()
+    """The libraries that are in use where the key is."""
 
 
 class KeyKind:
     """The keys that match any of several patterns."""
 
-    def __init__(self, patterns: Iterable[KeyPattern | None]) -> None:
-        self._patterns: dict[str, list[KeyPattern]] = {}
-        for pattern in filter(None, patterns):
-            self._patterns.setdefault(pattern.type, []).append(pattern)
+    def __init__(self, patterns_of: Callable[[Library], Iterable[KeyPattern | None]]) -> None:
+        self._patterns: dict[str, dict[KeyPattern, str]] = {}
+        """The library of each pattern, by the type of the key."""
+        for library in LIBRARIES:
+            for pattern in filter(None, patterns_of(library)):
+                self._patterns.setdefault(pattern.type, {})[pattern] = library.name
         self._endings = {
             key_type: any_of(rb"(?s:%b%b\Z)" % (re.escape(key.marker), key.after) for key in keys)
             for key_type, keys in self._patterns.items()
@@ -42,18 +46,24 @@ class KeyKind:
 
     def includes(self, write: KeyWrite) -> bool:
         """Return whether a write changes a key of this kind."""
-        for pattern in self._patterns.get(write.type, ()):
-            if pattern.marker in write.name and pattern.matches(*write):
-                return True
-        return False
+        return self.library_of(write) is not None
+
+    def library_of(self, write: KeyWrite) -> str | None:
+        """Return the library whose key of this kind a write changes, if any."""
+        for pattern, library in self._patterns.get(write.type, {}).items():
+            if pattern.is_generic and library not in write.libraries:
+                continue
+            if pattern.marker in write.name and _matches(pattern, write):
+                return library
+        return None
 
 
-WORKER_KEYS: Final = KeyKind(key for library in LIBRARIES for key in library.worker_keys)
-SHARED_KEYS: Final = KeyKind(key for library in LIBRARIES for key in library.shared_keys)
-FOLLOW_UPS: Final = KeyKind(key for library in LIBRARIES for key in library.follow_ups)
-SCHEDULES: Final = KeyKind(library.schedule for library in LIBRARIES)
-_TAKEN_IDS: Final = [library.taken_ids for library in LIBRARIES if library.taken_ids]
-TAKEN_ID_KEYS: Final = KeyKind(pattern.key for pattern in _TAKEN_IDS)
+WORKER_KEYS: Final = KeyKind(lambda library: library.worker_keys)
+SHARED_KEYS: Final = KeyKind(lambda library: library.shared_keys)
+FOLLOW_UPS: Final = KeyKind(lambda library: library.follow_ups)
+SCHEDULES: Final = KeyKind(lambda library: [library.schedule])
+TAKEN_ID_KEYS: Final = KeyKind(lambda library: [library.taken_ids.key] if library.taken_ids else [])
+_TAKEN_IDS: Final = {library.name: library.taken_ids for library in LIBRARIES if library.taken_ids}
 _DUE_IDS: Final = [re.compile(library.due_ids) for library in LIBRARIES if library.due_ids]
 _SENDER_IDS: Final = [pattern for library in LIBRARIES for pattern in library.sender_ids]
 
@@ -69,9 +79,9 @@ class WorkerIds:
 
     def learn(self, write: KeyWrite) -> None:
         """Remember the ID that a worker's write records, if any."""
-        for pattern in _TAKEN_IDS:
-            if pattern.key.marker in write.name and (found := _id_in(write, pattern)):
-                self._remember(found)
+        library = TAKEN_ID_KEYS.library_of(write)
+        if library and (found := _id_in(write, _TAKEN_IDS[library])):
+            self._remember(found)
 
     def learn_due_jobs(self, reply: bytes) -> None:
         """Remember the IDs of the jobs that a scheduler has taken out of its schedule."""
@@ -98,8 +108,12 @@ class WorkerIds:
             self._ids.popitem(last=False)
 
 
+def _matches(pattern: KeyPattern, write: KeyWrite) -> bool:
+    return pattern.matches(write.name, write.type, write.element)
+
+
 def _id_in(write: KeyWrite, pattern: IdPattern) -> bytes | None:
-    if not pattern.key.matches(*write):
+    if not _matches(pattern.key, write):
         return None
     match = re.search(pattern.id, write.element or write.name)
     return match[1] if match else None

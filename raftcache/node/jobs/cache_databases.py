@@ -3,6 +3,8 @@
 The search adds no cost to writes. Each search looks up the default key names of the job systems. To
 find names with a custom prefix, it also scans a bounded number of keys, starting where the previous
 search stopped. Where it finds jobs, it samples the other keys to see whether they are a cache.
+
+When memory is full, the same search tells the gateways which libraries use the job databases.
 """
 
 from collections.abc import Container, Iterator
@@ -26,6 +28,8 @@ SCANNED_KEYS: Final = 2_000
 """How many keys one search scans, in all databases together."""
 EXAMINED_KEYS: Final = 50
 """The scan of a database pauses after this many names that contain a marker."""
+LIBRARY_SEARCH_MS: Final = 100
+"""The minimum time between two searches of the job databases."""
 _PROBED_KEYS: Final = 4
 """How many keys are examined at each end of the range of names that begin with a marker."""
 _SAMPLED_KEYS: Final = 20
@@ -33,10 +37,21 @@ _SAMPLED_KEYS: Final = 20
 
 
 class JobSearch:
-    """Searches all cache databases."""
+    """Searches all databases."""
 
     def __init__(self) -> None:
         self._databases = [*map(_DatabaseSearch, REDIS_PREFIXES)]
+        self._library_search_due_ms = 0
+
+    def library_keys(self, keyspace: Keyspace, now_ms: int) -> list[tuple[str, bytes]]:
+        """Return each library that is found in a job database, with a key that identifies it."""
+        prefixes = keyspace.table.protected.job_prefixes
+        databases = [database for database in self._databases if database.prefix in prefixes]
+        if now_ms >= self._library_search_due_ms:
+            self._library_search_due_ms = now_ms + LIBRARY_SEARCH_MS
+            for database in databases:
+                database.systems(keyspace, SCANNED_KEYS // len(databases))
+        return [found for database in databases for found in database.found.items()]
 
     def search(
         self, keyspace: Keyspace, protected: tuple[bytes, ...], with_workers: Container[int]
@@ -63,7 +78,7 @@ class _DatabaseSearch:
         self.prefix = prefix
         self.span = Span(prefix, prefix_end(prefix))
         self._cursor = prefix
-        self._found: dict[str, bytes] = {}
+        self.found: dict[str, bytes] = {}
         """One key for each job system that the last search found. The next search rechecks it."""
         self._names = JobNames()
 
@@ -73,8 +88,8 @@ class _DatabaseSearch:
         Each call checks the usual prefixes of job systems, the keys that the previous call found,
         and the next ``scanned_keys`` keys of a scan through the database.
         """
-        keys = [*self._probe(keyspace), *self._scan(keyspace, scanned_keys), *self._found.values()]
-        self._found, self._names = {}, JobNames()
+        keys = [*self._probe(keyspace), *self._scan(keyspace, scanned_keys), *self.found.values()]
+        self.found, self._names = {}, JobNames()
         for key in dict.fromkeys(keys):
             if (record := keyspace.get(key)) is None:
                 continue
@@ -84,9 +99,9 @@ class _DatabaseSearch:
                 element_of(record),
             )
             if system := job_system_of(name, key_type, element):
-                self._found[system] = key
+                self.found[system] = key
                 self._names.learn(name, key_type, [element])
-        return sorted(self._found)
+        return sorted(self.found)
 
     def has_cache(self, keyspace: Keyspace) -> bool:
         """Return whether a cache shares the database with the jobs that the last search found."""

@@ -28,8 +28,8 @@ GATEWAY_WORKER_BUGS = (
         "takes a client that waits for a reply for a worker",
         "producers are refused first",
         in_gateway(
-            "cluster.job_writes:note_blocking_pop",
-            "not all(map(has_replies, map(_name_of, keys)))",
+            "cluster.job_writes:JobWrites.note_blocking_pop",
+            "not all(map(self._has_replies, keys))",
             "True",
         ),
     ),

@@ -2,6 +2,7 @@
 
 import pytest
 
+from raftcache.common.job_systems.in_use import NAMESPACES_MAX, LibrariesInUse
 from raftcache.common.job_systems.names import job_system_of
 from raftcache.common.job_systems.queues import (
     REPORTED_BYTES_MAX,
@@ -45,3 +46,16 @@ def test_only_keys_with_runnable_jobs_need_workers():
 @pytest.mark.parametrize(("size", "kept"), [(1, REDIS_ENTRIES_MAX), (REPORTED_BYTES_MAX // 64, 64)])
 def test_a_report_of_workers_is_bounded(size, kept):
     assert len(limit_report([(15, bytes(size), "list", 1)] * (kept + 1))) == kept
+
+
+def test_a_library_with_too_many_namespaces_is_in_use_in_its_whole_database():
+    libraries = LibrariesInUse()
+    for number in range(NAMESPACES_MAX):
+        libraries.add("BullMQ", b"redis/15/shop%d:mail:marker" % number)
+    assert libraries.at(b"redis/15/shop0:other:7:logs") == {"BullMQ"}
+    assert not libraries.at(b"redis/15/shop:mail:7:logs")
+
+    libraries.add("BullMQ", b"redis/15/last:mail:marker")
+
+    assert libraries.at(b"redis/15/shop:mail:7:logs") == {"BullMQ"}
+    assert not libraries.at(b"redis/1/shop0:mail:7:logs")

@@ -48,7 +48,7 @@ from .command_queue import LEFT_MS, BatchingDelay, CommandQueue, Entry, Lane
 from .database_locks import DatabaseLocks, LockedError, MustWaitError
 from .deadline import Deadline
 from .deferred_writes import DeferredWrites
-from .job_writes import JobWrites, count_requeued_jobs
+from .job_writes import JobWrites
 from .quorum import Quorum
 from .reservations import Reservation, Reservations
 
@@ -396,7 +396,7 @@ class Backend:
         deadline.begin_request()
         reply = await self.quorum.retry(attempt, deadline, writes=writes)
         if is_observed and operation["op"] != TRANSACTION_OP:
-            count_requeued_jobs(deadline.callers[0], [operation], [reply])
+            self.job_writes.count_requeued_jobs(deadline.callers[0], [operation], [reply])
         return reply
 
     async def send(self, op: str, fields: Fields, deadline: Deadline, *, writes: bool) -> Fields:

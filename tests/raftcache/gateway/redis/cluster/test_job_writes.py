@@ -22,6 +22,7 @@ NEVER_EVICT = ["redis/15/"]
 JOB = "j" * 5_000
 PRODUCERS = {
     "list": lambda client: client.lpush("queue", JOB),
+    "list like a log of BullMQ": lambda client: client.rpush("app:user:7:logs", JOB),
     "script": lambda client: client.eval("redis.call('lpush', KEYS[1], ARGV[1])", 1, "queue", JOB),
     "unique": lambda client: client.pipeline().lrem("queue", 1, "j").lpush("queue", JOB).execute(),
     "sorted set": lambda client: client.zadd("later", {f"{uuid4()}{JOB}": 1}),
@@ -34,12 +35,17 @@ PRODUCERS = {
     params=[{"max_bytes": MIB}, {"max_bytes": 4 * MIB, "max_job_percent": 25}],
     ids=["cache", "share"],
 )
-def gateway(request, tmp_path_factory):
+def nodes(request, tmp_path_factory):
     with Nodes(tmp_path_factory.mktemp("nodes"), 1, durability="memory") as nodes:
         write_settings(nodes["n1"], cache={"never_evict": NEVER_EVICT, **request.param})
         nodes.start()
-        with RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as started:
-            yield started
+        yield nodes
+
+
+@pytest.fixture(scope="module")
+def gateway(nodes):
+    with RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as started:
+        yield started
 
 
 @pytest.fixture
@@ -122,6 +128,20 @@ def test_each_connection_of_a_dramatiq_worker_may_enqueue(connect, clock, monkey
         of_sender.zrem("dramatiq:__heartbeats__", "dead")
         with pytest.raises(redis.OutOfMemoryError):
             sender.enqueue(message)
+
+
+def test_a_new_gateway_learns_the_libraries_from_the_leader(nodes, connect):
+    with connect() as client:
+        client.zadd("shop:__heartbeats__", {"worker": 1})
+    fill(connect, PRODUCERS["list"])
+
+    with (
+        RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as other,
+        redis.from_url(f"{other.redis_url}/15", socket_timeout=BOUND_S) as client,
+    ):
+        assert client.lpush(uuid4().hex, JOB), "this is a result of Dramatiq"
+        with pytest.raises(redis.OutOfMemoryError):
+            client.rpush("shop:user:7:logs", JOB)
 
 
 def fail(_padding):

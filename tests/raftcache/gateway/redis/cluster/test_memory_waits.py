@@ -9,6 +9,7 @@ from tests.support.redis_cluster import JOBS, has_reply, is_write, read, run, se
 from tests.support.waiting import wait_until
 
 ONE = b":1\r\n"
+DIGEST = "0123456789abcdef" * 2
 TAKE_DUE_JOB = """ZADD later 1 job; EVAL "return redis.call('ZREM', KEYS[1], 'job')" 1 later"""
 RECORD_TASK = """MULTI; ZADD unacked_index 1 tag; HSET unacked tag '{"id": "taken"}'; EXEC"""
 DELETE_SCRIPT = """EVAL "return redis.call('DEL', KEYS[1])" 1 old"""
@@ -112,6 +113,7 @@ def test_the_commands_before_a_waiting_write_are_executed(cluster, wire, pipelin
     ("earlier", "write"),
     [
         ("BLPOP queue 0.01", "SADD any job"),
+        (f"BLPOP {DIGEST} 0.01", "SADD any job"),
         ("BZPOPMIN queue 0.01", "SADD any job"),
         ("LMOVE queue running LEFT LEFT", "SADD any job"),
         ("ZPOPMIN queue", "SADD any job"),
@@ -128,10 +130,10 @@ def test_the_commands_before_a_waiting_write_are_executed(cluster, wire, pipelin
         ("PING", "HSET rq:worker:first state busy"),
         ("SET celery-task-meta-1 result", "ZADD celery-taskset-meta-2.j 1 result"),
         ("SET {shop}:mail:stalled-check 1", "SADD any job"),
-        ("XADD {shop}:mail:events * event progress", "SADD any job"),
-        ("HSET host:12:0123456789ab busy 1", "LPUSH queue job"),
+        ("ZADD {shop}:mail:marker 0 0; XADD {shop}:mail:events * event progress", "SADD any job"),
+        ("""LPUSH queue:a '{"jid":"1"}'; HSET host:12:0123456789ab busy 1""", "LPUSH queue job"),
         ("ZREMRANGEBYSCORE huey.schedule.shop 0 1; LPUSH queue job", "SADD any job"),
-        ("PING", "RPUSH {shop}:mail:7:logs line"),
+        ("ZADD {shop}:mail:marker 0 0", "RPUSH {shop}:mail:7:logs line"),
         ("PING", """ZADD retry 1 '{"retry_count":0,"jid":"1"}'"""),
     ],
 )
@@ -175,6 +177,7 @@ def test_a_job_that_a_running_job_sends_on_another_connection_waits(cluster, wir
         ("SADD _kombu.binding.celery queue", "LPUSH celery job"),
         ("BRPOP 1.reply.celery.pidbox 0.01", "LPUSH celery job"),
         ("RPOPLPUSH dramatiq-results:1 dramatiq-results:1", "LPUSH queue job"),
+        (f"LPUSH dramatiq:mail 1; BLPOP {DIGEST} 0.01", "LPUSH queue job"),
         ("LREM queue 1 job", "LPUSH other job"),
         ("ZREM later job", "ZADD later 2 job"),
         ("ZREM later absent", "LPUSH queue job"),
@@ -191,6 +194,37 @@ def test_a_producer_beside_a_worker_is_refused(cluster, wire, earlier, write):
 
     assert "worker" not in kinds(cluster)
     assert wire.read().startswith(b"-OOM")
+
+
+GENERIC_WRITES = [
+    ("RPUSH app:user:7:logs line", "BullMQ", b"app:mail:marker"),
+    ("XADD app:user:events * event progress", "BullMQ", b"app:mail:marker"),
+    (f"RPUSH {DIGEST} line", "Dramatiq", b"shop:__heartbeats__"),
+    ("""LPUSH mail '{"parent_id": "1", "delivery_tag": "2"}'""", "Celery", b"_kombu.binding.mail"),
+    ("""LPUSH mail '{"retries": 1, "delivery_tag": "2"}'""", "Celery", b"_kombu.binding.mail"),
+    ("HSET cart:12:0123456789ab item 1", "Sidekiq", b"queue:mail"),
+    ("INCR stat:processed", "Sidekiq", b"queue:mail"),
+    ("""RPUSH app:failed '{"failed_at": 1}'""", "Resque", b"app:workers:heartbeat"),
+]
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(("write", "library", "name"), GENERIC_WRITES)
+def test_a_generic_pattern_applies_only_beside_its_library(cluster, wire, write, library, name):
+    def refuse_with_library_in(database):
+        keys = [(library, b"redis/%d/%b" % (database, name)), ("unknown", b"redis/15/key")]
+        full = refusal("over_quota", "no", has_job_reserve=True, library_keys=keys)
+        cluster.answer(is_write, full)
+        cluster.forget_requests()
+        send(wire, write)
+        wait_until(lambda: len(kinds(cluster)) > 1 or has_reply(wire), "the write is retried")
+        cluster.recover()
+        return wire.read()
+
+    run(cluster.connect(JOBS), "HSET bull:mail:meta version 1; LPOP rq:queue:mail")
+
+    assert refuse_with_library_in(JOBS - 1).startswith(b"-OOM")
+    assert not refuse_with_library_in(JOBS).startswith(b"-")
 
 
 def test_a_worker_that_repeats_its_waiting_write_on_a_new_connection_waits_again(cluster, wire):
