@@ -30,10 +30,16 @@ def library_queue_of(
         for key in reversed(layout.keys):
             match = _compile(key.name).fullmatch(name) if key.type == key_type else None
             if match and _is_in_use(layout, match, first_element):
-                parts = match.groupdict()
-                keys = [each._replace(name=_fill(each.name, parts)) for each in layout.keys]
-                return LibraryQueue(layout, keys)
+                return LibraryQueue(layout, _keys_of(layout, _parts_of(match)))
     return None
+
+
+def _parts_of(match: re.Match[bytes]) -> dict[bytes, bytes]:
+    return {placeholder.encode(): text for placeholder, text in match.groupdict().items()}
+
+
+def _keys_of(layout: Layout, parts: dict[bytes, bytes]) -> list[StateKey]:
+    return [StateKey(key.state, key.type, _format_of(key.name) % parts) for key in layout.keys]
 
 
 def _is_in_use(layout: Layout, match: re.Match[bytes], first_element: FirstElement) -> bool:
@@ -41,8 +47,8 @@ def _is_in_use(layout: Layout, match: re.Match[bytes], first_element: FirstEleme
         return True
     if layout.default_prefix and re.fullmatch(layout.default_prefix, match["prefix"]):
         return True
-    parts = {**match.groupdict(), "element": first_element(match.string) or b""}
-    element = first_element(_fill(layout.evidence, parts))
+    parts = {**_parts_of(match), b"element": first_element(match.string) or b""}
+    element = first_element(_format_of(layout.evidence) % parts)
     return element is not None and re.search(layout.evidence_element, element) is not None
 
 
@@ -51,5 +57,6 @@ def _compile(template: bytes) -> re.Pattern[bytes]:
     return re.compile(_PLACEHOLDER.sub(rb"(?P<\1>.*?)", re.escape(template)), re.DOTALL)
 
 
-def _fill(template: bytes, parts: dict[str, bytes]) -> bytes:
-    return _PLACEHOLDER.sub(lambda placeholder: parts[placeholder[1].decode()], template)
+@cache
+def _format_of(template: bytes) -> bytes:
+    return _PLACEHOLDER.sub(rb"%(\1)b", template)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from ....common.job_systems.queues import limit_report
-from ....errors import BadRequest
+from ....errors import Unsupported
 from ....operations import ConnectedCount, WaitingCount
 from .nodes import Nodes
 
@@ -32,6 +32,8 @@ async def _send(
     nodes: Nodes, endpoint: str, waiting: list[WaitingCount], connected: list[ConnectedCount] | None
 ) -> None:
     fields = {"instance": nodes.gateway_id, "waiting": waiting}
-    reply = await nodes.ask_one(endpoint, "redis_workers", {**fields, "connected": connected})
-    if isinstance(reply, BadRequest):  # Compatibility with 0.5.0: its nodes refuse `connected`.
-        await nodes.ask_one(endpoint, "redis_workers", fields)
+    if connected is not None:
+        reply = await nodes.ask_one(endpoint, "redis_workers", {**fields, "connected": connected})
+        if not isinstance(reply, Unsupported):  # Compatibility with 0.5.0: it lacks `connected`.
+            return
+    await nodes.ask_one(endpoint, "redis_workers", fields)

@@ -25,8 +25,8 @@ class Jobs:
         reply = self.cluster.ask(self.leader, **request)
         assert reply["ok"], reply
 
-    def report(self, gateway, *waiting, connected=None):
-        fields = {"instance": gateway, "waiting": waiting, "connected": connected}
+    def report(self, gateway, *waiting, **optional):
+        fields = {"instance": gateway, "waiting": waiting, **optional}
         for name in self.cluster.names:
             assert self.cluster.ask(name, "redis_workers", **fields)["ok"]
 
