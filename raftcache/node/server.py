@@ -42,7 +42,7 @@ from .leadership.read_lease import LeasePolicy, LeaseSetup
 from .leadership.readiness import ReadinessTracker
 from .leadership.transfer import Transfers
 from .live_events import LiveEvents, LiveTopic
-from .maintenance.log_thresholds import LogThresholds
+from .log_thresholds import LogThresholds
 from .maintenance.maintenance import Maintenance
 from .membership.changes import MEMBER_OPS, Membership
 from .membership.peers import Announcement, PeerRegistry

@@ -7,9 +7,9 @@ to the periodic check (``scheduler.CHECK_MS``).
 
 from typing import Final
 
-from ..context import NodeContext
-from ..raft_driver import RaftDriver
-from ..snapshots.setup import SnapshotSetup
+from .context import NodeContext
+from .raft_driver import RaftDriver
+from .snapshots.setup import SnapshotSetup
 
 LIMIT_SHARE: Final = 64
 """The timers are due when the applied entries and the change of the data add up to the lowest limit
