@@ -60,17 +60,17 @@ class Incidents:
         """Return the incidents, oldest first."""
         incidents = [incident for found in self._by_log.values() for incident in found]
         lines: list[Line] = []
-        previous = None
+        last_positions: dict[str, int] = {}
         for code, incident in _in_words(sorted(incidents, key=attrgetter("stamp"))):
             line = _line_of(incident, [incident.process])
-            subject = (incident.what, code)
-            is_same_alarm = subject == previous and incident.what.startswith("alarm")
-            if is_same_alarm and line.t_ms < lines[-1].t_ms + TOGETHER_MS:
-                first = lines.pop()
+            position = last_positions.get(code)
+            if position is not None and _is_same_change(lines[position], line):
+                first = lines[position]
                 line = _line_of(incident, in_order({*first.nodes, incident.process}))
-                line = msgspec.structs.replace(line, t_ms=first.t_ms)
-            lines.append(line)
-            previous = subject
+                lines[position] = msgspec.structs.replace(line, t_ms=first.t_ms)
+            else:
+                last_positions[code] = len(lines)
+                lines.append(line)
         return lines
 
     async def read_logs(self) -> None:
@@ -159,6 +159,12 @@ def _in_words(incidents: Iterable[Incident]) -> Iterator[tuple[str, Incident]]:
             problems[incident.process, code] = problem
             detail = sentence_of(detail)
         yield code, incident._replace(detail=detail)
+
+
+def _is_same_change(first: Line, later: Line) -> bool:
+    """Return whether two lines with the same code report one start or end of an alarm."""
+    is_soon = later.t_ms < first.t_ms + TOGETHER_MS
+    return is_soon and first.what == later.what and first.what.startswith("alarm")
 
 
 def _line_of(incident: Incident, names: list[str]) -> Line:

@@ -123,9 +123,16 @@ def test_an_alarm_ends_when_its_node_answers_without_it_after_a_restart(logs):
 
 def test_the_same_alarm_on_several_nodes_is_listed_once(logs):
     for name in ("n1", "n2"):
-        write(logs / f"{name}.log", f"INFO alarm ended on {name}: over_quota")
+        write(
+            logs / f"{name}.log",
+            f"INFO alarm ended on {name}: over_quota",
+            f"INFO alarm ended on {name}: cache_almost_full",
+        )
 
-    assert listed(logs) == ["alarm ended on n1 and n2: over_quota"]
+    assert listed(logs) == [
+        "alarm ended on n1 and n2: over_quota",
+        "alarm ended on n1 and n2: cache_almost_full",
+    ]
 
 
 @pytest.mark.parametrize(
