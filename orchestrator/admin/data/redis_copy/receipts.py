@@ -1,6 +1,7 @@
 """Names the receipts of an import, which record the source of the keys in a job database.
 
-A receipt is the empty key ``redis/imported/DESTINATION/SOURCES/SERVER_IDS/RANDOM~pinned``.
+A receipt is the empty key ``redis/imported/DESTINATION/SOURCES/SERVER_IDS/RANDOM~pinned``. If its
+batch ends within a collection, a digest of that key follows ``RANDOM``.
 """
 
 import secrets
@@ -33,6 +34,15 @@ def read_server_ids(server: RedisServer) -> set[bytes]:
     return {sha256(fact.encode()).hexdigest()[:8].encode() for fact in facts if fact.strip("0")}
 
 
+def is_unfinished(key: bytes, receipt: bytes) -> bool:
+    """Return whether the batch of a receipt has left only a part of a collection."""
+    return receipt.endswith(_end_for(key))
+
+
+def _end_for(unfinished_key: bytes) -> bytes:
+    return b"-%s%s" % (sha256(unfinished_key).hexdigest()[:16].encode(), PINNED_SUFFIX)
+
+
 class ReceiptNames:
     """The names of the receipts for a copy from some databases of a server to a job database."""
 
@@ -41,10 +51,11 @@ class ReceiptNames:
         """The prefix of all receipts of the job database, whatever their source is."""
         self._origin = {b"%d" % source for source in sources}, server_ids
 
-    def new_name(self) -> bytes:
+    def new_name(self, unfinished_key: bytes | None) -> bytes:
         """Return a name that no other receipt has."""
         origin = b"/".join(b",".join(sorted(part)) for part in self._origin)
-        return b"%s%s/%s%s" % (self.prefix, origin, secrets.token_hex(8).encode(), PINNED_SUFFIX)
+        end = PINNED_SUFFIX if unfinished_key is None else _end_for(unfinished_key)
+        return b"%s%s/%s%s" % (self.prefix, origin, secrets.token_hex(8).encode(), end)
 
     def has_same_source(self, name: bytes) -> bool:
         """Return whether a receipt is from this server, and from one of these databases."""

@@ -139,3 +139,22 @@ def test_cluster_without_groups_gets_only_entries(shell, source, tmp_path, monke
     assert problems(shell.document("import", source.url, code=1)) == expected
     predicted = problems(shell.document("import", source.url, "--dry-run", code=1))
     assert {code: predicted.get(code) for code in expected} == expected
+
+
+def test_entry_that_xnack_has_released_can_be_claimed_at_once(shell, source, target, monkeypatch):
+    source.run(*QUEUE)
+    read = RedisServer.read
+
+    def read_like_redis_8_8(server, *command):
+        reply = read(server, *command)
+        if command[0] == "XPENDING":
+            return [[row[0], b"", -1, row[3]] if row[0] == b"4-0" else row for row in reply]
+        return reply
+
+    with monkeypatch.context() as patch:
+        patch.setattr(RedisServer, "read", read_like_redis_8_8)
+        shell.document("import", source.url)
+    shell.document("export", target.url)
+
+    assert b"released-by-xnack" in target.ask("XPENDING", "s", "g", 4, 4, 1)
+    assert target.strings("XCLAIM", "s", "g", "c", 365 * DAY_MS, 1, 2, 4, "JUSTID") == [b"4-0"]

@@ -3,6 +3,7 @@
 import pytest
 
 from orchestrator.admin.data.client import OneShotClient
+from orchestrator.admin.data.redis_copy.job_guard import JobGuard
 from orchestrator.errors import TryAgain
 from raftcache.client import Client
 from raftcache.common.redis_databases import RECEIPTS_PREFIX
@@ -164,7 +165,9 @@ def test_import_replaces_its_own_keys_after_the_source_has_changed(shell, source
     source.fill()
     shell.document("import", source.url, *TO_JOBS)
     receipts = cache.count(RECEIPTS_PREFIX)
-    source.run("LPOP long-list", "DEL set", "SET set string", "XADD stream * f 1")
+    source.run(
+        "LPOP long-list", "RPUSH long-list new", "DEL set", "SET set string", "XADD stream * f 1"
+    )
 
     report = shell.document("import", source.url, *TO_JOBS)
 
@@ -172,6 +175,53 @@ def test_import_replaces_its_own_keys_after_the_source_has_changed(shell, source
     assert cache.count(RECEIPTS_PREFIX) <= receipts + 1  # The order of the keys may differ.
     assert shell.document("export", target.url, "--map-db", "15:0")["warnings"] == []
     assert target.contents() == source.contents()
+
+
+def test_repeated_import_shortens_queues_only_with_force(shell, source, site, cache):
+    write_each_type(source, "first")
+    write_each_type(source, "second")
+    source.run(("RPUSH", "long", *range(LONG)), "RPUSH gone job", "RPUSH retyped job")
+    shell.document("import", source.url, *TO_JOBS)
+    source.run("FLUSHALL", ("RPUSH", "long", *range(LONG - 1)), "SADD retyped a b")
+    write_each_type(source, "late")
+    before = revisions(cache)
+
+    for options in ((), ("--dry-run",)):
+        report = shell.document("import", source.url, *TO_JOBS, *options, code=1)
+        assert problems(report) == {"queue_shorter": ["list", "long", "retyped", "stream", "zset"]}
+    _, out, _ = shell("import", source.url, *TO_JOBS)
+
+    assert "2 elements in the cluster, 1 at the source" in out
+    assert "nothing was written" in out
+    assert revisions(cache) == before
+    shell.document("import", source.url, *TO_JOBS, "--force")
+    assert site.strings("LRANGE", "list", 0, -1) == [b"late"]
+
+
+def test_queue_that_shrinks_after_the_check_is_kept(shell, source, site, monkeypatch):
+    source.run("RPUSH queue a b")
+    shell.document("import", source.url, *TO_JOBS)
+    conflicts = JobGuard.conflicts
+
+    def check_and_pop(*arguments):
+        yield from conflicts(*arguments)
+        source.run("LPOP queue")
+
+    monkeypatch.setattr(JobGuard, "conflicts", check_and_pop)
+    report = shell.document("import", source.url, *TO_JOBS, code=1)
+
+    assert problems(report) == {"queue_shrunk": ["queue"]}
+    assert site.strings("LRANGE", "queue", 0, -1) == [b"a", b"b"]
+
+
+def test_partly_imported_queue_may_be_shortened(shell, source, site, monkeypatch):
+    source.run(("RPUSH", "queue", *range(LONG)))
+    before_transaction(monkeypatch, 2, interrupt)
+    shell.document("import", source.url, *TO_JOBS, code=2)
+    source.run("LTRIM queue 0 0")
+
+    assert shell.document("import", source.url, *TO_JOBS)["replaced"] == 1
+    assert site.strings("LRANGE", "queue", 0, -1) == [b"0"]
 
 
 def test_keys_that_clients_have_changed_since_an_import_stop_the_next(shell, source, site):
@@ -272,7 +322,7 @@ def test_interrupted_import_is_repeated_from_elsewhere_without_force(
     with monkeypatch.context() as patch:
         before_transaction(patch, number, interrupt)
         shell.document("import", source.url, *TO_JOBS, code=2)
-    source.run("LPOP a", "LPOP b", "SET small 2")
+    source.run("LPOP a", "LPOP b", "RPUSH a new", "RPUSH b new", "SET small 2")
     monkeypatch.chdir(tmp_path)
     endpoint = shell.remembered()["nodes"][0]["client"]
 

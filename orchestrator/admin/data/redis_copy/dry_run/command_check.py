@@ -22,6 +22,7 @@ _RESET: Final = "CONFIG RESETSTAT"
 """Users send this command before they repeat a dry run, and Redis counts it."""
 _BLOCKING_POPS: Final = (
     *("BLMOVE", "BLMPOP", "BLPOP", "BRPOP", "BRPOPLPUSH", "BZMPOP", "BZPOPMAX", "BZPOPMIN"),
+    "XREADGROUP",
 )
 _OWN_SUBCOMMANDS: Final = {
     b"MEMORY": {b"USAGE"},

@@ -238,8 +238,9 @@ def test_jobs_are_accepted_after_the_advice_of_status_for_a_shared_database(site
 
 def test_the_jobs_of_an_unknown_system_stay_in_a_job_database(site, source):
     limit_memory(source, "allkeys-lru")
+    source.run("XGROUP CREATE events g 0 MKSTREAM", "XREADGROUP GROUP g c STREAMS events >")
     source.run("RPUSH work a b", "BLPOP work 1", "SELECT 1", *pages(3))
-    assert "--map-db" in warning_about(dry_run(source.url), "wait in BLPOP")
+    assert "--map-db" in warning_about(dry_run(source.url), "wait in BLPOP and XREADGROUP")
     options = "--map-db", "0:15"
     apply_suggestion(source.url, *options)
     assert dry_run(source.url, *options)["warnings"] == []
