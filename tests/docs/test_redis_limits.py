@@ -94,6 +94,11 @@ ROWS = {
 PHRASES = {
     "Each name may have {} bytes": [NAME_BYTES_MAX],
     "more than {} pending entries": [ELEMENTS_MAX],
+    "It ends at about {} for one stream and {} for several": [
+        limits.STREAM_REPLY_BYTES,
+        limits.TRANSACTION_REPLY_BYTES_MAX,
+    ],
+    "examine at most {} keys or members": [ELEMENTS_MAX],
     "A connection can watch {} keys": [limits.WATCHED_KEYS_MAX],
     "the {} most recently watched keys": [WATCH_TOKENS_MAX],
     "abort its transaction after {} s": [protocol.TRANSACTION_IDLE_MS / 1_000],

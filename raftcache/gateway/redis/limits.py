@@ -20,6 +20,8 @@ CHANNEL_BYTES_MAX: Final = KEY_BYTES_MAX - len(CHANNELS_PREFIX)
 """The maximum length of a channel name."""
 ELEMENT_REPLY_BYTES_MAX: Final = 256 * MIB
 """The maximum total size of the elements that one command reads or pops."""
+STREAM_REPLY_BYTES: Final = ELEMENT_REPLY_BYTES_MAX * 7 // 8
+"""The reader of a stream gets no further chunk beyond this size. The rest is for the last chunk."""
 ELEMENT_OVERHEAD_BYTES: Final = 48
 """The overhead that each listed key, member, value or score adds to the size of a reply."""
 LARGE_READS_MAX: Final = 2

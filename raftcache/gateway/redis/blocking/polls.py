@@ -5,15 +5,16 @@ result. A group that had entries left after its last delivery at this gateway ne
 """
 
 from functools import partial
+from math import inf
 from typing import Final
 
 from msgspec.structs import replace
 
 from ....client.raw import Fields
 from ....errors import RequestError
-from ....store.collections.actions import AutoClaim, Deliver, Preview
-from ..chunking import atomic
+from ....store.collections.actions import ELEMENTS_MAX, AutoClaim, Deliver, Preview
 from ..chunking.element_writes import small_pop_count
+from ..chunking.key_reads import read_in_parts
 from ..cluster.backend import Backend
 from ..cluster.deadline import Deadline
 from ..commands.consumer_groups.plans import operation_on
@@ -42,11 +43,21 @@ class Polls:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._busy = BusyKeys()
-        self._smaller = SmallerDeliveries()
+        self._positions = BusyKeys()
+        """For each group, the ID up to which it recently had no new entries, as a number."""
+        self._smaller = SmallerDeliveries(backend)
 
     def undelivered(self, key: bytes, group: bytes) -> int:
         """Return how many new entries a consumer group probably has, or 0 if that is unknown."""
         return self._busy.length_of((key, group))
+
+    def has_passed(self, key: bytes, group: bytes, entry_id: bytes) -> bool:
+        """Return whether a recent poll has shown that an entry is no longer new for a group."""
+        return int.from_bytes(entry_id, "big") <= self._positions.length_of((key, group))
+
+    def _note_position(self, delivery: Fields, result: Fields) -> None:
+        entry_id = result.get("cursor" if result.get("remaining") else "last_id") or b""
+        self._positions.remember(group_of(delivery), int.from_bytes(entry_id, "big"))
 
     def shared_plan(self, plan: Plan) -> Plan | None:
         """Return a plan for the pipeline, if a poll needs no preview and has a small reply."""
@@ -57,20 +68,30 @@ class Polls:
             return None
         return replace(plan, reply=partial(self._answer, plan))
 
-    async def run(self, plan: Plan, deadline: Deadline, link: Link) -> Reply:
-        """Return the reply of a poll."""
+    def note_worker(self, plan: Plan, link: Link) -> None:
+        """Count the client of a poll as a connected worker, even if it gets no entry."""
         for write in _writes_of(plan):
             self._backend.job_writes.connected.note_operation(link.caller, write)
-        if self._is_busy(plan):
-            return await self._write(plan, deadline, link)
-        previews = [_preview(operation) for operation in plan.operations if "action" in operation]
+
+    async def run(self, plan: Plan, deadline: Deadline, link: Link) -> Reply:
+        """Return the reply of a poll."""
+        self.note_worker(plan, link)
+        reply = None if self._is_busy(plan) else await self.idle_reply(plan, deadline)
+        return await self._write(plan, deadline, link) if reply is None else reply
+
+    async def idle_reply(self, plan: Plan, deadline: Deadline) -> Reply | None:
+        """Return the reply of a poll that changes nothing, or None if the poll must write."""
+        previews = [preview_of(operation) for operation in plan.operations if "action" in operation]
         try:
-            results = await atomic.execute(self._backend, previews, deadline)
+            results = await self._read(previews, deadline)
         except RequestError as error:
             return reply_of(error, writes=False)
         is_valid = all(result["ok"] and not result["unmet"] for result in results)
         if is_valid and plan.writes and any(result["updated"] for result in results):
-            return await self._write(plan, deadline, link)
+            return None
+        for write, result in zip(_writes_of(plan), results, strict=False):
+            if takes_new_entries(write):
+                self._note_position(write, result)
         if len(plan.operations) > len(previews):
             results = [*results, {"ok": True, "succeeded": is_valid, "results": results}]
         return plan.answer(results)
@@ -79,25 +100,39 @@ class Polls:
         """Return the first reply that is not the null array. Each plan polls one stream."""
         if len(plans) == 1:
             return await self.run(plans[0], deadline, link)
-        previews = [_preview(plan.operations[0]) for plan in plans]
+        previews = [preview_of(plan.operations[0]) for plan in plans]
         try:
-            results = await atomic.execute(self._backend, previews, deadline)
+            results = await self._read(previews, deadline)
         except RequestError as error:
             return reply_of(error, writes=False)
-        for plan, result in zip(plans, results, strict=True):
+        for plan, result in in_order_of_writes(plans, results):
             is_ready = result.get("updated")
             reply = await self._write(plan, deadline, link) if is_ready else plan.answer([result])
             if reply is not NULL_ARRAY:
                 return reply
         return NULL_ARRAY
 
+    async def _read(self, previews: list[Fields], deadline: Deadline) -> Results:
+        if isinstance(write := previews[0]["action"].write, AutoClaim):
+            return [await self._preview_claim(previews[0]["key"], write, deadline)]
+        return await read_in_parts(self._backend, previews, deadline)
+
+    async def _preview_claim(self, key: bytes, claim: AutoClaim, deadline: Deadline) -> Fields:
+        """Search the pending entries in pieces, because one preview examines ``ELEMENTS_MAX``."""
+        while True:
+            piece = replace(claim, examined_max=min(claim.examined_max, ELEMENTS_MAX))
+            [result] = await self._backend.execute([operation_on(key, Preview(piece))], deadline)
+            rest = claim.examined_max - piece.examined_max
+            if not rest or result.get("updated") or not result.get("cursor"):
+                return result
+            claim = replace(claim, start=result["cursor"], examined_max=rest)
+
     async def _write(self, plan: Plan, deadline: Deadline, link: Link) -> Reply:
         operations = plan.operations
         if len(operations) > 1:  # A nested group changes nothing if it exceeds a limit.
             operations = [{"op": "group", "compare": [], "do": operations}]
-        execute = partial(atomic.execute, self._backend, deadline=deadline, caller=link.caller)
         try:
-            [result] = await self._smaller.write(execute, operations, deadline)
+            [result] = await self._smaller.write(operations, deadline, link.caller)
         except RequestError as error:
             return reply_of(error, writes=True)
         return self._answer(plan, result.get("results") or [result] * len(plan.operations))
@@ -109,7 +144,8 @@ class Polls:
             if takes_new_entries(operation):
                 remaining = result["remaining"] if result.get("count") else 0
                 self._busy.remember(group_of(operation), remaining)
-                self._smaller.note_remaining(operation, remaining)
+                self._note_position(operation, result)
+            self._smaller.note_result(operation, result)
         return plan.answer(results)
 
     def _is_busy(self, plan: Plan) -> bool:
@@ -119,10 +155,16 @@ class Polls:
         )
 
 
+def in_order_of_writes(plans: list[Plan], results: Results) -> list[tuple[Plan, Fields]]:
+    """Pair the plan of each stream with its result, the least recently written stream first."""
+    return sorted(zip(plans, results, strict=True), key=lambda pair: pair[1].get("mod_rev") or inf)
+
+
 def _writes_of(plan: Plan) -> list[Fields]:
     return plan.operations[-1].get("do") or plan.operations
 
 
-def _preview(operation: Fields) -> Fields:
+def preview_of(operation: Fields) -> Fields:
+    """Return the read that tells whether an operation of a poll would change anything."""
     action = operation["action"]
     return operation if type(action) is Preview else operation_on(operation["key"], Preview(action))

@@ -9,8 +9,8 @@ another command.
 The consumers of a group poll by themselves. A write wakes only the first consumer of each group,
 which wakes the next consumers when it leaves. So one entry does not cause a thousand requests.
 
-In Redis, a write and the pops that it unblocks are one atomic step. Here they are separate
-requests, so a later command on these keys waits for the pops (:meth:`Queues.serve`).
+In Redis, a write and the commands that it unblocks are one atomic step. Here they are separate
+requests, so a later command on these keys waits until they are served (:meth:`Queues.serve`).
 """
 
 import asyncio
@@ -20,10 +20,15 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import islice
+from typing import TypeAlias
+
+import msgspec
 
 from ....client.raw import Fields, error_of
 from ....errors import RequestError
 from ....operations import REDIS_PREFIXES, WaitingCount
+from ....store.collections.actions import Preview
+from ..chunking.key_reads import read_in_parts
 from ..cluster.backend import OPERATIONS_MAX, Backend
 from ..cluster.deadline import Deadline
 from ..cluster.watches import RETRY_SECONDS
@@ -52,11 +57,21 @@ class Waiter:
     turn: bytes | None = None
     """The key from which the command may pop now. Until ``was_examined``, its pop tries all
     keys."""
+    probes: dict[bytes, Fields] = field(default_factory=dict)
+    """For each stream of a blocked reader or consumer, the read that shows if it can be served."""
 
     @property
     def is_popping(self) -> bool:
         """Whether the command has started to pop, and was never blocked."""
         return self.turn is not None and not (self.is_blocked or self.changed.is_set())
+
+    @property
+    def waits_for_memory(self) -> bool:
+        """Whether the command's write was refused for lack of memory, and is being retried."""
+        return any(caller.refused_since is not None for caller in self.deadline.callers)
+
+
+_Filter: TypeAlias = Callable[[Waiter], bool]
 
 
 class Queues:
@@ -66,6 +81,8 @@ class Queues:
         self.answered = 0.0
         """When the cluster has last answered a read."""
         self.busy_keys = BusyKeys()
+        self.keys: Counter[bytes] = Counter()
+        """How many commands wait for each key, move elements to it, or were announced for it."""
         self._backend = backend
         self._by_key: dict[bytes, dict[Waiter, None]] = {}
         self._arrived: dict[Waiter, None] = {}
@@ -77,7 +94,8 @@ class Queues:
         self._undelivered = undelivered
         self._sources: dict[bytes, Counter[bytes]] = {}
         """Maps the target key of each waiting move to the source keys."""
-        self._has_removed = asyncio.Event()
+        self._has_advanced = asyncio.Event()
+        """Set and replaced when a command ends, and when a reader or consumer blocks."""
         self._changed: dict[bytes, None] = {}
         self._promised: Counter[bytes] = Counter()
         """For each key, how many elements are promised to commands that may now pop."""
@@ -87,8 +105,24 @@ class Queues:
             backend, self._by_key, self._has_blocked, self._on_change, self._wake_consumers
         )
 
+    def announce(self, command: Blocking) -> None:
+        """Note a reader or consumer until its task starts, in the next iteration of the loop.
+
+        A ``DEL`` that arrives in the same iteration would otherwise overtake its first read.
+        """
+        if not isinstance(command, BlockingPop):
+            self._count_keys(command, 1)
+            asyncio.get_running_loop().call_soon(self._count_keys, command, -1)
+
+    def _count_keys(self, command: Blocking, change: int) -> None:
+        for key in command.keys:
+            _subtract(self.keys, key, -change)
+        if isinstance(command, BlockingPop) and command.target is not None:
+            _subtract(self.keys, command.target, -change)
+
     def add(self, waiter: Waiter) -> None:
         """Put a command at the end of the queues of its keys."""
+        self._count_keys(waiter.command, 1)
         for key in waiter.command.keys:
             self._by_key.setdefault(key, {})[waiter] = None
         if isinstance(waiter.command, BlockingPop):
@@ -128,6 +162,12 @@ class Queues:
         for key in waiter.command.keys:
             self._watches.watch(key)
 
+    def block_reader(self, waiter: Waiter, probes: Iterable[Fields]) -> None:
+        """Block a reader or consumer whose first attempt has found no entry."""
+        waiter.probes = {probe["key"]: probe for probe in probes}
+        self.block(waiter)
+        self._note_progress()
+
     def end_turn(self, waiter: Waiter) -> None:
         """Record that a command has tried to pop, or will not."""
         key, waiter.turn = waiter.turn, None
@@ -159,8 +199,12 @@ class Queues:
             for key in {*command.keys}:
                 self._remove_consumer(waiter, command, key)
         self.end_turn(waiter)
-        self._has_removed.set()
-        self._has_removed = asyncio.Event()
+        self._count_keys(command, -1)
+        self._note_progress()
+
+    def _note_progress(self) -> None:
+        self._has_advanced.set()
+        self._has_advanced = asyncio.Event()
 
     def _remove_consumer(self, waiter: Waiter, command: BlockingDelivery, key: bytes) -> None:
         """Remove a consumer. If it was the first, wake as many others as may find entries."""
@@ -195,24 +239,43 @@ class Queues:
             for (database, kind), count in counts.items():
                 yield database, key.removeprefix(REDIS_PREFIXES[database]), kind, count
 
-    def may_change(self, key: bytes) -> bool:
-        """Return whether a waiting command may pop from this key or move an element to it."""
-        return key in self._sources or self._has_pops(key)
+    def has_readers(self, key: bytes) -> bool:
+        """Return whether an ``XREAD`` waits for a stream."""
+        return key in self._readers
 
-    async def serve(self, keys: Iterable[bytes], before: float) -> None:
-        """Wait until the pops that arrived by the time ``before`` have taken their elements.
+    def groups_of(self, key: bytes) -> Iterable[bytes]:
+        """Return the groups whose consumers wait for a stream."""
+        return self._consumers.get(key, ())
 
-        If pops keep failing, the wait ends after a fraction of a command's time limit. It does not
-        include pops that wait for a large transaction, because readers must not wait for a lock.
+    def has_blocked_consumers(self, command: BlockingDelivery) -> bool:
+        """Return whether a consumer that was added has a blocked consumer in one of its queues."""
+        queues = (self._consumers[key][command.group] for key in command.keys)
+        return any(waiter.is_blocked for queue in queues for waiter in queue)
+
+    async def serve(self, keys: Iterable[bytes], consumer: Waiter | None = None) -> None:
+        """Wait until the commands that are waiting now have received the elements of these keys.
+
+        A new ``consumer`` waits only for the earlier commands that are blocked.
+
+        If commands keep failing, the wait ends after a fraction of a command's time limit. It does
+        not include keys that a large transaction locks, because readers must not wait for a lock.
 
         Raises:
             RequestError: The keys could not be read.
         """
-        deadline = time.monotonic() + self._backend.seconds / 4
+        started_at = time.monotonic()
+
+        def is_earlier(waiter: Waiter) -> bool:
+            if consumer is None:
+                return waiter.arrival <= started_at
+            return waiter.is_blocked and waiter.arrival <= consumer.arrival
+
+        deadline = started_at + self._backend.seconds / 4
         while (sources := self._with_sources(keys)) and time.monotonic() < deadline:
-            has_removed = self._has_removed
-            found = await self._read(sources)
-            due = [key for key, stat in found.items() if self._has_pop(key, stat, before)]
+            has_advanced = self._has_advanced
+            found = await self._read(list(filter(self._has_pops, sources)))
+            due = {key for key, stat in found.items() if self._has_pop(key, stat, is_earlier)}
+            due |= await self._due_streams(sources, is_earlier)
             # A move that has ended during the read may have served another one.
             if not due and all(key in self._by_key for key in found):
                 return
@@ -220,7 +283,35 @@ class Queues:
                 self._on_change(key)
             if due:
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(has_removed.wait(), RETRY_SECONDS)
+                    await asyncio.wait_for(has_advanced.wait(), RETRY_SECONDS)
+
+    async def _due_streams(self, keys: list[bytes], is_earlier: _Filter) -> set[bytes]:
+        """Return the keys on which an earlier reader or consumer has yet to block or be served."""
+        due = set()
+        probes = {}
+        for key in keys:
+            for waiter in self._next_readers(key, is_earlier):
+                if waiter.is_blocked:
+                    probes[msgspec.msgpack.encode(waiter.probes[key])] = waiter.probes[key]
+                else:
+                    due.add(key)
+        if due or not probes:
+            return due
+        reads = list(probes.values())
+        results = await read_in_parts(self._backend, reads, self._backend.new_deadline())
+        pairs = zip(reads, results, strict=True)
+        return {probe["key"] for probe, result in pairs if _ends_wait(probe, result)}
+
+    def _next_readers(self, key: bytes, is_earlier: _Filter) -> Iterator[Waiter]:
+        """Yield the earlier readers of a stream, and the consumers that represent their groups.
+
+        A group that waits for memory is left out, because ``XDEL`` or ``XTRIM`` may free it.
+        """
+        yield from filter(is_earlier, self._readers.get(key, ()))
+        for queue in self._consumers.get(key, {}).values():
+            first, last = (next(filter(is_earlier, end), None) for end in (queue, reversed(queue)))
+            if first and last and not first.waits_for_memory:
+                yield from (first, last)  # The last consumer may not have blocked yet.
 
     def _with_sources(self, keys: Iterable[bytes]) -> list[bytes]:
         """Return the keys whose waiting commands may change ``keys``, except for locked keys.
@@ -235,11 +326,11 @@ class Queues:
             known |= sources
         return [key for key in known if key in self._by_key and not self._backend.is_locked(key)]
 
-    def _has_pop(self, key: bytes, stat: Fields, before: float) -> bool:
+    def _has_pop(self, key: bytes, stat: Fields, is_earlier: _Filter) -> bool:
         return any(
             isinstance(waiter.command, BlockingPop)
             and waiter.command.kind == stat.get("type")
-            and waiter.arrival <= before
+            and is_earlier(waiter)
             for waiter in self._by_key.get(key, ())
         )
 
@@ -355,6 +446,13 @@ class Queues:
         self._promised[key] += command.most
         waiter.turn = key
         waiter.changed.set()
+
+
+def _ends_wait(probe: Fields, result: Fields) -> bool:
+    """Return whether a probe has found entries, or that the group of a consumer is gone."""
+    if type(probe["action"]) is Preview:
+        return bool(not result["ok"] or result["unmet"] or result["updated"])
+    return bool(result.get("count"))
 
 
 def _subtract(counts: Counter[bytes], key: bytes, amount: int) -> None:

@@ -1,17 +1,22 @@
-"""Delivers fewer new entries if the requested entries do not fit into the memory.
+"""Delivers fewer entries if a delivery has exceeded the memory, a limit or its client's timeout.
 
 ``XREADGROUP`` without ``COUNT`` asks for the whole backlog. Only consumers can shrink the backlog,
-so a retry of the same delivery would never succeed. The other entries stay new for the next poll.
+so a retry of the same delivery would never succeed. The other entries are left for the next poll.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Hashable
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
 
 from ....client.raw import Fields
-from ....errors import Overloaded, OverQuota
-from ..cluster.deadline import Deadline
+from ....errors import Overloaded, OverQuota, TooLarge
+from ....store.collections.actions import AutoClaim, Deliver
+from ..chunking import atomic
+from ..chunking.soft_limits import REDUCED_REPLY_BYTES, soft_limit_for
+from ..cluster.backend import Backend
+from ..cluster.deadline import Caller, Deadline
 from ..commands.effects import flattened, takes_new_entries
 from ..commands.plans import Results
 from .busy_keys import BusyKeys
@@ -27,53 +32,84 @@ def group_of(delivery: Fields) -> tuple[bytes, bytes]:
 
 
 class SmallerDeliveries:
-    """Remembers the groups whose backlog was refused, because each attempt locks the database."""
+    """Remembers the backlogs that were too large, because each attempt locks the database."""
 
-    def __init__(self) -> None:
-        self._refused = BusyKeys(REMEMBERED_SECONDS)
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._too_large = BusyKeys(REMEMBERED_SECONDS)
 
-    def note_remaining(self, delivery: Fields, remaining: int) -> None:
-        """Keep the deliveries of a refused group small until its backlog has ended."""
-        if self._was_refused(delivery):
-            self._refused.remember(group_of(delivery), remaining)
+    def note_result(self, delivery: Fields, result: Fields) -> None:
+        """Keep the deliveries from a backlog small, from its first reduction until its end."""
+        action = delivery["action"]
+        has_more = bool(result.get("cursor" if type(action) is AutoClaim else "remaining"))
+        is_reduced = (
+            has_more and type(action) is Deliver and result["count"] not in (0, action.limit)
+        )
+        if is_reduced or self._was_too_large(delivery):
+            self._too_large.remember(_backlog_of(delivery), has_more)
 
-    async def write(
-        self,
-        execute: Callable[[list[Fields]], Awaitable[Results]],
-        operations: list[Fields],
-        deadline: Deadline,
-    ) -> Results:
+    async def write(self, operations: list[Fields], deadline: Deadline, caller: Caller) -> Results:
         """Execute the write of a poll. Only its smallest version waits for memory."""
-        deliveries = [*filter(takes_new_entries, flattened(operations))]
-        if any(map(self._was_refused, deliveries)):
-            operations = _limited(operations, COUNTS[0])
-        for count in COUNTS:
-            if (smaller := _limited(operations, count)) == operations:
-                continue
-            deadline.waits_for_memory = False
-            try:
-                return await execute(operations)
-            except (Overloaded, OverQuota) as error:
-                if error.applied != "no":
-                    raise
-            finally:
-                deadline.waits_for_memory = True
-            for delivery in deliveries:
-                self._refused.remember(group_of(delivery), count)
-            operations = smaller
-        return await execute(operations)
+        deliveries = list(filter(_is_delivery, flattened(operations)))
+        soft_limit = soft_limit_for(len(deliveries))
+        if any(map(self._was_too_large, deliveries)):
+            operations, soft_limit = _limited(operations, COUNTS[0]), REDUCED_REPLY_BYTES
+        execute = partial(
+            atomic.execute, self._backend, deadline=deadline, caller=caller, soft_limit=soft_limit
+        )
+        try:
+            for count in COUNTS:
+                if (smaller := _limited(operations, count)) == operations:
+                    continue
+                if results := await _unless_refused(execute(operations), deadline):
+                    return results
+                self._remember(deliveries)
+                operations = smaller
+            return await execute(operations)
+        finally:
+            if caller.has_given_up:
+                self._remember(deliveries)
 
-    def _was_refused(self, delivery: Fields) -> bool:
-        return self._refused.length_of(group_of(delivery)) > 0
+    def _remember(self, deliveries: list[Fields]) -> None:
+        for delivery in deliveries:
+            self._too_large.remember(_backlog_of(delivery), 1)
+
+    def _was_too_large(self, delivery: Fields) -> bool:
+        return self._too_large.length_of(_backlog_of(delivery)) > 0
+
+
+async def _unless_refused(write: Awaitable[Results], deadline: Deadline) -> Results | None:
+    """Return the results of a write, or None if it was refused for its size."""
+    deadline.waits_for_memory = False
+    try:
+        return await write
+    except (Overloaded, OverQuota, TooLarge) as error:
+        if error.applied != "no":
+            raise
+        return None
+    finally:
+        deadline.waits_for_memory = True
+
+
+def _is_delivery(operation: Fields) -> bool:
+    return isinstance(operation.get("action"), Deliver | AutoClaim)
+
+
+def _backlog_of(delivery: Fields) -> Hashable:
+    """Identify the new entries of a group, or the pending entries that a consumer asks for."""
+    if takes_new_entries(delivery):
+        return group_of(delivery)
+    action = delivery["action"]
+    return group_of(delivery), action.consumer, type(action)
 
 
 def _limited(operations: list[Fields], count: int) -> list[Fields]:
-    """Return operations that deliver at most ``count`` new entries from each stream."""
+    """Return operations that deliver at most ``count`` entries from each stream."""
 
     def limited(operation: Fields) -> Fields:
         if "do" in operation:
             return operation | {"do": _limited(operation["do"], count)}
-        if not takes_new_entries(operation):
+        if not _is_delivery(operation):
             return operation
         action = operation["action"]
         return operation | {"action": replace(action, limit=min(action.limit or count, count))}

@@ -43,10 +43,12 @@ async def execute(
     caller: Caller | None = None,
     *,
     is_large: bool = False,
+    soft_limit: int | None = None,
 ) -> Results:
     """Return the results of operations. With ``is_large``, a large transaction is preferred.
 
     If the operations return data, a large transaction commits only while ``caller`` is connected.
+    With ``soft_limit``, operations on streams may return fewer entries (``soft_limits``).
 
     Raises:
         RequestError: The operations have failed as a whole.
@@ -55,7 +57,7 @@ async def execute(
     if fits and (results := await _in_one_request(backend, operations, deadline)) is not None:
         return results
     try:
-        return await execute_large(backend, operations, deadline, caller)
+        return await execute_large(backend, operations, deadline, caller, soft_limit)
     except NO_TRANSACTIONS:  # A slow request is better than an error.
         if fits or (results := await _in_one_request(backend, operations, deadline)) is None:
             raise
@@ -76,7 +78,11 @@ async def _in_one_request(
 
 
 async def execute_large(
-    backend: Backend, operations: list[Fields], deadline: Deadline, caller: Caller | None = None
+    backend: Backend,
+    operations: list[Fields],
+    deadline: Deadline,
+    caller: Caller | None = None,
+    soft_limit: int | None = None,
 ) -> Results:
     """Like :func:`execute`, for operations that are known to exceed one request."""
     group = operations[0] if len(operations) == 1 else {}
@@ -92,7 +98,8 @@ async def execute_large(
 
     async def body(transaction: LargeTransaction) -> Results:
         transaction.recipient = caller if returns_data else None
-        if is_pop(operations[0]) or operations[0]["op"] == "collection_read":
+        transaction.room_bytes = soft_limit
+        if soft_limit or is_pop(operations[0]) or operations[0]["op"] == "collection_read":
             transaction.reply_bytes_max = ELEMENT_REPLY_BYTES_MAX
         return await transaction.execute(operations)
 

@@ -37,6 +37,7 @@ from ..commands.error_replies import check_reply_size
 from ..commands.plans import Plan
 from ..limits import ELEMENT_OVERHEAD_BYTES, ELEMENT_REPLY_BYTES_MAX
 from ..resp.replies import Reply, unavailable
+from .soft_limits import SKIPPED, has_enough
 
 ATTEMPTS: Final = 3
 """The maximum number of attempts. A read restarts if the leader loses the pinned snapshot."""
@@ -97,7 +98,8 @@ class Reader:
     """Reads a collection in chunks from one pinned snapshot. A retry needs a new reader.
 
     ``request`` sends an operation of up to ``request_bytes``, and raises an error if the operation
-    fails. ``used_bytes`` is the size of the command's reply so far.
+    fails. ``used_bytes`` is the size of the command's reply so far. With ``room_bytes``, a slice
+    may end early (``soft_limits``).
     """
 
     def __init__(
@@ -106,12 +108,14 @@ class Reader:
         operation: Fields,
         used_bytes: int,
         request_bytes: int,
+        room_bytes: int | None = None,
     ) -> None:
         self._send = request
         self._request_bytes = request_bytes
         self._fields = {"key": operation["key"], "type": operation["type"], "reader": seed()}
         self._collected = Collected()
-        self._collected.size = used_bytes
+        self._used_bytes = used_bytes
+        self._room_bytes = room_bytes
 
     async def read(self, action: ReadAction) -> Fields:
         """Execute a collection read in as many chunks as it needs, and return the merged result.
@@ -134,9 +138,14 @@ class Reader:
     async def _slice(self, action: Slice | Find) -> None:
         while True:
             result = await self._ask(action, last=True)
-            check_size(ELEMENT_OVERHEAD_BYTES * result["count"])
+            if self._room_bytes is None:
+                check_size(ELEMENT_OVERHEAD_BYTES * result["count"])
             count = self._add(result)
             if not result["more"]:
+                return
+            remaining = result["count"] - count
+            if has_enough(self._room_bytes, self._collected.size, self._collected.count, remaining):
+                await self._ask(Count(), last=True)  # This releases the snapshot.
                 return
             limit = None if action.limit is None else action.limit - count
             action = replace(action, offset=action.offset + count, limit=limit)
@@ -178,7 +187,7 @@ class Reader:
 
     def _add(self, result: Fields) -> int:
         count = self._collected.add(result)
-        check_size(self._collected.size)
+        check_size(self._used_bytes + self._collected.size)
         return count
 
     async def _ask(self, action: ReadAction, *, last: bool) -> Fields:
@@ -215,15 +224,22 @@ def check_size(size: int) -> None:
 
 
 async def result_of(
-    backend: Backend, operation: Fields, used_bytes: int, deadline: Deadline
+    backend: Backend,
+    operation: Fields,
+    used_bytes: int,
+    deadline: Deadline,
+    soft_limit: int | None = None,
 ) -> Fields:
     """Execute a read in chunks. The caller must be within :meth:`Backend.large_read`."""
     if operation["op"] == "group":  # Its condition keeps the result small.
         return (await backend.execute([operation], deadline))[0]
+    room_bytes = None if soft_limit is None else soft_limit - used_bytes
+    if room_bytes is not None and room_bytes <= 0:
+        return SKIPPED
     for _ in range(ATTEMPTS):
         with contextlib.suppress(Compacted):
             request = partial(backend.request, deadline=deadline)
-            reader = Reader(request, operation, used_bytes, backend.value_bytes)
+            reader = Reader(request, operation, used_bytes, backend.value_bytes, room_bytes)
             return await reader.read(operation["action"])
     raise unavailable(
         f"the leader has changed {ATTEMPTS} times during the command, and nothing was"
@@ -231,21 +247,25 @@ async def result_of(
     )
 
 
-async def run(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+async def run(
+    backend: Backend, plan: Plan, deadline: Deadline, soft_limit: int | None = None
+) -> Reply:
     """Execute the plan of a read that has exceeded the size limit of a request or a reply."""
     results = []
     used_bytes = 0
     async with backend.large_read(deadline):
         for read in plan.operations:
-            results.append(await result_of(backend, read, used_bytes, deadline))
+            results.append(await result_of(backend, read, used_bytes, deadline, soft_limit))
             used_bytes += elements_bytes(results[-1])
         return plan.answer(results)
 
 
-async def at_once_if_possible(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+async def at_once_if_possible(
+    backend: Backend, plan: Plan, deadline: Deadline, soft_limit: int | None = None
+) -> Reply:
     """Execute the plan of a read. It shares a request unless its reply is too large."""
     with contextlib.suppress(TooLarge):
         results = await backend.execute(plan.operations, deadline)
         if not is_truncated(results):
             return plan.answer(results)
-    return await run(backend, plan, deadline)
+    return await run(backend, plan, deadline, soft_limit)

@@ -9,18 +9,22 @@ from typing import Final
 import msgspec
 
 from ....client.raw import Fields
+from ....errors import TooLarge
 from ....limits import GROUP_OPS_MAX
+from ....store.collections.actions import Count
 from ..cluster.backend import OPERATIONS_MAX, Backend
 from ..cluster.deadline import Deadline
 from ..cluster.reservations import Reservation
-from ..commands.effects import is_truncated
+from ..commands.effects import SMALL_OPERATIONS, is_truncated
 from ..commands.error_replies import check_reply_size
-from ..commands.plans import Plan
+from ..commands.plans import Plan, Results
 from ..limits import TRANSACTION_REPLY_BYTES_MAX
 from ..resp.replies import Reply
 from . import atomic, element_reads
 from .element_reads import elements_bytes, result_of
 from .key_chunks import KeyChunks
+from .large_transactions import fits_one_request
+from .soft_limits import read_limit_for
 
 _READS: Final = ("get", "stat", "collection_read")
 
@@ -52,15 +56,47 @@ async def read_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
     return reply
 
 
-async def read_collections(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+async def read_collections(
+    backend: Backend, plan: Plan, deadline: Deadline, soft_limit: int | None = None
+) -> Reply:
     """Execute a large read of collections, at one revision if possible.
 
     A pinned snapshot covers only one collection, so ``XREAD`` of several streams needs more.
     """
     if len(plan.operations) > 1:
         with contextlib.suppress(*atomic.NO_TRANSACTIONS):
-            return plan.answer(await atomic.execute(backend, plan.operations, deadline))
-    return await element_reads.run(backend, plan, deadline)
+            results = await atomic.execute(
+                backend, plan.operations, deadline, soft_limit=soft_limit
+            )
+            return plan.answer(results)
+    return await element_reads.run(backend, plan, deadline, soft_limit)
+
+
+async def read_streams(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+    """Execute a large ``XREAD``. Without entries, it begins no transaction, which is a write."""
+    if len(plan.operations) > SMALL_OPERATIONS:
+        counts = await read_in_parts(backend, list(map(counting, plan.operations)), deadline)
+        if not any(result.get("count") for result in counts):
+            return plan.answer(counts)
+    return await read_collections(backend, plan, deadline, read_limit_for(len(plan.operations)))
+
+
+def counting(read: Fields) -> Fields:
+    """Return an operation whose ``count`` is 0 if a read of ``XREAD`` would return no entry."""
+    action = read["action"]
+    return read if action.limit == 0 else read | {"action": Count(action.selection)}
+
+
+async def read_in_parts(backend: Backend, reads: list[Fields], deadline: Deadline) -> Results:
+    """Execute reads with small results. They are atomic only if they fit into one request."""
+    if len(reads) <= 1:
+        return await backend.execute_large(reads, deadline)
+    if fits_one_request(reads):
+        with contextlib.suppress(TooLarge):
+            return await backend.execute_large(reads, deadline)
+    middle = len(reads) // 2
+    first = await read_in_parts(backend, reads[:middle], deadline)
+    return first + await read_in_parts(backend, reads[middle:], deadline)
 
 
 class SplitReads:

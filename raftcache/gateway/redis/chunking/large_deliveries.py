@@ -10,6 +10,7 @@ from ....store.collections.actions import AutoClaim, Claim, DeleteConsumer, Deli
 from ....store.collections.work import elements_per_chunk
 from ..commands.effects import is_truncated
 from .element_reads import Collected, check_size
+from .soft_limits import has_enough
 
 Divisible: TypeAlias = Deliver | Claim | AutoClaim | DeleteConsumer
 
@@ -18,9 +19,15 @@ _ID_BYTES: Final = 20
 
 
 async def execute_in_pieces(
-    execute: Callable[[Fields], Awaitable[Fields]], operation: Fields, chunk_bytes: int
+    execute: Callable[[Fields], Awaitable[Fields]],
+    operation: Fields,
+    chunk_bytes: int,
+    room_bytes: int | None,
 ) -> Fields:
-    """Return the result of an operation. Nobody else may change its stream meanwhile."""
+    """Return the result of an operation. Nobody else may change its stream meanwhile.
+
+    With ``room_bytes``, the result may have fewer entries (``soft_limits``).
+    """
     collected = Collected()
     total = 0
     size = size_max = max(1, min(elements_per_chunk("stream"), chunk_bytes // _ID_BYTES))
@@ -37,9 +44,19 @@ async def execute_in_pieces(
         check_size(collected.size)
         total += result["count"]
         action = _rest(action, size, result)
+        if has_enough(room_bytes, collected.size, total, _remaining(action, result)):
+            break
         if collected.size - earlier_bytes < chunk_bytes:
             size = min(2 * size, size_max)
     return collected.result | {"count": total}
+
+
+def _remaining(rest: Divisible | None, result: Fields) -> int:
+    """Return how many entries the rest of an action is known to return."""
+    if not isinstance(rest, Deliver):
+        return 0
+    available: int = result["remaining"]
+    return min(rest.limit or available, available)
 
 
 def _first_piece(action: Divisible, size: int) -> Divisible:

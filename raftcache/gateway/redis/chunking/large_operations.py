@@ -42,6 +42,8 @@ class PieceExecutor(Protocol):
     """Executes the pieces of an operation. Nobody else changes their keys in between."""
 
     chunk_bytes: int
+    room_bytes: int | None
+    """What is left of the reply's soft limit, or None if the results must be complete."""
 
     async def execute_one(self, operation: Fields) -> Fields:
         """Send one operation in a separate request, and return its result."""
@@ -151,7 +153,9 @@ async def _pop(transaction: PieceExecutor, operation: Fields) -> Fields:
 
 
 async def _change_pending(transaction: PieceExecutor, operation: Fields) -> Fields:
-    return await execute_in_pieces(transaction.execute_one, operation, transaction.chunk_bytes)
+    return await execute_in_pieces(
+        transaction.execute_one, operation, transaction.chunk_bytes, transaction.room_bytes
+    )
 
 
 async def _read_elements(transaction: PieceExecutor, operation: Fields) -> Fields:
@@ -162,7 +166,8 @@ async def _read_elements(transaction: PieceExecutor, operation: Fields) -> Field
     async def request(read: Fields) -> Fields:
         return _succeeded(await transaction.execute_one(read))
 
-    return await Reader(request, operation, 0, transaction.chunk_bytes).read(operation["action"])
+    reader = Reader(request, operation, 0, transaction.chunk_bytes, transaction.room_bytes)
+    return await reader.read(operation["action"])
 
 
 async def _list_keys(transaction: PieceExecutor, operation: Fields) -> Fields:

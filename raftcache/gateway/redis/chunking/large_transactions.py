@@ -55,6 +55,7 @@ from ..commands.plans import Results
 from ..limits import MIB, TRANSACTION_REPLY_BYTES_MAX
 from .element_reads import check_size, elements_bytes, payload_bytes
 from .large_operations import execute_divided
+from .soft_limits import SKIPPED
 
 REQUEST_WORK_MAX: Final = 4 * CHUNK_WORK
 """Operations with more work do not share a single log entry."""
@@ -140,6 +141,8 @@ class LargeTransaction:
         """When ``begin`` was sent. The transaction's clock stops no earlier, so no key whose
         absolute expiry time counts from here expires early."""
         self.reply_bytes_max = TRANSACTION_REPLY_BYTES_MAX
+        self.room_bytes: int | None = None
+        """What is left of the reply's soft limit, or None if the results must be complete."""
         self.recipient: Caller | None = None
         """The client that receives the removed data.
 
@@ -218,11 +221,14 @@ class LargeTransaction:
             while not (await self._step("reserve"))["succeeded"]:
                 pass
 
+    def _check_recipient(self) -> None:
+        if self.recipient is not None and self.recipient.has_given_up:
+            raise Unreachable("the client has closed its connection before the commit")
+
     async def _commit(self) -> None:
+        self._check_recipient()
         callers = self._deadline.callers
         if self.recipient is not None:
-            if self.recipient.has_given_up:
-                raise Unreachable("the client has closed its connection before the commit")
             callers = (self.recipient,)
         deadline = Deadline(COMMIT_TIMEOUTS * self._deadline.seconds, callers)
         reply = await self._send({"step": "commit"}, deadline, writes=True)
@@ -269,6 +275,8 @@ class LargeTransaction:
         """Like :meth:`execute`, for operations whose kind of write is known."""
         results: Results = []
         while len(results) < len(operations):
+            if self.room_bytes is not None and self.room_bytes <= 0:
+                return results + [SKIPPED] * (len(operations) - len(results))
             if chunk := self._next_chunk(operations, len(results)):
                 done = await self._execute_chunk(chunk)
                 is_complete = not is_truncated(done[-1:])
@@ -302,6 +310,8 @@ class LargeTransaction:
         return chunk
 
     async def _execute_chunk(self, chunk: list[Fields]) -> Results:
+        if self._writes:  # Release the lock early if the commit would be refused.
+            self._check_recipient()
         operations = [counted_from(self.unix_ms, operation) for operation in chunk]
         try:
             reply = await self._step("execute", writes=has_writes(chunk), do=operations)
@@ -317,7 +327,9 @@ class LargeTransaction:
 
     def _counted(self, result: Fields) -> Fields:
         self._reply_bytes += payload_bytes(result)
-        self._reply_memory += elements_bytes(result)
+        self._reply_memory += (size := elements_bytes(result))
+        if self.room_bytes is not None:
+            self.room_bytes -= size
         if self._reply_bytes > self.reply_bytes_max:
             reason = f"the reply would exceed {self.reply_bytes_max >> 20} MiB"
             raise TooLarge(f"{reason}: nothing was changed; read less at once")

@@ -35,6 +35,8 @@ class Execution(enum.Enum):
     ELEMENT_READ = enum.auto()
     """``ELEMENT_WRITE`` and ``ELEMENT_READ``: the command works on a collection, and is atomic
     with any number of elements."""
+    STREAM_READ = enum.auto()
+    """Like ``ELEMENT_READ``, but a reply that would exceed a limit has fewer entries."""
     KEY_LISTING = enum.auto()
     KEY_SCAN = enum.auto()
     ELEMENT_SCAN = enum.auto()

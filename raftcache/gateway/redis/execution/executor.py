@@ -26,7 +26,9 @@ from .running_memory import command_bytes
 from .state import ClientState, Waiting
 
 _ELEMENT_WRITE: Final = Execution.ELEMENT_WRITE  # Members of an enum are slow to look up.
-_WITH_FALLBACK: Final = frozenset({Execution.ELEMENT_READ, Execution.VALUE_READ})
+_WITH_FALLBACK: Final = frozenset(
+    {Execution.ELEMENT_READ, Execution.STREAM_READ, Execution.VALUE_READ}
+)
 """These reads first try to share a request."""
 _CHUNKED: Final[Mapping[Execution, Callable[[Backend, Plan, Deadline], Waiting]]] = {
     Execution.ALL_KEYS_WRITE: key_writes.write_all_or_none,
@@ -34,6 +36,7 @@ _CHUNKED: Final[Mapping[Execution, Callable[[Backend, Plan, Deadline], Waiting]]
     Execution.KEY_READ: key_reads.read_keys,
     Execution.VALUE_READ: key_reads.read_keys,
     Execution.ELEMENT_READ: key_reads.read_collections,
+    Execution.STREAM_READ: key_reads.read_streams,
 }
 
 

@@ -94,7 +94,7 @@ class _Exec:
         if self._writes or self._has_scripts:
             client.link.protect_reply()
         tokens = self._watch_tokens
-        wait = client.gateway.waiters.needs_earlier_pops(tokens) if tokens else None
+        wait = client.gateway.waiters.needs_serving(tokens) if tokens else None
         if wait is None and (plan := self._small_plan()) is not None:
             return plan
         return self._run(wait)

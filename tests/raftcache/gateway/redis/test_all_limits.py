@@ -49,6 +49,9 @@ READS = {
 }
 """For each type, a read that samples a key's contents without exceeding the reply size limit."""
 NAMES_A_LIMIT = re.compile(rb"(at most|limit is|more than|exceeds?|may have) (the )?\d|limits\.")
+ENTRY_ID = re.compile(rb"\$\d+\r\n\d+-\d+\r\n")
+REDUCIBLE = {b"XREAD", b"XREADGROUP", b"XCLAIM", b"XAUTOCLAIM"}
+"""Beyond a limit, these commands return fewer entries."""
 DOUBLING = {"APPEND", "SETRANGE", "XREAD", "XREADGROUP", "PUBLISH"}
 """Commands whose examples write or return up to twice their data, or use a longer key prefix."""
 
@@ -121,8 +124,17 @@ def is_error(reply):
     return isinstance(reply, bytes) and reply.startswith(b"-")
 
 
+def entries_in(reply):
+    """Return the stream entries at any depth of a reply."""
+    if not isinstance(reply, list):
+        return []
+    if len(reply) == 3 and isinstance(reply[1], bytes) and ENTRY_ID.fullmatch(reply[1]):
+        return [reply]
+    return [entry for part in reply for entry in entries_in(part)]
+
+
 def compare(servers, setup, command, run):
-    """Compare a command at the gateway and at Redis. Return whether only the gateway refused it."""
+    """Compare a command at the gateway and at Redis. Return whether it has exceeded a limit."""
     ours, theirs = servers
     writes = COMMANDS[command[0]].writes
     state_of = data_of if writes else counters_of
@@ -136,6 +148,11 @@ def compare(servers, setup, command, run):
         assert state_of(ours) == before, reply
         counters_of(theirs)
         assert NAMES_A_LIMIT.search(reply) or b"flushed by a script" in reply
+        return True
+    if run is alone and command[0] in REDUCIBLE and reply != expected:
+        entries, remaining = entries_in(reply), iter(entries_in(expected))
+        assert 0 < len(entries) < len(entries_in(expected))
+        assert all(entry in remaining for entry in entries)
         return True
     assert normalized(reply, command) == normalized(expected, command)
     assert state_of(ours) == state_of(theirs)

@@ -106,6 +106,13 @@ class WriteOptions:
             self._removed = Members(high=entry_id(words[used - 1]), high_open=True)
         return used
 
+    @property
+    def may_trim_new_entries(self) -> bool:
+        """Whether the trimming keeps less than a block of entries, or has an exact ``MINID``."""
+        if isinstance(self._removed, Ranks):
+            return -self._removed.last <= BLOCK_ENTRIES
+        return self._removed is not None and not self._is_approximate
+
     def trimming(self, entry_bytes: int = 0, *, is_required: bool = False) -> RemoveRange | None:
         """Return the action that trims a stream whose entries have about this size."""
         if self._removed is None and self._limit:

@@ -169,7 +169,7 @@ ROWS: Final = (
         READ,
         *NO_KEYS,
         xread,
-        Execution.ELEMENT_READ,
+        Execution.STREAM_READ,
         block=_blocking_read,
         find_keys=lambda arguments: read_options(arguments[1:]).names,
     ),

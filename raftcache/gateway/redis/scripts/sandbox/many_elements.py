@@ -20,6 +20,7 @@ from ...resp.replies import LimitError, ReplyError
 class _LocalTransaction:
     execute: Callable[[Fields], Fields]
     chunk_bytes: int = TRANSACTION_BYTES_MAX
+    room_bytes: int | None = None
 
     async def execute_one(self, operation: Fields) -> Fields:
         try:

@@ -1,0 +1,35 @@
+"""The reply sizes at which a reader of streams gets fewer entries, instead of an error.
+
+The reader's next command continues after the last entry. These limits are *soft*: the chunk that
+exceeds them is still returned, so each reply has at least one entry.
+"""
+
+from typing import Final
+
+from ..limits import CONNECTIONS_BYTES_MAX, STREAM_REPLY_BYTES, TRANSACTION_REPLY_BYTES_MAX
+
+REDUCED_REPLY_BYTES: Final = TRANSACTION_REPLY_BYTES_MAX // 4
+"""The size of a reply that can't be complete anyway. More would only hold a lock for longer."""
+SKIPPED: Final = {"ok": True, "count": 0, "unmet": None, "is_skipped": True}
+"""The result for a stream that was not read, because earlier streams have filled the reply."""
+
+
+def soft_limit_for(stream_count: int) -> int:
+    """Return the limit for a command that delivers from this many streams."""
+    return STREAM_REPLY_BYTES if stream_count == 1 else TRANSACTION_REPLY_BYTES_MAX
+
+
+def read_limit_for(stream_count: int) -> int:
+    """Return the limit for ``XREAD``, whose encoded reply must fit into the connections' limit."""
+    return min(soft_limit_for(stream_count), CONNECTIONS_BYTES_MAX // 2)
+
+
+def has_enough(room_bytes: int | None, size: int, count: int, remaining: int) -> bool:
+    """Return whether the read of a stream ends after ``count`` entries with ``size`` bytes.
+
+    The ``remaining`` entries are assumed to be equally large. If ``room_bytes`` is None, the read
+    must be complete.
+    """
+    if room_bytes is None or size < min(room_bytes, REDUCED_REPLY_BYTES):
+        return False
+    return size * (count + remaining) > room_bytes * count
