@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from ...common.job_keys import DATA, JOBS, job_key, parse_key, parse_state
 from ...common.progress import with_progress
+from ...common.redis_databases import NOTIFICATION_FLAGS_KEY
 from ...store.apply.context import REWRITTEN_BYTES_MAX
 from ...store.collections.actions import DELIVERIES
 from ...store.machine import StateMachine
@@ -132,6 +133,8 @@ def _is_state_of_job(op: Any, store: StateMachine) -> bool:
 def _is_lock(op: Any) -> bool:
     if type(op) in {ClaimJob, CollectionMove}:
         return True
+    if type(op) is Set:  # As in Redis, a subscriber can enable its events in a full cache.
+        return op.key == NOTIFICATION_FLAGS_KEY and len(op.value) <= LOCK_VALUE_BYTES_MAX
     if type(op) is SetWithOptions:
         return op.session is not None and len(op.value) <= LOCK_VALUE_BYTES_MAX
     return type(op) is Fenced and type(op.op) is Set and op.op.value == op.key

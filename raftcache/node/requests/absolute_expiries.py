@@ -69,5 +69,6 @@ def _shortened(wait_ms: int, command: Any) -> Any:
         then, otherwise = all_shortened(command.then), all_shortened(command.otherwise)
         return replace(command, then=then, otherwise=otherwise)
     if isinstance(command, SetDeadline) and command.unix_ms and command.ttl_ms is not None:
-        return replace(command, ttl_ms=max(0, command.ttl_ms - wait_ms))
+        least_ms = min(0, command.ttl_ms)  # At 0 the key expires, and below 0 it is deleted.
+        return replace(command, ttl_ms=max(least_ms, command.ttl_ms - wait_ms))
     return command

@@ -7,6 +7,7 @@ records, the history and the events of watches are the same as if nothing had be
 
 from ...common.progress import with_progress
 from ..model.records import DELETE, SET, Change, Record, Value, summarized
+from ..state.history import type_flag
 from ..state.keyspace import Keyspace
 from .context import StagedChanges
 
@@ -17,7 +18,6 @@ class StagedRevisions(StagedChanges):
     def __init__(self, keyspace: Keyspace) -> None:
         super().__init__(keyspace)
         self._changes: list[Change] = []
-        self._collection_revs: set[int] = set()
         self._touched: list[tuple[bytes, Record]] = []
         """The records whose deadline was changed before their key was first set or deleted."""
 
@@ -37,9 +37,7 @@ class StagedRevisions(StagedChanges):
         session: int = 0,
     ) -> Record:
         """Stage the effect of :meth:`Keyspace.put`."""
-        self._add_change(key, before, SET)
-        if type(value) is not bytes:
-            self._collection_revs.add(self._rev)
+        self._add_change(key, before, SET | type_flag(value))
         record = super().put(key, value, before, deadline_ms, ttl_ms=ttl_ms, session=session)
         self._rev += 1
         return record
@@ -71,6 +69,4 @@ class StagedRevisions(StagedChanges):
             original = keyspace.get(key)
             assert original is not None, "a key that gets a deadline exists"
             keyspace.touch(key, original, touched.deadline_ms, touched.ttl_ms)
-        keyspace.place_all(
-            {key: self.records[key] for key in self._kinds}, self._changes, self._collection_revs
-        )
+        keyspace.place_all({key: self.records[key] for key in self._kinds}, self._changes)

@@ -8,7 +8,7 @@ from ...common.redis_databases import CHANNELS_PREFIX
 from ...limits import TRANSACTION_KEYS_MAX
 from ...operations import HELD_PREFIX
 from ..collections.values import Collection
-from ..model.records import DELETE, Record, Span, Value, make_record, with_lifetime
+from ..model.records import DELETE, EXPIRE, Record, Span, Value, make_record, with_lifetime
 from ..model.results import Failure
 from ..state.keyspace import Keyspace
 from ..state.open_transactions import ALL_PAGES, STAGED_REV, WRITTEN_BYTES_MAX, OpenTransaction
@@ -63,9 +63,11 @@ class TransactionView(StagedChanges):
             self._stage(key, record, before)
         return record
 
-    def remove(self, key: bytes, before: Record, kind: int = DELETE) -> None:  # noqa: ARG002
+    def remove(self, key: bytes, before: Record, kind: int = DELETE) -> None:
         """Stage the removal of a key."""
         self._stage(key, None, before)
+        if kind == EXPIRE:
+            self._transaction.expired[key] = None
 
     def touch(self, key: bytes, before: Record, deadline_ms: int, ttl_ms: int = 0) -> None:
         """Stage a new deadline."""

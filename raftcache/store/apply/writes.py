@@ -30,7 +30,7 @@ from ..model.commands import (
     SetWithOptions,
     Touch,
 )
-from ..model.records import COPIED_BYTES_MAX, EVICT, UNIX_TIME, Record, Value
+from ..model.records import COPIED_BYTES_MAX, DELETE, EVICT, EXPIRE, UNIX_TIME, Record, Value
 from ..model.results import (
     AppendResult,
     CopyResult,
@@ -44,6 +44,7 @@ from ..model.results import (
     SingleResult,
     wrong_type,
 )
+from ..state.keyspace import NOTIFICATIONS_VERSION
 from ..state.open_transactions import ALL_PAGES
 from .context import REWRITTEN_BYTES_MAX, ExecutionContext, Handler
 
@@ -282,13 +283,20 @@ def set_deadline(context: ExecutionContext, command: SetDeadline) -> SingleResul
     if ttl_ms is None:
         view.touch(key, before, 0)
     elif ttl_ms <= 0:
-        view.remove(key, before)
+        view.remove(key, before, _removal_kind(context, command))
     else:
         ttl_ms = min(ttl_ms, _TTL_MS_MAX)
         sliding_ms = ttl_ms if before.is_sliding else 0
         kept_ms = sliding_ms if command.unix_ms is None else UNIX_TIME + command.unix_ms
         view.touch(key, before, view.time_ms + ttl_ms, kept_ms)
     return DeadlineResult(changed=True)
+
+
+def _removal_kind(context: ExecutionContext, command: SetDeadline) -> int:
+    """Return whether a deadline that has passed is an expiry, or a request to delete the key."""
+    has_run_out = command.ttl_ms == 0 and command.unix_ms is not None
+    is_known = context.keyspace.command_version >= NOTIFICATIONS_VERSION
+    return EXPIRE if has_run_out and is_known else DELETE
 
 
 def _may_set_deadline(command: SetDeadline, before: Record, time_ms: int) -> bool:

@@ -20,10 +20,13 @@ class TransactionCopy(NamedTuple):
     staged: dict[bytes, Record | None]
     pre_images: dict[bytes, Record | None]
     messages: list[tuple[bytes, Record]]
+    expired: dict[bytes, None]
 
     def items(self) -> Iterator[tuple[bytes, Record]]:
         """Return its keys and records, in the order in which they are stored."""
-        items = chain(self.staged.items(), self.pre_images.items(), self.messages)
+        items = chain(
+            self.staged.items(), self.pre_images.items(), self.messages, self.expired.items()
+        )
         return ((key, record or ABSENT) for key, record in items)
 
     def collections(self) -> list[Collection]:
@@ -58,6 +61,7 @@ def copy_of(transaction: OpenTransaction) -> TransactionCopy:
         transaction.staged.copy(),
         transaction.pre_images.copy(),
         transaction.messages.copy(),
+        transaction.expired.copy(),
     )
 
 
@@ -87,7 +91,7 @@ class TransactionLoader:
         self.transaction.replaced_bytes.update(made.sizes)
 
     def add(self, keys: list[bytes], records: list[Record]) -> None:
-        """Load the next records. Staged records come first, then pre-images, then messages."""
+        """Load the next records, in this order: staged, pre-images, messages and expired keys."""
         transaction = self.transaction
         transaction.unindexed.update(keys)
         for key, record in zip(keys, records, strict=True):
@@ -96,5 +100,7 @@ class TransactionLoader:
                 transaction.staged[key] = found
             elif len(transaction.pre_images) < self._row.pre_image_count:
                 transaction.pre_images[key] = found
+            elif found is None:
+                transaction.expired[key] = None
             else:
                 transaction.messages.append((key, record))

@@ -18,7 +18,8 @@ from typing import Final, TypeAlias
 import msgspec
 
 from ...common.progress import report_progress
-from ..model.records import SET, Change, Packed, Record, Span, header_of, unpack
+from ..collections.actions import COLLECTION_TYPES
+from ..model.records import SET, Change, Packed, Record, Span, Value, header_of, unpack
 
 DROPPED_BYTES_MAX: Final = 1024 * 1024
 """The size of the dropped changes that a batch may keep in memory."""
@@ -28,10 +29,14 @@ CHANGED_KEY_BYTES: Final = 64
 """The memory of one of its changes besides the key."""
 SEARCHED_CHANGES_MAX: Final = CHANGED_KEYS_BYTES_MAX // CHANGED_KEY_BYTES
 """Further changes are kept only for readers that take them in pages."""
-OF_COLLECTION: Final = 0x10
-OF_UNKNOWN_TYPE: Final = 0x20
-"""Flags that :class:`ChangedKeys` has in the kind of a write, unless it stored a string."""
-_WITHOUT_FLAGS: Final = 0x0F
+OF_COLLECTION: Final[dict[str, int]] = {
+    name: number << 4 for number, name in enumerate(COLLECTION_TYPES, 1)
+}
+OF_UNKNOWN_TYPE: Final = 0x80
+"""Flags that :class:`ChangedKeys` has in the kind of a write, unless it stored a string.
+
+A deletion has the flag of its collection if the removal of the last element has caused it."""
+WITHOUT_FLAGS: Final = 0x0F
 TIMES_VERSION: Final = 6
 """The first version of commands that keeps the times of revisions."""
 
@@ -209,9 +214,9 @@ class History:
         return not self._steps
 
 
-def type_flag(record: Record) -> int:
-    """Return the flag for the write of a record in :class:`ChangedKeys`."""
-    return 0 if type(record.value) is bytes else OF_COLLECTION
+def type_flag(value: Value) -> int:
+    """Return the flag for the write of a value in :class:`ChangedKeys`."""
+    return 0 if isinstance(value, bytes) else OF_COLLECTION[value.type]
 
 
 def change_size(key: bytes, before: Record | None) -> int:
@@ -290,7 +295,7 @@ class ChangedKeys:
         """Return the keys that were set after a revision, in order, as far as they are kept."""
         first = bisect_right(self._revs, rev)
         changes = zip(self._keys[first:], self._kinds[first:], strict=True)
-        return [key for key, kind in changes if kind & _WITHOUT_FLAGS == SET]
+        return [key for key, kind in changes if kind & WITHOUT_FLAGS == SET]
 
     def page_end(self, from_rev: int, bytes_max: int) -> int | None:
         """Return the revision after a page of about this size; None if all changes fit in it."""
@@ -319,7 +324,7 @@ class ChangedKeys:
             return None
         keys = self._keys[first : bisect_right(revs, to_rev)]
         return [
-            Change(revs[position], key, None, self._kinds[position] & _WITHOUT_FLAGS)
+            Change(revs[position], key, None, self._kinds[position] & WITHOUT_FLAGS)
             for position, key in enumerate(keys, first)
             if start <= key and (end is None or key < end)
         ]

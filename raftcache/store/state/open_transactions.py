@@ -81,6 +81,8 @@ class OpenTransaction:
     pre_images: dict[bytes, Record | None] = field(default_factory=dict)
     messages: list[tuple[bytes, Record]] = field(default_factory=list)
     """The keys of channels and the published messages, in order."""
+    expired: dict[bytes, None] = field(default_factory=dict)
+    """The staged keys that it has removed because their deadlines had passed before it began."""
     hidden: OrderedKeys = field(default_factory=OrderedKeys)
     added: OrderedKeys = field(default_factory=OrderedKeys)
     unindexed: set[bytes] = field(default_factory=set)
@@ -134,7 +136,7 @@ class OpenTransaction:
 
         Python would free them all at once, and the node would send no heartbeats meanwhile.
         """
-        for mapping in (self.staged, self.pre_images, self.replaced_bytes):
+        for mapping in (self.staged, self.pre_images, self.replaced_bytes, self.expired):
             _empty(mapping, mapping.popitem)
         for keys in (self.messages, self.unindexed):
             _empty(keys, keys.pop)

@@ -16,13 +16,14 @@ from raftcache.store.model.commands import (
     RaiseVersion,
     Range,
     Set,
+    SetDeadline,
     SetExpiring,
     TransactionBegin,
     TransactionChunk,
     TransactionCommit,
     TransactionRead,
 )
-from raftcache.store.model.records import Span
+from raftcache.store.model.records import DELETE, EXPIRE, Span
 from raftcache.store.state.containers import OrderedKeys
 from tests.support.effort import scaled
 
@@ -129,3 +130,28 @@ def test_sorted_keys_are_removed_from_any_position(step):
 
             ordered._check()
             assert [*ordered] == sorted({*keys} - {*keys[start:stop:step]})
+
+
+@pytest.mark.parametrize("is_bulk", [False, True])
+@pytest.mark.parametrize("version", [9, 10])
+def test_a_commit_records_each_expiry_once_since_version_10(monkeypatch, is_bulk, version):
+    monkeypatch.setattr(transaction_commit, "HISTORY_CHANGES_MAX", 0 if is_bulk else 100)
+    new, late, old, deleted, ended = [JOBS + b"%d" % number for number in range(5)]
+    store = new_store()
+    apply(store, RaiseVersion(version))
+    apply(store, Set(old, b""), Set(deleted, b""), SetExpiring(ended, b"", 500))
+    writes = [SetExpiring(new, b"", 500), SetExpiring(ended, b"", 500), Set(late, b"")]
+    writes += [SetDeadline(late, 0, 1), SetDeadline(old, 0, 1), SetDeadline(deleted, -1, 1)]
+    stage(store, writes)
+    store = restored(slices_of(store))
+
+    at(store, store.time_ms + 600, TransactionCommit(1))
+
+    if is_bulk:
+        [commit] = store.keyspace.flushed.flushes
+        kinds = dict(zip(commit.committed, commit.committed_kinds, strict=True))
+    else:
+        kinds = {change.key: change.kind for change in store.feed.past(store.store_rev)}
+    expiries = dict.fromkeys([new, late, old], EXPIRE) if version == 10 else {}
+    assert kinds == {old: DELETE, deleted: DELETE} | expiries
+    assert store.key_count == 0

@@ -22,6 +22,7 @@ from raftcache.store.collections import actions
 from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands as c
 from raftcache.store.model.records import Span
+from raftcache.store.state.keyspace import NOTIFICATIONS_VERSION
 from raftcache.store.state.sessions import Sessions
 
 from .model_collections import Fields, ModelCollection, execute
@@ -112,7 +113,7 @@ class ModelStore:
         """Those of the operations on collections in each write, by its session and number."""
         self._outcomes: list[Fields] = []
         self._last_mark = 0
-        self._version = 1
+        self.version = 1
         self._limits = Sessions().limits
         self._last_id = 0
         self._floor_ms = 0
@@ -213,7 +214,7 @@ class ModelStore:
         for command in commands:
             _check_not_evicted(command, self._evicted)
             self._apply_command(command)
-        if self._version >= c.ClaimJob.since:
+        if self.version >= c.ClaimJob.since:
             self._remove_rest_of_jobs({event[2] for event in self.events[first_event:]})
 
     def _apply_command(self, command: Any) -> None:
@@ -221,7 +222,7 @@ class ModelStore:
         self._try(command)
 
     def _raise_version(self, command: c.RaiseVersion) -> None:
-        self._version = max(self._version, command.version)
+        self.version = max(self.version, command.version)
 
     def _remove_rest_of_jobs(self, changed: set[bytes]) -> None:
         """Remove the errors and claims of the jobs whose data is gone."""
@@ -453,7 +454,7 @@ class ModelStore:
     def _execute(self, command: Any, key: bytes) -> ModelCollection | None:
         """Record the outcome of a command's action, and return the new value of the key."""
         before = self._collection(key, command.collection_type)
-        now_ms = self.time_ms if self._version >= actions.CONSUMER_GROUPS_VERSION else None
+        now_ms = self.time_ms if self.version >= actions.CONSUMER_GROUPS_VERSION else None
         after, outcome = execute(command.collection_type, before, command.action, now_ms)
         hidden = ("members", "values", "scores") if _is_quiet(command, outcome) else ()
         self._outcomes.append(outcome | dict.fromkeys(hidden))
@@ -570,7 +571,8 @@ class ModelStore:
         if not {None: True, "later": new > old, "earlier": new < old}[command.only]:
             return
         if ttl_ms is not None and ttl_ms <= 0:
-            self._remove(key)
+            has_run_out = ttl_ms == 0 and unix_ms and self.version >= NOTIFICATIONS_VERSION
+            self._remove(key, "expire" if has_run_out else "delete")
             return
         self._expire(c.Expire(key, ttl_ms))
         if unix_ms:

@@ -17,6 +17,7 @@ from raftcache.store.collections.values import Collection, pages_of
 from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands as c
 from raftcache.store.model.records import Record
+from raftcache.store.state.keyspace import NOTIFICATIONS_VERSION
 
 from .model_collections import Fields
 from .model_store import ModelStore, ModelValue, RefusedError, Value
@@ -39,6 +40,8 @@ class ModelTransaction(ModelStore):
         """The keys when the transaction began, and after each chunk."""
         self.retimed: set[bytes] = set()
         """The keys whose deadlines it has set or removed."""
+        self.expired: set[bytes] = set()
+        """The keys whose deadlines had run out when it set them."""
         self.is_committed = False
 
     @property
@@ -59,6 +62,7 @@ class ModelTransaction(ModelStore):
         held = {key for key in store.keys.keys() - self.changed if key.startswith(HELD_PREFIX)}
         self.keys |= {key: store.keys[key] for key in held}
         self._outcomes = []
+        self.version = store.version
         for op in chunk.ops:
             self._apply_command(op)
         self.keys = {key: record for key, record in self.keys.items() if key not in held}
@@ -68,6 +72,11 @@ class ModelTransaction(ModelStore):
     def _expire(self, command: c.Expire) -> None:
         self.retimed |= {command.key} & self.keys.keys()
         super()._expire(command)
+
+    def _remove(self, key: bytes, kind: str = "delete") -> None:
+        if kind == "expire":
+            self.expired.add(key)
+        super()._remove(key, kind)
 
 
 class ModelWithTransactions(ModelStore):
@@ -200,7 +209,7 @@ class ModelWithTransactions(ModelStore):
         with self._one_revision():
             for key in sorted(transaction.changed):
                 self.marks.pop(key, None)
-                self._publish(key, transaction.keys.get(key), transaction.begin_rev)
+                self._publish(key, transaction)
         published = [event for event in transaction.events if event[2].startswith(CHANNELS_PREFIX)]
         if len(transaction.changed) + len(published) > transaction_commit.HISTORY_CHANGES_MAX:
             self.flush_revs.append(self.rev)  # Like a large flush, it leaves a gap in the history.
@@ -209,16 +218,20 @@ class ModelWithTransactions(ModelStore):
                 self._put(key, message, 0)
                 self._remove(key)
 
-    def _publish(self, key: bytes, record: ModelValue | None, begin_rev: int) -> None:
-        """Commit one key of a large transaction, by storing the ``record`` from its private copy.
+    def _publish(self, key: bytes, transaction: ModelTransaction) -> None:
+        """Commit one key of a large transaction, by storing the record from its private copy.
 
-        The key is removed if ``record`` is None or has expired. ``begin_rev`` is the revision at
-        which the transaction began.
+        The key is removed if there is no such record, or if the record has expired.
         """
+        record, begin_rev = transaction.keys.get(key), transaction.begin_rev
         exists = key in self.keys
         if record is None or 0 < record.deadline_ms <= self.time_ms:
+            is_new_expiry = record.create_rev > begin_rev if record else key in transaction.expired
             if exists:
-                self._remove(key, "delete" if record is None else "expire")
+                self._remove(key, "expire" if record or is_new_expiry else "delete")
+            elif is_new_expiry and self.version >= NOTIFICATIONS_VERSION:
+                self._next_rev()
+                self._add_event("expire", key, None, None)
         elif exists and record.mod_rev <= begin_rev:  # A new deadline takes no revision.
             self.keys[key] = record
         else:

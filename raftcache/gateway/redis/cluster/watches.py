@@ -23,6 +23,16 @@ class Changes(NamedTuple):
     notifications: list[Notification]
     next_rev: int
 
+    def up_to(self, last_rev: int) -> "Changes":
+        """Leave out later revisions. All gaps stay, because only their ends are known."""
+        events = [event for event in self.events if event["rev"] <= last_rev]
+        notifications = [
+            (min(rev, last_rev), database, event, key)
+            for rev, database, event, key in self.notifications
+            if rev <= last_rev or key is None
+        ]
+        return Changes(events, notifications, last_rev + 1)
+
 
 class Watch:
     """A watch on the leader, with the revision at which it continues.

@@ -228,7 +228,8 @@ def counted_from(unix_ms: int, operation: Fields) -> Fields:
     if "do" in operation:
         return operation | {"do": [counted_from(unix_ms, part) for part in operation["do"]]}
     if "unix_ms" in operation:
-        return operation | {"ttl_ms": operation["unix_ms"] - unix_ms}
+        least_ms = min(0, operation["ttl_ms"])  # At 0 the key expires, and below 0 it is deleted.
+        return operation | {"ttl_ms": max(least_ms, operation["unix_ms"] - unix_ms)}
     return operation
 
 

@@ -36,7 +36,8 @@ def deadline(
     if not unit.is_unix_time:
         return {"op": "set_deadline", "key": key, "ttl_ms": given_ms}
     given_ms = max(given_ms, 1)
-    return {"op": "set_deadline", "key": key, "ttl_ms": given_ms - now_ms, "unix_ms": given_ms}
+    ttl_ms = given_ms - now_ms or -1  # 0 would be an expiry.
+    return {"op": "set_deadline", "key": key, "ttl_ms": ttl_ms, "unix_ms": given_ms}
 
 
 def no_deadline(key: bytes) -> Fields:

@@ -211,7 +211,8 @@ def _expiring(write: Fields, option: bytes, time: bytes, arguments: Arguments) -
     """Return the operations of a write with a deadline; usually one."""
     ending = deadline(write["key"], UNITS[option], time, arguments, least=1)
     if "unix_ms" in ending or ending["ttl_ms"] > TTL_MS_MAX:
-        return [write, ending]
+        # Unlike with EXPIREAT, a time in the past is an expiry and no deletion.
+        return [write, ending | {"ttl_ms": max(0, ending["ttl_ms"])}]
     return [{**write, "ttl_ms": ending["ttl_ms"]}]
 
 

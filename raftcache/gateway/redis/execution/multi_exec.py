@@ -81,7 +81,11 @@ class _Exec:
         ]
         self._has_scripts = self._writes = False
         self._search_count = 0
-        for row in [step[0] for step in self._queue if not isinstance(step, Plan)]:
+        for step in self._queue:
+            if isinstance(step, Plan):
+                self._writes = self._writes or step.writes
+                continue
+            row = step[0]
             self._has_scripts = self._has_scripts or row.is_for_scripts
             self._writes = self._writes or row.writes
             self._search_count += row.name in _SEARCHES

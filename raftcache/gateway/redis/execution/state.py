@@ -20,6 +20,7 @@ from ..monitoring.command_stats import CommandStats
 from ..monitoring.meter import Meter
 from ..monitoring.slow_log import SlowLog
 from ..pubsub.channels import Channels, Subscriber
+from ..pubsub.flags import NotificationFlags
 from ..resp.replies import Reply, ReplyError
 from ..scripts.commands import Scripts
 from .running_memory import RunningMemory
@@ -88,6 +89,8 @@ class ClientState:
     has_used_data: bool = False
     labels: dict[bytes, bytes] = field(default_factory=dict)
     """``name``, ``lib-name`` and ``lib-ver``."""
+    notification_flags: NotificationFlags = field(default_factory=NotificationFlags)
+    """The flags that its last ``CONFIG`` has read or written."""
     started: float = field(default_factory=time.monotonic)
     meter: Meter = field(init=False)
 

@@ -1,11 +1,14 @@
 """`import URL --dry-run` with real servers, and without a cluster."""
 
 import json
+import re
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 import redis
 
+from orchestrator.admin.data.redis_copy.dry_run.notifications import check_notifications
 from orchestrator.admin.data.redis_copy.optional_commands import Check
 from orchestrator.admin.data.redis_copy.server import RedisServer
 from orchestrator.hosting.processes.ports import reserve_ports
@@ -35,7 +38,7 @@ def check(url, *options, code=0):
         ("Exe", []),
         ("A", []),
         ("Egx", ["rename_from"]),
-        ("Kx", ["leave out"]),
+        ("Kx", []),
         ("KEA", ["rename_from", "incrby", "hset"]),
         ("Ehm", ["hset", "keymiss"]),
     ],
@@ -43,8 +46,19 @@ def check(url, *options, code=0):
 def test_keyspace_events_that_will_differ_are_named(source, flags, named):
     source.run(f"CONFIG SET notify-keyspace-events {flags}")
     warnings = " ".join(check(source.url)["warnings"])
-    words = ["rename_from", "incrby", "hset", "keymiss", "leave out"]
+    words = ["rename_from", "incrby", "hset", "keymiss"]
     assert [word for word in words if word in warnings] == named
+    advised = re.search(r"CONFIG SET notify-keyspace-events (\S+)", warnings)[1]
+    assert sorted(advised) == sorted(flags)
+
+
+def test_notification_flags_of_a_newer_redis_are_named():
+    server, findings = Mock(), Mock()
+    server.read.return_value = [b"notify-keyspace-events", b"$hoS"]
+    check_notifications(server, findings)
+    advice, unknown = [call.args[0] for call in findings.warn.call_args_list]
+    assert advice.endswith("CONFIG SET notify-keyspace-events '$h'")
+    assert "notify-keyspace-events: o, S." in unknown
 
 
 def test_a_subscription_to_an_unpublished_event_is_a_problem(source):

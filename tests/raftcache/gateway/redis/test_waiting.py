@@ -14,6 +14,7 @@ from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.scripts.messages import SMALL_CALLS
 from raftcache.limits import HOLD_MS_MAX
 from tests.support.fake_node import refusal
+from tests.support.notifications import event, received, subscribe
 from tests.support.redis_cluster import (
     COMMAND_SECONDS,
     JOBS,
@@ -302,6 +303,20 @@ def test_gateway_counts_the_wait_of_a_large_transaction_or_a_script(cluster, rea
 
     assert run_after_a_wait(cluster, wire, reason, text)[-1].split()[1] == b"+OK"
     assert wire.ask("EXISTS", "k") == b":0\r\n"
+
+
+@pytest.mark.parametrize("reason", REASONS_AT_GATEWAY)
+@pytest.mark.parametrize("rest", ["GET k", LARGE_WRITE, script()], ids=["small", "large", "script"])
+def test_time_that_passes_during_the_wait_is_an_expiry(cluster, reason, rest):
+    wire, soon = cluster.connect(JOBS), unix_ms() + WAIT_SECONDS * 500
+    run(wire, "MSET b 1 c 1 d 1")
+    subscriber = subscribe(cluster.connect(JOBS))
+    timers = f"SET a 1 PXAT {soon}; PEXPIREAT b {soon}; GETEX c PXAT {soon}; PEXPIREAT d 1"
+
+    run_after_a_wait(cluster, wire, reason, f"MULTI; {timers}; {rest}; EXEC")
+
+    ends = [each for each in received(subscriber) if b":expired" in each or b":del" in each]
+    assert ends == [*(event("expired", key, JOBS) for key in "abc"), event("del", "d", JOBS)]
 
 
 @pytest.mark.parametrize("form", FORMS)

@@ -13,14 +13,23 @@ from ...commands.waits import Wait
 from ...resp.replies import Reply, ReplyError
 from ...scripts.commands import ScriptCommand
 from ..state import ClientState
-from . import clients, health, information, introspection, sentinel, slowlog, subscriptions
+from . import (
+    clients,
+    configuration,
+    health,
+    information,
+    introspection,
+    sentinel,
+    slowlog,
+    subscriptions,
+)
 
 REPLIES: Final[Mapping[str, Callable[[ClientState, Arguments], Reply]]] = {
     "auth": clients.auth,
     "client": clients.client_,
     "cluster": health.no_cluster,
     "command": introspection.describe,
-    "config": information.config,
+    "config": configuration.config,
     "hello": clients.hello,
     "info": information.info,
     "ping": subscriptions.ping,
@@ -49,7 +58,7 @@ PREREQUISITES: Final[Mapping[Needs, Callable[[ClientState, Arguments], Wait | No
     Needs.QUORUM: health.needs_quorum,
     Needs.SENTINEL_MONITOR: sentinel.needs,
     Needs.STATISTICS: information.needs_for_info,
-    Needs.CLUSTER_SETTINGS: information.needs_for_config,
+    Needs.CLUSTER_SETTINGS: configuration.needs,
     Needs.KEY_CURSOR: partial(_needs_cursor, 1),
     Needs.ELEMENT_CURSOR: partial(_needs_cursor, 2),
     Needs.EARLIER_MESSAGES: subscriptions.needs_earlier_messages,
@@ -74,8 +83,10 @@ def prerequisite_of(client: ClientState, command: Command, arguments: Arguments)
 def server_plan(client: ClientState, command: Command, arguments: Arguments) -> Plan:
     """Return the plan of a command with ``Execution.SERVER``.
 
-    The plan has no operations. The command's handler runs when the reply is built.
+    Only ``CONFIG SET`` has operations. The command's handler runs when the reply is built.
     """
+    if configuration.is_write(client, arguments):
+        return configuration.write_plan(client, arguments)
     session = client.session
     position = session.queue_end if command.is_queued else None
 

@@ -101,6 +101,19 @@ def test_the_role_read_gets_keyspace_notifications(secured):
         assert subscriber.read().endswith(b"\r\nset\r\n")
 
 
+@pytest.mark.slow
+def test_the_role_read_cannot_change_the_flags_of_notifications(secured):
+    set_flags = ("CONFIG", "SET", "notify-keyspace-events")
+    with secured.wire() as reader, secured.wire() as writer:
+        assert writer.ask_all([("AUTH", TOKENS["write"]), (*set_flags, "Egx")]) == [OK, OK]
+        reader.ask("AUTH", TOKENS["read"])
+        for flags, reply in {"xgE": OK, "Ex": OK, "": OK, "Kx": b"NOPERM", "EA": b"NOPERM"}.items():
+            assert reply in reader.ask(*set_flags, flags)
+            assert reply in reader.ask_all([("MULTI",), (*set_flags, flags), ("EXEC",)])[-1]
+        assert reader.ask("CONFIG", "GET", "notify*").endswith(b"\r\ngxE\r\n")
+        assert writer.ask(*set_flags, "KEA") == OK
+
+
 def test_a_revoked_token_stops_working_on_open_connections(secured, tmp_path):
     with secured.wire() as wire:
         assert wire.ask("AUTH", TOKENS["write"]) == OK

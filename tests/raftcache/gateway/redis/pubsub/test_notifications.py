@@ -5,6 +5,7 @@ from contextlib import ExitStack
 import pytest
 
 from raftcache import Client
+from raftcache.gateway.redis.pubsub.flags import NotificationFlags
 from raftcache.gateway.redis.pubsub.notifications import events_of, is_unserved
 from raftcache.gateway.redis.resp.replies import push
 from raftcache.monitoring.subscription_warnings import subscription_warnings
@@ -13,35 +14,12 @@ from raftcache.status import Status
 from raftcache.store.apply import flushes
 from raftcache.store.state import history
 from tests.support.nodes import Nodes, write_settings
+from tests.support.notifications import event, is_watch, received, subscribe
 from tests.support.redis_cluster import OK, read, run
 from tests.support.redis_gateway import RedisGateway, Wire, command
 from tests.support.waiting import BOUND_S, wait_until
 
 MIB = 1024 * 1024
-ALL_EVENTS = b"__keyevent@*"
-
-
-def subscribe(wire, pattern=ALL_EVENTS):
-    assert b"psubscribe" in wire.ask("PSUBSCRIBE", pattern)
-    return wire
-
-
-def received(subscriber):
-    """Return the messages for all earlier writes, which arrive before the reply to PING."""
-    subscriber.send(command("PING", "the end"))
-    messages = []
-    while b"the end" not in (message := subscriber.read()):
-        messages.append(message)
-    return messages
-
-
-def event(name, key, database=0):
-    channel = f"__keyevent@{database}__:{name}".encode()
-    return push(b"pmessage", ALL_EVENTS, channel, str(key).encode()).resp2
-
-
-def is_watch(request):
-    return request["op"] == "watch"
 
 
 @pytest.mark.slow
@@ -81,15 +59,6 @@ def test_notifications_match_redis(gateway, real_redis, protocol, subscription):
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("flags", ["KEA", "Kg$xe", "Egx", "''", "Kmnd", "K?E", "", "KEA more"])
-def test_config_set_replies_like_redis_and_disables_nothing(wire, real_redis, flags):
-    text = f"CONFIG SET notify-keyspace-events {flags}"
-    with Wire(real_redis) as real:
-        assert run(wire, text) == run(real, text)
-    assert wire.ask("CONFIG", "GET", "notify-keyspace-events").endswith(b"\r\nAKE\r\n")
-
-
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("commands", "events"),
     [
@@ -107,6 +76,10 @@ def test_config_set_replies_like_redis_and_disables_nothing(wire, real_redis, fl
         ),
         ("SET a 1; FLUSHDB", "set del"),
         ("SET a 1 PX 1", "set expired"),
+        ("SET a 1 PXAT 1; SET a 1 EXAT 1 GET", "set expired set expired"),
+        ("SET a 1; EXPIREAT a 1; SET a 1; GETEX a PXAT 1", "set del set del"),
+        ("""EVAL "redis.call('set', 'a', 1, 'pxat', 1)" 0""", "set expired"),
+        ("""SET a 1; EVAL "redis.call('expireat', 'a', 1)" 0""", "set del"),
         ("SADD a 1; PEXPIRE a 1", "changed expired"),
         ("""EVAL "redis.call('hset', 'a', 'f', 1)" 0""", "changed"),
     ],
@@ -214,7 +187,7 @@ def test_a_gap_closes_only_subscribers_of_notifications(cluster, monkeypatch, ca
     ],
 )
 def test_which_subscriptions_are_served(topic, event_count, warns):
-    assert (len(events_of(topic)), is_unserved(topic)) == (event_count, warns)
+    assert (len(events_of(topic, NotificationFlags())), is_unserved(topic)) == (event_count, warns)
 
 
 def test_an_unpublished_event_is_reported_while_it_has_subscribers(cluster, caplog):
@@ -258,6 +231,7 @@ def test_notifications_arrive_once_and_in_order_through_a_failover(tmp_path, fau
         gateways = [stack.enter_context(RedisGateway(nodes.endpoints)) for _ in range(2)]
         writer = stack.enter_context(gateways[0].wire())
         wait_until(lambda: writer.ask("PUBLISH", "a", 1) == b":0\r\n")
+        assert writer.ask("CONFIG", "SET", "notify-keyspace-events", "E$s") == OK
         subscribers = [subscribe(stack.enter_context(gateway.wire())) for gateway in gateways]
         leader = nodes[nodes.leader()]
 
@@ -269,3 +243,4 @@ def test_notifications_arrive_once_and_in_order_through_a_failover(tmp_path, fau
 
         expected = [event(name, key) for key in range(60) for name in ("changed", "set")]
         assert [*map(received, subscribers)] == [expected, expected]
+        assert writer.ask("CONFIG", "GET", "notify*").endswith(b"\r\n$sE\r\n")
