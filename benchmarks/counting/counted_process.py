@@ -117,7 +117,7 @@ class Probe:
         until_ns = NEVER_NS if seconds is None or seconds < 0 else self.now_ns() + seconds * 1e9
         is_main = threading.get_native_id() == self._counts.pid
         if is_main:
-            self._counts.due_ns = int(until_ns)
+            self._counts.due_ns = math.ceil(until_ns)
         while True:
             most = _STEP_CHECK_SECONDS if is_main and self._control.is_counting else _CHECK_SECONDS
             left = max(0, until_ns - self.now_ns()) / 1e9
