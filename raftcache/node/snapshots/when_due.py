@@ -47,14 +47,14 @@ class SnapshotSchedule:
         self._random = random
         self._draw_shares()
         self._step_seconds_max = setup.sizes.replay_seconds * TAIL_SHARE / TAIL_STEPS
-        self._slowness = 1.0
-        """How many times as long as on a fast host it takes to load a snapshot."""
         self.on_loaded()
 
     def on_loaded(self) -> None:
         """Start to count at a state that was loaded from a snapshot."""
+        self._slowness = 1.0
+        """How many times as long as on a fast host it takes to load the last snapshot."""
         self._replay_end: Index | None = None
-        """The last entry that was committed when this node began to apply entries."""
+        """The last entry that was known when this node began to apply entries."""
         self._tail_steps: deque[Index] = deque([0], maxlen=TAIL_STEPS)
         """Recent entries, between which the same time was spent on applying."""
         self._step_seconds = 0.0
@@ -84,8 +84,7 @@ class SnapshotSchedule:
     def on_work(self, seconds: float) -> None:
         """Count the time in which a turn has applied entries."""
         if self._replay_end is None:
-            state = self._node.raft.state
-            self._replay_end = max(state.commit_index, state.leader_commit or 0)
+            self._replay_end = self._last_known_index
         self._replay_seconds += seconds
         self._step_seconds += seconds
         if self._step_seconds >= self._step_seconds_max:
@@ -134,7 +133,16 @@ class SnapshotSchedule:
     @property
     def _is_replaying(self) -> bool:
         """Whether a start is under way, which a snapshot would prolong."""
-        return self._replay_end is None or self._node.store.last_applied < self._replay_end
+        if self._replay_end is None:
+            return True
+        # A leader may have removed uncommitted entries since the start.
+        return self._node.store.last_applied < min(self._replay_end, self._last_known_index)
+
+    @property
+    def _last_known_index(self) -> Index:
+        """The end of the log. A restarted leader's commit index begins at its snapshot."""
+        state = self._node.raft.state
+        return max(state.log.last_index, state.leader_commit or 0)
 
     def _estimate_seconds(self) -> float:
         """Return how long a fast host would take to load the present state."""

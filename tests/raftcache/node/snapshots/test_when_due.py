@@ -5,7 +5,17 @@ import pytest
 
 from orchestrator.verification.simulation.profile import Profile
 from raftcache.node.turn_budget import APPLY_MS, APPLY_STEPS
-from tests.support.simulated_nodes import SNAPPY, caught_up, elected, fill, ready, snapshot_size
+from tests.support.simulated_nodes import (
+    SNAPPY,
+    caught_up,
+    elected,
+    fill,
+    lose,
+    pause_disk,
+    ready,
+    resume_disk,
+    snapshot_size,
+)
 
 ENTRIES = 60
 BY_TIME = Profile(replay_seconds=ENTRIES * APPLY_MS / APPLY_STEPS / 1_000, slice_bytes=4_096)
@@ -68,6 +78,31 @@ def test_a_start_with_a_long_log_takes_its_snapshot_after_the_replay() -> None:
     assert cluster.process(follower).server.snapshots.snapshots.newest_index > 3 * ENTRIES
 
 
+def test_the_replay_does_not_end_at_the_outdated_commit_index_of_a_restarted_leader() -> None:
+    cluster, leader, (follower, other) = ready(profile=BY_TIME)
+    cluster.process(follower).worker.paused = True
+    fill(cluster, leader, 2 * ENTRIES, size=1)
+    cluster.process(leader).worker.paused = True
+    fill(cluster, leader, ENTRIES, size=1)
+    caught_up(cluster)
+    cluster.run_ms(100)
+    cluster.kill(follower)
+    fill(cluster, leader, 1)  # Only the same leader can be elected.
+    cluster.kill(other)
+    cluster.kill(leader)
+    cluster.start(follower)
+    raft = cluster.start(leader).server.raft
+    cluster.run_until(lambda: raft.is_leader)
+    pause_disk(cluster, leader)
+    cluster.run_ms(100)
+    assert ENTRIES < cluster.process(follower).server.store.last_applied < 3 * ENTRIES
+
+    resume_disk(cluster, leader)
+    cluster.run_until(lambda: cluster.published[follower, "snapshot_taken"])
+
+    assert cluster.process(follower).server.snapshots.snapshots.newest_index > 3 * ENTRIES
+
+
 @pytest.mark.parametrize(("missed", "installed"), [(ENTRIES // 10, 0), (ENTRIES // 2, 1)])
 def test_a_follower_gets_the_snapshot_instead_of_a_tail_with_much_work(missed, installed) -> None:
     cluster, leader, (follower, _) = ready(profile=BY_TIME)
@@ -81,6 +116,22 @@ def test_a_follower_gets_the_snapshot_instead_of_a_tail_with_much_work(missed, i
     caught_up(cluster)
 
     assert cluster.published[follower, "snapshot_installed"] == installed
+
+
+def test_the_time_of_a_tiny_snapshot_is_not_scaled_up_to_an_installed_snapshot() -> None:
+    cluster, leader, (follower, _) = ready(profile=msgspec.structs.replace(ALONE, nodes=3))
+    assert cluster.ask(follower, "snapshot", admin=True)["ok"]
+    lose(cluster, lambda source, target, _: follower in (source, target))
+    for number in range(200):
+        assert cluster.ask(leader, "set", key=b"large/%d" % number, value=bytes(10_000))["ok"]
+    assert cluster.ask(leader, "snapshot", admin=True, timeout_ms=60_000)["ok"]
+    lose(cluster, lambda *_: False)
+    caught_up(cluster)
+    assert cluster.published[follower, "snapshot_installed"] == 1
+
+    fill(cluster, leader, 2 * ENTRIES, size=1)
+
+    assert cluster.published[follower, "snapshot_started"] == 2
 
 
 def test_the_larger_a_snapshot_the_more_log_comes_before_the_next() -> None:
