@@ -149,7 +149,8 @@ class RaftDriver:
         budget = self._node.budget
         store = self._node.store
         snapshots = self._snapshots
-        if snapshots.taking is not None and snapshots.taking.delays_entries:
+        taking = snapshots.taking
+        if taking is not None and self._raft.is_leader and taking.delays_entries:
             self._raft.postpone(entries[0].index - 1)
             self._scheduler.wake(Task.REPLICATE)
             return

@@ -7,7 +7,8 @@ up the room of the log faster than the snapshot advances, it is not throttled an
 falls behind, writes wait for it, a little at a time instead of all at the end.
 
 Short commands can take long to apply, so a snapshot also gets a minimum share of the node's time.
-While it has had less, committed entries wait for its slices.
+While it has had less, each turn reads a slice, and a leader's committed entries wait, which slows
+the writers. A follower's entries never wait: it would only fall behind, and be slow to take over.
 
 Each slice also costs a turn of the loop. Slices are therefore larger in the pauses between
 requests, and while so much is written that requests wait for other writes anyway.
@@ -156,7 +157,7 @@ class SnapshotInProgress:
 
     @property
     def delays_entries(self) -> bool:
-        """Whether committed entries wait for the next slice. They never wait for the disk."""
+        """Whether a leader's entries wait for the next slice. They never wait for the disk."""
         return self.throttle.lacks_time and self.may_cut(is_idle=False)
 
     @property

@@ -159,6 +159,22 @@ def test_entries_do_not_wait_for_the_disk_of_a_snapshot(taking) -> None:
     assert not call.done
 
 
+def test_a_follower_does_not_fall_behind_for_its_snapshot(monkeypatch) -> None:
+    monkeypatch.setattr(SnapshotThrottle, "lacks_time", True)
+    cluster, leader, (follower, _) = elected(profile=SLOW)
+    server = cluster.process(follower).server
+    snapshots = server.snapshots.snapshots
+    monkeypatch.setattr(snapshots, "_continue", lambda _: None)  # The snapshot never ends.
+    fill(cluster, leader, 5)
+    cluster.request(follower, "snapshot", admin=True)
+    cluster.run_until(lambda: snapshots.taking and snapshots.taking.writer)
+
+    fill(cluster, leader, 20)
+
+    assert cluster.ask(follower, "get", key=b"any")["ok"]
+    assert server.readiness.has_caught_up
+
+
 def slices(throttle: SnapshotThrottle, *, is_idle: bool) -> list[int]:
     """Take as many slices as the throttle allows, and return their sizes."""
     sizes = []
