@@ -72,8 +72,8 @@ def run_queue(call: CommandCall) -> int:
     or if an ID is not that of a failed job.
 
     NAME can also be a list or a sorted set in a job database, such as `celery`. The command then
-    shows its length, its waiting workers, and when it was last served. For a stream, it shows the
-    lag, the pending entries and the consumers of each consumer group.
+    shows its jobs, its connected workers, and when it was last served. For a stream, it shows the
+    lag, the pending entries and the connected workers of each consumer group.
 
     Examples:
         bin/cluster queue
@@ -147,7 +147,7 @@ def _show_backlog(
             hint="use the tools of its job system, which also update the other keys of the jobs",
         )
     print_queue_table(call.console, rows)
-    call.console.document(backlog=as_json(backlog), groups=as_json(groups), table=as_json(rows))
+    call.console.document(backlog=as_json(backlog), groups=as_json(groups), rows=as_json(rows))
     return EXIT_OK
 
 

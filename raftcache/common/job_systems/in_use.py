@@ -11,6 +11,12 @@ NAMESPACES_MAX: Final = 32
 """A library with more namespaces than this counts as in use in their whole databases."""
 
 _BY_NAME: Final = {library.name: library for library in LIBRARIES}
+_GENERIC_PATTERNS: Final = [
+    (library, pattern)
+    for library in LIBRARIES
+    for pattern in library.worker_keys + library.shared_keys + library.follow_ups
+    if pattern.is_generic
+]
 
 
 class LibrariesInUse:
@@ -45,6 +51,15 @@ class LibrariesInUse:
         if _BY_NAME[library_name].has_namespace and len(known) < NAMESPACES_MAX:
             prefix += name[: name.find(b":") + 1]
         self._prefixes[library_name] = (*known, prefix)
+
+
+def libraries_with_generic_key(name: bytes, key_type: str) -> Iterable[Library]:
+    """Return the libraries whose workers write such a key, although other programs may too."""
+    return {
+        library.name: library
+        for library, pattern in _GENERIC_PATTERNS
+        if pattern.type == key_type and pattern.matches_name(name)
+    }.values()
 
 
 def name_of(key: bytes) -> bytes:

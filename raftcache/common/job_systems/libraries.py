@@ -29,6 +29,10 @@ class KeyPattern(NamedTuple):
         for_name, for_element = _compile(self)
         return bool(for_name.fullmatch(name) and for_element.search(element))
 
+    def matches_name(self, name: bytes) -> bool:
+        """Return whether a key of this kind can have this name."""
+        return self.marker in name and _compile(self)[0].fullmatch(name) is not None
+
 
 @cache
 def _compile(pattern: KeyPattern) -> tuple[re.Pattern[bytes], re.Pattern[bytes]]:
@@ -94,6 +98,8 @@ class Library(NamedTuple):
     """The keys that only this library writes."""
     idle_keys: tuple[KeyPattern, ...] = ()
     """The keys that identify the library while its queues are empty, but that hold no jobs."""
+    evidence: tuple[KeyPattern, ...] = ()
+    """The keys that exist while it is in use. Its other keys share the text before the marker."""
     prefixes: tuple[bytes, ...] = ()
     """How its names begin after the namespace. By default, all names share one prefix."""
     other_names: bytes = b""
@@ -108,6 +114,8 @@ class Library(NamedTuple):
 
     # Queues
     layouts: tuple[Layout, ...] = ()
+    generic_names: bytes = b""
+    """A regular expression for the names to which the following apply only beside ``evidence``."""
     bookkeeping: bytes = b""
     """A regular expression for the lists and sorted sets that belong to no queue."""
     queue_lists: bytes = b""
@@ -149,7 +157,9 @@ _ANY: Final = rb".*"
 _NAMESPACE: Final = rb"(.*:)?"
 _UUID: Final = rb"[0-9a-f-]{36}"
 _ID: Final = rb'"([^"]{1,128})"'
+_BULLMQ_META: Final = KeyPattern("hash", b":meta", _ANY, element=rb"opts\.maxLenEvents")
 _CELERY_BINDING: Final = b"_kombu.binding."
+_CELERY_BINDINGS: Final = KeyPattern("set", _CELERY_BINDING, _ANY, _ANY)
 _CELERY_SEPARATOR: Final = b"\x06\x16"
 _CELERY_RETRY: Final = KeyPattern(
     "list",
@@ -172,6 +182,12 @@ _HUEY_ID: Final = rb"huey\.registry(?s:.{1,32}?)(" + _UUID + rb")"
 _SIDEKIQ_JOB: Final = rb'"jid": ?"'
 _SIDEKIQ_PROCESS: Final = rb":\d+:[0-9a-f]{12}"
 _SIDEKIQ_RETRIES: Final = KeyPattern("zset", b"retry", _NAMESPACE, element=_SIDEKIQ_JOB)
+_SIDEKIQ_QUEUES: Final = KeyPattern("list", b"queue:", _NAMESPACE, _ANY, _SIDEKIQ_JOB)
+_SIDEKIQ_STATISTICS: Final = KeyPattern(
+    "string", b"stat:processed:", _NAMESPACE, rb"\d{4}-\d\d-\d\d"
+)
+_RQ_QUEUE_NAMES: Final = KeyPattern("set", b":queues", _ANY, element=rb":queue:")
+_RESQUE_HEARTBEATS: Final = KeyPattern("hash", b":workers:heartbeat", _ANY)
 
 _RQ_QUEUE: Final = Layout(
     (
@@ -186,7 +202,7 @@ _RQ_QUEUE: Final = Layout(
         StateKey("uncounted", "list", b"<prefix>:queue:<queue>:intermediate"),
     ),
     evidence=b"<prefix>:queues",
-    evidence_element=rb":queue:",
+    evidence_element=_RQ_QUEUE_NAMES.element,
     default_prefix=rb"rq",
 )
 _DRAMATIQ_QUEUE: Final = Layout(
@@ -221,6 +237,7 @@ _BULLMQ_QUEUE: Final = Layout(
         StateKey("uncounted", "zset", b"<prefix>:repeat"),
     ),
     evidence=b"<prefix>:meta",
+    evidence_element=_BULLMQ_META.element,
     default_prefix=rb"bull:[^:]+",
 )
 _SIDEKIQ_SETS: Final = (
@@ -249,10 +266,11 @@ LIBRARIES: Final = (
         "5.7",
         keys=(
             KeyPattern("list", b"celery"),
-            KeyPattern("set", _CELERY_BINDING, _ANY, _ANY),
+            _CELERY_BINDINGS,
             KeyPattern("string", b"celery-task-meta-", after=_ANY),
             KeyPattern("string", b"celery-task-meta-", _ANY, _UUID),
         ),
+        evidence=(_CELERY_BINDINGS,),
         prefixes=(b"celery", b"_kombu.", b"unacked"),
         bindings=Bindings(_CELERY_BINDING, _CELERY_SEPARATOR, (b"pidbox", b"celeryev")),
         bookkeeping=rb"_kombu\.binding|unacked_index\Z|celery-taskset-meta-",
@@ -285,10 +303,12 @@ LIBRARIES: Final = (
             KeyPattern("list", b"rq:queue:", after=_ANY),
             KeyPattern("hash", b"rq:job:", after=_ANY),
             KeyPattern("set", b"rq:workers"),
-            KeyPattern("set", b":queues", _ANY, element=rb":queue:"),
+            _RQ_QUEUE_NAMES,
         ),
+        evidence=(_RQ_QUEUE_NAMES,),
         prefixes=(b"rq:",),
         layouts=(_RQ_QUEUE,),
+        generic_names=rb"\A(?!rq:)",
         bookkeeping=rb"\Arq:(executions:|cron_|rl:.*:allowed\Z)|:executions:[0-9a-f-]{32,36}\Z",
         queue_lists=rb"\Arq:queue:[^:]*\Z",
         other_lists=rb":intermediate\Z",
@@ -301,9 +321,11 @@ LIBRARIES: Final = (
         "Dramatiq",
         "2.2",
         keys=(KeyPattern("list", b"dramatiq:", after=_ANY), _DRAMATIQ_HEARTBEATS),
+        evidence=(_DRAMATIQ_HEARTBEATS,),
         has_arbitrary_lists=True,
         has_slow_scripts=True,
         layouts=(_DRAMATIQ_QUEUE,),
+        generic_names=_DRAMATIQ_RESULT,
         bookkeeping=rb":__heartbeats__\Z|" + _DRAMATIQ_RESULT,
         queue_lists=rb"\Adramatiq:[^:]*\Z",
         reply_lists=rb"\Adramatiq-results:",
@@ -359,10 +381,12 @@ LIBRARIES: Final = (
             KeyPattern("string", b":stalled-check", _ANY),
             KeyPattern("zset", b":marker", rb"[^:]*:.+", element=rb"\A[01]\Z"),
         ),
+        evidence=(_BULLMQ_META,),
         has_namespace=True,
         has_slow_scripts=True,
         layouts=(_BULLMQ_QUEUE,),
-        bookkeeping=rb"\Abull:[^:]+:.+:(logs|unsuccessful)\Z|:metrics:(completed|failed):data\Z",
+        generic_names=rb"\A(?!bull:)",
+        bookkeeping=rb":(logs|unsuccessful)\Z|:metrics:(completed|failed):data\Z",
         queue_zsets=rb":prioritized\Z",
         other_lists=rb":(active|paused|logs|metrics:\w+:data)\Z",
         awaited_suffix=b":marker",
@@ -383,11 +407,12 @@ LIBRARIES: Final = (
         "Sidekiq",
         "6.4",
         keys=(
-            KeyPattern("list", b"queue:", _NAMESPACE, _ANY, _SIDEKIQ_JOB),
+            _SIDEKIQ_QUEUES,
             KeyPattern("zset", b"schedule", _NAMESPACE, element=_SIDEKIQ_JOB),
             _SIDEKIQ_RETRIES,
         ),
-        idle_keys=(KeyPattern("string", b"stat:processed:", _NAMESPACE, rb"\d{4}-\d\d-\d\d"),),
+        idle_keys=(_SIDEKIQ_STATISTICS,),
+        evidence=(_SIDEKIQ_STATISTICS, _SIDEKIQ_QUEUES),
         prefixes=(b"queue:", b"queues", b"schedule", b"retry", b"dead", b"processes"),
         other_names=(
             rb"(\A|:)(stat:(processed|failed)(:[-\d]+)?\Z|[jh]\|)|"
@@ -397,7 +422,7 @@ LIBRARIES: Final = (
         layouts=tuple(Layout((key,), key.name, _SIDEKIQ_JOB) for key in _SIDEKIQ_SETS),
         bookkeeping=_SIDEKIQ_PROCESS + rb"(:rtt|-signals)\Z",
         queue_lists=rb"\Aqueue:",
-        other_lists=rb":rtt\Z",
+        other_lists=_SIDEKIQ_PROCESS + rb":rtt\Z",
         worker_keys=(
             KeyPattern(
                 "hash", b":", rb".*", rb"\d+:[0-9a-f]{12}(:work|:workers)?", is_generic=True
@@ -412,13 +437,14 @@ LIBRARIES: Final = (
     Library(
         "Resque",
         "3.0",
+        evidence=(_RESQUE_HEARTBEATS,),
         has_namespace=True,
         layouts=(Layout((StateKey("failed", "list", b"resque:failed"),)),),
         other_lists=rb"\Aresque:failed\Z",
         worker_keys=(
             KeyPattern("string", b":pruning_dead_workers_in_progress", _ANY),
             KeyPattern("string", b":worker:", _ANY, rb"[^:]+:\d+:.+:started"),
-            KeyPattern("hash", b":workers:heartbeat", _ANY),
+            _RESQUE_HEARTBEATS,
         ),
         shared_keys=(
             KeyPattern("list", b"resque:failed", element=rb'"failed_at"'),
@@ -435,6 +461,7 @@ LIBRARIES: Final = (
         "SAQ",
         "0.26",
         layouts=(_SAQ_QUEUE,),
+        other_lists=rb"\Asaq:.+:active\Z",
         worker_keys=(KeyPattern("string", b"saq:", after=rb"(?!job:).+:(schedule|sweep)"),),
     ),
     Library(

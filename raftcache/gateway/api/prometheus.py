@@ -25,10 +25,9 @@ from prometheus_client.registry import Collector
 
 from ...alarms import Alarm
 from ...common.inspect_replies import GroupInfo
-from ...common.job_systems.queues import needs_workers
 from ...metrics import BOUNDS_SECONDS, CommandCounts, Durations, counter_descriptions
 from ...monitoring.health.observations import Observation, alarms_of, state_of
-from ...monitoring.inspection.queue_table import printable_name
+from ...monitoring.inspection.queue_table import has_runnable_jobs, printable_name
 from ...operations import WRITE_OPS
 from ...status import CollectionLength, Status
 
@@ -394,7 +393,7 @@ def _named_backlogs(longest: Sequence[CollectionLength]) -> Iterable[Metric]:
         length.add_metric(labels, item.length)
         if item.waiting_workers is not None:
             workers.add_metric(labels, item.waiting_workers)
-    queues = [item for item in longest if needs_workers(item.key, item.type)]
+    queues = [item for item in longest if has_runnable_jobs(item)]
     queues.sort(key=lambda item: item.unserved_ms or 0, reverse=True)
     for labels, item in _by_labels(queues).items():
         if item.unserved_ms is not None:

@@ -65,6 +65,11 @@ def problems_in(rows: Sequence[QueueRow]) -> list[str]:
     return problems
 
 
+def has_runnable_jobs(item: CollectionLength) -> bool:
+    """Return whether a key needs workers. Compatibility with 0.5.0: its name alone decides."""
+    return needs_workers(item.key, item.type) if item.needs_workers is None else item.needs_workers
+
+
 def printable_name(name: bytes, bytes_max: int) -> str:
     """Return the start of a name as one line of text without control characters."""
     text = name[:bytes_max].decode(errors="backslashreplace")
@@ -134,7 +139,7 @@ def _collection_row(item: CollectionLength) -> QueueRow:
         name=item.key,
         database=item.database,
         waiting=item.length,
-        needs_workers=not item.length or needs_workers(item.key, item.type),
+        needs_workers=not item.length or has_runnable_jobs(item),
         workers=item.waiting_workers,
     )
 

@@ -83,19 +83,22 @@ class Queues(msgspec.Struct, frozen=True):
     groups: list[GroupInfo] = []
     has_more_groups: bool = False
     table: list[QueueRow] = []
-    """All of these queues in the same form."""
+    """All of these queues in the same form, with a row for each list and sorted set."""
     problems: list[str] = []
     has_leader: bool = True
     job_queues: list[JobQueue] | None = None
     """The queues of the job databases. Compatibility with 0.5.0: its nodes list only keys."""
     has_more_keys: bool = False
     """Whether the job databases have shorter lists or sorted sets that were not examined."""
+    rows: list[QueueRow] = []
+    """What the screens show: like ``table``, but the keys of a library's queue share one row."""
 
     def with_table(self) -> "Queues":
-        """Return the report with the ``table`` and the ``problems`` that follow from its queues."""
-        keys = [*(self.longest or ()), *self.idle] if self.job_queues is None else []
-        table = rows_of([*self.queues, *(self.job_queues or ()), *keys, *self.groups])
-        return msgspec.structs.replace(self, table=table, problems=problems_in(table))
+        """Return the report with the ``table``, ``rows`` and ``problems`` of its queues."""
+        rows = table = rows_of([*self.queues, *(self.longest or ()), *self.idle, *self.groups])
+        if self.job_queues is not None:
+            rows = rows_of([*self.queues, *self.job_queues, *self.groups])
+        return msgspec.structs.replace(self, table=table, rows=rows, problems=problems_in(rows))
 
 
 class Groups(msgspec.Struct):

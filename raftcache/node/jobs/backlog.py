@@ -7,12 +7,13 @@ import msgspec
 
 from ...common.inspect_replies import QueueInfo
 from ...common.job_keys import JOBS, job_key
-from ...common.job_systems.queues import POLLED_SUFFIXES, marker_of, queue_of_waiter
+from ...common.job_systems.queues import POLLED_SUFFIXES, marker_of, needs_workers, queue_of_waiter
 from ...operations import REDIS_PREFIXES
 from ...status import CollectionLength
 from ...store.machine import StateMachine
 from ...store.model.records import Record
 from ...store.state.backlog import BACKLOG_TYPES, BacklogIndex
+from .evidence import Evidence
 from .waiting_workers import ConnectedCounts
 
 
@@ -26,6 +27,7 @@ class BacklogReport:
         workers: Counter[tuple[int, bytes, str]],
         time_ms: int,
     ) -> None:
+        self.evidence = Evidence(store.keyspace)
         self._keyspace = store.keyspace
         self._served = store.served_times
         self._workers = workers
@@ -75,12 +77,14 @@ class BacklogReport:
                 yield CollectionLength(database, name, value.type, value.length)
 
     def describe(self, item: CollectionLength) -> CollectionLength:
-        """Add to a key its waiting workers, and when it was served."""
+        """Add to a key whether it needs workers, its waiting workers, and when it was served."""
         key = REDIS_PREFIXES[item.database] + item.key
         record = self._keyspace.get(key)
         served_ms = self._served.time_of(key)
+        is_in_use = self.evidence.at(item.database, item.key)
         return msgspec.structs.replace(
             item,
+            needs_workers=needs_workers(item.key, item.type, is_in_use),
             waiting_workers=self._count_workers(key, item),
             last_served_ms=None if served_ms is None else self._time_ms - served_ms,
             unserved_ms=0 if record is None else self._time_ms - self._unserved_since(key, record),

@@ -7,9 +7,9 @@ search stopped. Where it finds jobs, it samples the other keys to see whether th
 When memory is full, the same search tells the gateways which libraries use the job databases.
 """
 
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterable, Iterator
 from itertools import islice
-from typing import Final
+from typing import Any, Final
 
 from ...common.job_systems.names import (
     CACHE_TYPES,
@@ -22,6 +22,7 @@ from ...operations import REDIS_PREFIXES
 from ...status import UnprotectedJobs
 from ...store.model.records import Span, prefix_end
 from ...store.state.keyspace import Keyspace
+from .evidence import Evidence
 from .records import element_of, type_of
 
 SCANNED_KEYS: Final = 2_000
@@ -43,15 +44,24 @@ class JobSearch:
         self._databases = [*map(_DatabaseSearch, REDIS_PREFIXES)]
         self._library_search_due_ms = 0
 
-    def library_keys(self, keyspace: Keyspace, now_ms: int) -> list[tuple[str, bytes]]:
-        """Return each library that is found in a job database, with a key that identifies it."""
+    def library_keys(
+        self, keyspace: Keyspace, now_ms: int, refused: Iterable[Any]
+    ) -> list[tuple[str, bytes]]:
+        """Return each library that is found in a job database, with a key that identifies it.
+
+        The scan may take long, so the libraries of the ``refused`` operations are also looked up.
+        """
         prefixes = keyspace.table.protected.job_prefixes
         databases = [database for database in self._databases if database.prefix in prefixes]
         if now_ms >= self._library_search_due_ms:
             self._library_search_due_ms = now_ms + LIBRARY_SEARCH_MS
             for database in databases:
                 database.systems(keyspace, SCANNED_KEYS // len(databases))
-        return [found for database in databases for found in database.found.items()]
+        scanned = [found for database in databases for found in database.found.items()]
+        writes = (
+            (getattr(op, "key", b""), getattr(op, "collection_type", "string")) for op in refused
+        )
+        return [*dict.fromkeys([*scanned, *Evidence(keyspace).for_writes(writes)])]
 
     def search(
         self, keyspace: Keyspace, protected: tuple[bytes, ...], with_workers: Container[int]

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from ...common.inspect_replies import JobQueue
 from ...common.job_systems.layouts import LibraryQueue, library_queue_of
 from ...common.job_systems.libraries import JobState, StateKey
-from ...common.job_systems.queues import is_bookkeeping, marker_of, needs_workers
+from ...common.job_systems.queues import is_bookkeeping, marker_of, priority_lists_of
 from ...operations import REDIS_PREFIXES
 from ...status import CollectionLength
 from ...store.collections.pages import items_of
@@ -48,7 +48,11 @@ class QueueReport:
         """Return the queues to which these keys belong. Bookkeeping keys belong to no queue."""
         found: dict[tuple[int, bytes], JobQueue] = {}
         for item in items:
-            if is_bookkeeping(item.key):
+            if is_bookkeeping(item.key, self._backlog.evidence.at(item.database, item.key)):
+                continue
+            if item.type == "list" and (lists := priority_lists_of(item.key)):
+                keys = [StateKey("waiting", "list", name) for name in lists]
+                found[item.database, lists[0]] = self._waiting_in_keys(item.database, keys)
                 continue
             first_element = partial(self._first_element, item.database)
             queue = library_queue_of(item.key, item.type, first_element)
@@ -59,7 +63,7 @@ class QueueReport:
         return [*found.values()]
 
     def _single_key(self, item: CollectionLength) -> JobQueue:
-        if item.length and not needs_workers(item.key, item.type):
+        if item.length and not item.needs_workers:
             return replace(self._waiting_in([item]), needs_workers=False, connected_workers=None)
         return self._waiting_in([item])
 
@@ -68,14 +72,10 @@ class QueueReport:
         if main.state == "timed":
             return self._timed_queue(item, queue)
         jobs: Counter[JobState] = Counter()
-        waiting = []
         for key in queue.keys:
-            length = self._length(database, key)
-            jobs[key.state] += length
-            if key.state == "waiting":
-                waiting.append(CollectionLength(database, key.name, key.type, length))
-        if waiting:
-            described = self._waiting_in([*map(self._backlog.describe, waiting)])
+            jobs[key.state] += self._length(database, key)
+        if waiting := [key for key in queue.keys if key.state == "waiting"]:
+            described = self._waiting_in_keys(database, waiting)
         else:
             described = JobQueue(database, main.name, main.type, 0, needs_workers=False)
         return replace(
@@ -86,6 +86,13 @@ class QueueReport:
             failed=jobs.get("failed"),
             connected_workers=None if queue.layout.is_polled else described.connected_workers,
         )
+
+    def _waiting_in_keys(self, database: int, keys: list[StateKey]) -> JobQueue:
+        items = [
+            CollectionLength(database, key.name, key.type, self._length(database, key))
+            for key in keys
+        ]
+        return self._waiting_in([*map(self._backlog.describe, items)])
 
     def _waiting_in(self, items: list[CollectionLength]) -> JobQueue:
         """Describe the jobs in the keys from which the same workers take, the main key first."""

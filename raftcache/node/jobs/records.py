@@ -17,16 +17,16 @@ def type_of(record: Record) -> str:
 
 
 def element_of(record: Record) -> bytes:
-    """Return the ends of the first element of a list, a set or a sorted set, or else nothing."""
+    """Return the ends of the first element of a list, a set or a sorted set, or else nothing.
+
+    For a hash, the names of its first fields count as that element.
+    """
     value = record.value
-    if (
-        not isinstance(value, Collection)
-        or value.type not in ("list", "set", "zset")
-        or value.root is None
-    ):
+    if not isinstance(value, Collection) or value.type == "stream" or value.root is None:
         return b""
     _, page, _ = page_at_rank(value.root, 0)
-    element = items_of(page.data)[0]
+    items = items_of(page.data)
+    element = b" ".join(items[::2]) if value.type == "hash" else items[0]
     if len(element) > 2 * _ELEMENT_BYTES:
         return element[:_ELEMENT_BYTES] + element[-_ELEMENT_BYTES:]
     return element

@@ -56,6 +56,12 @@ class BacklogIndex:
                 name = key.removeprefix(REDIS_PREFIXES[database])
                 yield CollectionLength(database, name, kind, length)
 
+    def keys_of(self, database_prefix: bytes, kind: str) -> Iterator[bytes]:
+        """Yield the keys of one database and type, the longest first."""
+        if (database := self.databases.get(database_prefix)) is not None:
+            for _, key in reversed(self._by_length.get((database, kind), ())):
+                yield key
+
     def has_more_than(self, count: int) -> bool:
         """Return whether :meth:`longest` leaves out any collection."""
         return any(len(entries) > count for entries in self._by_length.values())

@@ -34,7 +34,8 @@ def test_the_line_for_the_cluster_file_keeps_the_present_entries():
 
 def test_only_keys_with_runnable_jobs_need_workers():
     queues = [b"celery", b"logs", b"queue:logs", b"rq:queue:active", b"bull:mail:wait"]
-    others = [b"bull:mail:active", b"bull:mail:7:logs", b"host:7:rtt", b"7.reply.celery.pidbox"]
+    others = [b"bull:mail:active", b"bull:mail:7:logs", b"7.reply.celery.pidbox"]
+    others += [b"host:7:0123456789ab:rtt", b"saq:mail:active"]
     sorted_queues = [b"bull:mail:prioritized", b"huey.redis.shop"]
     sorted_others = [b"schedule", b"bull:mail:completed", b"unacked_index", b"huey.schedule.shop"]
 

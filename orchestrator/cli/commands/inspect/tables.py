@@ -195,11 +195,11 @@ def print_queues(console: Console, report: Queues, limit: int) -> None:
     """Print the table of queues and the errors of work queues. ``limit`` is for Redis' queues."""
     if report.has_leader:
         console.say_problems(report.problems)
-    elif report.table:
+    elif report.rows:
         console.say_problems(["workers can't take jobs: the cluster has no leader"])
-    left_out = {*[row for row in report.table if row.database is not None][limit:]}
-    if report.table:
-        print_queue_table(console, [row for row in report.table if row not in left_out])
+    left_out = {*[row for row in report.rows if row.database is not None][limit:]}
+    if report.rows:
+        print_queue_table(console, [row for row in report.rows if row not in left_out])
     elif report.longest is not None and not report.has_more_keys:
         console.say("the job databases have no backlog" if report.warnings else "no queues")
     if left_out:

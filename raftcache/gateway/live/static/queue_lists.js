@@ -65,7 +65,7 @@ export class QueueLists {
     this.showPanels();
     this.failed.take(workQueues);
     this.drawErrors(workQueues.slice(0, QUEUES_SHOWN));
-    const shown = report.table.slice(0, QUEUES_SHOWN);
+    const shown = report.rows.slice(0, QUEUES_SHOWN);
     if (!shown.length) return [omissionsOf(report), nothing("No queues were found.")];
     const fields = Object.keys(FIGURES).filter((field) => shown.some((queue) => queue[field] !== null));
     const headings = [["Queue", "name"], ["Type", "type"], ...fields.map((field) => [FIGURES[field], "number"])];
@@ -120,9 +120,9 @@ function lastServed({ waiting, needs_workers, last_served_ms, unserved_ms }) {
   return waiting && needs_workers && unserved_ms !== null ? `not in ${duration(unserved_ms)}` : UNKNOWN;
 }
 
-function omissionsOf({ table, longest, has_more_keys, has_more_groups }) {
+function omissionsOf({ rows, longest, has_more_keys, has_more_groups }) {
   return [
-    table.length > QUEUES_SHOWN && `The ${QUEUES_SHOWN} most urgent of ${count(table.length)} queues.`,
+    rows.length > QUEUES_SHOWN && `The ${QUEUES_SHOWN} most urgent of ${count(rows.length)} queues.`,
     !longest && "The nodes are still counting the lists and sorted sets.",
     has_more_keys && "Only the longest lists and sorted sets were examined.",
     has_more_groups && "Not all consumer groups were read.",

@@ -90,10 +90,10 @@ function describeQueues({ waiting_jobs, failed_jobs }, report) {
 }
 
 /* A sum of zero is shown only if every queue was counted. */
-function describeReport({ table, longest, has_more_keys, has_more_groups }) {
+function describeReport({ rows, longest, has_more_keys, has_more_groups }) {
   const isComplete = longest && !has_more_keys && !has_more_groups;
   const waitingIn = (queue) => (queue.needs_workers || !queue.waiting ? queue.waiting : null);
-  const figures = { waiting: table.map(waitingIn), failed: table.map((queue) => queue.failed) };
+  const figures = { waiting: rows.map(waitingIn), failed: rows.map((queue) => queue.failed) };
   const parts = Object.entries(figures).flatMap(([state, jobs]) => {
     const sum = jobs.reduce((total, number) => total + (number ?? 0), 0);
     const isCounted = isComplete && jobs.length && !jobs.includes(null);

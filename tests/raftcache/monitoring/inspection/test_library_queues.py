@@ -14,6 +14,8 @@ from .job_cluster import Jobs, about
 
 DATABASE = b"redis/15/"
 HOUR_MS = 3_600_000
+DIGEST = b"0123456789abcdef" * 2
+BULLMQ_FIELD = b"opts.maxLenEvents"
 
 
 @pytest.fixture
@@ -29,8 +31,9 @@ def a_zset(name, member=b"job", score=1):
     return add_scores(DATABASE + name, {member: score})
 
 
-def a_hash(name):
-    return write(DATABASE + name, "hash", Put([b"field"], [b"1"]))
+def a_hash(name, *more_fields):
+    fields = [b"field", *more_fields]
+    return write(DATABASE + name, "hash", Put(fields, [b"1"] * len(fields)))
 
 
 def a_set(name, member):
@@ -41,7 +44,7 @@ def figures(jobs):
     """Return the waiting, delayed, pending and failed jobs of each row."""
     return {
         row.name: (row.waiting_text(), row.delayed, row.pending, row.failed)
-        for row in jobs.queues().table
+        for row in jobs.queues().rows
     }
 
 
@@ -68,7 +71,15 @@ def figures(jobs):
             [a_list(b"bull:a:wait"), a_zset(b"bull:a:prioritized"), a_list(b"bull:a:7:logs")],
             {b"bull:a:wait": ("2", 0, 0, 0)},
         ),
-        ([a_zset(b"{x}:a:failed"), a_hash(b"{x}:a:meta")], {b"{x}:a:wait": ("0", 0, 0, 1)}),
+        (
+            [a_zset(b"{x}:a:failed"), a_list(b"{x}:a:7:logs"), a_hash(b"{x}:a:meta", BULLMQ_FIELD)],
+            {b"{x}:a:wait": ("0", 0, 0, 1)},
+        ),
+        (
+            [a_list(b"a"), a_list(b"a\x06\x163"), a_list(b"a\x06\x169"), a_list(b"b\x06\x161")],
+            {b"a": ("3", None, None, None), b"b": ("1", None, None, None)},
+        ),
+        ([a_list(DIGEST), a_zset(b"shop:__heartbeats__")], {}),
         (
             [a_list(b"dramatiq:a.DQ"), a_hash(b"dramatiq:a.DQ.msgs"), a_zset(b"dramatiq:a.XQ")],
             {b"dramatiq:a": ("0", 1, None, 1)},
@@ -94,10 +105,30 @@ def test_the_keys_of_a_library_form_its_queues(jobs, writes, rows):
 
 def test_similar_keys_of_other_programs_have_only_a_length(jobs):
     names = [b"logins:failed", b"logins:failed:today", b"dead", b"schedule", b"a:b.XQ"]
+    names += [b"tickets:prioritized", b"shop:executions:" + DIGEST]
+    jobs.write(a_hash(b"logins:meta"))
     for name in names:
         jobs.write(a_zset(name))
 
     assert figures(jobs) == dict.fromkeys(names, ("(1)", None, None, None))
+
+
+def test_lists_that_are_only_named_like_the_keys_of_a_library_are_queues(jobs):
+    names = [DIGEST, b"app:user:7:logs", b"app:active", b"app:paused", b"a:intermediate", b"a:rtt"]
+    jobs.write(a_hash(b"bull:mail:meta", BULLMQ_FIELD))
+    for name in names:
+        jobs.write(a_list(name))
+
+    assert figures(jobs) == dict.fromkeys(names, ("1", None, None, None))
+    assert all(row.needs_workers for row in jobs.queues().table)
+
+
+def test_programs_still_find_a_row_for_each_key(jobs):
+    names = [b"rq:failed:a", b"bull:a:prioritized", b"unacked_index"]
+    for name in names:
+        jobs.write(a_zset(name))
+
+    assert {row.name: row.waiting for row in jobs.queues().table} == dict.fromkeys(names, 1)
 
 
 def test_a_timed_job_waits_only_while_it_is_due_and_not_running(jobs):
@@ -105,13 +136,13 @@ def test_a_timed_job_waits_only_while_it_is_due_and_not_running(jobs):
         jobs.write(a_zset(b"arq:queue", member, time.time() * 1_000 + hours * HOUR_MS))
     jobs.cluster.run_ms(4_000)
     assert figures(jobs) == {b"arq:queue": ("2", 1, 0, None)}
-    assert jobs.queues().table[0].unserved_ms == about(4_000)
+    assert jobs.queues().rows[0].unserved_ms == about(4_000)
 
     for member in (b"a", b"of-another-queue"):
         jobs.write({"op": "set", "key": DATABASE + b"arq:in-progress:" + member, "value": b"1"})
 
     assert figures(jobs) == {b"arq:queue": ("1", 1, 1, None)}
-    assert jobs.queues().table[0].unserved_ms == about(0)
+    assert jobs.queues().rows[0].unserved_ms == about(0)
 
 
 def test_the_report_says_whether_keys_were_left_out(jobs, monkeypatch):
@@ -125,7 +156,7 @@ def test_the_report_says_whether_keys_were_left_out(jobs, monkeypatch):
 
 def test_workers_have_a_number_only_if_they_were_counted(jobs):
     def connected():
-        return jobs.queues().table[0].connected_workers
+        return jobs.queues().rows[0].connected_workers
 
     two_workers = [(15, b"celery", "list", b"", 2)]
     jobs.write(a_list(b"celery"))

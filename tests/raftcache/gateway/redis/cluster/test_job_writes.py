@@ -132,14 +132,31 @@ def test_each_connection_of_a_dramatiq_worker_may_enqueue(connect, clock, monkey
 
 def test_a_new_gateway_learns_the_libraries_from_the_leader(nodes, connect):
     with connect() as client:
+        for prefix in "az":  # These keys delay the scan.
+            client.mset({f"{prefix}:celery:{number}": 1 for number in range(300)})
         client.zadd("shop:__heartbeats__", {"worker": 1})
+        for prefix in ("first", "second"):
+            client.hset(f"{prefix}:mail:meta", "opts.maxLenEvents", 1)
+        client.hset("ruby:workers:heartbeat", "worker", 1)
+        client.set("kiq:stat:processed:2026-01-01", 1)
+        client.sadd("site_kombu.binding.mail", "mail")
     fill(connect, PRODUCERS["list"])
+    writes_of_workers = [
+        ("LPUSH", uuid4().hex, JOB),
+        ("RPUSH", "first:mail:7:logs", JOB),
+        ("RPUSH", "second:mail:7:logs", JOB),
+        ("RPUSH", "ruby:failed", f'"failed_at": {JOB}'),
+        ("LPUSH", "sitemail", f'"retries": 1, "delivery_tag": "{JOB}"'),
+    ]
 
     with (
         RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as other,
+        redis.from_url(f"{other.redis_url}/15", socket_timeout=BOUND_S) as worker,
         redis.from_url(f"{other.redis_url}/15", socket_timeout=BOUND_S) as client,
     ):
-        assert client.lpush(uuid4().hex, JOB), "this is a result of Dramatiq"
+        worker.pipeline().incr("kiq:stat:processed").lpush("kiq:queue:mail", JOB).execute()
+        for command in writes_of_workers:
+            assert client.execute_command(*command)
         with pytest.raises(redis.OutOfMemoryError):
             client.rpush("shop:user:7:logs", JOB)
 
