@@ -9,6 +9,7 @@ from textwrap import wrap
 from raftcache.client.locks.lease_queue import Queue
 from raftcache.client.queues.job_steps import FailedRecord
 from raftcache.common.inspect_replies import GroupInfo, QueueInfo
+from raftcache.common.job_systems.queues import priority_lists_of
 from raftcache.common.program import PROGRAM
 from raftcache.limits import INT64_MAX
 from raftcache.monitoring.inspection import topics
@@ -119,8 +120,7 @@ def _show_listed(call: CommandCall) -> int:
     if not options.namespace:
         steps = topics.queues(os.fsencode(name))
         report: topics.Queues = collect(call, "queues", steps)
-        listed = [*(report.longest or ()), *report.idle]
-        backlog = [item for item in listed if is_called(item.key, name)]
+        backlog = _keys_called(name, [*(report.longest or ()), *report.idle])
         groups = [group for group in report.groups if is_called(group.key, name)]
         job_queues = [queue for queue in report.job_queues or () if is_called(queue.key, name)]
         if rows := rows_of([*(job_queues or backlog), *groups]):
@@ -132,6 +132,17 @@ def _show_listed(call: CommandCall) -> int:
     if name == "list" and not options.action:
         return _list_queues(call)
     raise CheckFailed("there is no such queue", hint="\n".join(hints))
+
+
+def _keys_called(name: str, listed: list[CollectionLength]) -> list[CollectionLength]:
+    """Return the keys with this name, or else the priority lists that are listed under it."""
+    if keys := [item for item in listed if is_called(item.key, name)]:
+        return keys
+    return [
+        item
+        for item in listed
+        if (lists := priority_lists_of(item.key)) and is_called(lists[0], name)
+    ]
 
 
 def _show_backlog(
