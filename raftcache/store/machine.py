@@ -30,6 +30,7 @@ from .apply.context import AccessStats, ExecutionContext, Handler, StoreLimits, 
 from .apply.database_locks import refusal_by_lock
 from .apply.dry_run import Effect, dry_run
 from .apply.exactly_once import expire_sessions
+from .apply.overdue_keys import expire_used_keys
 from .apply.transactions import DELETED_MAX
 from .apply.watch_events import EventFeed
 from .model.commands import (
@@ -251,6 +252,7 @@ class StateMachine:
             is_due = keyspace.deadlines.next_ms <= stamp_ms or keyspace.sessions.due_ms <= stamp_ms
             if is_due or keyspace.transactions:
                 self._expire_due()
+                context.stats.expired += expire_used_keys(keyspace, commands)
             # The results of reads within an entry must be the same on every server.
             context.now_ms = stamp_ms
         results: list[Result] = []

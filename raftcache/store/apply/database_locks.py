@@ -73,8 +73,7 @@ def writes_to(keyspace: Keyspace, command: Any, prefixes: tuple[bytes, ...]) -> 
         origin = None if popped is None else origin_of(popped)
         return origin is not None and origin.key.startswith(prefixes)
     if hasattr(command, "key"):
-        keys = command.key, getattr(command, "target", b""), *getattr(command, "others", ())
-        return any(key.startswith(prefixes) for key in keys)
+        return any(key.startswith(prefixes) for key in named_keys(command))
     if hasattr(command, "start"):
         span = Span(command.start, command.end)
     elif hasattr(command, "prefix"):
@@ -82,3 +81,8 @@ def writes_to(keyspace: Keyspace, command: Any, prefixes: tuple[bytes, ...]) -> 
     else:
         return False
     return span.start.startswith(prefixes) or any(prefix in span for prefix in prefixes)
+
+
+def named_keys(command: Any) -> tuple[bytes, ...]:
+    """Return all keys of a command that has a ``key``. A missing target is an empty key."""
+    return command.key, getattr(command, "target", b""), *getattr(command, "others", ())

@@ -194,3 +194,15 @@ def test_a_server_whose_state_had_another_digest_stops() -> None:
 
     with pytest.raises(StateDiverged, match="after entry 1"):
         at(machine, 0, CheckDigest(1, wrong))
+
+
+@pytest.mark.parametrize(("version", "is_created"), [(9, False), (10, True)])
+def test_overdue_redis_key_expires_before_its_write(version: int, *, is_created: bool) -> None:
+    machine = StateMachine()
+    names = [b"redis/0/%05d" % n for n in range(EXPIRED_MAX + 2)]
+    at(machine, 0, RaiseVersion(version), *[SetExpiring(name, b"", 7) for name in names])
+
+    [result] = at(machine, 7, Set(names[-1], b"new"))
+
+    assert result == SetResult(machine.store_rev, is_created)
+    assert keys(machine) == names[-2:]

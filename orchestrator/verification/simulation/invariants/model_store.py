@@ -7,7 +7,7 @@ shares the format of commands with the product, and none of its algorithms.
 
 import math
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from operator import eq, gt, lt, ne
 from typing import Any, Final, NamedTuple
@@ -18,6 +18,7 @@ from raftcache.operations import HELD_PREFIX
 from raftcache.raft.types import Entry, EntryKind
 from raftcache.store import machine
 from raftcache.store.apply import flushes
+from raftcache.store.apply.overdue_keys import redis_keys_in
 from raftcache.store.collections import actions
 from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands as c
@@ -208,6 +209,8 @@ class ModelStore:
         if stamp_ms is not None:
             self.time_ms = stamp_ms
             self._expire_due()
+            if self.version >= NOTIFICATIONS_VERSION:
+                self._expire_used(commands)
         if not commands:
             self._free_flushed()
         self._evicted = {inner.key for inner in commands if isinstance(inner, c.AnyEvict)}
@@ -216,6 +219,11 @@ class ModelStore:
             self._apply_command(command)
         if self.version >= c.ClaimJob.since:
             self._remove_rest_of_jobs({event[2] for event in self.events[first_event:]})
+
+    def _expire_used(self, commands: Sequence[Any]) -> None:
+        for key in sorted(self.keys.keys() & redis_keys_in(commands)):
+            if 0 < self.keys[key].deadline_ms <= self.time_ms:
+                self._remove(key, "expire")
 
     def _apply_command(self, command: Any) -> None:
         self._deletable = DELETED_MAX

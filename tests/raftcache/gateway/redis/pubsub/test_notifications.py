@@ -11,6 +11,7 @@ from raftcache.gateway.redis.resp.replies import push
 from raftcache.monitoring.subscription_warnings import subscription_warnings
 from raftcache.node.requests import notifications
 from raftcache.status import Status
+from raftcache.store import machine
 from raftcache.store.apply import flushes
 from raftcache.store.state import history
 from tests.support.nodes import Nodes, write_settings
@@ -244,3 +245,26 @@ def test_notifications_arrive_once_and_in_order_through_a_failover(tmp_path, fau
         expected = [event(name, key) for key in range(60) for name in ("changed", "set")]
         assert [*map(received, subscribers)] == [expected, expected]
         assert writer.ask("CONFIG", "GET", "notify*").endswith(b"\r\n$sE\r\n")
+
+
+@pytest.mark.parametrize(
+    ("text", "later"),
+    [
+        ("SET a 2", ["set"]),
+        ("DEL a", []),
+        ("EXPIRE a 100", []),
+        ("COPY b a REPLACE", ["set"]),
+        ("MULTI; DEL a; RPUSH a 1; EXEC", ["changed"]),
+        ("""EVAL "redis.call('keys', 'b*') redis.call('set', 'a', 2)" 0""", ["set"]),
+        pytest.param("MULTI; SET a 2; ZREM none" + " m" * 11_000 + "; EXEC", ["set"], id="large"),
+    ],
+)
+def test_a_write_does_not_hide_an_overdue_expiry(cluster, monkeypatch, text, later):
+    monkeypatch.setattr(machine, "EXPIRED_MAX", 0)  # As if millions of keys were due before it.
+    run(cluster.wire, "SET b 1; SET a 1 PX 1")
+    subscriber = subscribe(cluster.connect())
+    wait_until(lambda: cluster.wire.ask("PTTL", "a") == b":0\r\n")
+
+    run(cluster.wire, text)
+
+    assert received(subscriber) == [event(name, "a") for name in ["expired", *later]]
