@@ -4,6 +4,7 @@ A poll first reads a preview of its write. If the write would change nothing, th
 result. A group that had entries left after its last delivery at this gateway needs no preview.
 """
 
+from collections.abc import Iterator
 from functools import partial
 from math import inf
 from typing import Final
@@ -11,20 +12,21 @@ from typing import Final
 from msgspec.structs import replace
 
 from ....client.raw import Fields
-from ....errors import RequestError
+from ....errors import RequestError, TooLarge
 from ....store.collections.actions import ELEMENTS_MAX, AutoClaim, Deliver, Preview
 from ..chunking.element_writes import small_pop_count
 from ..chunking.key_reads import read_in_parts
+from ..chunking.large_transactions import fits_one_request
 from ..cluster.backend import Backend
 from ..cluster.deadline import Deadline
 from ..commands.consumer_groups.plans import operation_on
-from ..commands.effects import takes_new_entries
+from ..commands.effects import flattened, takes_new_entries
 from ..commands.error_replies import reply_of
 from ..commands.plans import Plan, Results
 from ..links import Link
 from ..resp.replies import NULL_ARRAY, Reply
 from .busy_keys import BusyKeys
-from .smaller_deliveries import SmallerDeliveries, group_of
+from .smaller_deliveries import SmallerDeliveries, group_of, is_delivery
 
 _FIRST_ACTIONS: Final = frozenset({Deliver, AutoClaim, Preview})
 
@@ -112,6 +114,34 @@ class Polls:
                 return reply
         return NULL_ARRAY
 
+    async def idle_transaction_reply(
+        self, plan: Plan, deadline: Deadline, link: Link
+    ) -> Reply | None:
+        """Like :meth:`idle_reply`, for a transaction whose only writes are polls."""
+        previews = _with_previews(plan.operations)
+        if self._is_busy(plan) or not fits_one_request(previews):
+            return None
+        for write in filter(is_delivery, flattened(plan.operations)):
+            self._backend.job_writes.connected.note_operation(link.caller, write)
+        try:
+            results = await self._backend.execute_large(previews, deadline)
+        except TooLarge:
+            return None
+        is_idle = all(
+            result["ok"] and not result.get("updated") for _, result in _executed(previews, results)
+        )
+        return plan.answer(results) if is_idle else None
+
+    async def write_transaction(self, plan: Plan, deadline: Deadline, link: Link) -> Results:
+        """Execute a transaction whose polls may return fewer entries than they ask for."""
+        results = await self._smaller.write(
+            plan.operations, deadline, link.caller, may_end_early=False
+        )
+        for operation, result in _executed(plan.operations, results):
+            if is_delivery(operation):
+                self._note_result(operation, result)
+        return results
+
     async def _read(self, previews: list[Fields], deadline: Deadline) -> Results:
         if isinstance(write := previews[0]["action"].write, AutoClaim):
             return [await self._preview_claim(previews[0]["key"], write, deadline)]
@@ -141,12 +171,15 @@ class Polls:
         """Return the reply of a write, and remember how many entries it has left."""
         delivered = results[-1].get("results") or results
         for operation, result in zip(_writes_of(plan), delivered, strict=False):
-            if takes_new_entries(operation):
-                remaining = result["remaining"] if result.get("count") else 0
-                self._busy.remember(group_of(operation), remaining)
-                self._note_position(operation, result)
-            self._smaller.note_result(operation, result)
+            self._note_result(operation, result)
         return plan.answer(results)
+
+    def _note_result(self, operation: Fields, result: Fields) -> None:
+        if takes_new_entries(operation):
+            remaining = result["remaining"] if result.get("count") else 0
+            self._busy.remember(group_of(operation), remaining)
+            self._note_position(operation, result)
+        self._smaller.note_result(operation, result)
 
     def _is_busy(self, plan: Plan) -> bool:
         return any(
@@ -162,6 +195,25 @@ def in_order_of_writes(plans: list[Plan], results: Results) -> list[tuple[Plan, 
 
 def _writes_of(plan: Plan) -> list[Fields]:
     return plan.operations[-1].get("do") or plan.operations
+
+
+def _with_previews(operations: list[Fields]) -> list[Fields]:
+    """Replace each delivery among any operations with its preview."""
+
+    def previewed(operation: Fields) -> Fields:
+        if "do" in operation:
+            return operation | {"do": _with_previews(operation["do"])}
+        return preview_of(operation) if is_delivery(operation) else operation
+
+    return [*map(previewed, operations)]
+
+
+def _executed(operations: list[Fields], results: Results) -> Iterator[tuple[Fields, Fields]]:
+    """Yield the executed operations with their results, also from within groups."""
+    for operation, result in zip(operations, results, strict=False):
+        yield operation, result
+        if result.get("succeeded"):
+            yield from _executed(operation["do"], result["results"])
 
 
 def preview_of(operation: Fields) -> Fields:

@@ -18,6 +18,7 @@ from ..chunking.soft_limits import REDUCED_REPLY_BYTES, soft_limit_for
 from ..cluster.backend import Backend
 from ..cluster.deadline import Caller, Deadline
 from ..commands.effects import flattened, takes_new_entries
+from ..commands.error_replies import ReplySizeError
 from ..commands.plans import Results
 from .busy_keys import BusyKeys
 
@@ -48,14 +49,28 @@ class SmallerDeliveries:
         if is_reduced or self._was_too_large(delivery):
             self._too_large.remember(_backlog_of(delivery), has_more)
 
-    async def write(self, operations: list[Fields], deadline: Deadline, caller: Caller) -> Results:
-        """Execute the write of a poll. Only its smallest version waits for memory."""
-        deliveries = list(filter(_is_delivery, flattened(operations)))
+    async def write(
+        self,
+        operations: list[Fields],
+        deadline: Deadline,
+        caller: Caller,
+        *,
+        may_end_early: bool = True,
+    ) -> Results:
+        """Execute the write of a poll. Only its smallest version waits for memory.
+
+        With ``may_end_early``, the remaining operations are skipped once the reply is full.
+        """
+        deliveries = list(filter(is_delivery, flattened(operations)))
         soft_limit = soft_limit_for(len(deliveries))
         if any(map(self._was_too_large, deliveries)):
             operations, soft_limit = _limited(operations, COUNTS[0]), REDUCED_REPLY_BYTES
         execute = partial(
-            atomic.execute, self._backend, deadline=deadline, caller=caller, soft_limit=soft_limit
+            atomic.execute,
+            self._backend,
+            deadline=deadline,
+            caller=caller,
+            soft_limit=soft_limit if may_end_early else None,
         )
         try:
             for count in COUNTS:
@@ -83,6 +98,8 @@ async def _unless_refused(write: Awaitable[Results], deadline: Deadline) -> Resu
     deadline.waits_for_memory = False
     try:
         return await write
+    except ReplySizeError:
+        return None
     except (Overloaded, OverQuota, TooLarge) as error:
         if error.applied != "no":
             raise
@@ -91,7 +108,8 @@ async def _unless_refused(write: Awaitable[Results], deadline: Deadline) -> Resu
         deadline.waits_for_memory = True
 
 
-def _is_delivery(operation: Fields) -> bool:
+def is_delivery(operation: Fields) -> bool:
+    """Return whether an operation is the write of ``XREADGROUP`` or ``XAUTOCLAIM``."""
     return isinstance(operation.get("action"), Deliver | AutoClaim)
 
 
@@ -109,7 +127,7 @@ def _limited(operations: list[Fields], count: int) -> list[Fields]:
     def limited(operation: Fields) -> Fields:
         if "do" in operation:
             return operation | {"do": _limited(operation["do"], count)}
-        if not _is_delivery(operation):
+        if not is_delivery(operation):
             return operation
         action = operation["action"]
         return operation | {"action": replace(action, limit=min(action.limit or count, count))}

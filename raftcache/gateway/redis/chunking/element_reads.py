@@ -37,7 +37,7 @@ from ..commands.error_replies import check_reply_size
 from ..commands.plans import Plan
 from ..limits import ELEMENT_OVERHEAD_BYTES, ELEMENT_REPLY_BYTES_MAX
 from ..resp.replies import Reply, unavailable
-from .soft_limits import SKIPPED, has_enough
+from .soft_limits import SKIPPED, fits_whole, has_enough
 
 ATTEMPTS: Final = 3
 """The maximum number of attempts. A read restarts if the leader loses the pinned snapshot."""
@@ -143,8 +143,7 @@ class Reader:
             count = self._add(result)
             if not result["more"]:
                 return
-            remaining = result["count"] - count
-            if has_enough(self._room_bytes, self._collected.size, self._collected.count, remaining):
+            if await self._ends_early(result["count"] - count):
                 await self._ask(Count(), last=True)  # This releases the snapshot.
                 return
             limit = None if action.limit is None else action.limit - count
@@ -184,6 +183,11 @@ class Reader:
                 seen.update(names)
             self._add(result)
         await self._ask(Count(), last=True)
+
+    async def _ends_early(self, remaining: int) -> bool:
+        collected, room_bytes = self._collected, self._room_bytes
+        seems_full = has_enough(room_bytes, collected.size, collected.count, remaining)
+        return seems_full and not await fits_whole(self._send, self._fields["key"], room_bytes)
 
     def _add(self, result: Fields) -> int:
         count = self._collected.add(result)

@@ -24,7 +24,7 @@ from . import atomic, element_reads
 from .element_reads import elements_bytes, result_of
 from .key_chunks import KeyChunks
 from .large_transactions import fits_one_request
-from .soft_limits import read_limit_for
+from .soft_limits import read_limit
 
 _READS: Final = ("get", "stat", "collection_read")
 
@@ -78,7 +78,7 @@ async def read_streams(backend: Backend, plan: Plan, deadline: Deadline) -> Repl
         counts = await read_in_parts(backend, list(map(counting, plan.operations)), deadline)
         if not any(result.get("count") for result in counts):
             return plan.answer(counts)
-    return await read_collections(backend, plan, deadline, read_limit_for(len(plan.operations)))
+    return await read_collections(backend, plan, deadline, read_limit())
 
 
 def counting(read: Fields) -> Fields:

@@ -10,7 +10,7 @@ from ....store.collections.actions import AutoClaim, Claim, DeleteConsumer, Deli
 from ....store.collections.work import elements_per_chunk
 from ..commands.effects import is_truncated
 from .element_reads import Collected, check_size
-from .soft_limits import has_enough
+from .soft_limits import fits_whole, has_enough
 
 Divisible: TypeAlias = Deliver | Claim | AutoClaim | DeleteConsumer
 
@@ -44,7 +44,8 @@ async def execute_in_pieces(
         check_size(collected.size)
         total += result["count"]
         action = _rest(action, size, result)
-        if has_enough(room_bytes, collected.size, total, _remaining(action, result)):
+        seems_full = has_enough(room_bytes, collected.size, total, _remaining(action, result))
+        if seems_full and not await fits_whole(execute, operation["key"], room_bytes):
             break
         if collected.size - earlier_bytes < chunk_bytes:
             size = min(2 * size, size_max)

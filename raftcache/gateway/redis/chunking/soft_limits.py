@@ -4,9 +4,16 @@ The reader's next command continues after the last entry. These limits are *soft
 exceeds them is still returned, so each reply has at least one entry.
 """
 
+from collections.abc import Awaitable, Callable
 from typing import Final
 
-from ..limits import CONNECTIONS_BYTES_MAX, STREAM_REPLY_BYTES, TRANSACTION_REPLY_BYTES_MAX
+from ....client.raw import Fields
+from ..limits import (
+    CONNECTIONS_BYTES_MAX,
+    ELEMENT_OVERHEAD_BYTES,
+    STREAM_REPLY_BYTES,
+    TRANSACTION_REPLY_BYTES_MAX,
+)
 
 REDUCED_REPLY_BYTES: Final = TRANSACTION_REPLY_BYTES_MAX // 4
 """The size of a reply that can't be complete anyway. More would only hold a lock for longer."""
@@ -19,9 +26,9 @@ def soft_limit_for(stream_count: int) -> int:
     return STREAM_REPLY_BYTES if stream_count == 1 else TRANSACTION_REPLY_BYTES_MAX
 
 
-def read_limit_for(stream_count: int) -> int:
+def read_limit() -> int:
     """Return the limit for ``XREAD``, whose encoded reply must fit into the connections' limit."""
-    return min(soft_limit_for(stream_count), CONNECTIONS_BYTES_MAX // 2)
+    return min(STREAM_REPLY_BYTES, CONNECTIONS_BYTES_MAX // 2)
 
 
 def has_enough(room_bytes: int | None, size: int, count: int, remaining: int) -> bool:
@@ -33,3 +40,16 @@ def has_enough(room_bytes: int | None, size: int, count: int, remaining: int) ->
     if room_bytes is None or size < min(room_bytes, REDUCED_REPLY_BYTES):
         return False
     return size * (count + remaining) > room_bytes * count
+
+
+async def fits_whole(
+    execute: Callable[[Fields], Awaitable[Fields]], key: bytes, room_bytes: int | None
+) -> bool:
+    """Return whether all entries of a stream fit. This overrules the estimate of ``has_enough``."""
+    if room_bytes is None:
+        return True
+    stat = await execute({"op": "stat", "key": key})
+    if not stat.get("length"):
+        return False
+    size: int = stat["size"] + 2 * ELEMENT_OVERHEAD_BYTES * stat["length"]
+    return size <= room_bytes

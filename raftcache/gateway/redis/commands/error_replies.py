@@ -68,7 +68,11 @@ def partly_done(what: str, error: RequestError) -> ReplyError:
     )
 
 
+class ReplySizeError(ReplyError):
+    """A reply would exceed its size limit."""
+
+
 def check_reply_size(size: int, bytes_max: int, advice: str) -> None:
     """Refuse a reply of ``size`` bytes if it exceeds a limit."""
     if size > bytes_max:
-        raise ReplyError(f"ERR the reply would exceed {bytes_max >> 20} MiB: {advice}")
+        raise ReplySizeError(f"ERR the reply would exceed {bytes_max >> 20} MiB: {advice}")

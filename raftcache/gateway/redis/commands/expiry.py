@@ -6,6 +6,7 @@ from ....client.raw import Fields
 from ....limits import INT64_MAX, INT64_MIN
 from ..resp.replies import Reply, ReplyError, shown
 from .databases import Database, unix_ms
+from .effects import flattened
 from .plans import Arguments, Plan, Results, integer, name_of
 
 
@@ -23,6 +24,8 @@ UNITS: Final = {
     b"PXAT": Unit(1, True),
 }
 """By the options of ``SET``."""
+DELETE_IF_PAST: Final = frozenset({"expireat", "pexpireat", "getex"})
+"""The commands for which a Unix time in the past is a deletion, and not an expiry."""
 
 
 def deadline(
@@ -38,6 +41,13 @@ def deadline(
     given_ms = max(given_ms, 1)
     ttl_ms = given_ms - now_ms or -1  # 0 would be an expiry.
     return {"op": "set_deadline", "key": key, "ttl_ms": ttl_ms, "unix_ms": given_ms}
+
+
+def expire_if_late(plan: Plan, arrival_ms: int) -> None:
+    """Turn a deletion into an expiry if its time was still ahead when the command arrived."""
+    for operation in flattened(plan.operations):
+        if operation.get("unix_ms", 0) > arrival_ms:
+            operation["ttl_ms"] = max(0, operation["ttl_ms"])
 
 
 def no_deadline(key: bytes) -> Fields:

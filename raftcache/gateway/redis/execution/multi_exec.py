@@ -26,6 +26,7 @@ from ..commands.effects import (
     work_of,
 )
 from ..commands.error_replies import reply_of
+from ..commands.expiry import DELETE_IF_PAST, expire_if_late
 from ..commands.plans import Plan, answers_of, condition, constant, numbered, transaction
 from ..commands.waits import Wait
 from ..limits import (
@@ -42,6 +43,9 @@ from .state import ClientState, Waiting
 
 _SEARCHES: Final = frozenset({"linsert", "lrem"})
 """Several such commands may exceed what one request can search, however short they are."""
+_POLLS: Final = frozenset({"xreadgroup", "xautoclaim"})
+_CONSUMER_WRITES: Final = _POLLS | {"xack"}
+"""Beside these writes, a poll may return fewer entries. Other writes might remove the rest."""
 _DATABASE_POSITIONS: Final = {"select": 1, "move": 2, "copy": 4}
 """From this position on, a number among the arguments of the command names a database."""
 _WHEN_SPLIT: Final = (
@@ -72,6 +76,7 @@ class _Exec:
     def __init__(self, client: ClientState) -> None:
         session = client.session
         self._client = client
+        self._arrival_ms = client.arrival_ms
         self._backend = client.gateway.backend
         self._queue = session.queue
         self._size = session.queue_bytes
@@ -79,16 +84,22 @@ class _Exec:
         self._conditions = [
             condition(key, "mark", token) for key, token in session.watch_tokens.items()
         ]
-        self._has_scripts = self._writes = False
+        self._has_scripts = False
+        writes = set()
         self._search_count = 0
         for step in self._queue:
             if isinstance(step, Plan):
-                self._writes = self._writes or step.writes
+                if step.writes:
+                    writes.add("config")
                 continue
             row = step[0]
             self._has_scripts = self._has_scripts or row.is_for_scripts
-            self._writes = self._writes or row.writes
+            if row.writes:
+                writes.add(row.name)
             self._search_count += row.name in _SEARCHES
+        self._writes = bool(writes)
+        self._is_consumer = writes <= _CONSUMER_WRITES and not writes.isdisjoint(_POLLS)
+        self._may_be_idle = self._is_consumer and writes <= _POLLS
         self._may_split = session.may_split and not session.watch_tokens
         self._first_database = self._last_database = session.database
 
@@ -99,7 +110,7 @@ class _Exec:
             client.link.protect_reply()
         tokens = self._watch_tokens
         wait = client.gateway.waiters.needs_serving(tokens) if tokens else None
-        if wait is None and (plan := self._small_plan()) is not None:
+        if wait is None and not self._may_be_idle and (plan := self._small_plan()) is not None:
             return plan
         return self._run(wait)
 
@@ -108,7 +119,9 @@ class _Exec:
         request_bytes = self._backend.request_bytes
         if self._has_scripts or self._size > request_bytes or len(self._queue) > SMALL_OPERATIONS:
             return None
-        steps, database = _steps_of(self._queue, self._first_database, self._client)
+        steps, database = _steps_of(
+            self._queue, self._first_database, self._client, self._arrival_ms
+        )
         plans: list[Any] = steps
         plan = transaction(self._conditions, plans)
         [group] = plan.operations
@@ -135,6 +148,8 @@ class _Exec:
                     steps = await self._plan_all()
                     scripts = client.gateway.scripts
                     reply = await scripts.run_all(steps, self._conditions, client.deadline)
+                elif (idle_reply := await self._idle_reply()) is not None:
+                    reply = idle_reply
                 else:
                     is_large = is_large or is_counted or self._search_count > SMALL_OPERATIONS
                     reply = await self._execute_or_split(is_large=is_large)
@@ -144,6 +159,16 @@ class _Exec:
         if isinstance(reply, list) and self._last_database is not self._first_database:
             client.session.database = self._last_database
         return reply
+
+    async def _idle_reply(self) -> Reply | None:
+        """Return the reply if the only writes are polls, and they would change nothing."""
+        if not self._may_be_idle or len(self._queue) > GROUP_OPS_MAX:
+            return None
+        client = self._client
+        plans: list[Any] = await self._plan_all()
+        whole = transaction(self._conditions, plans)
+        polls = client.gateway.waiters.polls
+        return await polls.idle_transaction_reply(whole, client.deadline, client.link)
 
     async def _execute_or_split(self, *, is_large: bool) -> Reply:
         prefixes = _selected_prefixes(self._queue, self._first_database) if self._writes else ()
@@ -170,10 +195,14 @@ class _Exec:
         is_one_write = self._writes and not is_large and fits_one_request(operations)
         if is_one_write and not prefixes_of(operations):
             reservation.replace(dict.fromkeys(keys_of(operations)))  # Other keys need not wait.
-        deadline, caller = self._client.deadline, self._client.link.caller
-        [group] = await atomic.execute(
-            self._backend, operations, deadline, caller, is_large=is_large
-        )
+        deadline, link = self._client.deadline, self._client.link
+        if self._is_consumer:
+            polls = self._client.gateway.waiters.polls
+            [group] = await polls.write_transaction(whole, deadline, link)
+        else:
+            [group] = await atomic.execute(
+                self._backend, operations, deadline, link.caller, is_large=is_large
+            )
         if not group.get("succeeded"):
             return whole.answer([group])
         results = iter(group["results"])
@@ -193,8 +222,11 @@ class _Exec:
 
     async def _plan_all(self) -> list[Plan | ScriptCommand]:
         steps: list[Plan | ScriptCommand] = []
+        self._last_database = self._first_database
         async for some in in_turns(self._queue):
-            more, self._last_database = _steps_of(some, self._last_database, self._client)
+            more, self._last_database = _steps_of(
+                some, self._last_database, self._client, self._arrival_ms
+            )
             steps += more
         return steps
 
@@ -213,7 +245,9 @@ class _Exec:
         """Move the queued commands to ``split``, and return whether it has accepted all."""
         queue, database = self._queue, self._first_database
         while queue:
-            steps, database = _steps_of(queue[:ITEMS_PER_TURN], database, self._client)
+            steps, database = _steps_of(
+                queue[:ITEMS_PER_TURN], database, self._client, self._arrival_ms
+            )
             del queue[:ITEMS_PER_TURN]
             for step in steps:
                 if not (isinstance(step, Plan) and await split.add(step)):
@@ -237,7 +271,7 @@ def _selected_prefixes(queue: QueuedSteps, first: Database) -> tuple[bytes, ...]
 
 
 def _steps_of(
-    queue: QueuedSteps, database: Database, client: ClientState
+    queue: QueuedSteps, database: Database, client: ClientState, arrival_ms: int
 ) -> tuple[list[Plan | ScriptCommand], Database]:
     """Return the plans and scripts of a transaction, and the database at its end."""
     plans: list[Plan | ScriptCommand] = []
@@ -247,14 +281,15 @@ def _steps_of(
             continue
         command, arguments = step
         if command.is_for_scripts:
-            plans.append(script_command(client, command, database, arguments))
+            plans.append(script_command(client, command, database, arguments, arrival_ms))
             continue
         try:
             if command.name == "select":
                 database = numbered(database, arguments[1])
-            plans.append(
-                constant(OK) if command.plan is None else command.plan(database, arguments)
-            )
+            plan = constant(OK) if command.plan is None else command.plan(database, arguments)
+            if command.name in DELETE_IF_PAST:
+                expire_if_late(plan, arrival_ms)
+            plans.append(plan)
         except LimitError as error:
             raise discarded(error) from None
         except ReplyError as error:

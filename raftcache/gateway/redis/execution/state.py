@@ -82,6 +82,8 @@ class ClientState:
     subscriber: Subscriber
     deadline: Deadline
     """The deadline of the running command. The pipeline sets it when the command starts."""
+    arrival_ms: int = 0
+    """The Unix time since which it has had commands that have not begun."""
     protocol: int = 2
     token: bytes = b""
     role: Role = Role.NONE

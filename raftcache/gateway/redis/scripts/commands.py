@@ -52,6 +52,7 @@ class ScriptCommand:
     protocol: int
     call_server: CallServer
     caller: Caller
+    arrival_ms: int
 
     @property
     def may_write(self) -> bool:
@@ -276,7 +277,13 @@ def _step_of_script(command: ScriptCommand, digest: str, source: bytes) -> Step:
     arguments, database = command.arguments, command.database
     end = 3 + int(arguments[2])
     task = Script(
-        digest, database.number, arguments[3:end], arguments[end:], is_read_only, command.protocol
+        digest,
+        database.number,
+        arguments[3:end],
+        arguments[end:],
+        is_read_only,
+        command.protocol,
+        command.arrival_ms,
     )
     return Step(task, [*map(database.lookup, task.keys)], None, source, command.call_server)
 

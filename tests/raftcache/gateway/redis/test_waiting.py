@@ -305,18 +305,39 @@ def test_gateway_counts_the_wait_of_a_large_transaction_or_a_script(cluster, rea
     assert wire.ask("EXISTS", "k") == b":0\r\n"
 
 
+TIMER_FORMS = {
+    "small": "MULTI; {}; GET k; EXEC",
+    "large": f"MULTI; {{}}; {LARGE_WRITE}; EXEC",
+    "with script": f"MULTI; {{}}; {script()}; EXEC",
+    "with ping": "MULTI; {}; PING; EXEC",
+    "pipelined": f"{LARGE_WRITE}; {{}}",
+}
+
+
 @pytest.mark.parametrize("reason", REASONS_AT_GATEWAY)
-@pytest.mark.parametrize("rest", ["GET k", LARGE_WRITE, script()], ids=["small", "large", "script"])
-def test_time_that_passes_during_the_wait_is_an_expiry(cluster, reason, rest):
+@pytest.mark.parametrize("form", TIMER_FORMS)
+def test_time_that_passes_during_the_wait_is_an_expiry(cluster, reason, form):
     wire, soon = cluster.connect(JOBS), unix_ms() + WAIT_SECONDS * 500
     run(wire, "MSET b 1 c 1 d 1")
     subscriber = subscribe(cluster.connect(JOBS))
     timers = f"SET a 1 PXAT {soon}; PEXPIREAT b {soon}; GETEX c PXAT {soon}; PEXPIREAT d 1"
 
-    run_after_a_wait(cluster, wire, reason, f"MULTI; {timers}; {rest}; EXEC")
+    run_after_a_wait(cluster, wire, reason, TIMER_FORMS[form].format(timers))
 
     ends = [each for each in received(subscriber) if b":expired" in each or b":del" in each]
     assert ends == [*(event("expired", key, JOBS) for key in "abc"), event("del", "d", JOBS)]
+
+
+def test_time_that_passes_before_a_script_runs_is_an_expiry(cluster):
+    wire = cluster.connect(JOBS)
+    run(wire, "MSET a 1 b 1")
+    subscriber = subscribe(cluster.connect())
+    cluster.ahead_seconds = -WAIT_SECONDS  # The Lua process has the real time.
+    timers = script(f"PEXPIREAT a {unix_ms() + WAIT_SECONDS * 500}", "PEXPIREAT b 1")
+
+    run_after_a_wait(cluster, wire, lock, f"DEL k; {timers}")
+
+    assert received(subscriber) == [event("expired", "a", JOBS), event("del", "b", JOBS)]
 
 
 @pytest.mark.parametrize("form", FORMS)

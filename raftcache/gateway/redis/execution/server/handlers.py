@@ -103,12 +103,19 @@ def server_plan(client: ClientState, command: Command, arguments: Arguments) -> 
 
 
 def script_command(
-    client: ClientState, command: Command, database: Database, arguments: Arguments
+    client: ClientState, command: Command, database: Database, arguments: Arguments, arrival_ms: int
 ) -> ScriptCommand:
     """Wrap a command for a Lua process, with its connection's role and protocol version."""
     call_server = partial(_reply_to_script, client)
     return ScriptCommand(
-        command, database, arguments, client.role, client.protocol, call_server, client.link.caller
+        command,
+        database,
+        arguments,
+        client.role,
+        client.protocol,
+        call_server,
+        client.link.caller,
+        arrival_ms,
     )
 
 

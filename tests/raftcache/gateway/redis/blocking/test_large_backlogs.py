@@ -42,6 +42,7 @@ def entries_in(reply):
         ("XREADGROUP GROUP g c STREAMS s t 0 0", "st", True),
         ("XAUTOCLAIM s g other 0 0", "s", True),
         (f"XCLAIM s g other 0 {ALL_IDS}", "s", True),
+        ("MULTI; XACK s g 0; XREADGROUP GROUP g c STREAMS s t > >; EXEC", "st", False),
         ("XREAD STREAMS s {s}", "s", False),
         ("XREAD BLOCK 1 STREAMS s {s}", "s", False),
         ("XREAD BLOCK 1 STREAMS s t {s} {t}", "st", False),
@@ -60,7 +61,7 @@ def test_a_backlog_above_the_reply_limit_arrives_in_parts(
     last = dict.fromkeys(streams, 0)
 
     while min(last.values()) < ENTRIES:
-        [reply] = run(cluster.wire, poll.format(**last))
+        reply = run(cluster.wire, poll.format(**last))[-1]
         entries = list(entries_in(reply))
         assert entries, reply
         assert not reply.endswith(b"t\r\n*0\r\n"), "its history is not empty"
@@ -105,7 +106,7 @@ def test_an_idle_claim_among_many_pending_entries_writes_nothing(cluster):
         [reply] = run(cluster.wire, poll)
 
         assert cluster.writes == []
-        assert b"*1\r\n" + reply == run(cluster.wire, f"MULTI; {poll}; EXEC")[-1]
+        assert b"*2\r\n:0\r\n" + reply == run(cluster.wire, f"MULTI; DEL x; {poll}; EXEC")[-1]
     reply = run(cluster.wire, f"XCLAIM s g c 0 {last} IDLE 600000; {poll}")[-1]
     assert list(entries_in(reply)) == [("s", last)]
 
@@ -123,3 +124,34 @@ def test_an_idle_poll_of_many_streams_writes_nothing(cluster, poll):
     assert cluster.writes == []
     run(cluster.wire, f"XADD {names[-1]} 1 f job")
     assert b"job" in cluster.wire.ask(*poll.split(), *streams)
+
+
+def test_a_transaction_of_idle_polls_writes_nothing(cluster):
+    fill(cluster, 1, 1)
+    run(cluster.wire, f"{TAKE}; COPY s t")
+    polls = f"{TAKE}; XREADGROUP GROUP g c STREAMS s t > >; XAUTOCLAIM s g c 600000 0; XLEN s; PING"
+    expected = b"*5\r\n" + b"".join(run(cluster.wire, polls))
+    cluster.forget_requests()
+
+    assert run(cluster.wire, f"MULTI; {polls}; EXEC")[-1] == expected
+
+    assert cluster.writes == []
+    reply = run(cluster.wire, f"XADD t 2 f job; MULTI; {polls}; SELECT 1; EXEC")[-1]
+    assert list(entries_in(reply)) == [("t", 2)]
+
+
+def test_a_transaction_that_deletes_its_stream_never_gets_only_a_part(cluster, monkeypatch):
+    fill(cluster, ENTRIES, 1_000_000)
+    monkeypatch.setattr(element_reads, "ELEMENT_REPLY_BYTES_MAX", 20 * MIB)
+
+    *_, reply, length = run(cluster.wire, f"MULTI; {TAKE}; DEL s; EXEC; XLEN s")
+
+    assert (reply[:4], length) == (b"-ERR", b":%d\r\n" % ENTRIES)
+
+
+def test_large_first_entries_do_not_shorten_a_reply_that_fits(cluster):
+    fill(cluster, 30, 1_000_000)
+    cluster.wire.ask_all([["XADD", "s", n + 1, "f", "x"] for n in range(30, 400)])
+
+    for poll in ("XREAD STREAMS s 0", "XREAD STREAMS s t 0 0", TAKE):
+        assert len(list(entries_in(run(cluster.wire, poll)[0]))) == 400
