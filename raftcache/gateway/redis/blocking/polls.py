@@ -4,10 +4,10 @@ A poll first reads a preview of its write. If the write would change nothing, th
 result. A group that had entries left after its last delivery at this gateway needs no preview.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from math import inf
-from typing import Final
+from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
@@ -29,6 +29,9 @@ from .busy_keys import BusyKeys
 from .smaller_deliveries import SmallerDeliveries, group_of, is_delivery
 
 _FIRST_ACTIONS: Final = frozenset({Deliver, AutoClaim, Preview})
+
+_IsAwaited: TypeAlias = Callable[[bytes, int], bool]
+"""Tells whether earlier consumers will take this many new entries of a stream."""
 
 
 def is_poll(plan: Plan) -> bool:
@@ -81,7 +84,9 @@ class Polls:
         reply = None if self._is_busy(plan) else await self.idle_reply(plan, deadline)
         return await self._write(plan, deadline, link) if reply is None else reply
 
-    async def idle_reply(self, plan: Plan, deadline: Deadline) -> Reply | None:
+    async def idle_reply(
+        self, plan: Plan, deadline: Deadline, is_awaited: _IsAwaited | None = None
+    ) -> Reply | None:
         """Return the reply of a poll that changes nothing, or None if the poll must write."""
         previews = [preview_of(operation) for operation in plan.operations if "action" in operation]
         try:
@@ -89,10 +94,10 @@ class Polls:
         except RequestError as error:
             return reply_of(error, writes=False)
         is_valid = all(result["ok"] and not result["unmet"] for result in results)
-        if is_valid and plan.writes and any(result["updated"] for result in results):
+        if is_valid and plan.writes and _must_write(plan, results, is_awaited):
             return None
         for write, result in zip(_writes_of(plan), results, strict=False):
-            if takes_new_entries(write):
+            if takes_new_entries(write) and not result.get("updated"):
                 self._note_position(write, result)
         if len(plan.operations) > len(previews):
             results = [*results, {"ok": True, "succeeded": is_valid, "results": results}]
@@ -195,6 +200,19 @@ def in_order_of_writes(plans: list[Plan], results: Results) -> list[tuple[Plan, 
 
 def _writes_of(plan: Plan) -> list[Fields]:
     return plan.operations[-1].get("do") or plan.operations
+
+
+def _must_write(plan: Plan, previews: Results, is_awaited: _IsAwaited | None) -> bool:
+    """Return whether the previews show a change that is not left to earlier consumers."""
+    return any(
+        not (
+            is_awaited
+            and takes_new_entries(write)
+            and is_awaited(write["key"], result["remaining"])
+        )
+        for write, result in zip(_writes_of(plan), previews, strict=True)
+        if result["updated"]
+    )
 
 
 def _with_previews(operations: list[Fields]) -> list[Fields]:

@@ -252,6 +252,16 @@ class Queues:
         queues = (self._consumers[key][command.group] for key in command.keys)
         return any(waiter.is_blocked for queue in queues for waiter in queue)
 
+    def offer_to_earlier(self, consumer: Waiter, group: bytes, key: bytes, count: int) -> bool:
+        """Wake the waiters for ``count`` new entries. Return whether earlier consumers want all."""
+        self._on_change(key)
+        for waiter in self._consumers[key][group]:
+            if waiter is consumer or count <= 0:
+                break
+            assert isinstance(waiter.command, BlockingDelivery), "only consumers have groups"
+            count -= waiter.command.most
+        return count <= 0
+
     async def serve(self, keys: Iterable[bytes], consumer: Waiter | None = None) -> None:
         """Wait until the commands that are waiting now have received the elements of these keys.
 

@@ -16,12 +16,16 @@ from ..resp.replies import ReplyError
 from .state import ClientState
 
 _FLUSHES: Final = frozenset({"flushdb", "flushall"})
+_ON_ONE_KEY: Final = frozenset(
+    {"set", "setex", "psetex", "expire", "pexpire", "expireat", "pexpireat"}
+)
+"""The frequent writes of a cache, which have a fast path."""
 AFTER_WAITERS: Final = frozenset(
     {row.name for row in (*lists.ROWS, *sorted_sets.ROWS) if row.plan is not None}
     - {"lpush", "rpush", "zadd"}
     | {"xadd", "xreadgroup", "xdel", "xtrim", "xgroup", "xclaim", "xautoclaim", "xpending", "xinfo"}
-    | {"del", "unlink", "exists", "type", "rename", "renamenx", "copy", "move"}
-    | {"set", "setex", "psetex", "mset", "expire", "pexpire", "expireat", "pexpireat"}
+    | {"del", "unlink", "exists", "type", "rename", "renamenx", "copy", "move", "mset"}
+    | _ON_ONE_KEY
     | _FLUSHES
 )
 
@@ -29,6 +33,8 @@ AFTER_WAITERS: Final = frozenset(
 def needs_waiters(client: ClientState, command: Command, arguments: Arguments) -> Wait | None:
     """Return what a command in ``AFTER_WAITERS`` must wait for, or None if it can run at once."""
     waiters, prefix = client.gateway.waiters, client.session.database.prefix
+    if command.name in _ON_ONE_KEY and prefix + arguments[1] not in waiters.keys:
+        return None
     if command.name in _FLUSHES:
         flushed = prefix if command.name == "flushdb" else b""
         return waiters.needs_serving(key for key in waiters.keys if key.startswith(flushed))

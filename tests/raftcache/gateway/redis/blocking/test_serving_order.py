@@ -126,3 +126,18 @@ def test_a_deletion_does_not_wait_for_a_consumer_that_needs_its_memory(cluster, 
 
     assert run(producer, "XDEL s 1") == [b":1\r\n"]
     assert "collection_read" not in repr(cluster.node.requests)
+
+
+def test_a_new_consumer_blocks_at_once_if_earlier_consumers_want_all_entries(cluster, block):
+    take = "XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS s >"
+    run(cluster.wire, GROUPS)
+    first = block(take)
+    run(cluster.wire, ADD)
+    cluster.delay(is_write)
+
+    second = block(take)
+
+    cluster.recover()
+    assert b"1-0" in first.read()
+    assert b"3-0" in run(cluster.wire, f"MULTI; XADD s 2 f v; XADD s 3 f v; EXEC; {take}")[-1]
+    assert b"2-0" in second.read()
