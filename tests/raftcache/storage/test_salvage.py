@@ -33,13 +33,14 @@ def test_logs_are_chained_unless_there_is_a_gap():
     for missed in range(1, len(history())):
         found = salvage_of(cluster_with(*logs, files_of("n3", missed)))
 
-        meets = last_index(missed) >= found.findings["n1"].parts[0].base.last_index
+        base, longest = min((found.findings[n].parts[0].base.last_index, n) for n in ("n1", "n2"))
+        meets = last_index(missed) >= base
         end = last_index(0 if meets else missed)
         assert (found.is_complete, found.newest_end.last_index) == (meets, last_index())
         indexes = [entry.index for entry in found.log.entries]
         assert indexes == list(range(found.findings["n3"].snapshot_index + 1, end + 1))
         sources.add(found.log.nodes)
-    assert sources >= {("n1",), ("n3", "n1"), ("n3",)}
+    assert sources >= {(longest,), ("n3", longest), ("n3",)}
 
 
 @pytest.mark.parametrize(

@@ -145,10 +145,11 @@ class StalledLeader:
             limits=LimitSettings(eviction=policy, cache_bytes=store.data_bytes),
             raft=SimpleNamespace(current_term=1, is_leader=True, state=state),
             replies=SimpleNamespace(refuse=lambda *_, **__: None),
+            outbox=SimpleNamespace(refusals=()),
             server_id="n",
             now_ms=0,
         )
-        self._quota = Quota(node, Evictor(node, KeyUsage(node)))
+        self._quota = Quota(node, Evictor(node, KeyUsage(node)), cluster_time_ms=lambda: 0)
 
     def apply(self, *commands):
         self.store.apply(self.store.last_applied + 1, c.encode_commands(commands, 0))

@@ -61,7 +61,7 @@ class Leader:
         node = SimpleNamespace(store=self.store, limits=LIMITS, raft=raft)
         evictor = SimpleNamespace(forget=lambda _: None, staged_by=lambda _: None, chosen={})
         self._quotas = {
-            growth_max: quota.Quota(node, evictor)
+            growth_max: quota.Quota(node, evictor, cluster_time_ms=lambda: 0)
             for growth_max in (quota.GROWTH_MAX, LIMITS.cache_bytes)
         }
         self._apply(RaiseVersion(COMMAND_VERSION))

@@ -125,10 +125,11 @@ class Leader:
                 current_term=1, is_leader=True, state=SimpleNamespace(log=self.log)
             ),
             replies=SimpleNamespace(refuse=lambda pending, *_, **__: self.refused.append(pending)),
+            outbox=SimpleNamespace(refusals=()),
             server_id="n",
             now_ms=0,
         )
-        self.quota = Quota(node, Evictor(node, KeyUsage(node)))
+        self.quota = Quota(node, Evictor(node, KeyUsage(node)), cluster_time_ms=lambda: 0)
 
     def limit(self, size):
         self.node.limits = LimitSettings(cache_bytes=size, eviction=self.node.limits.eviction)
