@@ -22,9 +22,10 @@ from tests.support.protocol_page import PAGE, Example, SessionIds, differences, 
 pytest_plugins = ["orchestrator.testing"]
 # The revisions on the page need a new cluster. Long timeouts prevent elections on a busy host.
 PATIENT = {"raft": {"heartbeat": "100ms", "election_timeout": "1s-2s"}}
+NO_JOB_DATABASE = {"cache": {"never_evict": []}}
 pytestmark = [
     pytest.mark.processes,
-    pytest.mark.raft_cluster(nodes=3, fresh=True, settings=PATIENT),
+    pytest.mark.raft_cluster(nodes=3, fresh=True, settings=PATIENT | NO_JOB_DATABASE),
 ]
 
 Ask: TypeAlias = Callable[[str, dict[str, Any]], dict[str, Any]]

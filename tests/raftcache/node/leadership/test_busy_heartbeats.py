@@ -7,7 +7,12 @@ import pytest
 
 from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.run import RunOptions, run_seed
-from raftcache.common.progress import ITEMS_PER_REPORT, REPORTED_BYTES, report_progress
+from raftcache.common.progress import (
+    ITEMS_PER_REPORT,
+    REPORTED_BYTES,
+    listen_to_progress,
+    report_progress,
+)
 from raftcache.node.leadership import busy_heartbeats
 from raftcache.node.leadership.busy_heartbeats import BusyHeartbeats
 from raftcache.store import machine
@@ -43,7 +48,8 @@ def slowed(cluster, name, step_ms=STEP_MS, on_step=lambda: None):
             steps.append(cluster.scheduler.now_ms)
             on_step()
             process.pause()
-            cluster.run_ms(step_ms)
+            with listen_to_progress(lambda: None):  # The checker's model reports progress too.
+                cluster.run_ms(step_ms)
             process.paused = False  # What has arrived waits until the turn is over.
             cluster.scheduler.after(0, lambda: process.paused or process.resume())
 
