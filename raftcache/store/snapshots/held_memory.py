@@ -13,8 +13,8 @@ from ..model.records import COPIED_BYTES_MAX, Value
 from ..state.open_transactions import PRE_IMAGE_OVERHEAD_BYTES
 from ..state.table import RecordTable
 
-RECOUNT_FACTOR: Final = 1.5
-"""A value is compared with its pre-image again when its count has grown by this factor."""
+RECOUNT_PERCENT: Final = 150
+"""A value is compared with its pre-image again when its count has grown to this percentage."""
 
 
 class HeldMemory:
@@ -49,7 +49,7 @@ class HeldMemory:
             self._changed.add(key)
 
     def count(self) -> int:
-        """Return the memory in bytes. It is at most ``RECOUNT_FACTOR`` times too high."""
+        """Return the memory in bytes. It is at most ``RECOUNT_PERCENT`` of the exact amount."""
         while self._changed:
             key = self._changed.pop()
             large = self._large[key]
@@ -80,7 +80,7 @@ class _LargePreImage:
         replaced = 0 if self.live is None else _unshared_bytes(self.live, live)
         self.live = live
         self.held_bytes = min(self.held_bytes + replaced, len(self.value))
-        if self.held_bytes > RECOUNT_FACTOR * self.exact_bytes:
+        if 100 * self.held_bytes > RECOUNT_PERCENT * self.exact_bytes:
             self.held_bytes = self.exact_bytes = _unshared_bytes(self.value, live)
 
 
