@@ -272,7 +272,7 @@ def test_a_node_starts_with_an_old_copy_of_its_folder(tmp_path, is_third_damaged
         operator.assert_repaired()
 
 
-def test_what_is_left_in_memory_is_saved_before_a_new_start(tmp_path):
+def test_data_left_in_memory_is_saved_before_a_new_start(tmp_path):
     with cluster_in(tmp_path, "base_port: auto\nstorage: {durability: memory}\n") as shell:
         operator = Operator(shell)
         operator.write()
