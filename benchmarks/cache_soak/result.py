@@ -5,7 +5,8 @@ from pathlib import Path
 
 import msgspec
 
-from ..peers.report import svg
+from benchmarks.peers.report import svg
+
 from .usage import Usage
 
 _LEFT = 60

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from typing import Any, NamedTuple
 
+from benchmarks.peers.report import describe_host
 from orchestrator.errors import OrchestratorError
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.config.spec import Spec
@@ -22,7 +23,6 @@ from orchestrator.verification.checker.large_transactions import check_large_tra
 from raftcache.errors import RequestError
 from raftcache.settings import KIB, MIB
 
-from ..peers.report import describe_host
 from . import backups, volumes
 from .backlog import REFUSALS, Backlog
 from .clients import HOLDERS, PATIENCE_SECONDS, WATCHERS, Holder, Holders, Watcher, Worker, Writer

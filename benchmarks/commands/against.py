@@ -17,11 +17,11 @@ import argparse
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from ..options import UsageError, add_shared_options
-from ..peers.system import RaftCache
-from ..peers.work import CACHE_MIXES, MIXES, Sample, Work, works_of
-from ..rounds import ratio
-from ..versions import checked_out
+from benchmarks.options import UsageError, add_shared_options
+from benchmarks.peers.system import RaftCache
+from benchmarks.peers.work import CACHE_MIXES, MIXES, Sample, Work, works_of
+from benchmarks.rounds import ratio
+from benchmarks.versions import checked_out
 
 CLIENTS: Final[dict[str, tuple[Collection[str], str]]] = {
     "req": (MIXES, "set,get"),

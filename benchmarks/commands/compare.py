@@ -18,14 +18,14 @@ peers.svg and peers.json.
 import argparse
 import sys
 
-from ..options import add_shared_options
-from ..peers.etcd import Etcd
-from ..peers.floors import Echo, Replicate
-from ..peers.redis import Redis
-from ..peers.report import RESULTS, Result, save
-from ..peers.syncobj import SyncObj
-from ..peers.system import RaftCache, System
-from ..peers.work import CACHE_MIXES, MIXES, Work, works_of
+from benchmarks.options import add_shared_options
+from benchmarks.peers.etcd import Etcd
+from benchmarks.peers.floors import Echo, Replicate
+from benchmarks.peers.redis import Redis
+from benchmarks.peers.report import RESULTS, Result, save
+from benchmarks.peers.syncobj import SyncObj
+from benchmarks.peers.system import RaftCache, System
+from benchmarks.peers.work import CACHE_MIXES, MIXES, Work, works_of
 
 SYSTEMS: tuple[System, ...] = (
     RaftCache("raft cache, Client", "fsync").as_cache(),

@@ -17,10 +17,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from ..counting.cluster import Cost, CountedCluster
-from ..options import positive_int
-from ..peers.system import ROOT
-from ..versions import checked_out
+from benchmarks.counting.cluster import Cost, CountedCluster
+from benchmarks.options import positive_int
+from benchmarks.peers.system import ROOT
+from benchmarks.versions import checked_out
 
 OPERATIONS: Final = {"get": "get", "set": "set", "set-new": "set, full cache"}
 PROTOCOLS: Final = {"native": "", "redis": "Redis "}

@@ -12,10 +12,10 @@ import argparse
 import sys
 from typing import Final
 
-from ..options import add_shared_options
-from ..peers.report import RESULTS, Result, save
-from ..peers.standalone import StandaloneNodes
-from ..peers.work import Work
+from benchmarks.options import add_shared_options
+from benchmarks.peers.report import RESULTS, Result, save
+from benchmarks.peers.standalone import StandaloneNodes
+from benchmarks.peers.work import Work
 
 DRIVERS: Final = {"single requests": "ours_async_each", "one AsyncClient": "ours_async"}
 

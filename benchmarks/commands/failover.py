@@ -25,12 +25,11 @@ from itertools import count, pairwise
 from multiprocessing.connection import Connection
 from typing import Final
 
+from benchmarks.options import add_shared_options
+from benchmarks.peers.cluster import running_cluster
+from benchmarks.peers.report import summary
 from orchestrator.hosting.cluster import Cluster
 from raftcache.client import Client, RequestError
-
-from ..options import add_shared_options
-from ..peers.cluster import running_cluster
-from ..peers.report import summary
 
 PAUSE_SECONDS: Final = 0.002
 """The pause between a client's writes, because the nodes and this process share few processors."""

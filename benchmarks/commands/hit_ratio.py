@@ -17,12 +17,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from benchmarks.options import UsageError
+from benchmarks.peers.local_cache import LocalCache, key_of
+from benchmarks.peers.redis import Redis
 from raftcache.settings import Eviction
 from raftcache.store.model.commands import Set
-
-from ..options import UsageError
-from ..peers.local_cache import LocalCache, key_of
-from ..peers.redis import Redis
 
 POLICIES: Final[Sequence[Eviction]] = ("allkeys-lru", "allkeys-lfu")
 PIPELINE: Final = 10

@@ -18,13 +18,12 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
+from benchmarks.options import UsageError, add_shared_options
+from benchmarks.peers.report import summary
 from orchestrator.cli.command import to_seconds
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.render.timing import with_round_trip
 from raftcache.client import Client
-
-from ..options import UsageError, add_shared_options
-from ..peers.report import summary
 
 hosts: Any = import_module("tests.system.hosts.network")  # tests have no types
 

@@ -12,9 +12,9 @@ import socket
 import time
 from typing import Final
 
-from ..options import add_shared_options
-from ..peers.system import cpu_seconds, listening_processes
-from ..peers.work import VALUE, percentile
+from benchmarks.options import add_shared_options
+from benchmarks.peers.system import cpu_seconds, listening_processes
+from benchmarks.peers.work import VALUE, percentile
 
 KEYS: Final = 10_000
 LOADS: Final = {

@@ -15,14 +15,14 @@ from contextlib import ExitStack
 from statistics import median
 from typing import Final, NamedTuple, TypeAlias
 
-from ..options import add_shared_options
-from ..peers.etcd import Etcd
-from ..peers.floors import Echo, Relay, Replicate
-from ..peers.redis import Redis
-from ..peers.report import describe_host
-from ..peers.system import Gateway, RaftCache, System
-from ..peers.work import Sample, Work
-from ..rounds import ratio
+from benchmarks.options import add_shared_options
+from benchmarks.peers.etcd import Etcd
+from benchmarks.peers.floors import Echo, Relay, Replicate
+from benchmarks.peers.redis import Redis
+from benchmarks.peers.report import describe_host
+from benchmarks.peers.system import Gateway, RaftCache, System
+from benchmarks.peers.work import Sample, Work
+from benchmarks.rounds import ratio
 
 LOADS: Final = {"90 % gets": "cache", "gets": "cache-get", "sets": "cache-set"}
 

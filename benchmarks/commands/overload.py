@@ -20,10 +20,10 @@ import argparse
 import sys
 from typing import Final
 
-from ..options import add_shared_options
-from ..peers.report import RESULTS, Result, save
-from ..peers.system import RaftCache
-from ..peers.work import WARM_UP_SECONDS, Work
+from benchmarks.options import add_shared_options
+from benchmarks.peers.report import RESULTS, Result, save
+from benchmarks.peers.system import RaftCache
+from benchmarks.peers.work import WARM_UP_SECONDS, Work
 
 DRIVERS: Final = {"AsyncClient": "ours_async_each", "fixed timeout of 50 ms": "ours_fixed"}
 BATCH: Final = 100

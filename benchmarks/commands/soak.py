@@ -18,14 +18,13 @@ import argparse
 import sys
 from pathlib import Path
 
+from benchmarks.cache_soak import result, run, volumes
+from benchmarks.options import UsageError
+from benchmarks.peers.cluster import running_cluster
+from benchmarks.peers.report import RESULTS
 from orchestrator.errors import BadConfiguration
 from orchestrator.verification.bench.load_generator import Clock, drive
 from orchestrator.verification.bench.loads import Load, requests_of
-
-from ..cache_soak import result, run, volumes
-from ..options import UsageError
-from ..peers.cluster import running_cluster
-from ..peers.report import RESULTS
 
 ROUND_SECONDS = 20.0
 """The duration of a round. Only one round's latencies are kept, because the latencies of an hour

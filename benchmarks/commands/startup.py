@@ -11,8 +11,8 @@ import time
 from pathlib import Path
 from statistics import median
 
-from ..options import add_shared_options
-from ..peers.system import ROOT
+from benchmarks.options import add_shared_options
+from benchmarks.peers.system import ROOT
 
 COMMANDS = ("up", "status", "down")
 

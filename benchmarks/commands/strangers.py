@@ -25,11 +25,10 @@ from contextlib import contextmanager, suppress
 from statistics import median
 from typing import Final
 
+from benchmarks.options import add_shared_options
+from benchmarks.peers.standalone import StandaloneNodes
+from benchmarks.peers.work import Work
 from raftcache.client import Client
-
-from ..options import add_shared_options
-from ..peers.standalone import StandaloneNodes
-from ..peers.work import Work
 
 KINDS: Final = {
     "silent": b"",

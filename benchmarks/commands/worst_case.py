@@ -28,11 +28,9 @@ from collections.abc import Mapping
 from contextlib import closing
 from typing import Final
 
-from raftcache.limits import GROUP_OPS_MAX
-
-from ..options import UsageError
-from ..worst_requests import Case, Measurement, worst_cases
-from ..worst_requests.cache_states import (
+from benchmarks.options import UsageError
+from benchmarks.worst_requests import Case, Measurement, worst_cases
+from benchmarks.worst_requests.cache_states import (
     CASE_PREFIX,
     EMPTY,
     STATES,
@@ -40,9 +38,10 @@ from ..worst_requests.cache_states import (
     shipped_cluster,
     under_prefix,
 )
-from ..worst_requests.nodes import Nodes
-from ..worst_requests.transaction_runs import HEADER, measure_transaction
-from ..worst_requests.transactions import Transaction, large_transactions
+from benchmarks.worst_requests.nodes import Nodes
+from benchmarks.worst_requests.transaction_runs import HEADER, measure_transaction
+from benchmarks.worst_requests.transactions import Transaction, large_transactions
+from raftcache.limits import GROUP_OPS_MAX
 
 SLOWEST_SHOWN: Final = 10
 SUMMARY_HEADER: Final = (

@@ -12,7 +12,8 @@ from typing import Final, NamedTuple, TypeAlias
 
 import psutil
 
-from ..peers.system import RaftCache, first_line
+from benchmarks.peers.system import RaftCache, first_line
+
 from . import kernel
 from .cluster_process import LEADER
 from .counted_process import NEVER_NS, THREADS, Control, Counts

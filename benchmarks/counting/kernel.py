@@ -9,7 +9,7 @@ from pathlib import Path
 
 import psutil
 
-from ..peers.system import cpu_seconds
+from benchmarks.peers.system import cpu_seconds
 
 
 @contextmanager

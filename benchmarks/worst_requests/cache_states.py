@@ -12,6 +12,8 @@ from typing import Any, Final, get_args
 
 import msgspec
 
+from benchmarks.peers.cluster import JOB_DATABASE
+from benchmarks.peers.system import ROOT
 from orchestrator.hosting.config import FILE_NAME
 from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.limits import BATCH_OPS_MAX
@@ -19,8 +21,6 @@ from raftcache.operations import KEY_FIELDS, REDIS_PREFIXES
 from raftcache.settings import Eviction
 from raftcache.store.collections.actions import Push
 
-from ..peers.cluster import JOB_DATABASE
-from ..peers.system import ROOT
 from . import Fields
 from .nodes import Nodes
 

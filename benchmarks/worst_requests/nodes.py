@@ -7,9 +7,9 @@ from typing import Final
 import msgspec
 import zmq
 
+from benchmarks.peers.events import EventCounter
 from orchestrator.hosting.temporary import TemporaryCluster
 
-from ..peers.events import EventCounter
 from . import Fields
 
 TIMEOUT_MS: Final = 60_000

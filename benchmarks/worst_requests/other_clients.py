@@ -9,12 +9,12 @@ from typing import Final
 
 import psutil
 
+from benchmarks.peers.cluster import JOB_DATABASE
+from benchmarks.peers.system import cpu_seconds
 from orchestrator.verification.chaos.load.redis_connection import RedisConnection
 from raftcache.client import Client, RequestError
 from raftcache.errors import OverQuota
 
-from ..peers.cluster import JOB_DATABASE
-from ..peers.system import cpu_seconds
 from .transactions import CHANNEL
 
 PAUSE_SECONDS: Final = 0.05

@@ -9,12 +9,12 @@ from typing import Final
 
 import psutil
 
+from benchmarks.peers.cluster import JOB_DATABASE, redis_port
+from benchmarks.peers.system import listening_processes
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.verification.chaos.jobs.gateways import Gateways
 from orchestrator.verification.chaos.load.redis_connection import RedisConnection
 
-from ..peers.cluster import JOB_DATABASE, redis_port
-from ..peers.system import listening_processes
 from . import Measurement
 from .cache_states import CacheState, shipped_cluster
 from .nodes import Nodes

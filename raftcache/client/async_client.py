@@ -7,8 +7,9 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 
-from ..errors import TooLarge
-from ..operations import BACKGROUND_OPS
+from raftcache.errors import TooLarge
+from raftcache.operations import BACKGROUND_OPS
+
 from .async_watch import AsyncWatch
 from .client_base import AsyncClientBase, Endpoints, Folder
 from .commands import Commands, as_coroutine

@@ -6,7 +6,8 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Any, Self
 
-from ..errors import Unreachable
+from raftcache.errors import Unreachable
+
 from .connections.asyncio.batching import ONE_DEADLINE_MS
 from .connections.asyncio.transport import AsyncTransport
 from .requests.clock import left_s, now_ms

@@ -9,9 +9,9 @@ from typing import Final
 
 import zmq
 
-from ..common.environment import read_variable
-from ..common.key_files import ClientKeys, encrypt, read_client_keys
-from ..errors import KeyFileError
+from raftcache.common.environment import read_variable
+from raftcache.common.key_files import ClientKeys, encrypt, read_client_keys
+from raftcache.errors import KeyFileError
 
 KEY_VARIABLE: Final = "RAFTCACHE_KEY"
 

@@ -13,7 +13,8 @@ from contextlib import contextmanager
 from types import TracebackType
 from typing import Any, Final, Generic, Self, TypeVar, overload
 
-from ..errors import Conflict, DefiniteError, RequestError, TooLarge, WrongType
+from raftcache.errors import Conflict, DefiniteError, RequestError, TooLarge, WrongType
+
 from .requests.records import (
     Append,
     Copy,

@@ -7,7 +7,7 @@ from io import FileIO
 from pathlib import Path
 from typing import Final
 
-from ..version import __version__
+from raftcache.version import __version__
 
 PACKAGE: Final = Path(__file__).resolve().parents[1]
 _SUFFIXES: Final = (".py", ".lua", ".js", ".css", ".html", ".svg")

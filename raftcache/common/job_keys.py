@@ -22,7 +22,7 @@ memory in a full cache.
 import re
 from typing import Final
 
-from ..operations import PINNED_SUFFIX
+from raftcache.operations import PINNED_SUFFIX
 
 COUNTER: Final = b"last" + PINNED_SUFFIX
 DATA: Final = b"data/"

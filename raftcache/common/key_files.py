@@ -20,7 +20,7 @@ from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 import msgspec
 import zmq
 
-from ..errors import KeyFileError
+from raftcache.errors import KeyFileError
 
 FORMAT: Final = 1
 TRUSTED_FILE: Final = "trusted.json"

@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable
 from typing import Final
 
-from ..operations import PINNED_SUFFIX, REDIS_PREFIXES
+from raftcache.operations import PINNED_SUFFIX, REDIS_PREFIXES
 
 CHANNELS_PREFIX: Final = b"redis/channels/"
 """Publishing a message is recorded as a change of a key with this prefix."""

@@ -15,7 +15,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, TypeAlias
 
-from ..operations import RedisEntryKind
+from raftcache.operations import RedisEntryKind
 
 SCRIPTS_MAX: Final = 5_000
 """The maximum number of scripts. ``SCRIPT LOAD`` and ``EVAL`` each have this limit."""

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import msgspec
 
-from ..common.build import running_build
+from raftcache.common.build import running_build
+
 from .app import Gateway
 from .file_limit import within_file_limit
 from .http.listener import ListenError

@@ -7,10 +7,10 @@ the others from being stored, and a cluster has no transactions until all its no
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
-from ..client import Client, Delete, Set
-from ..client.requests.clearing import Clearing
-from ..client.requests.steps import REQUESTS
-from ..errors import REFUSALS, DefiniteError
+from raftcache.client import Client, Delete, Set
+from raftcache.client.requests.clearing import Clearing
+from raftcache.client.requests.steps import REQUESTS
+from raftcache.errors import REFUSALS, DefiniteError
 
 
 def store(

@@ -5,9 +5,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Any, Final, TypeVar
 
-from ..client import Client, NoLocalCluster
-from ..client.recipes.outages import outage_of
-from ..errors import NO_ANSWER, NoSpace
+from raftcache.client import Client, NoLocalCluster
+from raftcache.client.recipes.outages import outage_of
+from raftcache.errors import NO_ANSWER, NoSpace
+
 from . import bulk
 
 T = TypeVar("T")

@@ -7,10 +7,11 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Final, Protocol
 
-from ..client import Client, Compare, Conflict, Incr
-from ..client.requests.durations import TTL_S_MAX
-from ..errors import OutOfRange, WrongType
-from ..limits import SHORT_KEY_BYTES_MAX
+from raftcache.client import Client, Compare, Conflict, Incr
+from raftcache.client.requests.durations import TTL_S_MAX
+from raftcache.errors import OutOfRange, WrongType
+from raftcache.limits import SHORT_KEY_BYTES_MAX
+
 from . import bulk
 from .connection import Connection, log, shared_connection
 

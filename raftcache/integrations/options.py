@@ -5,7 +5,8 @@ from difflib import get_close_matches
 from functools import cache
 from typing import Any, Final, TypeAlias
 
-from ..client.requests.durations import parse_positive
+from raftcache.client.requests.durations import parse_positive
+
 from .connection import log
 
 Parse: TypeAlias = Callable[[Any], Any]

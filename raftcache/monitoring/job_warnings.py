@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable
 
-from ..common.program import PROGRAM
-from ..common.redis_databases import job_databases_of, never_evict_line
-from ..operations import REDIS_PREFIXES
-from ..status import Status, UnprotectedJobs
+from raftcache.common.program import PROGRAM
+from raftcache.common.redis_databases import job_databases_of, never_evict_line
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.status import Status, UnprotectedJobs
 
 
 def job_warnings(statuses: Iterable[Status]) -> tuple[str, ...]:

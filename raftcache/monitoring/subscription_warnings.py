@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
-from ..operations import KEY_EVENTS
-from ..status import Status
+from raftcache.operations import KEY_EVENTS
+from raftcache.status import Status
 
 
 def subscription_warnings(statuses: Iterable[Status]) -> tuple[str, ...]:

@@ -10,15 +10,16 @@ from collections.abc import Set as AbstractSet
 from dataclasses import InitVar, dataclass, field
 from typing import Any
 
-from ..metrics import Counters
-from ..protocol.replies import ReplyHeader
-from ..raft.configuration import has_quorum, server_id_of
-from ..raft.core import Raft
-from ..raft.types import Role, ServerId
-from ..settings import Limits
-from ..status import Leader
-from ..store.machine import StateMachine
-from ..transport.fault_injection import LinkFaults
+from raftcache.metrics import Counters
+from raftcache.protocol.replies import ReplyHeader
+from raftcache.raft.configuration import has_quorum, server_id_of
+from raftcache.raft.core import Raft
+from raftcache.raft.types import Role, ServerId
+from raftcache.settings import Limits
+from raftcache.status import Leader
+from raftcache.store.machine import StateMachine
+from raftcache.transport.fault_injection import LinkFaults
+
 from .interfaces import NodeInfo, Storage
 from .jobs.cache_databases import JobSearch
 from .jobs.waiting_workers import WaitingWorkers

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import msgspec
 
-from ..protocol.fault_rules import FAULT_FILE, FaultRule, StoredRules
-from ..transport.fault_injection import LinkFaults
+from raftcache.protocol.fault_rules import FAULT_FILE, FaultRule, StoredRules
+from raftcache.transport.fault_injection import LinkFaults
+
 from .settings_file import Settings
 
 CHECK_MS = 50

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Any, TypeVar
 
-from ..errors import RaftCacheError
+from raftcache.errors import RaftCacheError
 
 CLOSE_SECONDS = 1.0
 """How long a stopping node waits for the present job."""

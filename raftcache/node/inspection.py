@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ..common.inspect_replies import (
+from raftcache.common.inspect_replies import (
     LOCK_KEY,
     BoundKey,
     FailureReason,
@@ -27,7 +27,7 @@ from ..common.inspect_replies import (
     folder_of,
     queue_name,
 )
-from ..common.job_keys import (
+from raftcache.common.job_keys import (
     CLAIMS,
     DATA,
     ERRORS,
@@ -37,12 +37,13 @@ from ..common.job_keys import (
     parse_key,
     prefix_of_queue,
 )
-from ..common.progress import with_progress
-from ..operations import PINNED_SUFFIX
-from ..settings import Limits
-from ..store.machine import StateMachine
-from ..store.model.records import EPHEMERAL_INDEX_BYTES, Record, Span, prefix_end
-from ..store.state.keyspace import Keyspace
+from raftcache.common.progress import with_progress
+from raftcache.operations import PINNED_SUFFIX
+from raftcache.settings import Limits
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.records import EPHEMERAL_INDEX_BYTES, Record, Span, prefix_end
+from raftcache.store.state.keyspace import Keyspace
+
 from .context import NodeContext
 from .jobs.backlog import BacklogReport, with_served_times
 from .jobs.consumer_groups import GroupReport

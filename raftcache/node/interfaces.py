@@ -4,11 +4,12 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
-from ..raft.types import Index, ServerId
-from ..storage.files import Files
-from ..storage.recovery import Recovered
-from ..storage.snapshot_catalog import SnapshotCatalog
-from ..storage.wal import Wal, WalBatch
+from raftcache.raft.types import Index, ServerId
+from raftcache.storage.files import Files
+from raftcache.storage.recovery import Recovered
+from raftcache.storage.snapshot_catalog import SnapshotCatalog
+from raftcache.storage.wal import Wal, WalBatch
+
 from .messages.outbox import Outgoing
 
 CLIENT_SOCKET = 0

@@ -7,8 +7,9 @@ subscribers, a tick costs one check, and nothing is sampled.
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from ..common.names import in_order, name_of
-from ..raft.state import RaftState
+from raftcache.common.names import in_order, name_of
+from raftcache.raft.state import RaftState
+
 from .admin import rules_in_force
 from .context import NodeContext
 from .leadership.readiness import ReadinessTracker

@@ -8,9 +8,9 @@ from collections import defaultdict
 from itertools import islice
 from typing import Final
 
-from ..common.inspect_replies import LOCK_KEY, LOCK_KINDS, LockHolder
-from ..store.model.records import SET, Change, Span, prefix_end
-from ..store.state.keyspace import Keyspace
+from raftcache.common.inspect_replies import LOCK_KEY, LOCK_KINDS, LockHolder
+from raftcache.store.model.records import SET, Change, Span, prefix_end
+from raftcache.store.state.keyspace import Keyspace
 
 KEYS_MAX: Final = 1_000
 """How many keys of each kind of lock are examined."""

@@ -11,14 +11,15 @@ A vote, an acknowledgement and the leader's own part in a majority count only wh
 from collections import deque
 from collections.abc import Sequence
 
-from ..common.progress import REPORTED_BYTES, report_progress
-from ..raft.core import PersistMark, Ready
-from ..raft.lease import vote_delay_us
-from ..raft.log import data_bytes_of
-from ..raft.messages import Message
-from ..raft.replication import waits_for_own_disk
-from ..raft.types import Entry, EntryKind
-from ..storage.wal import WalBatch
+from raftcache.common.progress import REPORTED_BYTES, report_progress
+from raftcache.raft.core import PersistMark, Ready
+from raftcache.raft.lease import vote_delay_us
+from raftcache.raft.log import data_bytes_of
+from raftcache.raft.messages import Message
+from raftcache.raft.replication import waits_for_own_disk
+from raftcache.raft.types import Entry, EntryKind
+from raftcache.storage.wal import WalBatch
+
 from .context import NodeContext
 from .requests.router import RequestRouter
 from .scheduler import LOG_TIMERS, Task

@@ -6,11 +6,12 @@ came from the requested restore. There is also no alarm if the origin can't be d
 
 import logging
 
-from ..alarms import not_restored
-from ..errors import RaftCacheError
-from ..storage.identity import Identity
-from ..storage.origin import EMPTY, RestoreSource, origin_of, read_source
-from ..storage.restore import REVISION_GAP
+from raftcache.alarms import not_restored
+from raftcache.errors import RaftCacheError
+from raftcache.storage.identity import Identity
+from raftcache.storage.origin import EMPTY, RestoreSource, origin_of, read_source
+from raftcache.storage.restore import REVISION_GAP
+
 from .context import NodeContext
 
 _log = logging.getLogger("raftcache.node")

@@ -10,26 +10,27 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, NamedTuple
 
-from ..common.key_files import ClientRole
-from ..errors import MalformedFrames
-from ..metrics import Histogram
-from ..operations import ADMIN_OPS, SUBSCRIPTIONS_OP
-from ..protocol.join import is_join_frame
-from ..protocol.peer import ForwardedRequest, PeerFrame, decode_peer_frame
-from ..protocol.refusals import Refused
-from ..protocol.requests import request_frame, split_envelope
-from ..protocol.senders import AuthenticatedClient
-from ..raft import membership, transfer
-from ..raft.configuration import server_id_of
-from ..raft.core import Raft
-from ..raft.messages import AppendEntriesResponse, Message
-from ..raft.types import RaftOptions, Role, ServerId, TraceEvent
-from ..settings import Limits
-from ..storage.identity import Identity
-from ..storage.recovery import Recovered
-from ..store.machine import StateMachine
-from ..store.model.commands import Get
-from ..transport.fault_injection import LinkFaults
+from raftcache.common.key_files import ClientRole
+from raftcache.errors import MalformedFrames
+from raftcache.metrics import Histogram
+from raftcache.operations import ADMIN_OPS, SUBSCRIPTIONS_OP
+from raftcache.protocol.join import is_join_frame
+from raftcache.protocol.peer import ForwardedRequest, PeerFrame, decode_peer_frame
+from raftcache.protocol.refusals import Refused
+from raftcache.protocol.requests import request_frame, split_envelope
+from raftcache.protocol.senders import AuthenticatedClient
+from raftcache.raft import membership, transfer
+from raftcache.raft.configuration import server_id_of
+from raftcache.raft.core import Raft
+from raftcache.raft.messages import AppendEntriesResponse, Message
+from raftcache.raft.types import RaftOptions, Role, ServerId, TraceEvent
+from raftcache.settings import Limits
+from raftcache.storage.identity import Identity
+from raftcache.storage.recovery import Recovered
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import Get
+from raftcache.transport.fault_injection import LinkFaults
+
 from .access.roles import refusal_of
 from .admin import NodeOperations
 from .context import NodeContext

@@ -10,10 +10,17 @@ from typing import Any, Literal
 
 import msgspec
 
-from ..common.build import running_build
-from ..errors import RaftCacheError
-from ..raft.types import RaftOptions
-from ..settings import LIVE_SETTINGS, SETTINGS_FORMAT, LimitSettings, SharedSettings, from_sections
+from raftcache.common.build import running_build
+from raftcache.errors import RaftCacheError
+from raftcache.raft.types import RaftOptions
+from raftcache.settings import (
+    LIVE_SETTINGS,
+    SETTINGS_FORMAT,
+    LimitSettings,
+    SharedSettings,
+    from_sections,
+)
+
 from .interfaces import NodeInfo
 
 CHECK_MS = 200

@@ -10,16 +10,17 @@ from typing import NamedTuple
 
 import msgspec
 
-from ..protocol.join import JoinAnswer
-from ..raft.core import SnapshotPosition
-from ..settings import Durability
-from ..storage.directory import open_directory, start_new_incarnation
-from ..storage.files import Files
-from ..storage.identity import Identity
-from ..storage.memory import MEMORY_DIRECTORY, MemoryFiles, lock_for_memory, take_identity
-from ..storage.recovery import Recovered
-from ..storage.restore import load_machine
-from ..store.machine import StateMachine
+from raftcache.protocol.join import JoinAnswer
+from raftcache.raft.core import SnapshotPosition
+from raftcache.settings import Durability
+from raftcache.storage.directory import open_directory, start_new_incarnation
+from raftcache.storage.files import Files
+from raftcache.storage.identity import Identity
+from raftcache.storage.memory import MEMORY_DIRECTORY, MemoryFiles, lock_for_memory, take_identity
+from raftcache.storage.recovery import Recovered
+from raftcache.storage.restore import load_machine
+from raftcache.store.machine import StateMachine
+
 from .interfaces import OpenedState
 from .snapshots.take import check_position, position_of
 

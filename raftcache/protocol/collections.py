@@ -9,18 +9,19 @@ from typing import Any, Final
 import msgspec
 from msgspec import UNSET
 
-from ..limits import STREAM_ENTRY_EXTRA_BYTES
-from ..operations import HELD_PREFIX, CollectionReadWire, CollectionWire
-from ..store.collections.actions import CollectionType, Pop, ReadAction, Remove, WriteAction
-from ..store.collections.execute import check, stored_items
-from ..store.collections.outcome import RefusedActionError
-from ..store.model.commands import (
+from raftcache.limits import STREAM_ENTRY_EXTRA_BYTES
+from raftcache.operations import HELD_PREFIX, CollectionReadWire, CollectionWire
+from raftcache.store.collections.actions import CollectionType, Pop, ReadAction, Remove, WriteAction
+from raftcache.store.collections.execute import check, stored_items
+from raftcache.store.collections.outcome import RefusedActionError
+from raftcache.store.model.commands import (
     CollectionMove,
     CollectionPop,
     CollectionRead,
     CollectionReturn,
     CollectionWrite,
 )
+
 from .fields import key_of, operations_of, revision_of
 from .refusals import FieldError
 from .schema import UNDECODABLE

@@ -10,9 +10,9 @@ from typing import Annotated, Any, Final, cast
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
-from ..limits import BATCH_OPS_MAX
-from ..operations import AnyWire, BatchWire, Key, Sequence, TimeToLive
-from ..store.model.commands import (
+from raftcache.limits import BATCH_OPS_MAX
+from raftcache.operations import AnyWire, BatchWire, Key, Sequence, TimeToLive
+from raftcache.store.model.commands import (
     Batch,
     Get,
     IdempotentBatch,
@@ -20,8 +20,9 @@ from ..store.model.commands import (
     Operation,
     SetExpiring,
 )
-from ..store.model.commands import Set as SetCommand
-from ..store.model.records import pack_digests
+from raftcache.store.model.commands import Set as SetCommand
+from raftcache.store.model.records import pack_digests
+
 from .idempotency import digest_of
 from .schema import UNDECODABLE
 

@@ -11,13 +11,14 @@ from typing import Annotated, Final, Literal
 import msgspec
 from msgspec import UNSET, Meta, Raw, UnsetType
 
-from ..limits import INT64_MAX, INT64_MIN
-from ..operations import HELD_PREFIX, Key, TimeToLive
-from ..store.collections.actions import CollectionType, ReadAction, WriteAction
-from ..store.collections.execute import check
-from ..store.collections.outcome import RefusedActionError
-from ..store.model import commands
-from ..store.model.commands import BranchOperation, Compare, CompareSign
+from raftcache.limits import INT64_MAX, INT64_MIN
+from raftcache.operations import HELD_PREFIX, Key, TimeToLive
+from raftcache.store.collections.actions import CollectionType, ReadAction, WriteAction
+from raftcache.store.collections.execute import check
+from raftcache.store.collections.outcome import RefusedActionError
+from raftcache.store.model import commands
+from raftcache.store.model.commands import BranchOperation, Compare, CompareSign
+
 from .schema import UNDECODABLE
 
 _Integer = Annotated[int, Meta(ge=INT64_MIN, le=INT64_MAX)]

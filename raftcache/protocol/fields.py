@@ -12,8 +12,9 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import UNSET
 
-from ..limits import BATCH_OPS_MAX, ID_BYTES_MAX, KEY_BYTES_MAX
-from ..operations import Base64, Scalar
+from raftcache.limits import BATCH_OPS_MAX, ID_BYTES_MAX, KEY_BYTES_MAX
+from raftcache.operations import Base64, Scalar
+
 from .refusals import FieldError, shown
 from .schema import UNDECODABLE, decode_as
 

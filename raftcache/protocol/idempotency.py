@@ -14,9 +14,9 @@ from typing import Any, Final
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from ..common.progress import with_progress
-from ..operations import AnyWire
-from ..store.model.commands import (
+from raftcache.common.progress import with_progress
+from raftcache.operations import AnyWire
+from raftcache.store.model.commands import (
     READS,
     Append,
     Batch,
@@ -33,6 +33,7 @@ from ..store.model.commands import (
     command_digest,
     contains,
 )
+
 from .refusals import FieldError
 
 _WHOLES = frozenset({Batch, IdempotentBatch, Txn, Group, TransactionChunk})

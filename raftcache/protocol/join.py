@@ -9,9 +9,9 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from ..errors import MalformedFrames
-from ..raft.configuration import Configuration
-from ..raft.types import Index, ServerId
+from raftcache.errors import MalformedFrames
+from raftcache.raft.configuration import Configuration
+from raftcache.raft.types import Index, ServerId
 
 MARK: Final = b"\xc1"
 """A byte that MessagePack never uses."""

@@ -7,9 +7,9 @@ frame contains Raft messages, forwarded requests and their replies.
 
 import msgspec
 
-from ..errors import MalformedFrames
-from ..raft.messages import InstallSnapshot, Message
-from ..raft.types import Index, ServerId, Term
+from raftcache.errors import MalformedFrames
+from raftcache.raft.messages import InstallSnapshot, Message
+from raftcache.raft.types import Index, ServerId, Term
 
 
 class ForwardedRequest(msgspec.Struct, frozen=True, array_like=True, gc=False):

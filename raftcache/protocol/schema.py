@@ -10,7 +10,7 @@ from typing import Any, Final, Union
 import msgspec
 from msgspec import Raw
 
-from ..operations import OPERATIONS, AnyWire, Base64, GroupWire, Scalar
+from raftcache.operations import OPERATIONS, AnyWire, Base64, GroupWire, Scalar
 
 REQUEST_WIRES: Final = {name: row.request for name, row in OPERATIONS.items()}
 """All requests, by name."""

@@ -2,9 +2,10 @@
 
 import msgspec
 
-from ..common.key_files import ClientRole
-from ..errors import MalformedFrames
-from ..raft.types import ServerId
+from raftcache.common.key_files import ClientRole
+from raftcache.errors import MalformedFrames
+from raftcache.raft.types import ServerId
+
 from .join import JoinAnswer, decode_join_frame, is_join_frame
 
 

@@ -18,7 +18,8 @@ from typing import Any, Final, TypeAlias
 import msgspec
 from msgspec import Raw, inspect
 
-from ..common.progress import with_progress
+from raftcache.common.progress import with_progress
+
 from .fields import operations_of
 from .refusals import FieldError, shown
 from .schema import UNDECODABLE, decode_as

@@ -13,12 +13,12 @@ from typing import Any, Final, TextIO
 
 import msgspec
 
-from ..common.logs import set_up_logging
-from ..common.parent_watch import ParentWatch
-from ..errors import RaftCacheError
-from ..node.main import EXIT_REFUSED, run_node
-from ..node.settings_file import settings_of
-from ..transport.peer_connection import Resolver
+from raftcache.common.logs import set_up_logging
+from raftcache.common.parent_watch import ParentWatch
+from raftcache.errors import RaftCacheError
+from raftcache.node.main import EXIT_REFUSED, run_node
+from raftcache.node.settings_file import settings_of
+from raftcache.transport.peer_connection import Resolver
 
 HUNG_SECONDS: Final = 30.0
 """Longer than the longest step without a check: reading the log at the start."""

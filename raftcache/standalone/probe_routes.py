@@ -8,14 +8,14 @@ from typing import Final
 
 from aiohttp.web import Response
 
-from ..client import AsyncClient, RequestError
-from ..gateway.access.roles import Role
-from ..gateway.api.prometheus import CONTENT_TYPE, exposition
-from ..gateway.api.routes import Route
-from ..gateway.http import responses
-from ..gateway.http.call import RouteCall
-from ..gateway.http.responses import HttpError
-from ..status import Status
+from raftcache.client import AsyncClient, RequestError
+from raftcache.gateway.access.roles import Role
+from raftcache.gateway.api.prometheus import CONTENT_TYPE, exposition
+from raftcache.gateway.api.routes import Route
+from raftcache.gateway.http import responses
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.responses import HttpError
+from raftcache.status import Status
 
 ANSWER_SECONDS: Final = 1.0
 """How long the node may take to tell its status."""

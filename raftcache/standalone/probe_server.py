@@ -13,11 +13,12 @@ from typing import Final
 
 from aiohttp.web import BaseRequest, StreamResponse
 
-from ..gateway.api.routes import Router
-from ..gateway.http.bodies import BodyReader
-from ..gateway.http.listener import listen, split_address
-from ..gateway.http.server import ConnectionLimits, HttpServer
-from ..gateway.request_handler import Handler
+from raftcache.gateway.api.routes import Router
+from raftcache.gateway.http.bodies import BodyReader
+from raftcache.gateway.http.listener import listen, split_address
+from raftcache.gateway.http.server import ConnectionLimits, HttpServer
+from raftcache.gateway.request_handler import Handler
+
 from .probe_routes import ROUTES, NodeStatus, Probes
 
 LIMITS: Final = ConnectionLimits(connections=50, header_seconds=2.0, idle_seconds=2.0)

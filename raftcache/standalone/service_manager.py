@@ -7,8 +7,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from ..client import Client, RequestError
-from ..status import Status
+from raftcache.client import Client, RequestError
+from raftcache.status import Status
+
 from .probe_routes import reason_not_ready
 
 START_SECONDS: Final = 0.2

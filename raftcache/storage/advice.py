@@ -4,8 +4,8 @@ import os
 from contextlib import suppress
 from typing import Final
 
-from ..common.program import PROGRAM
-from ..errors import CorruptRecord, WrongDirectory
+from raftcache.common.program import PROGRAM
+from raftcache.errors import CorruptRecord, WrongDirectory
 
 STANDALONE: Final = "state"
 """The name of the directory of a node that `raftcache node` has started, in its folder."""

@@ -14,7 +14,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from ..store.snapshots.backup import BackupFilter
+from raftcache.store.snapshots.backup import BackupFilter
+
 from .files import OS_FILES
 from .snapshot_file import SYNC_BYTES, SnapshotBytes, SnapshotReader, explained, read_slices
 from .snapshot_format import (

@@ -13,10 +13,11 @@ from typing import Final
 
 import msgspec
 
-from ..common.program import PROGRAM
-from ..errors import DirectoryLocked, DiskFailed, StateLost, StorageError, WrongDirectory
-from ..raft.types import HardState
-from ..settings import DEFAULTS, Durability
+from raftcache.common.program import PROGRAM
+from raftcache.errors import DirectoryLocked, DiskFailed, StateLost, StorageError, WrongDirectory
+from raftcache.raft.types import HardState
+from raftcache.settings import DEFAULTS, Durability
+
 from .files import DISK_FULL, OS_FILES, Files, closed_on_error, join, read_file
 from .identity import IDENTITY_NAME, Identity, check_identity, read_identity, write_identity
 from .recovery import Recovered, Recovery

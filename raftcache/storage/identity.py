@@ -9,11 +9,12 @@ from typing import Final, Literal, TypeAlias
 
 import msgspec
 
-from ..checksum import crc32
-from ..errors import StorageError
-from ..raft.configuration import Configuration
-from ..raft.types import Index
-from ..settings import Durability
+from raftcache.checksum import crc32
+from raftcache.errors import StorageError
+from raftcache.raft.configuration import Configuration
+from raftcache.raft.types import Index
+from raftcache.settings import Durability
+
 from .advice import other_format
 from .files import Files, join, read_file, replace_file
 from .wal_format import NODE_ID_BYTES_MAX, damaged

@@ -11,9 +11,10 @@ from collections.abc import Callable
 
 import msgspec
 
-from ..common.program import PROGRAM
-from ..errors import StorageError
-from ..raft.types import Index
+from raftcache.common.program import PROGRAM
+from raftcache.errors import StorageError
+from raftcache.raft.types import Index
+
 from .directory import check_owner, lock_directory, lost_memory_state, usable
 from .files import OS_FILES, UNLIMITED_BYTES, Files, closed_on_error
 from .identity import Identity, read_identity, write_identity

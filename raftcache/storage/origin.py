@@ -11,8 +11,9 @@ from pathlib import Path
 from random import Random
 from typing import Final, NamedTuple
 
-from ..errors import StorageError
-from ..raft.types import Index
+from raftcache.errors import StorageError
+from raftcache.raft.types import Index
+
 from .advice import STANDALONE
 from .directory import usable
 from .files import OS_FILES, join

@@ -14,15 +14,16 @@ from typing import Final
 
 import msgspec
 
-from ..errors import StorageError
-from ..limits import SESSION_NUMBER_MAX
-from ..store.apply.unacknowledged_pops import requeue_all
-from ..store.machine import StateMachine
-from ..store.model.records import DELETE
-from ..store.snapshots.reader import Restorer
-from ..store.snapshots.writer import SESSIONS_VERSION, SnapshotRun
-from ..store.state.keyspace import Keyspace
-from ..store.state.watch_tokens import WATCH_TOKENS_VERSION, WatchTokens
+from raftcache.errors import StorageError
+from raftcache.limits import SESSION_NUMBER_MAX
+from raftcache.store.apply.unacknowledged_pops import requeue_all
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.records import DELETE
+from raftcache.store.snapshots.reader import Restorer
+from raftcache.store.snapshots.writer import SESSIONS_VERSION, SnapshotRun
+from raftcache.store.state.keyspace import Keyspace
+from raftcache.store.state.watch_tokens import WATCH_TOKENS_VERSION, WatchTokens
+
 from .snapshot_file import SnapshotReader, naming_damage
 from .snapshot_format import SnapshotTime
 

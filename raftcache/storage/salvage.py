@@ -14,9 +14,10 @@ from typing import NamedTuple
 
 import msgspec
 
-from ..errors import RaftCacheError
-from ..raft.configuration import Configuration, decode_configuration, majority, server_id_of
-from ..raft.types import Entry, EntryKind, Index, Term
+from raftcache.errors import RaftCacheError
+from raftcache.raft.configuration import Configuration, decode_configuration, majority, server_id_of
+from raftcache.raft.types import Entry, EntryKind, Index, Term
+
 from .advice import OtherFormat
 from .directory import check_owner, refuse_lost_state
 from .files import Files, join, read_file

@@ -8,8 +8,9 @@ import contextlib
 from dataclasses import dataclass, field
 from typing import Final
 
-from ..errors import CorruptRecord
-from ..raft.types import Index, Term
+from raftcache.errors import CorruptRecord
+from raftcache.raft.types import Index, Term
+
 from .files import Files, join
 from .snapshot_file import (
     NEXT_SNAPSHOT_NAME,

@@ -8,7 +8,8 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from typing import Final, Protocol
 
-from ..errors import StorageError
+from raftcache.errors import StorageError
+
 from .files import OS_FILES, Files
 from .snapshot_file import (
     SYNC_BYTES,

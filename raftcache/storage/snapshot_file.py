@@ -13,9 +13,10 @@ from typing import Final, Protocol
 
 import msgspec
 
-from ..errors import CorruptRecord, StorageError, WrongDirectory
-from ..raft.types import Index, Term
-from ..store.snapshots.format import CorruptSnapshot
+from raftcache.errors import CorruptRecord, StorageError, WrongDirectory
+from raftcache.raft.types import Index, Term
+from raftcache.store.snapshots.format import CorruptSnapshot
+
 from .files import Files, join
 from .snapshot_format import (
     CHUNK_HEADER_BYTES,

@@ -10,11 +10,12 @@ from typing import Final
 
 import msgspec
 
-from ..checksum import crc32
-from ..common.rdb_files import explain_rdb, is_rdb
-from ..errors import CorruptRecord
-from ..raft.configuration import Configuration
-from ..raft.types import Index, Term
+from raftcache.checksum import crc32
+from raftcache.common.rdb_files import explain_rdb, is_rdb
+from raftcache.errors import CorruptRecord
+from raftcache.raft.configuration import Configuration
+from raftcache.raft.types import Index, Term
+
 from .advice import other_format
 
 FORMAT: Final = 2

@@ -9,8 +9,9 @@ from typing import Final
 
 import msgspec
 
-from ..errors import MalformedFrames
-from ..raft.types import Index, Term
+from raftcache.errors import MalformedFrames
+from raftcache.raft.types import Index, Term
+
 from .files import Files
 from .snapshot_file import SnapshotOutput, SnapshotReader, StoredSnapshot, snapshot_name
 from .snapshot_format import bad_snapshot

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from ..raft.types import Entry, HardState, Index, Term
+from raftcache.raft.types import Entry, HardState, Index, Term
 
 
 class WalBatch(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -9,8 +9,9 @@ replace the entries of earlier ones.
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from ..errors import CorruptRecord
-from ..raft.types import Entry, Index, Term
+from raftcache.errors import CorruptRecord
+from raftcache.raft.types import Entry, Index, Term
+
 from .wal_format import (
     HEADER_BYTES,
     SECTOR_BYTES,

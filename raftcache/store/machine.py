@@ -13,9 +13,10 @@ from collections.abc import Callable, Mapping
 from itertools import takewhile
 from typing import Any, Final
 
-from ..common.progress import with_progress
-from ..errors import RaftCacheError
-from ..operations import PINNED_SUFFIX
+from raftcache.common.progress import with_progress
+from raftcache.errors import RaftCacheError
+from raftcache.operations import PINNED_SUFFIX
+
 from .apply import (
     elements,
     exactly_once,

@@ -18,12 +18,12 @@ from typing import NamedTuple
 
 import msgspec
 
-from ..common.names import name_of
-from ..errors import MalformedFrames
-from ..protocol.fault_rules import CLIENTS, FRAME_ITEMS, PROBE, FaultRule
-from ..protocol.join import JoinAnswer, decode_join_frame, is_join_frame
-from ..protocol.peer import PeerFrame, decode_peer_frame, encode_peer_frame
-from ..raft.types import ServerId
+from raftcache.common.names import name_of
+from raftcache.errors import MalformedFrames
+from raftcache.protocol.fault_rules import CLIENTS, FRAME_ITEMS, PROBE, FaultRule
+from raftcache.protocol.join import JoinAnswer, decode_join_frame, is_join_frame
+from raftcache.protocol.peer import PeerFrame, decode_peer_frame, encode_peer_frame
+from raftcache.raft.types import ServerId
 
 HELD_FRAMES_MAX = 20_000
 HELD_BYTES_MAX = 64 * 1024 * 1024

@@ -15,11 +15,11 @@ from itertools import cycle
 from statistics import median
 from typing import Final
 
+from benchmarks.options import add_selection, add_shared_options
+from benchmarks.peers.cluster import JOB_DATABASE, JOB_SETTINGS, running_cluster
+from benchmarks.peers.redis import Redis
 from orchestrator.verification.chaos.jobs.gateways import Gateways
 
-from ...options import add_selection, add_shared_options
-from ...peers.cluster import JOB_DATABASE, JOB_SETTINGS, running_cluster
-from ...peers.redis import Redis
 from .backlogs import fill
 from .workers import job_system, reach
 

@@ -24,11 +24,12 @@ from typing import Final, NamedTuple
 
 import redis
 
-from ...options import add_selection, add_shared_options, positive_int
-from ...peers.redis import Redis
-from ...peers.system import System
-from ...rounds import in_rounds, spread_of
-from ...versions import checked_out
+from benchmarks.options import add_selection, add_shared_options, positive_int
+from benchmarks.peers.redis import Redis
+from benchmarks.peers.system import System
+from benchmarks.rounds import in_rounds, spread_of
+from benchmarks.versions import checked_out
+
 from .backlogs import fill
 from .turns import JobGateway, Turn, Workers, backlog_for, url_of
 from .workers import job_system

@@ -5,11 +5,11 @@ from typing import Final, NamedTuple
 
 import psutil
 
+from benchmarks.peers.cluster import JOB_DATABASE
+from benchmarks.peers.system import Gateway, System, cpu_seconds
 from raftcache.client import Client
 from tests.system.jobs.systems import JobSystem
 
-from ...peers.cluster import JOB_DATABASE
-from ...peers.system import Gateway, System, cpu_seconds
 from .workers import WAIT_SECONDS_MAX, reach, send_jobs
 
 WARM_UP_SHARE: Final = 0.25

@@ -14,11 +14,11 @@ from itertools import chain
 from statistics import median
 from typing import Final
 
-from ...options import UsageError, add_shared_options
-from ...peers.redis import Redis
-from ...peers.redis_benchmark import send_commands
-from ...peers.system import Gateway, System
-from ...rounds import in_rounds, spread_of
+from benchmarks.options import UsageError, add_shared_options
+from benchmarks.peers.redis import Redis
+from benchmarks.peers.redis_benchmark import send_commands
+from benchmarks.peers.system import Gateway, System
+from benchmarks.rounds import in_rounds, spread_of
 
 CALLERS: Final = 50
 SMALL: Final = 100

@@ -16,11 +16,11 @@ from typing import Final
 
 import redis
 
-from ...options import UsageError, add_shared_options
-from ...peers.redis import Redis
-from ...peers.redis_benchmark import send_commands
-from ...peers.system import Gateway, System
-from ...rounds import in_rounds, spread_of
+from benchmarks.options import UsageError, add_shared_options
+from benchmarks.peers.redis import Redis
+from benchmarks.peers.redis_benchmark import send_commands
+from benchmarks.peers.system import Gateway, System
+from benchmarks.rounds import in_rounds, spread_of
 
 CALLERS: Final = 50
 ENTRIES_MIN: Final = 1_000

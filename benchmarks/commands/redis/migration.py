@@ -19,13 +19,12 @@ from pathlib import Path
 from statistics import median
 from typing import Final, NamedTuple
 
+from benchmarks.options import add_selection, add_shared_options
+from benchmarks.peers.cluster import JOB_DATABASE, redis_port, running_cluster
+from benchmarks.peers.redis import HOST, Redis
+from benchmarks.rounds import in_rounds, spread_of
 from orchestrator.hosting.config import FILE_NAME
 from raftcache.gateway.redis.resp.replies import encode
-
-from ...options import add_selection, add_shared_options
-from ...peers.cluster import JOB_DATABASE, redis_port, running_cluster
-from ...peers.redis import HOST, Redis
-from ...rounds import in_rounds, spread_of
 
 KINDS: Final = ("strings", "hashes")
 SETTINGS: Final = f"cache: {{max_bytes: 4GiB, never_evict: [{JOB_DATABASE}]}}\n"

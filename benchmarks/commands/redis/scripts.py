@@ -15,11 +15,11 @@ from dataclasses import dataclass, replace
 from statistics import median
 from typing import Final
 
-from ...options import add_shared_options
-from ...peers.redis_benchmark import send_commands
-from ...peers.system import Gateway, cpu_seconds
-from ...rounds import in_rounds, spread_of
-from ...versions import checked_out
+from benchmarks.options import add_shared_options
+from benchmarks.peers.redis_benchmark import send_commands
+from benchmarks.peers.system import Gateway, cpu_seconds
+from benchmarks.rounds import in_rounds, spread_of
+from benchmarks.versions import checked_out
 
 KEYS: Final = 10_000
 CALLS: Final = 50

@@ -13,13 +13,12 @@ import statistics
 import time
 from typing import Final
 
+from benchmarks.options import add_shared_options
+from benchmarks.peers.cluster import redis_port, running_cluster
+from benchmarks.peers.redis import Redis
+from benchmarks.peers.redis_benchmark import send_commands
+from benchmarks.rounds import in_rounds
 from raftcache.client import AsyncClient
-
-from ...options import add_shared_options
-from ...peers.cluster import redis_port, running_cluster
-from ...peers.redis import Redis
-from ...peers.redis_benchmark import send_commands
-from ...rounds import in_rounds
 
 KEYS: Final = 10_000
 VALUE: Final = bytes(100)

@@ -25,12 +25,12 @@ from contextlib import ExitStack
 from multiprocessing.connection import Connection
 from typing import Final
 
+from benchmarks.options import add_shared_options
+from benchmarks.peers.cluster import running_cluster
+from benchmarks.peers.events import EventCounter
 from orchestrator.hosting.cluster import Cluster
 from raftcache.client import AsyncClient, Client, Set
 
-from ...options import add_shared_options
-from ...peers.cluster import running_cluster
-from ...peers.events import EventCounter
 from .large_cluster import PAUSE_SECONDS, TIMEOUT_SECONDS, VALUE, Nodes, batches
 
 TASKS: Final = 256

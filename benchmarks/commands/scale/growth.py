@@ -23,14 +23,14 @@ from typing import Final
 import msgspec
 import zmq
 
+from benchmarks.options import add_selection, add_shared_options
+from benchmarks.peers.cluster import running_cluster
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.verification.bench.load_generator import Clock
 from orchestrator.verification.bench.loads import ID, Load, Request
 from orchestrator.verification.bench.measure import Speed, measure
 from raftcache.client import Client, Set
 
-from ...options import add_selection, add_shared_options
-from ...peers.cluster import running_cluster
 from .large_cluster import STRIDE, VALUE, WAIT_SECONDS_MAX, Nodes, take_snapshots
 
 BATCH: Final = 500

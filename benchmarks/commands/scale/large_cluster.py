@@ -6,10 +6,9 @@ from typing import Final, Literal
 
 import psutil
 
+from benchmarks.peers.system import cpu_seconds
 from orchestrator.admin.observe.probe import Prober
 from orchestrator.hosting.cluster import Cluster
-
-from ...peers.system import cpu_seconds
 
 BATCH: Final = 1_000
 STRIDE: Final = 7_919

@@ -20,12 +20,12 @@ import time
 from contextlib import closing
 from typing import Final, NamedTuple
 
+from benchmarks.options import add_selection, add_shared_options, positive_int
+from benchmarks.peers.cluster import JOB_DATABASE, redis_port, running_cluster
 from orchestrator.admin.observe.events import subscribe
 from orchestrator.hosting.cluster import Cluster
 from raftcache.client import Client, Set
 
-from ...options import add_selection, add_shared_options, positive_int
-from ...peers.cluster import JOB_DATABASE, redis_port, running_cluster
 from .large_cluster import TIMEOUT_SECONDS, VALUE, WAIT_SECONDS_MAX, batches, take_snapshots
 from .replay_loads import LOADS, Steps
 

@@ -10,7 +10,8 @@ from typing import Any, Final, TypeAlias
 
 import redis
 
-from ..jobs.workers import job_system, reach, send_jobs
+from benchmarks.commands.jobs.workers import job_system, reach, send_jobs
+
 from .large_cluster import BATCH, VALUE
 
 SET_KEYS: Final = 100_000

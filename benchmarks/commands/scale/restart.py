@@ -26,14 +26,14 @@ from typing import Final, get_args
 
 import psutil
 
+from benchmarks.options import add_shared_options
+from benchmarks.peers.cluster import running_cluster
 from orchestrator.admin.observe.events import subscribe
 from orchestrator.hosting.cluster import Cluster
 from raftcache.client import Client, Set
 from raftcache.errors import RequestError
 from raftcache.settings import Eviction
 
-from ...options import add_shared_options
-from ...peers.cluster import running_cluster
 from .large_cluster import PAUSE_SECONDS, TIMEOUT_SECONDS, VALUE, batches, take_snapshots
 
 RANDOM: Final = Random(0)  # noqa: S311 - the same times to live in each run

@@ -24,14 +24,14 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
+from benchmarks.options import positive_int
+from benchmarks.peers.cluster import running_cluster
+from benchmarks.peers.events import EventCounter
+from benchmarks.peers.redis import Redis
+from benchmarks.peers.system import ROOT
 from orchestrator.hosting.cluster import Cluster
 from raftcache.client import Client, Set
 
-from ...options import positive_int
-from ...peers.cluster import running_cluster
-from ...peers.events import EventCounter
-from ...peers.redis import Redis
-from ...peers.system import ROOT
 from .large_cluster import (
     BATCH,
     PAUSE_SECONDS,

@@ -29,13 +29,13 @@ from typing import Final, NamedTuple
 
 import redis
 
+from benchmarks.options import add_shared_options
+from benchmarks.peers.cluster import JOB_DATABASE
+from benchmarks.peers.redis import HOST
+from benchmarks.peers.system import ROOT
+from benchmarks.rounds import in_rounds
 from orchestrator.cli.command import to_seconds
 
-from ...options import add_shared_options
-from ...peers.cluster import JOB_DATABASE
-from ...peers.redis import HOST
-from ...peers.system import ROOT
-from ...rounds import in_rounds
 from .servers import Servers, systems_to_compare
 
 KILLED: Final = "killed"

@@ -5,9 +5,9 @@ from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from typing import NamedTuple, TypeAlias
 
-from ...peers.cluster import JOB_DATABASE, JOB_SETTINGS, redis_port, running_cluster
-from ...peers.redis import HOST
-from ...peers.sentinel import RedisWithSentinel
+from benchmarks.peers.cluster import JOB_DATABASE, JOB_SETTINGS, redis_port, running_cluster
+from benchmarks.peers.redis import HOST
+from benchmarks.peers.sentinel import RedisWithSentinel
 
 
 class Fault(NamedTuple):

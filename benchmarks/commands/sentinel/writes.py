@@ -23,11 +23,11 @@ from typing import Final
 
 import redis
 
+from benchmarks.options import add_shared_options
+from benchmarks.peers.sentinel import connect
+from benchmarks.rounds import in_rounds
 from orchestrator.cli.command import to_seconds
 
-from ...options import add_shared_options
-from ...peers.sentinel import connect
-from ...rounds import in_rounds
 from .servers import Servers, Start, redis_with_sentinel, systems_to_compare
 
 PAUSE_SECONDS: Final = 0.002

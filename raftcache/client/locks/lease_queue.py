@@ -21,17 +21,25 @@ from typing import Final
 
 import msgspec
 
-from ...errors import NO_ANSWER, Fenced, RaftCacheError, RequestError
-from ..requests.clock import left, now_ms, now_s
-from ..requests.durations import parse_delay
-from ..requests.records import Delete, Fence, Item, LockFence, Set
-from ..requests.response_times import RoundTrip
-from ..requests.sessions import BoundKey, Listener, Session, State
-from ..requests.specs import PROBE, RequestSpec, Results, count
-from ..requests.steps import REQUESTS, Changed, NeedSession, Pause, Steps, Within, first_change
-from ..requests.value_codecs import Seconds, Text, as_bytes
-from ..requests.wire_format import mod_rev_of, record_of
-from ..resources import NotCopyable
+from raftcache.client.requests.clock import left, now_ms, now_s
+from raftcache.client.requests.durations import parse_delay
+from raftcache.client.requests.records import Delete, Fence, Item, LockFence, Set
+from raftcache.client.requests.response_times import RoundTrip
+from raftcache.client.requests.sessions import BoundKey, Listener, Session, State
+from raftcache.client.requests.specs import PROBE, RequestSpec, Results, count
+from raftcache.client.requests.steps import (
+    REQUESTS,
+    Changed,
+    NeedSession,
+    Pause,
+    Steps,
+    Within,
+    first_change,
+)
+from raftcache.client.requests.value_codecs import Seconds, Text, as_bytes
+from raftcache.client.requests.wire_format import mod_rev_of, record_of
+from raftcache.client.resources import NotCopyable
+from raftcache.errors import NO_ANSWER, Fenced, RaftCacheError, RequestError
 
 WAITERS_MAX: Final = 10_000
 """How many clients can wait for one name: one page of keys."""

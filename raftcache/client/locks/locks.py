@@ -14,14 +14,20 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from ...errors import RequestError, Timeout
-from ..block_end import Block, after_aexit, at_end, entered, noticed_end
-from ..client_base import AsyncClientBase, BlockingClientBase, ClientBase, check_client
-from ..requests.durations import parse_acquire_timeout, parse_lock_timeout
-from ..requests.sessions import SessionListener, State
-from ..requests.steps import Steps
-from ..requests.value_codecs import Seconds, Text
-from ..resources import NotCopyable
+from raftcache.client.block_end import Block, after_aexit, at_end, entered, noticed_end
+from raftcache.client.client_base import (
+    AsyncClientBase,
+    BlockingClientBase,
+    ClientBase,
+    check_client,
+)
+from raftcache.client.requests.durations import parse_acquire_timeout, parse_lock_timeout
+from raftcache.client.requests.sessions import SessionListener, State
+from raftcache.client.requests.steps import Steps
+from raftcache.client.requests.value_codecs import Seconds, Text
+from raftcache.client.resources import NotCopyable
+from raftcache.errors import RequestError, Timeout
+
 from .lease_queue import LAST_REPLY_S, Contenders, Held, Limits, Queue
 
 C = TypeVar("C", bound=ClientBase[Any])

@@ -11,17 +11,18 @@ An asyncio client uses threads, too, because its event loop may be busy or repla
 from contextlib import closing, suppress
 from typing import Any, Final, cast
 
-from ...errors import RequestError
-from ..connections.blocking.background_transport import BackgroundTransport
-from ..connections.blocking.transport import CHECK_MS, Interrupted
-from ..connections.shared.connection import Connection
-from ..forks import process_lock
-from ..requests import wire_format
-from ..requests.clock import left, now_ms, now_s
-from ..requests.members import MEMBERS_ID
-from ..requests.routing import Kind, RoutedCall, Routing
-from ..requests.steps import Steps, Within, run_steps
-from ..watch import HOLD_MS, POLL_MS
+from raftcache.client.connections.blocking.background_transport import BackgroundTransport
+from raftcache.client.connections.blocking.transport import CHECK_MS, Interrupted
+from raftcache.client.connections.shared.connection import Connection
+from raftcache.client.forks import process_lock
+from raftcache.client.requests import wire_format
+from raftcache.client.requests.clock import left, now_ms, now_s
+from raftcache.client.requests.members import MEMBERS_ID
+from raftcache.client.requests.routing import Kind, RoutedCall, Routing
+from raftcache.client.requests.steps import Steps, Within, run_steps
+from raftcache.client.watch import HOLD_MS, POLL_MS
+from raftcache.errors import RequestError
+
 from . import reads
 from .memory import ROUND_S, Memory
 

@@ -11,21 +11,22 @@ from functools import wraps
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeVar, overload
 
-from ..blocking_client import Client
-from ..client_base import ClientBase, check_client
-from ..commands import AsyncWriteCommands, WriteCommands
-from ..forks import RenewedAfterFork, process_lock
-from ..requests.durations import parse_positive
-from ..requests.steps import Steps
-from ..requests.value_codecs import BYTES, Codec, Seconds, Text, V, as_bytes
-from ..requests.wire_format import Fields, decoded, value_of
-from ..resources import Closeable
+from raftcache.client.blocking_client import Client
+from raftcache.client.client_base import ClientBase, check_client
+from raftcache.client.commands import AsyncWriteCommands, WriteCommands
+from raftcache.client.forks import RenewedAfterFork, process_lock
+from raftcache.client.requests.durations import parse_positive
+from raftcache.client.requests.steps import Steps
+from raftcache.client.requests.value_codecs import BYTES, Codec, Seconds, Text, V, as_bytes
+from raftcache.client.requests.wire_format import Fields, decoded, value_of
+from raftcache.client.resources import Closeable
+
 from . import reads
 from .background import Background
 from .memory import Entry, Memory, NearCacheStats
 
 if TYPE_CHECKING:
-    from ..async_client import AsyncClient  # noqa: F401 - the base class names it in quotes
+    from raftcache.client.async_client import AsyncClient  # noqa: F401 - the base class names it in quotes
 
 C = TypeVar("C", bound=ClientBase[Any])
 D = TypeVar("D")

@@ -20,9 +20,9 @@ from typing import Concatenate, Final, ParamSpec, TypeVar
 
 import msgspec
 
-from ..forks import marker
-from ..requests.clock import since_boot_s
-from ..requests.wire_format import Fields
+from raftcache.client.forks import marker
+from raftcache.client.requests.clock import since_boot_s
+from raftcache.client.requests.wire_format import Fields
 
 P = ParamSpec("P")
 T = TypeVar("T")

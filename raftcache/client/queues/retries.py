@@ -7,7 +7,7 @@ store would do that without recording the attempts (``store.job_claims``).
 import random
 from typing import Final
 
-from ...limits import ATTEMPTS_MAX
+from raftcache.limits import ATTEMPTS_MAX
 
 RETRY_DELAY_S_MAX: Final = 3_600.0
 """The delay of a failed job doubles up to this."""

@@ -7,10 +7,18 @@ Cached functions are implemented here. Locks and queues have packages of their o
 clients return them.
 """
 
-from ..locks.lease_queue import Contenders, Held, LeaseLost
-from ..locks.locks import AsyncElection, AsyncLock, AsyncSemaphore, Election, Lock, Semaphore
-from ..queues.job_steps import QueueStats
-from ..queues.queues import AsyncJob, AsyncWorkQueue, FailedJob, Job, WorkQueue
+from raftcache.client.locks.lease_queue import Contenders, Held, LeaseLost
+from raftcache.client.locks.locks import (
+    AsyncElection,
+    AsyncLock,
+    AsyncSemaphore,
+    Election,
+    Lock,
+    Semaphore,
+)
+from raftcache.client.queues.job_steps import QueueStats
+from raftcache.client.queues.queues import AsyncJob, AsyncWorkQueue, FailedJob, Job, WorkQueue
+
 from .caching import async_cached, cached
 
 __all__ = [

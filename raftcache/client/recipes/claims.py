@@ -10,15 +10,15 @@ from typing import Final
 
 import msgspec
 
-from ...errors import RequestError
-from .. import exits
-from ..connections.blocking.transport import BlockingTransport
-from ..forks import generation
-from ..requests.clock import now_ms
-from ..requests.records import Delete
-from ..requests.routing import Kind, RoutedCall, Routing
-from ..requests.sessions import Session, State
-from ..requests.steps import REQUESTS
+from raftcache.client import exits
+from raftcache.client.connections.blocking.transport import BlockingTransport
+from raftcache.client.forks import generation
+from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.records import Delete
+from raftcache.client.requests.routing import Kind, RoutedCall, Routing
+from raftcache.client.requests.sessions import Session, State
+from raftcache.client.requests.steps import REQUESTS
+from raftcache.errors import RequestError
 
 DELETE_MS: Final = 1_000
 """The timeout of each request that deletes claims at exit."""

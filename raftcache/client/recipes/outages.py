@@ -8,16 +8,16 @@ import weakref
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from ...errors import RequestError
-from ..client_key import ClientKey
-from ..connections.blocking.background_transport import BackgroundTransport
-from ..connections.blocking.transport import Interrupted
-from ..forks import RenewedAfterFork, process_lock
-from ..requests import routing
-from ..requests.clock import now_ms
-from ..requests.sessions import Session
-from ..requests.specs import RequestSpec
-from ..requests.steps import NeedSession, Steps, Within
+from raftcache.client.client_key import ClientKey
+from raftcache.client.connections.blocking.background_transport import BackgroundTransport
+from raftcache.client.connections.blocking.transport import Interrupted
+from raftcache.client.forks import RenewedAfterFork, process_lock
+from raftcache.client.requests import routing
+from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.sessions import Session
+from raftcache.client.requests.specs import RequestSpec
+from raftcache.client.requests.steps import NeedSession, Steps, Within
+from raftcache.errors import RequestError
 
 ANSWER_MS: Final = 1_000
 """The shortest timeout of a probe."""

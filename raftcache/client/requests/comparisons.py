@@ -12,7 +12,8 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 from msgspec.structs import replace
 
-from ...errors import Conflict, RequestError, TooLarge
+from raftcache.errors import Conflict, RequestError, TooLarge
+
 from .records import Compare, Copy, Delete, Fence, Get, Operation, Outcome, Record, Set, TxnResult
 from .specs import OPERATIONS_MAX, RequestBuilder, operations_of
 from .steps import REQUESTS, Steps

@@ -7,7 +7,8 @@ value has one evident meaning. docs/guides/client-details.md has the rules for u
 import math
 from typing import Any, Final
 
-from ...limits import SESSION_TTL_MS_MAX, TTL_MS_MAX
+from raftcache.limits import SESSION_TTL_MS_MAX, TTL_MS_MAX
+
 from .value_codecs import Seconds, seconds_of
 
 TTL_S_MAX: Final = TTL_MS_MAX // 1_000

@@ -7,7 +7,8 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from ...limits import CLIENT_NAME_MAX
+from raftcache.limits import CLIENT_NAME_MAX
+
 from .listeners import WatchOutage
 from .response_times import RoundTrip
 

@@ -4,7 +4,8 @@ from typing import Any, TypeVar
 
 from msgspec.structs import asdict, replace
 
-from ...errors import Undecodable
+from raftcache.errors import Undecodable
+
 from .records import Item, Page, StrItem
 from .specs import RequestSpec
 from .steps import Steps

@@ -3,8 +3,9 @@
 import re
 from typing import Any, Final
 
-from ...common.job_keys import COUNTER, prefix_of_queue
-from ...operations import PINNED_SUFFIX
+from raftcache.common.job_keys import COUNTER, prefix_of_queue
+from raftcache.operations import PINNED_SUFFIX
+
 from .value_codecs import Codec
 
 _PATTERN: Final = re.compile(

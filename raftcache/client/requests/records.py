@@ -9,7 +9,8 @@ from typing import Any, ClassVar, Generic, Literal, TypeAlias
 
 import msgspec
 
-from ...errors import RequestError
+from raftcache.errors import RequestError
+
 from .durations import ttl_ms_of
 from .value_codecs import Codec, Seconds, Text, V, as_bytes, encoded, require_int
 

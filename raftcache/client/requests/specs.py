@@ -11,9 +11,10 @@ from typing import Any, Final, Generic, TypeAlias, TypeVar, get_args
 
 import msgspec
 
-from ...errors import TooLarge
-from ...limits import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT
-from ...operations import WRITE_OPS
+from raftcache.errors import TooLarge
+from raftcache.limits import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT
+from raftcache.operations import WRITE_OPS
+
 from . import wire_format as wire
 from .records import Compare, Fence, Operation, Outcome, Page, TxnResult, with_fence
 from .routing import ErrorReply, Kind, OkReply

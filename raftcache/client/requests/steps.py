@@ -12,7 +12,8 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
-from ...errors import Compacted, OutcomeUnknown, Undecodable
+from raftcache.errors import Compacted, OutcomeUnknown, Undecodable
+
 from .specs import RequestBuilder, RequestSpec
 from .value_codecs import BYTES
 

@@ -5,7 +5,8 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Final, TypeAlias
 
-from ...operations import REDIS_ENTRIES_MAX, WaitingCount
+from raftcache.operations import REDIS_ENTRIES_MAX, WaitingCount
+
 from .libraries import LIBRARIES, Library, any_of
 
 IsInUse: TypeAlias = Callable[[Library], bool]

@@ -14,7 +14,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final, Self
 
-from ..settings import SettingsError, Tls
+from raftcache.gateway.settings import SettingsError, Tls
+
 from .tls_protocol import READ_BYTES, TlsProtocol
 
 _log = logging.getLogger("raftcache.gateway")

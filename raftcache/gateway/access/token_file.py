@@ -10,7 +10,8 @@ import secrets
 from pathlib import Path
 from typing import Final
 
-from ..settings import SettingsError
+from raftcache.gateway.settings import SettingsError
+
 from .roles import Role
 
 TOKEN_BYTES: Final = 16

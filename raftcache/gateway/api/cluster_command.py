@@ -9,8 +9,8 @@ from typing import Any
 
 import msgspec
 
-from ...common.program import PROGRAM
-from ..http.responses import HttpError
+from raftcache.common.program import PROGRAM
+from raftcache.gateway.http.responses import HttpError
 
 SECONDS_MAX = 120.0
 """How long a response waits for a command that reports no progress. The command continues."""

@@ -4,11 +4,12 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from ...client import AsyncClient, RequestError
-from ...metrics import CommandCounts
-from ..access.guard import Guard
-from ..http.event_streams import EventStreams
-from ..settings import NodeAddress, Settings
+from raftcache.client import AsyncClient, RequestError
+from raftcache.gateway.access.guard import Guard
+from raftcache.gateway.http.event_streams import EventStreams
+from raftcache.gateway.settings import NodeAddress, Settings
+from raftcache.metrics import CommandCounts
+
 from .cluster_command import ClusterCommand
 
 

@@ -7,13 +7,14 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
-from ...client import Fence, Fenced, Item, Operation, Outcome, RequestError
-from ...limits import INT64_MAX
-from ...settings import DEFAULTS
-from ..http.call import RouteCall
-from ..http.json_text import Text, text_of
-from ..http.responses import HttpError, error_of, result_of
-from ..http.urls import checked_prefix, seconds_of
+from raftcache.client import Fence, Fenced, Item, Operation, Outcome, RequestError
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.json_text import Text, text_of
+from raftcache.gateway.http.responses import HttpError, error_of, result_of
+from raftcache.gateway.http.urls import checked_prefix, seconds_of
+from raftcache.limits import INT64_MAX
+from raftcache.settings import DEFAULTS
+
 from .context import Context
 from .fences import FenceQuery
 from .key_routes import TTL, key_of

@@ -9,8 +9,8 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta
 
-from ...client import Fence
-from ...limits import INT64_MAX, KEY_BYTES_MAX
+from raftcache.client import Fence
+from raftcache.limits import INT64_MAX, KEY_BYTES_MAX
 
 
 class FenceQuery(msgspec.Struct, frozen=True, kw_only=True):

@@ -3,10 +3,11 @@
 import asyncio
 from typing import Any, TypeVar
 
-from ...client.raw import Pause, ask_node, await_steps
-from ...errors import RequestError
-from ...monitoring.inspection.steps import ANSWER_SECONDS, Ask, Collection, Reply
-from ..http.responses import result_of
+from raftcache.client.raw import Pause, ask_node, await_steps
+from raftcache.errors import RequestError
+from raftcache.gateway.http.responses import result_of
+from raftcache.monitoring.inspection.steps import ANSWER_SECONDS, Ask, Collection, Reply
+
 from .context import Context
 
 T = TypeVar("T")

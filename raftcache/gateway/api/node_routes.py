@@ -11,8 +11,9 @@ from typing import Any
 
 import msgspec
 
-from ..http.call import RouteCall
-from ..http.responses import HttpError
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.responses import HttpError
+
 from .context import Context
 
 BODY_BYTES_MAX = 4 * 1024

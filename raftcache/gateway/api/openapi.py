@@ -8,11 +8,12 @@ from typing import Any, Final
 
 import msgspec
 
-from ...common.program import PROGRAM
-from ...limits import KEY_BYTES_MAX
-from ..access.roles import Role
-from ..http.call import RouteCall
-from ..http.responses import ErrorDocument, words_of
+from raftcache.common.program import PROGRAM
+from raftcache.gateway.access.roles import Role
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.responses import ErrorDocument, words_of
+from raftcache.limits import KEY_BYTES_MAX
+
 from .fences import FenceQuery
 from .routes import JSON, Content, Route
 

@@ -23,11 +23,11 @@ from typing import (
 import msgspec
 from msgspec import UNSET, Meta, UnsetType, structs
 
-from ... import operations as protocol
-from ...client import Client, Compare, Operation, Outcome, Record, RequestError
-from ...limits import INT64_MAX, INT64_MIN, TTL_MS_MAX
-from ...operations import OPERATIONS, OperationType
-from ..http.json_text import Binary, BinaryKey, Key, Text, bytes_of, text_of
+from raftcache import operations as protocol
+from raftcache.client import Client, Compare, Operation, Outcome, Record, RequestError
+from raftcache.gateway.http.json_text import Binary, BinaryKey, Key, Text, bytes_of, text_of
+from raftcache.limits import INT64_MAX, INT64_MIN, TTL_MS_MAX
+from raftcache.operations import OPERATIONS, OperationType
 
 Number: TypeAlias = Annotated[int, Meta(ge=INT64_MIN, le=INT64_MAX)]
 Revision: TypeAlias = Annotated[int, Meta(ge=0, le=INT64_MAX)]

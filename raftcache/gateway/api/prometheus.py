@@ -23,13 +23,13 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
-from ...alarms import Alarm
-from ...common.inspect_replies import GroupInfo
-from ...metrics import BOUNDS_SECONDS, CommandCounts, Durations, counter_descriptions
-from ...monitoring.health.observations import Observation, alarms_of, state_of
-from ...monitoring.inspection.queue_table import has_runnable_jobs, printable_name
-from ...operations import WRITE_OPS
-from ...status import CollectionLength, Status
+from raftcache.alarms import Alarm
+from raftcache.common.inspect_replies import GroupInfo
+from raftcache.metrics import BOUNDS_SECONDS, CommandCounts, Durations, counter_descriptions
+from raftcache.monitoring.health.observations import Observation, alarms_of, state_of
+from raftcache.monitoring.inspection.queue_table import has_runnable_jobs, printable_name
+from raftcache.operations import WRITE_OPS
+from raftcache.status import CollectionLength, Status
 
 T = TypeVar("T")
 

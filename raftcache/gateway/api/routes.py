@@ -6,9 +6,9 @@ from typing import Any, Final
 
 import msgspec
 
-from ..access.roles import Role
-from ..http.call import RouteCall
-from ..http.responses import HttpError
+from raftcache.gateway.access.roles import Role
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.responses import HttpError
 
 OK: Final = HTTPStatus.OK
 JSON: Final = "application/json"

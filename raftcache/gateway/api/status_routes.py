@@ -10,15 +10,16 @@ from typing import Any
 import msgspec
 from aiohttp.web import Response
 
-from ...client import RequestError
-from ...common.build import running_build
-from ...common.names import natural_key
-from ...monitoring.inspection.topics import backlog, groups
-from ...status import Status
-from ..http import responses
-from ..http.call import RouteCall
-from ..http.responses import HttpError, error_of
-from ..settings import NodeAddress
+from raftcache.client import RequestError
+from raftcache.common.build import running_build
+from raftcache.common.names import natural_key
+from raftcache.gateway.http import responses
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.responses import HttpError, error_of
+from raftcache.gateway.settings import NodeAddress
+from raftcache.monitoring.inspection.topics import backlog, groups
+from raftcache.status import Status
+
 from . import prometheus
 from .context import Context
 from .inspection import collect

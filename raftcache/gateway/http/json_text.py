@@ -5,7 +5,7 @@ from typing import Annotated, Final, TypeAlias, TypeVar
 
 import msgspec
 
-from ...limits import KEY_BYTES_MAX
+from raftcache.limits import KEY_BYTES_MAX
 
 _BASE64: Final = {
     "pattern": "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)?$"

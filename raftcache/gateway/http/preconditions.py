@@ -12,7 +12,8 @@ from http import HTTPStatus
 
 import msgspec
 
-from ...limits import INT64_MAX
+from raftcache.limits import INT64_MAX
+
 from .responses import HttpError
 
 _ELEMENT = re.compile(r'[ \t,]*+(\*|(?:W/)?"[\x21\x23-\x7e\x80-\U0010ffff]*")[ \t]*+(?=,|\Z)')

@@ -11,7 +11,7 @@ from typing import TypeVar
 import msgspec
 from aiohttp.web import Response
 
-from ...client import DefiniteError, IndefiniteError, RequestError
+from raftcache.client import DefiniteError, IndefiniteError, RequestError
 
 T = TypeVar("T")
 

@@ -17,7 +17,8 @@ from urllib.parse import unquote_to_bytes
 
 import msgspec
 
-from ...limits import KEY_BYTES_MAX, TTL_MS_MAX
+from raftcache.limits import KEY_BYTES_MAX, TTL_MS_MAX
+
 from .responses import HttpError
 
 _UNITS_MS: Final = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000}

@@ -6,13 +6,14 @@ from typing import Final
 
 from aiohttp.web import StreamResponse
 
-from ...monitoring.inspection import topics
-from ...monitoring.inspection.steps import Collection, as_json
-from ..api.inspection import collect
-from ..http.call import RouteCall
-from ..http.event_streams import Events, StreamEvent
-from ..http.responses import HttpError
-from ..http.urls import checked_prefix
+from raftcache.gateway.api.inspection import collect
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.event_streams import Events, StreamEvent
+from raftcache.gateway.http.responses import HttpError
+from raftcache.gateway.http.urls import checked_prefix
+from raftcache.monitoring.inspection import topics
+from raftcache.monitoring.inspection.steps import Collection, as_json
+
 from .context import LiveContext
 
 PROGRESS_SECONDS: Final = 0.3

@@ -10,9 +10,10 @@ from typing import Final
 
 import msgspec
 
-from ...common.program import PROGRAM
-from ..http.call import RouteCall
-from ..http.responses import HttpError
+from raftcache.common.program import PROGRAM
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.responses import HttpError
+
 from .context import LiveContext
 
 BODY_BYTES_MAX: Final = 4 * 1024

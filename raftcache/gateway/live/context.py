@@ -2,10 +2,11 @@
 
 import asyncio
 
-from ...client import AsyncClient
-from ..access.guard import Guard
-from ..api.context import Context
-from ..settings import Settings
+from raftcache.client import AsyncClient
+from raftcache.gateway.access.guard import Guard
+from raftcache.gateway.api.context import Context
+from raftcache.gateway.settings import Settings
+
 from .events import LiveEvents
 from .incidents import Incidents
 from .last_hour import LastHour

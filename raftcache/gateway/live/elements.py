@@ -5,14 +5,14 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import Meta
 
-from ...client import raw
-from ...common.stream_entries import fields_of, id_text
-from ...store.collections.actions import Ranks, Slice
-from ..api.context import Context
-from ..http.call import RouteCall
-from ..http.json_text import Text, text_of
-from ..http.responses import result_of
-from ..http.urls import checked_key
+from raftcache.client import raw
+from raftcache.common.stream_entries import fields_of, id_text
+from raftcache.gateway.api.context import Context
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.json_text import Text, text_of
+from raftcache.gateway.http.responses import result_of
+from raftcache.gateway.http.urls import checked_key
+from raftcache.store.collections.actions import Ranks, Slice
 
 ROWS: Final = 50
 """The maximum number of elements per page."""

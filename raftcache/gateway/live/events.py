@@ -15,15 +15,16 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from ...client.raw import EventSubscription
-from ...common.build import running_build
-from ...common.program import PROGRAM
-from ...monitoring.health.tracker import SILENT_MS, HealthTracker
-from ...monitoring.narration.event_times import EventTimes, now_us
-from ...monitoring.narration.stream import Narrator, order_of, time_of
-from ...status import Status
-from ..api.context import Context
-from ..settings import NodeAddress, Settings
+from raftcache.client.raw import EventSubscription
+from raftcache.common.build import running_build
+from raftcache.common.program import PROGRAM
+from raftcache.gateway.api.context import Context
+from raftcache.gateway.settings import NodeAddress, Settings
+from raftcache.monitoring.health.tracker import SILENT_MS, HealthTracker
+from raftcache.monitoring.narration.event_times import EventTimes, now_us
+from raftcache.monitoring.narration.stream import Narrator, order_of, time_of
+from raftcache.status import Status
+
 from .incidents import Incidents
 from .logs import LogFollower, failure_of, log_paths
 from .processes import UNKNOWN, ProcessChange, ProcessState, ProcessWatch, process_state

@@ -10,12 +10,13 @@ import msgspec
 from aiohttp.web import StreamResponse
 from msgspec import Meta
 
-from ...monitoring.health.history import Line
-from ..api import watch_route
-from ..http.call import RouteCall
-from ..http.event_streams import Events, StreamEvent
-from ..http.responses import HttpError
-from ..http.urls import checked_prefix
+from raftcache.gateway.api import watch_route
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.event_streams import Events, StreamEvent
+from raftcache.gateway.http.responses import HttpError
+from raftcache.gateway.http.urls import checked_prefix
+from raftcache.monitoring.health.history import Line
+
 from .context import LiveContext
 
 CHANGES_MAX: Final = 1_000

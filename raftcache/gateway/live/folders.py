@@ -10,15 +10,15 @@ from typing import Annotated, Final, TypeAlias
 import msgspec
 from msgspec import Meta
 
-from ...client import Item, Page, raw
-from ...common.inspect_replies import folder_of
-from ...limits import KEY_BYTES_MAX
-from ..api.context import Context
-from ..api.fences import FenceQuery
-from ..http.call import RouteCall
-from ..http.json_text import Text, text_of
-from ..http.responses import result_of
-from ..http.urls import checked_key, checked_prefix
+from raftcache.client import Item, Page, raw
+from raftcache.common.inspect_replies import folder_of
+from raftcache.gateway.api.context import Context
+from raftcache.gateway.api.fences import FenceQuery
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.json_text import Text, text_of
+from raftcache.gateway.http.responses import result_of
+from raftcache.gateway.http.urls import checked_key, checked_prefix
+from raftcache.limits import KEY_BYTES_MAX
 
 ROWS: Final = 100
 """The most entries of a list."""

@@ -14,8 +14,8 @@ from typing import Final
 
 import msgspec
 
-from ...alarms import Alarm, code_of, memory_problem_of, sentence_of
-from ...common.incidents import (
+from raftcache.alarms import Alarm, code_of, memory_problem_of, sentence_of
+from raftcache.common.incidents import (
     SUPERVISOR,
     CrashParser,
     Incident,
@@ -23,12 +23,13 @@ from ...common.incidents import (
     parse_alarm,
     present_stamp,
 )
-from ...common.log_tail import WHOLE_FILE, LogTail, rotated_files
-from ...common.names import GATEWAY, in_order, join_names
-from ...monitoring.health.history import Line
-from ...monitoring.health.observations import Observation, alarms_of, state_of
-from ...status import Status
-from ..api.context import Context
+from raftcache.common.log_tail import WHOLE_FILE, LogTail, rotated_files
+from raftcache.common.names import GATEWAY, in_order, join_names
+from raftcache.gateway.api.context import Context
+from raftcache.monitoring.health.history import Line
+from raftcache.monitoring.health.observations import Observation, alarms_of, state_of
+from raftcache.status import Status
+
 from .logs import log_paths
 
 KEPT_MAX: Final = 100

@@ -7,14 +7,15 @@ from typing import Annotated, Any, Final, TypeAlias
 import msgspec
 from msgspec import Meta
 
-from ...client import raw
-from ...client.raw import JobStore
-from ...common.inspect_replies import queue_name
-from ..api.context import Context
-from ..api.fences import FenceQuery
-from ..http.call import RouteCall
-from ..http.responses import HttpError, result_of
-from ..http.urls import checked_prefix
+from raftcache.client import raw
+from raftcache.client.raw import JobStore
+from raftcache.common.inspect_replies import queue_name
+from raftcache.gateway.api.context import Context
+from raftcache.gateway.api.fences import FenceQuery
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.responses import HttpError, result_of
+from raftcache.gateway.http.urls import checked_prefix
+
 from .elements import Excerpt, excerpt_of
 
 ROWS: Final = 20

@@ -13,17 +13,18 @@ from typing import Any, Final
 
 import msgspec
 
-from ...monitoring.health.load import LoadMeter
-from ...monitoring.health.observations import (
+from raftcache.gateway.api.context import Context
+from raftcache.monitoring.health.load import LoadMeter
+from raftcache.monitoring.health.observations import (
     SILENT,
     UNREACHABLE,
     Observation,
     latest_leader,
     state_of,
 )
-from ...monitoring.health.verdict import assess
-from ...status import Status
-from ..api.context import Context
+from raftcache.monitoring.health.verdict import assess
+from raftcache.status import Status
+
 from .incidents import Incidents
 from .logs import failure_of
 from .processes import ProcessWatch

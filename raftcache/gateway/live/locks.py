@@ -10,16 +10,17 @@ from typing import Final
 
 import msgspec
 
-from ...client import Item
-from ...client.raw import ask_node
-from ...common.inspect_replies import LOCK_KEY, LOCK_KINDS, LockHolder, recipe_name
-from ...errors import RequestError
-from ...limits import RANGE_LIMIT_MAX
-from ...monitoring.inspection.steps import ANSWER_SECONDS
-from ..api.context import Context
-from ..http.call import RouteCall
-from ..http.json_text import Text, text_of
-from ..http.urls import checked_prefix
+from raftcache.client import Item
+from raftcache.client.raw import ask_node
+from raftcache.common.inspect_replies import LOCK_KEY, LOCK_KINDS, LockHolder, recipe_name
+from raftcache.errors import RequestError
+from raftcache.gateway.api.context import Context
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.json_text import Text, text_of
+from raftcache.gateway.http.urls import checked_prefix
+from raftcache.limits import RANGE_LIMIT_MAX
+from raftcache.monitoring.inspection.steps import ANSWER_SECONDS
+
 from .folders import PAGE_KEYS, PAGES, read_page
 
 _LABEL_BYTES: Final = 200

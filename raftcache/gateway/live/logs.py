@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from ...common.incidents import (
+from raftcache.common.incidents import (
     STAMP_LENGTH,
     SUPERVISOR,
     CrashParser,
@@ -12,10 +12,11 @@ from ...common.incidents import (
     keeps_crashing,
     monotonic_ms,
 )
-from ...common.log_tail import LogTail
-from ...common.names import GATEWAY
-from ...monitoring.health.observations import CRASHING, DAMAGED
-from ..settings import NodeAddress
+from raftcache.common.log_tail import LogTail
+from raftcache.common.names import GATEWAY
+from raftcache.gateway.settings import NodeAddress
+from raftcache.monitoring.health.observations import CRASHING, DAMAGED
+
 from .processes import ENDED
 
 PAST_BYTES = 16 * 1024

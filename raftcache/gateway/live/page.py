@@ -10,10 +10,10 @@ from typing import Final, NamedTuple
 
 from aiohttp.web import Response
 
-from ..http import responses
-from ..http.call import RouteCall
-from ..http.header_fields import elements
-from ..http.responses import HttpError
+from raftcache.gateway.http import responses
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.header_fields import elements
+from raftcache.gateway.http.responses import HttpError
 
 FOLDER: Final = Path(__file__).parent / "static"
 INDEX: Final = "index.html"

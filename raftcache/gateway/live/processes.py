@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from ...monitoring.narration.stream import time_of
+from raftcache.monitoring.narration.stream import time_of
 
 _STOPPED = frozenset("Tt")
 _ENDED = frozenset("ZXx")

@@ -10,14 +10,15 @@ import msgspec
 from aiohttp.web import Response
 from msgspec.structs import replace
 
-from ...common.names import in_order
-from ...monitoring.health.history import History, Line
-from ...monitoring.health.model import Health
-from ...monitoring.health.tracker import HealthTracker, timeline
-from ...monitoring.narration.stream import Narrator, order_of
-from ..http import responses
-from ..http.call import RouteCall
-from ..http.responses import HttpError
+from raftcache.common.names import in_order
+from raftcache.gateway.http import responses
+from raftcache.gateway.http.call import RouteCall
+from raftcache.gateway.http.responses import HttpError
+from raftcache.monitoring.health.history import History, Line
+from raftcache.monitoring.health.model import Health
+from raftcache.monitoring.health.tracker import HealthTracker, timeline
+from raftcache.monitoring.narration.stream import Narrator, order_of
+
 from .context import LiveContext
 
 BODY_BYTES_MAX: Final = 32 * 1024 * 1024

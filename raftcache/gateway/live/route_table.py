@@ -4,11 +4,12 @@ from functools import partial
 from http import HTTPStatus
 from typing import Final
 
-from ...common.program import PROGRAM
-from ...monitoring.inspection import topics
-from ..access.roles import Role
-from ..api.fences import FenceQuery
-from ..api.routes import EVENTS, OK, Content, Route
+from raftcache.common.program import PROGRAM
+from raftcache.gateway.access.roles import Role
+from raftcache.gateway.api.fences import FenceQuery
+from raftcache.gateway.api.routes import EVENTS, OK, Content, Route
+from raftcache.monitoring.inspection import topics
+
 from . import cache, commands, events_route, folders, jobs, locks, page, proof, recordings
 from .elements import Elements, ElementsQuery, elements
 from .folders import FolderDeleted, FolderList, FolderQuery, FolderSize, ListQuery, PartQuery

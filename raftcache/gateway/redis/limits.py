@@ -6,8 +6,8 @@ are not limits, and stand beside their code.
 
 from typing import Final
 
-from ...common.redis_databases import CHANNELS_PREFIX
-from ...limits import GROUP_OPS_MAX, KEY_BYTES_MAX
+from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.limits import GROUP_OPS_MAX, KEY_BYTES_MAX
 
 KIB: Final = 1024
 MIB: Final = 1024 * KIB

@@ -10,9 +10,10 @@ from collections.abc import Set as AbstractSet
 from itertools import chain, combinations
 from typing import Final, NamedTuple
 
-from ...alarms import Alarm, follower_with_lost_entries
-from ...common.names import in_order, join_names, natural_key
-from ...common.program import PROGRAM
+from raftcache.alarms import Alarm, follower_with_lost_entries
+from raftcache.common.names import in_order, join_names, natural_key
+from raftcache.common.program import PROGRAM
+
 from .links import Pair, cuts_of, is_cut, links_of, reachable_peers
 from .observations import (
     CRASHING,

@@ -9,8 +9,9 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from ...alarms import code_of, memory_problem_of, sentence_of
-from ...common.names import in_order, join_names
+from raftcache.alarms import code_of, memory_problem_of, sentence_of
+from raftcache.common.names import in_order, join_names
+
 from .links import Pair, cuts_of, describe_cuts, partition_of
 from .model import Health, Link, NodeHealth
 

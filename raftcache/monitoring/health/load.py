@@ -6,9 +6,10 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from msgspec.structs import asdict
 
-from ...metrics import BOUNDS_SECONDS
-from ...operations import BACKGROUND_OPS, OPERATIONS
-from ...status import JobCounts, Metrics, Status
+from raftcache.metrics import BOUNDS_SECONDS
+from raftcache.operations import BACKGROUND_OPS, OPERATIONS
+from raftcache.status import JobCounts, Metrics, Status
+
 from .model import Health
 
 _EXECUTED: Final = frozenset({"ok", "conflict"})

@@ -5,8 +5,9 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from ...status import Status
-from ..narration.stream import order_of, time_of
+from raftcache.monitoring.narration.stream import order_of, time_of
+from raftcache.status import Status
+
 from .history import History
 from .load import LoadMeter
 from .model import Health

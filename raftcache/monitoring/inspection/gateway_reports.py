@@ -7,7 +7,13 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from ...common.inspect_replies import REPORT_SECONDS, CommandTotals, GatewayReport, SlowRequest
+from raftcache.common.inspect_replies import (
+    REPORT_SECONDS,
+    CommandTotals,
+    GatewayReport,
+    SlowRequest,
+)
+
 from .steps import Reply
 
 _RUNNING_MS: Final = 3 * REPORT_SECONDS * 1_000

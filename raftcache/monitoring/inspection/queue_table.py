@@ -5,9 +5,9 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from ...common.inspect_replies import GroupInfo, JobQueue, QueueInfo
-from ...common.job_systems.queues import needs_workers
-from ...status import CollectionLength
+from raftcache.common.inspect_replies import GroupInfo, JobQueue, QueueInfo
+from raftcache.common.job_systems.queues import needs_workers
+from raftcache.status import CollectionLength
 
 STALLED_MS: Final = 10_000
 """A queue is a problem when its jobs have waited this long, and no worker has taken any."""

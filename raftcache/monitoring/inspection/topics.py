@@ -13,8 +13,8 @@ from typing import Final
 
 import msgspec
 
-from ...client.requests.steps import Pause
-from ...common.inspect_replies import (
+from raftcache.client.requests.steps import Pause
+from raftcache.common.inspect_replies import (
     LOCK_KEY,
     SLOW_MS,
     CommandTotals,
@@ -33,8 +33,9 @@ from ...common.inspect_replies import (
     queue_name,
     recipe_name,
 )
-from ...status import CollectionLength, Status
-from ..job_warnings import job_warnings
+from raftcache.monitoring.job_warnings import job_warnings
+from raftcache.status import CollectionLength, Status
+
 from .gateway_reports import command_totals, slow_commands
 from .queue_table import QueueRow, problems_in, rows_of
 from .steps import Ask, Collection, PageReader, Reply, ask_all, ask_statuses

@@ -4,7 +4,8 @@ import time
 from collections.abc import Hashable, Mapping
 from typing import Any, Final, TypeAlias
 
-from ...status import Status
+from raftcache.status import Status
+
 from .host_clocks import GATEWAY, HostClocks
 
 VOTES: Final = frozenset({"PreVote", "PreVoteResponse", "RequestVote", "RequestVoteResponse"})

@@ -3,7 +3,8 @@
 from collections.abc import Mapping
 from typing import Any
 
-from ...status import Status
+from raftcache.status import Status
+
 from .elections import Election, Elections, explain, summarize
 from .sentences import narrate
 

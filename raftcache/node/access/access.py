@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import zmq
 
-from ...common.key_files import (
+from raftcache.common.key_files import (
     TRUSTED_FILE,
     NodeKeys,
     Trusted,
@@ -16,11 +16,11 @@ from ...common.key_files import (
     read_node_keys,
     read_trusted,
 )
-from ...errors import KeyFileError
-from ...transport.curve import AuthenticatedSocket, Authenticator
-from ...transport.peer_sockets import PeerSockets
-from ...transport.rejected_connections import RejectedConnections
-from ...transport.socket_options import Socket
+from raftcache.errors import KeyFileError
+from raftcache.transport.curve import AuthenticatedSocket, Authenticator
+from raftcache.transport.peer_sockets import PeerSockets
+from raftcache.transport.rejected_connections import RejectedConnections
+from raftcache.transport.socket_options import Socket
 
 CHECK_S: Final = 0.2
 """How often the files are checked. A changed file has to take effect within a second."""

@@ -1,8 +1,8 @@
 """What the roles of clients allow."""
 
-from ...common.key_files import ClientRole
-from ...operations import OPERATIONS
-from ...protocol.requests import Request
+from raftcache.common.key_files import ClientRole
+from raftcache.operations import OPERATIONS
+from raftcache.protocol.requests import Request
 
 
 def refusal_of(request: Request, role: ClientRole | None) -> tuple[str, str] | None:

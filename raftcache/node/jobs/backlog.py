@@ -5,14 +5,20 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from ...common.inspect_replies import QueueInfo
-from ...common.job_keys import JOBS, job_key
-from ...common.job_systems.queues import POLLED_SUFFIXES, marker_of, needs_workers, queue_of_waiter
-from ...operations import REDIS_PREFIXES
-from ...status import CollectionLength
-from ...store.machine import StateMachine
-from ...store.model.records import Record
-from ...store.state.backlog import BACKLOG_TYPES, BacklogIndex
+from raftcache.common.inspect_replies import QueueInfo
+from raftcache.common.job_keys import JOBS, job_key
+from raftcache.common.job_systems.queues import (
+    POLLED_SUFFIXES,
+    marker_of,
+    needs_workers,
+    queue_of_waiter,
+)
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.status import CollectionLength
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.records import Record
+from raftcache.store.state.backlog import BACKLOG_TYPES, BacklogIndex
+
 from .evidence import Evidence
 from .waiting_workers import ConnectedCounts
 

@@ -11,17 +11,18 @@ from collections.abc import Container, Iterable, Iterator
 from itertools import islice
 from typing import Any, Final
 
-from ...common.job_systems.names import (
+from raftcache.common.job_systems.names import (
     CACHE_TYPES,
     MARKERS,
     JobNames,
     job_system_of,
     seems_to_be_cache,
 )
-from ...operations import REDIS_PREFIXES
-from ...status import UnprotectedJobs
-from ...store.model.records import Span, prefix_end
-from ...store.state.keyspace import Keyspace
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.status import UnprotectedJobs
+from raftcache.store.model.records import Span, prefix_end
+from raftcache.store.state.keyspace import Keyspace
+
 from .evidence import Evidence
 from .records import element_of, type_of
 

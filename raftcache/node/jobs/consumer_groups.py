@@ -4,17 +4,18 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Any, Final
 
-from ...common.inspect_replies import GroupInfo
-from ...operations import REDIS_PREFIXES
-from ...store.collections.consumer_groups.listings import group_rows
-from ...store.collections.consumer_groups.rows import GroupRow
-from ...store.collections.pages import items_of
-from ...store.collections.streams import unpack_id
-from ...store.collections.tree import page_at_rank
-from ...store.collections.values import Collection
-from ...store.machine import StateMachine
-from ...store.model.records import Record, Span
-from ...store.state.served_times import group_key, group_start_key
+from raftcache.common.inspect_replies import GroupInfo
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.store.collections.consumer_groups.listings import group_rows
+from raftcache.store.collections.consumer_groups.rows import GroupRow
+from raftcache.store.collections.pages import items_of
+from raftcache.store.collections.streams import unpack_id
+from raftcache.store.collections.tree import page_at_rank
+from raftcache.store.collections.values import Collection
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.records import Record, Span
+from raftcache.store.state.served_times import group_key, group_start_key
+
 from .waiting_workers import ConnectedCounts
 
 PAGE_GROUPS: Final = 200

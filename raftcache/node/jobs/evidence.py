@@ -5,12 +5,13 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from ...common.job_systems.in_use import libraries_with_generic_key, name_of
-from ...common.job_systems.libraries import KeyPattern, Library
-from ...common.job_systems.queues import IsInUse
-from ...operations import REDIS_PREFIXES
-from ...store.model.records import Span, prefix_end
-from ...store.state.keyspace import Keyspace
+from raftcache.common.job_systems.in_use import libraries_with_generic_key, name_of
+from raftcache.common.job_systems.libraries import KeyPattern, Library
+from raftcache.common.job_systems.queues import IsInUse
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.store.model.records import Span, prefix_end
+from raftcache.store.state.keyspace import Keyspace
+
 from .records import element_of, type_of
 
 _PREFIX_BYTES_MAX: Final = 100

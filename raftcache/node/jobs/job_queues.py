@@ -8,19 +8,20 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ...common.inspect_replies import JobQueue
-from ...common.job_systems.layouts import LibraryQueue, library_queue_of
-from ...common.job_systems.libraries import JobState, StateKey
-from ...common.job_systems.queues import is_bookkeeping, marker_of, priority_lists_of
-from ...operations import REDIS_PREFIXES
-from ...status import CollectionLength
-from ...store.collections.pages import items_of
-from ...store.collections.scores import score_in, score_prefix
-from ...store.collections.sorted_tree import existing_keys, rank_of
-from ...store.collections.tree import Node, page_at_rank
-from ...store.collections.values import Collection
-from ...store.model.records import Span, prefix_end
-from ...store.state.keyspace import Keyspace
+from raftcache.common.inspect_replies import JobQueue
+from raftcache.common.job_systems.layouts import LibraryQueue, library_queue_of
+from raftcache.common.job_systems.libraries import JobState, StateKey
+from raftcache.common.job_systems.queues import is_bookkeeping, marker_of, priority_lists_of
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.status import CollectionLength
+from raftcache.store.collections.pages import items_of
+from raftcache.store.collections.scores import score_in, score_prefix
+from raftcache.store.collections.sorted_tree import existing_keys, rank_of
+from raftcache.store.collections.tree import Node, page_at_rank
+from raftcache.store.collections.values import Collection
+from raftcache.store.model.records import Span, prefix_end
+from raftcache.store.state.keyspace import Keyspace
+
 from .backlog import BacklogReport
 from .records import element_of
 from .waiting_workers import ConnectedCounts

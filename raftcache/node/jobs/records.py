@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from ...store.collections.pages import items_of
-from ...store.collections.tree import page_at_rank
-from ...store.collections.values import Collection
-from ...store.model.records import Record
+from raftcache.store.collections.pages import items_of
+from raftcache.store.collections.tree import page_at_rank
+from raftcache.store.collections.values import Collection
+from raftcache.store.model.records import Record
 
 _ELEMENT_BYTES: Final = 2_048
 """How much of each end of an element is examined."""

@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final, NamedTuple, TypeAlias
 
-from ...common.job_systems.queues import REPORTED_BYTES_MAX, limit_report
-from ...operations import ConnectedCount, WaitingCount
+from raftcache.common.job_systems.queues import REPORTED_BYTES_MAX, limit_report
+from raftcache.operations import ConnectedCount, WaitingCount
 
 VALID_MS: Final = 5_000
 """After this time without a report, the workers of a gateway no longer count."""

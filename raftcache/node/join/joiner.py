@@ -7,18 +7,19 @@ the reason why it waits. It never creates a cluster.
 
 from random import Random
 
-from ...alarms import data_is_gone, sentence_of
-from ...common.names import in_order, name_of
-from ...protocol.join import JoinAnswer, JoinRequest, encode_join_frame, is_join_frame
-from ...raft.configuration import server_id_of
-from ...raft.types import ServerId
-from ..membership.peers import (
+from raftcache.alarms import data_is_gone, sentence_of
+from raftcache.common.names import in_order, name_of
+from raftcache.node.membership.peers import (
     CALLERS_MAX,
     lost_voters,
     read_join_frame,
     recent_callers,
 )
-from ..messages.outbox import Outgoing
+from raftcache.node.messages.outbox import Outgoing
+from raftcache.protocol.join import JoinAnswer, JoinRequest, encode_join_frame, is_join_frame
+from raftcache.raft.configuration import server_id_of
+from raftcache.raft.types import ServerId
+
 from .without_state import NodeWithoutState
 
 ASK_MS = 100

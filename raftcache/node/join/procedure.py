@@ -9,19 +9,25 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from ...common.parent_watch import ParentWatch
-from ...protocol.join import JoinAnswer
-from ...raft.configuration import server_id_of
-from ...storage.claim import take_claim
-from ...storage.directory import bootstrap
-from ...storage.origin import EMPTY, draw_cluster_id, read_source
-from ...storage.restore import RestoredSnapshot
-from ...storage.snapshot_export import read_export
-from ...storage.snapshot_file import SnapshotReader
-from ..interfaces import OpenedState
-from ..monitoring.events import EventBridge
-from ..settings_file import DiscoverySettings, Settings, node_info, tick_ms_of
-from ..startup import DataDirectory, identity_of, open_data_directory, start_incarnation
+from raftcache.common.parent_watch import ParentWatch
+from raftcache.node.interfaces import OpenedState
+from raftcache.node.monitoring.events import EventBridge
+from raftcache.node.settings_file import DiscoverySettings, Settings, node_info, tick_ms_of
+from raftcache.node.startup import (
+    DataDirectory,
+    identity_of,
+    open_data_directory,
+    start_incarnation,
+)
+from raftcache.protocol.join import JoinAnswer
+from raftcache.raft.configuration import server_id_of
+from raftcache.storage.claim import take_claim
+from raftcache.storage.directory import bootstrap
+from raftcache.storage.origin import EMPTY, draw_cluster_id, read_source
+from raftcache.storage.restore import RestoredSnapshot
+from raftcache.storage.snapshot_export import read_export
+from raftcache.storage.snapshot_file import SnapshotReader
+
 from .discovery import Discovery
 from .joiner import Joiner, draw_claim
 from .without_state import JoinTarget, NodeWithoutState

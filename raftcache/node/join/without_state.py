@@ -7,21 +7,21 @@ The loop drives such a node like a server. It answers data requests with ``no_le
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from ...protocol.refusals import Refused
-from ...protocol.replies import ReplyHeader, ping_fields
-from ...protocol.requests import decode_request, request_frame, split_envelope
-from ...raft.configuration import Configuration
-from ...raft.types import Index, ServerId
-from ...settings import shared_values
-from ...status import Joining, Sizes, Status
-from ..context import BaseNode
-from ..interfaces import Effects
-from ..messages.outbox import Outgoing
-from ..messages.pending import ClientOrigin, Pending
-from ..messages.replies import ReplySender
-from ..monitoring.alarm_log import AlarmLog
-from ..monitoring.histograms import NodeMetrics
-from ..scheduler import TIMERS, Task
+from raftcache.node.context import BaseNode
+from raftcache.node.interfaces import Effects
+from raftcache.node.messages.outbox import Outgoing
+from raftcache.node.messages.pending import ClientOrigin, Pending
+from raftcache.node.messages.replies import ReplySender
+from raftcache.node.monitoring.alarm_log import AlarmLog
+from raftcache.node.monitoring.histograms import NodeMetrics
+from raftcache.node.scheduler import TIMERS, Task
+from raftcache.protocol.refusals import Refused
+from raftcache.protocol.replies import ReplyHeader, ping_fields
+from raftcache.protocol.requests import decode_request, request_frame, split_envelope
+from raftcache.raft.configuration import Configuration
+from raftcache.raft.types import Index, ServerId
+from raftcache.settings import shared_values
+from raftcache.status import Joining, Sizes, Status
 
 
 class JoinTarget(NamedTuple):

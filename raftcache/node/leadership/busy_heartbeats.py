@@ -8,8 +8,8 @@ nothing sees half an entry.
 
 from collections.abc import Callable
 
-from ..context import NodeContext
-from ..messages.outbox import Outgoing
+from raftcache.node.context import NodeContext
+from raftcache.node.messages.outbox import Outgoing
 
 BUSY_MS_MAX = 10_000
 """A node whose turn takes longer is too slow to lead, even if it advances."""

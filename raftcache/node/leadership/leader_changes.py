@@ -1,10 +1,11 @@
 """Reacts when the leader, the role or the term of this node changes."""
 
-from ...raft.types import Role, ServerId
-from ..context import NodeContext
-from ..membership.changes import Membership
-from ..requests.router import RequestRouter
-from ..scheduler import TIMERS, Task
+from raftcache.node.context import NodeContext
+from raftcache.node.membership.changes import Membership
+from raftcache.node.requests.router import RequestRouter
+from raftcache.node.scheduler import TIMERS, Task
+from raftcache.raft.types import Role, ServerId
+
 from .readiness import ReadinessTracker
 
 

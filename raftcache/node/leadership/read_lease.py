@@ -8,12 +8,12 @@ from hashlib import blake2b
 from secrets import token_hex
 from typing import NamedTuple
 
-from ...common.names import name_of
-from ...raft import lease
-from ...raft.types import ServerId
-from ...settings import ReadLease
-from ...status import ReadLeaseUse
-from ..context import NodeContext
+from raftcache.common.names import name_of
+from raftcache.node.context import NodeContext
+from raftcache.raft import lease
+from raftcache.raft.types import ServerId
+from raftcache.settings import ReadLease
+from raftcache.status import ReadLeaseUse
 
 NO_CLOCK = 0
 """The clock ID of a node that has named no clock, and so is not known to honour read leases."""

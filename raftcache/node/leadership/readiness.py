@@ -1,7 +1,7 @@
 """Decides whether this node has caught up with its leader and is therefore ready."""
 
-from ...raft.types import Index, Role
-from ..context import NodeContext
+from raftcache.node.context import NodeContext
+from raftcache.raft.types import Index, Role
 
 
 class ReadinessTracker:

@@ -6,14 +6,14 @@ node accepts proposals again. In the second case nothing has changed, unless the
 campaign: that message may be lost or late, so the outcome is unknown.
 """
 
-from ...common.names import name_of
-from ...raft import transfer
-from ...raft.state import ProgressState
-from ...raft.types import ServerId, Term
-from ..context import NodeContext
-from ..messages.pending import Pending
-from ..messages.replies import UNKNOWN
-from ..scheduler import Task
+from raftcache.common.names import name_of
+from raftcache.node.context import NodeContext
+from raftcache.node.messages.pending import Pending
+from raftcache.node.messages.replies import UNKNOWN
+from raftcache.node.scheduler import Task
+from raftcache.raft import transfer
+from raftcache.raft.state import ProgressState
+from raftcache.raft.types import ServerId, Term
 
 LAG_ENTRIES_MAX = 1_000
 """A target that lacks more entries could not catch up within an election timeout."""

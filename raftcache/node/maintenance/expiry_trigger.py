@@ -4,11 +4,12 @@ The store expires what is due whenever it applies an entry with a time stamp. If
 one, the leader proposes an empty entry. Such entries also free the keys of a large flush.
 """
 
-from ...raft.configuration import has_quorum
-from ...raft.types import Index, Term
-from ...store.model.records import NEVER
-from ..context import NodeContext
-from ..scheduler import Task
+from raftcache.node.context import NodeContext
+from raftcache.node.scheduler import Task
+from raftcache.raft.configuration import has_quorum
+from raftcache.raft.types import Index, Term
+from raftcache.store.model.records import NEVER
+
 from .cluster_clock import ClusterTime
 
 STAMP_MS = 1_000

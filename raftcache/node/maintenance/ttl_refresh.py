@@ -12,12 +12,13 @@
 
 from typing import Final
 
-from ...protocol.peer import KeysRead
-from ...raft.types import Index, Term
-from ...store.model.commands import Touch
-from ...store.model.records import NEVER, Record
-from ..context import NodeContext
-from ..scheduler import Task
+from raftcache.node.context import NodeContext
+from raftcache.node.scheduler import Task
+from raftcache.protocol.peer import KeysRead
+from raftcache.raft.types import Index, Term
+from raftcache.store.model.commands import Touch
+from raftcache.store.model.records import NEVER, Record
+
 from .cluster_clock import ClusterTime
 
 WAITING_MAX: Final = 10_000

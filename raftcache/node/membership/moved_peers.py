@@ -7,7 +7,7 @@ precedence. Another address counts when nothing has come from that one for a whi
 
 from typing import NamedTuple
 
-from ...raft.types import ServerId
+from raftcache.raft.types import ServerId
 
 
 class _Arrival(NamedTuple):

@@ -20,10 +20,14 @@ from collections.abc import Iterable
 from operator import itemgetter
 from typing import NamedTuple
 
-from ...alarms import data_is_gone, removed
-from ...common.names import in_order
-from ...errors import MalformedFrames, WrongDirectory
-from ...protocol.join import (
+from raftcache.alarms import data_is_gone, removed
+from raftcache.common.names import in_order
+from raftcache.errors import MalformedFrames, WrongDirectory
+from raftcache.node.context import NodeContext
+from raftcache.node.messages.outbox import Outgoing
+from raftcache.node.requests.watches import Watches
+from raftcache.node.scheduler import Task
+from raftcache.protocol.join import (
     DiscoveryAnswer,
     DiscoveryRequest,
     JoinAnswer,
@@ -33,12 +37,9 @@ from ...protocol.join import (
     encode_join_frame,
     is_endpoint,
 )
-from ...raft.configuration import Configuration, Member, server_id_of
-from ...raft.types import Index, Role, ServerId
-from ..context import NodeContext
-from ..messages.outbox import Outgoing
-from ..requests.watches import Watches
-from ..scheduler import Task
+from raftcache.raft.configuration import Configuration, Member, server_id_of
+from raftcache.raft.types import Index, Role, ServerId
+
 from .moved_peers import MovedPeers
 
 FIRST_INCARNATION = 1

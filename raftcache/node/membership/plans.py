@@ -11,10 +11,10 @@ from typing import NamedTuple
 
 import msgspec
 
-from ...common.program import PROGRAM
-from ...protocol.join import JoinRequest, is_endpoint, is_node_name
-from ...raft.configuration import Configuration, Member, server_id_of
-from ...raft.types import ServerId
+from raftcache.common.program import PROGRAM
+from raftcache.protocol.join import JoinRequest, is_endpoint, is_node_name
+from raftcache.raft.configuration import Configuration, Member, server_id_of
+from raftcache.raft.types import ServerId
 
 _replace = msgspec.structs.replace
 

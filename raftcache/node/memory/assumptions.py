@@ -9,15 +9,15 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import cached_property
 from typing import Any
 
-from ...store.machine import StateMachine
-from ...store.model.commands import (
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     RESERVING,
     IdempotentCommand,
     ReservingStep,
     TransactionCommit,
     keys_of,
 )
-from ...store.model.records import Record
+from raftcache.store.model.records import Record
 
 
 def transaction_of(command: Any, steps: Collection[type] = RESERVING) -> int | None:

@@ -6,9 +6,9 @@ its own dry run, the retries would arrive faster than the leader can refuse them
 
 from typing import Any
 
-from ...store.apply.dry_run import Effect
-from ...store.machine import StateMachine
-from ...store.model.commands import IdempotentBatch, IdempotentCommand
+from raftcache.store.apply.dry_run import Effect
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import IdempotentBatch, IdempotentCommand
 
 
 class DryRuns:

@@ -11,9 +11,10 @@ from collections.abc import Iterable, Sequence
 from itertools import filterfalse
 from typing import Final
 
-from ...store.model.records import KeySummary
-from ...store.state.containers import OrderedKeys
-from ..context import NodeContext
+from raftcache.node.context import NodeContext
+from raftcache.store.model.records import KeySummary
+from raftcache.store.state.containers import OrderedKeys
+
 from .staged_keys import StagedKeys
 
 SCANNED_KEYS: Final = 1_000

@@ -17,9 +17,9 @@ from mmap import MAP_PRIVATE, mmap
 from sys import byteorder
 from typing import Final
 
-from ...checksum import crc32
-from ...common.progress import with_progress
-from ...store.model.records import KeySummary
+from raftcache.checksum import crc32
+from raftcache.common.progress import with_progress
+from raftcache.store.model.records import KeySummary
 
 EPOCHS: Final = 16
 """How many epochs pass while as many keys are used as the cache holds."""

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from ...store.model.records import KeySummary
+from raftcache.store.model.records import KeySummary
 
 GENERATION_KEYS: Final = 65_000
 """The last read is known for at least this many keys, and for about twice as many at most."""

@@ -8,13 +8,13 @@ reserve (``quota``), and a failed job may get back the state that it had before 
 from collections.abc import Iterator
 from typing import Any, Final
 
-from ...common.job_keys import DATA, JOBS, job_key, parse_key, parse_state
-from ...common.progress import with_progress
-from ...common.redis_databases import NOTIFICATION_FLAGS_KEY
-from ...store.apply.context import REWRITTEN_BYTES_MAX
-from ...store.collections.actions import DELIVERIES
-from ...store.machine import StateMachine
-from ...store.model.commands import (
+from raftcache.common.job_keys import DATA, JOBS, job_key, parse_key, parse_state
+from raftcache.common.progress import with_progress
+from raftcache.common.redis_databases import NOTIFICATION_FLAGS_KEY
+from raftcache.store.apply.context import REWRITTEN_BYTES_MAX
+from raftcache.store.collections.actions import DELIVERIES
+from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import (
     ON_COLLECTIONS,
     RESERVING,
     ClaimJob,
@@ -34,6 +34,7 @@ from ...store.model.commands import (
     contains,
     keys_of,
 )
+
 from .rewrites import Rewrites
 
 LOCK_VALUE_BYTES_MAX: Final = 1024

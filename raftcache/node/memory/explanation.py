@@ -6,11 +6,11 @@ An explanation is one sentence with the largest cause, and one sentence with the
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from ...alarms import CACHE_IS_FULL
-from ...common.sizes import format_size
-from ...operations import PINNED_SUFFIX
-from ...settings import JOB_SHARE_SETTING, Limits
-from ...store.state.keyspace import Keyspace
+from raftcache.alarms import CACHE_IS_FULL
+from raftcache.common.sizes import format_size
+from raftcache.operations import PINNED_SUFFIX
+from raftcache.settings import JOB_SHARE_SETTING, Limits
+from raftcache.store.state.keyspace import Keyspace
 
 _DRAIN_JOBS: Final = "Start more workers, remove finished jobs and results"
 

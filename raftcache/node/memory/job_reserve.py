@@ -9,12 +9,12 @@ from typing import Final
 
 import msgspec
 
-from ...common.redis_databases import RESERVES_PREFIX
-from ...operations import PINNED_SUFFIX, JobWrite
-from ...raft.types import Term
-from ...settings import MIB, LimitSettings
-from ...store.model.commands import Delete, Set
-from ..context import NodeContext
+from raftcache.common.redis_databases import RESERVES_PREFIX
+from raftcache.node.context import NodeContext
+from raftcache.operations import PINNED_SUFFIX, JobWrite
+from raftcache.raft.types import Term
+from raftcache.settings import MIB, LimitSettings
+from raftcache.store.model.commands import Delete, Set
 
 RESERVE_PERCENT: Final = 25
 """The size of the reserve, as a percentage of the limit that it extends."""

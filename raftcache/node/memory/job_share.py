@@ -2,9 +2,10 @@
 
 from typing import Any, Final
 
-from ...operations import JobWrite
-from ...store.model.commands import RESERVING
-from ..context import NodeContext
+from raftcache.node.context import NodeContext
+from raftcache.operations import JobWrite
+from raftcache.store.model.commands import RESERVING
+
 from .dry_runs import DryRuns
 from .exemptions import storing_parts
 from .explanation import explain_job_share

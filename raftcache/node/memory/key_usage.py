@@ -7,11 +7,12 @@ use again.
 from itertools import islice
 from typing import Final
 
-from ...protocol.peer import KeysRead
-from ...sizing import usage_table_bytes
-from ...store.model.records import KeySummary
-from ..context import NodeContext
-from ..scheduler import Task
+from raftcache.node.context import NodeContext
+from raftcache.node.scheduler import Task
+from raftcache.protocol.peer import KeysRead
+from raftcache.sizing import usage_table_bytes
+from raftcache.store.model.records import KeySummary
+
 from .evictable_keys import EvictableKeys
 from .eviction_lfu import LfuEstimate
 from .eviction_lru import LruEstimate

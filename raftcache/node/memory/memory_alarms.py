@@ -7,10 +7,11 @@ adds its recent refusals to its frames, so that the next leader continues with t
 from collections.abc import Callable
 from typing import Final
 
-from ...alarms import cache_almost_full, jobs_almost_full, over_quota, workers_wait
-from ...protocol.peer import PeerFrame, RefusedWrite
-from ...settings import JOB_SHARE_SETTING
-from ..context import NodeContext
+from raftcache.alarms import cache_almost_full, jobs_almost_full, over_quota, workers_wait
+from raftcache.node.context import NodeContext
+from raftcache.protocol.peer import PeerFrame, RefusedWrite
+from raftcache.settings import JOB_SHARE_SETTING
+
 from .evictor import EVICTING_VERSION, evictable_bytes
 from .explanation import explain_full_cache, explain_unevictable_data
 from .job_share import JobShare

@@ -15,15 +15,22 @@ from typing import Any, Final
 
 import msgspec
 
-from ...common.progress import with_progress
-from ...limits import INT64_MIN
-from ...store.collections.actions import ELEMENTS_MAX, AutoClaim, Put
-from ...store.collections.consumer_groups import costs
-from ...store.collections.execute import growth
-from ...store.collections.pages import PAGE_BYTES
-from ...store.collections.values import Collection
-from ...store.long_double import TEXT_BYTES_MAX, sum_bytes_max
-from ...store.model.commands import Append, CollectionMove, CollectionWrite, Copy, IncrFloat, Memory
+from raftcache.common.progress import with_progress
+from raftcache.limits import INT64_MIN
+from raftcache.store.collections.actions import ELEMENTS_MAX, AutoClaim, Put
+from raftcache.store.collections.consumer_groups import costs
+from raftcache.store.collections.execute import growth
+from raftcache.store.collections.pages import PAGE_BYTES
+from raftcache.store.collections.values import Collection
+from raftcache.store.long_double import TEXT_BYTES_MAX, sum_bytes_max
+from raftcache.store.model.commands import (
+    Append,
+    CollectionMove,
+    CollectionWrite,
+    Copy,
+    IncrFloat,
+    Memory,
+)
 
 SUM_WEIGHT: Final = 8
 """How often the result of ``incr_float`` counts: it is computed, and is also part of the reply."""

@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import filterfalse, islice
 from typing import Final
 
-from ...common.progress import report_progress
-from ...store.model.records import KeySummary
-from ...store.state.containers import OrderedKeys
-from ...store.state.open_transactions import OpenTransaction
+from raftcache.common.progress import report_progress
+from raftcache.store.model.records import KeySummary
+from raftcache.store.state.containers import OrderedKeys
+from raftcache.store.state.open_transactions import OpenTransaction
 
 EXAMINED_KEYS: Final = 1_000
 """How many keys are examined between two reports of progress."""

@@ -6,10 +6,10 @@ them and must not be able to end a node, so messages that no server ever sends a
 
 import msgspec
 
-from ...protocol.peer import SnapshotChunk
-from ...raft.configuration import decode_configuration
-from ...raft.messages import AppendEntries, Message, ReadIndex, ReadIndexResponse
-from ...raft.types import EntryKind
+from raftcache.protocol.peer import SnapshotChunk
+from raftcache.raft.configuration import decode_configuration
+from raftcache.raft.messages import AppendEntries, Message, ReadIndex, ReadIndexResponse
+from raftcache.raft.types import EntryKind
 
 TERM_MAX = 2**62
 """No cluster reaches this term. Beyond 64 bits it could be neither stored nor sent."""

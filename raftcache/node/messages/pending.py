@@ -9,9 +9,9 @@ from typing import TypeAlias
 
 import msgspec
 
-from ...protocol.requests import Request
-from ...raft.types import ServerId, Term
-from ...store.model.records import NEVER
+from raftcache.protocol.requests import Request
+from raftcache.raft.types import ServerId, Term
+from raftcache.store.model.records import NEVER
 
 TRANSFER_OP = "leader_transfer"
 """A leader that was forwarded this request may reply after it has stepped down: that is how a

@@ -7,10 +7,11 @@ here.
 from collections.abc import Callable
 from typing import Any
 
-from ...protocol.peer import Answer
-from ...protocol.refusals import Refused
-from ...protocol.replies import ReplyHeader, encode_error, encode_refused, encode_reply
-from ...store.model.results import (
+from raftcache.node.monitoring.histograms import FORWARDED, OK, NodeMetrics, Reply
+from raftcache.protocol.peer import Answer
+from raftcache.protocol.refusals import Refused
+from raftcache.protocol.replies import ReplyHeader, encode_error, encode_refused, encode_reply
+from raftcache.store.model.results import (
     BatchResult,
     Failure,
     Result,
@@ -18,7 +19,7 @@ from ...store.model.results import (
     ValuesResult,
     WatchResult,
 )
-from ..monitoring.histograms import FORWARDED, OK, NodeMetrics, Reply
+
 from .outbox import Outbox
 from .pending import ClientOrigin, Origin, Pending
 from .request_log import Answered, RequestLog

@@ -13,12 +13,12 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from ...common.inspect_replies import SLOW_MS, KeyCount, Sample, SlowRequest
-from ...common.job_keys import prefix_of_queue
-from ...common.progress import with_progress
-from ...operations import BACKGROUND_OPS, OPERATIONS
-from ...store.collections.execute import result_bytes, stored_items
-from ...store.model.commands import (
+from raftcache.common.inspect_replies import SLOW_MS, KeyCount, Sample, SlowRequest
+from raftcache.common.job_keys import prefix_of_queue
+from raftcache.common.progress import with_progress
+from raftcache.operations import BACKGROUND_OPS, OPERATIONS
+from raftcache.store.collections.execute import result_bytes, stored_items
+from raftcache.store.model.commands import (
     KEY_COMPARES,
     READS,
     Batch,
@@ -35,7 +35,8 @@ from ...store.model.commands import (
     ReverseRange,
     Txn,
 )
-from ...store.model.results import BatchResult, CollectionResult, GetResult, ValuesResult
+from raftcache.store.model.results import BatchResult, CollectionResult, GetResult, ValuesResult
+
 from .pending import ClientOrigin, Pending
 
 SLOW_OF_KIND: Final = 16

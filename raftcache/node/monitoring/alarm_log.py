@@ -4,8 +4,8 @@ import logging
 from collections.abc import Iterable
 from typing import Final
 
-from ...alarms import code_of
-from ...common.incidents import alarm_text
+from raftcache.alarms import code_of
+from raftcache.common.incidents import alarm_text
 
 ALARM_CHECK_MS: Final = 500
 """How often a node checks its alarms while nobody asks for its status."""

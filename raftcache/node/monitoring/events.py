@@ -12,8 +12,8 @@ import re
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
-from ...common.names import name_of
-from ...raft.types import Index, ServerId, Term, TraceEvent, format_event
+from raftcache.common.names import name_of
+from raftcache.raft.types import Index, ServerId, Term, TraceEvent, format_event
 
 EventSink: TypeAlias = Callable[[str, dict[str, Any]], None]
 """Takes the kind and the fields of an event."""

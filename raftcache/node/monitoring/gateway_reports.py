@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from ...limits import GATEWAYS_MAX
+from raftcache.limits import GATEWAYS_MAX
 
 KEPT_MS: Final = 60 * 60 * 1_000
 """A report outlasts its gateway, because it may explain a crash."""

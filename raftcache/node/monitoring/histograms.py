@@ -10,13 +10,13 @@ from copy import copy
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from ...common.inspect_replies import SLOW_MS
-from ...metrics import Histogram
-from ...operations import BACKGROUND_OPS, OPERATIONS
-from ...raft.messages import AppendEntries, AppendEntriesResponse, Message
-from ...raft.types import ServerId
-from ...status import Batched, Metrics, Resources
-from ...store.model.results import (
+from raftcache.common.inspect_replies import SLOW_MS
+from raftcache.metrics import Histogram
+from raftcache.operations import BACKGROUND_OPS, OPERATIONS
+from raftcache.raft.messages import AppendEntries, AppendEntriesResponse, Message
+from raftcache.raft.types import ServerId
+from raftcache.status import Batched, Metrics, Resources
+from raftcache.store.model.results import (
     CollectionStatResult,
     GetResult,
     MixedRangeResult,

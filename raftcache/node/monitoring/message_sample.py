@@ -3,8 +3,8 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from ...common.names import name_of
-from ...raft.messages import (
+from raftcache.common.names import name_of
+from raftcache.raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
     Message,

@@ -12,7 +12,8 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from ...store.model.commands import (
+from raftcache.node.messages.pending import Pending
+from raftcache.store.model.commands import (
     Batch,
     Fenced,
     Group,
@@ -21,7 +22,6 @@ from ...store.model.commands import (
     SetDeadline,
     Txn,
 )
-from ..messages.pending import Pending
 
 _FIELD: Final = b"unix_ms"
 

@@ -5,10 +5,10 @@ is overloaded: with clients whose timeout is shorter than the queue, most reques
 Decoding large ones again would leave no time for new requests.
 """
 
-from ...protocol.operations import any_write
-from ...protocol.requests import Request, decode_request
-from ...settings import Limits
-from ..retransmissions.writes import idempotency_key_of
+from raftcache.node.retransmissions.writes import idempotency_key_of
+from raftcache.protocol.operations import any_write
+from raftcache.protocol.requests import Request, decode_request
+from raftcache.settings import Limits
 
 LARGE_BYTES = 1024
 """Smaller requests are decoded almost as fast as they are found."""

@@ -9,10 +9,10 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from ...limits import READ_MS_MAX
-from ...store.model.commands import Group, Query
-from ...store.model.results import Failure, Result
-from ..context import NodeContext
+from raftcache.limits import READ_MS_MAX
+from raftcache.node.context import NodeContext
+from raftcache.store.model.commands import Group, Query
+from raftcache.store.model.results import Failure, Result
 
 SLOW_US: Final = 75_000
 """A read is slow if it takes this long, which is the minimum time before a client retries."""

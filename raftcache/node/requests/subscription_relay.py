@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Final, NamedTuple
 
-from ...limits import GATEWAYS_MAX
-from ...operations import UNSERVED_CHANNELS_MAX
-from ...store.model.records import NEVER
-from ..context import NodeContext
-from ..messages.pending import Pending
+from raftcache.limits import GATEWAYS_MAX
+from raftcache.node.context import NodeContext
+from raftcache.node.messages.pending import Pending
+from raftcache.operations import UNSERVED_CHANNELS_MAX
+from raftcache.store.model.records import NEVER
 
 SILENCE_MS: Final = 10_000
 """A gateway that has not polled for this long is forgotten."""

@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Final
 
-from ...common.redis_databases import CHANNELS_PREFIX
-from ...store.apply.watch_events import EventFeed
-from ...store.model.records import Change
-from ...store.model.results import Watch
-from ...store.state.history import change_size
-from ...store.state.open_transactions import WRITTEN_BYTES_MAX
+from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.store.apply.watch_events import EventFeed
+from raftcache.store.model.records import Change
+from raftcache.store.model.results import Watch
+from raftcache.store.state.history import change_size
+from raftcache.store.state.open_transactions import WRITTEN_BYTES_MAX
 
 HISTORIES_MAX: Final = 10_000
 """How many keys and prefixes have a history; those that were requested last."""

@@ -19,15 +19,15 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from ...limits import HOLD_MS_MAX
-from ...operations import REDIS_PREFIXES
-from ...raft.types import Index
-from ...store.apply.database_locks import writes_to
-from ...store.model.commands import CompareRange, Group, IdempotentCommand
-from ...store.model.records import prefix_end
-from ..context import NodeContext
-from ..messages.pending import Pending, take_expired
-from ..scheduler import Task
+from raftcache.limits import HOLD_MS_MAX
+from raftcache.node.context import NodeContext
+from raftcache.node.messages.pending import Pending, take_expired
+from raftcache.node.scheduler import Task
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.raft.types import Index
+from raftcache.store.apply.database_locks import writes_to
+from raftcache.store.model.commands import CompareRange, Group, IdempotentCommand
+from raftcache.store.model.records import prefix_end
 
 BARRIER_OP: Final = "redis_hold"
 BARRIERS_MAX: Final = 1_000

@@ -5,7 +5,7 @@ The node that forwards a request numbers it: the upper bits are random for each 
 enough to recognise a duplicate.
 """
 
-from ...raft.types import ServerId
+from raftcache.raft.types import ServerId
 
 COUNT_BITS = 32
 PROCESS_BITS = 31

@@ -7,11 +7,11 @@ during an overload: one that reaches the log is recognised by the state machine.
 from collections.abc import Hashable, Iterable, Iterator
 from typing import Any, Final
 
-from ...raft.types import Index, Term
-from ...store.model.commands import READS, Batch, IdempotentBatch, IdempotentCommand
-from ...store.model.records import NEVER
-from ...store.model.results import CollectionResult, Failure, ReplyNotKept
-from ..messages.pending import Pending, RequestGroup
+from raftcache.node.messages.pending import Pending, RequestGroup
+from raftcache.raft.types import Index, Term
+from raftcache.store.model.commands import READS, Batch, IdempotentBatch, IdempotentCommand
+from raftcache.store.model.records import NEVER
+from raftcache.store.model.results import CollectionResult, Failure, ReplyNotKept
 
 REMEMBERED_WRITES_MAX = 100_000
 """How many writes the remembered batches may have. If the last batches of all clients don't fit,

@@ -9,11 +9,12 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import NamedTuple
 
-from ...errors import CorruptRecord, RaftCacheError
-from ...raft.types import Index
-from ...sizing import Sizing
-from ...storage.snapshot_file import StoredSnapshot
-from ..context import NodeContext
+from raftcache.errors import CorruptRecord, RaftCacheError
+from raftcache.node.context import NodeContext
+from raftcache.raft.types import Index
+from raftcache.sizing import Sizing
+from raftcache.storage.snapshot_file import StoredSnapshot
+
 from .setup import SnapshotSetup
 
 RETRY_TICKS = 1_000

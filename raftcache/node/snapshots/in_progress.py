@@ -16,11 +16,12 @@ requests, and while so much is written that requests wait for other writes anywa
 
 from dataclasses import dataclass
 
-from ...errors import RaftCacheError
-from ...raft.types import Index
-from ...storage.snapshot_file import SnapshotWriter, StoredSnapshot
-from ...storage.snapshot_format import SnapshotMeta
-from ...store.snapshots.writer import SnapshotRun
+from raftcache.errors import RaftCacheError
+from raftcache.raft.types import Index
+from raftcache.storage.snapshot_file import SnapshotWriter, StoredSnapshot
+from raftcache.storage.snapshot_format import SnapshotMeta
+from raftcache.store.snapshots.writer import SnapshotRun
+
 from .disk_space import UnfinishedFile
 from .setup import SnapshotSizes
 

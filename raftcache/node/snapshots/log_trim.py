@@ -14,9 +14,9 @@ now, because allocating it again takes time, too.
 from collections.abc import Callable
 from itertools import islice
 
-from ...raft.core import Raft
-from ...raft.state import ProgressState
-from ...raft.types import Index
+from raftcache.raft.core import Raft
+from raftcache.raft.state import ProgressState
+from raftcache.raft.types import Index
 
 ENTRY_OVERHEAD_BYTES = 64
 CUT_BYTES = 2 * 1024 * 1024

@@ -12,14 +12,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from ...alarms import log_deleted
-from ...errors import CorruptRecord, RaftCacheError
-from ...raft.types import Index
-from ...storage.advice import how_to_begin_again, how_to_replace, with_absolute_paths
-from ...storage.files import file_size, join
-from ...storage.identity import IDENTITY_NAME
-from ...storage.snapshot_file import StoredSnapshot, explained
-from ..context import NodeContext
+from raftcache.alarms import log_deleted
+from raftcache.errors import CorruptRecord, RaftCacheError
+from raftcache.node.context import NodeContext
+from raftcache.raft.types import Index
+from raftcache.storage.advice import how_to_begin_again, how_to_replace, with_absolute_paths
+from raftcache.storage.files import file_size, join
+from raftcache.storage.identity import IDENTITY_NAME
+from raftcache.storage.snapshot_file import StoredSnapshot, explained
+
 from .setup import SnapshotSetup
 from .take import Snapshots
 

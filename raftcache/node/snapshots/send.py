@@ -8,16 +8,17 @@ follower has the snapshot. Errors are retried after a pause.
 from dataclasses import dataclass
 from functools import partial
 
-from ...common.names import name_of
-from ...errors import RaftCacheError
-from ...protocol.peer import PeerFrame, SnapshotAck, SnapshotChunk, encode_peer_frame
-from ...raft.messages import InstallSnapshot
-from ...raft.state import ProgressState
-from ...raft.types import Index, ServerId, Term
-from ...storage.snapshot_file import SnapshotReader, StoredSnapshot
-from ..context import NodeContext
-from ..messages.outbox import Outgoing
-from ..scheduler import Task
+from raftcache.common.names import name_of
+from raftcache.errors import RaftCacheError
+from raftcache.node.context import NodeContext
+from raftcache.node.messages.outbox import Outgoing
+from raftcache.node.scheduler import Task
+from raftcache.protocol.peer import PeerFrame, SnapshotAck, SnapshotChunk, encode_peer_frame
+from raftcache.raft.messages import InstallSnapshot
+from raftcache.raft.state import ProgressState
+from raftcache.raft.types import Index, ServerId, Term
+from raftcache.storage.snapshot_file import SnapshotReader, StoredSnapshot
+
 from .repair import FileRepair
 from .setup import SnapshotSetup
 from .take import LogRetention, Snapshots, position_of

@@ -5,9 +5,9 @@ from typing import Protocol, TypeVar
 
 import msgspec
 
-from ...errors import RaftCacheError
-from ...storage.snapshot_file import BLOCK_BYTES
-from ..interfaces import OpenedState
+from raftcache.errors import RaftCacheError
+from raftcache.node.interfaces import OpenedState
+from raftcache.storage.snapshot_file import BLOCK_BYTES
 
 _T = TypeVar("_T")
 

@@ -12,9 +12,10 @@ loading from that. So the rule holds on fast and slow hosts alike.
 from collections import deque
 from random import Random
 
-from ...raft.types import Index
-from ..context import NodeContext
-from ..scheduler import Task
+from raftcache.node.context import NodeContext
+from raftcache.node.scheduler import Task
+from raftcache.raft.types import Index
+
 from .setup import SnapshotSetup
 
 BEHIND_ENTRIES = 64

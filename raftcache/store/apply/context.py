@@ -13,9 +13,9 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from ...common.progress import with_progress
-from ..collections.values import Collection, replaced_bytes
-from ..model.records import (
+from raftcache.common.progress import with_progress
+from raftcache.store.collections.values import Collection, replaced_bytes
+from raftcache.store.model.records import (
     DELETE,
     LARGE_VALUE_BYTES,
     SET,
@@ -25,13 +25,13 @@ from ..model.records import (
     make_record,
     with_lifetime,
 )
-from ..model.results import Failure
-from ..state.containers import OrderedKeys
-from ..state.keyspace import Keyspace
-from ..state.open_transactions import ALL_PAGES
-from ..state.pinned_snapshots import PinnedSnapshots
-from ..state.recent_evictions import RecentEvictions
-from ..state.served_times import ServedTimes
+from raftcache.store.model.results import Failure
+from raftcache.store.state.containers import OrderedKeys
+from raftcache.store.state.keyspace import Keyspace
+from raftcache.store.state.open_transactions import ALL_PAGES
+from raftcache.store.state.pinned_snapshots import PinnedSnapshots
+from raftcache.store.state.recent_evictions import RecentEvictions
+from raftcache.store.state.served_times import ServedTimes
 
 ITEM_OVERHEAD_BYTES: Final = 64
 """The size of an item in a result, besides its key and value."""

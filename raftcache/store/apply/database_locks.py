@@ -9,9 +9,9 @@ simply retry the same request.
 from dataclasses import replace
 from typing import Any, Final
 
-from ...common.progress import with_progress
-from ...operations import REDIS_PREFIXES
-from ..model.commands import (
+from raftcache.common.progress import with_progress
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.store.model.commands import (
     KEY_COMPARES,
     READS,
     Batch,
@@ -24,9 +24,10 @@ from ..model.commands import (
     Mark,
     Touch,
 )
-from ..model.records import Span, prefix_end
-from ..model.results import Failure, Result
-from ..state.keyspace import Keyspace
+from raftcache.store.model.records import Span, prefix_end
+from raftcache.store.model.results import Failure, Result
+from raftcache.store.state.keyspace import Keyspace
+
 from .context import ExecutionContext, Handler
 from .exactly_once import execute_once
 from .unacknowledged_pops import origin_of

@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from ...common.progress import with_progress
-from ..model.commands import (
+from raftcache.common.progress import with_progress
+from raftcache.store.model.commands import (
     Batch,
     Group,
     IdempotentBatch,
@@ -17,9 +17,10 @@ from ..model.commands import (
     RejectedOperation,
     Txn,
 )
-from ..model.records import EPHEMERAL_INDEX_BYTES
-from ..model.results import Failure, TxnResult
-from ..state.keyspace import Keyspace
+from raftcache.store.model.records import EPHEMERAL_INDEX_BYTES
+from raftcache.store.model.results import Failure, TxnResult
+from raftcache.store.state.keyspace import Keyspace
+
 from . import elements, flushes, reads, transactions, writes
 from .context import ExecutionContext, Handler, StagedChanges, StoreLimits
 from .undoable_changes import UndoableChanges

@@ -11,8 +11,8 @@ from typing import Any, Final
 
 import msgspec
 
-from ...common.progress import with_progress
-from ..model.commands import (
+from raftcache.common.progress import with_progress
+from raftcache.store.model.commands import (
     ON_COLLECTIONS,
     Batch,
     CloseSession,
@@ -26,10 +26,18 @@ from ..model.commands import (
     command_digest,
     contains,
 )
-from ..model.records import DELETE, DIGEST_BYTES, EXPIRE
-from ..model.results import BatchResult, Failure, ReplyNotKept, Result, SessionResult, SingleResult
-from ..state.keyspace import Keyspace
-from ..state.reply_cache import decode_run, has_elements, other_operation
+from raftcache.store.model.records import DELETE, DIGEST_BYTES, EXPIRE
+from raftcache.store.model.results import (
+    BatchResult,
+    Failure,
+    ReplyNotKept,
+    Result,
+    SessionResult,
+    SingleResult,
+)
+from raftcache.store.state.keyspace import Keyspace
+from raftcache.store.state.reply_cache import decode_run, has_elements, other_operation
+
 from .context import ExecutionContext, Handler
 from .result_limits import RESULTS_FULL, RETRY_REPLY_BYTES_MAX, refuse_rest
 from .transactions import execute_batch

@@ -10,15 +10,16 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import filterfalse, islice
 from typing import Final
 
-from ...common.job_keys import COUNTER, parse_key
-from ...common.lock_keys import DELAY_FOLDER, is_delay_key
-from ...common.progress import report_progress, with_progress
-from ...operations import PINNED_SUFFIX
-from ..model.commands import Flush
-from ..model.records import Record, Span
-from ..model.results import DeleteRangeResult, Failure, SingleResult
-from ..state.flushed_keys import may_be_of_recipe
-from ..state.keyspace import Keyspace
+from raftcache.common.job_keys import COUNTER, parse_key
+from raftcache.common.lock_keys import DELAY_FOLDER, is_delay_key
+from raftcache.common.progress import report_progress, with_progress
+from raftcache.operations import PINNED_SUFFIX
+from raftcache.store.model.commands import Flush
+from raftcache.store.model.records import Record, Span
+from raftcache.store.model.results import DeleteRangeResult, Failure, SingleResult
+from raftcache.store.state.flushed_keys import may_be_of_recipe
+from raftcache.store.state.keyspace import Keyspace
+
 from .context import ExecutionContext, Handler
 from .transactions import DELETED_MAX
 from .unacknowledged_pops import drop_unacknowledged

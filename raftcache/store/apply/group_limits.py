@@ -9,9 +9,9 @@ operations exceeds a limit.
 from collections.abc import Sequence
 from typing import Any, Final
 
-from ...limits import RANGE_LIMIT_MAX
-from ..collections.actions import ELEMENTS_MAX, RemoveRange
-from ..model.commands import (
+from raftcache.limits import RANGE_LIMIT_MAX
+from raftcache.store.collections.actions import ELEMENTS_MAX, RemoveRange
+from raftcache.store.model.commands import (
     READS,
     CollectionPop,
     Flush,
@@ -20,8 +20,8 @@ from ..model.commands import (
     RejectedOperation,
     SetWithOptions,
 )
-from ..model.results import CollectionResult, Failure, RangeResult, SingleResult
-from ..state.keyspace import Keyspace
+from raftcache.store.model.results import CollectionResult, Failure, RangeResult, SingleResult
+from raftcache.store.state.keyspace import Keyspace
 
 ALL_OR_NOTHING_VERSION: Final = 8
 

@@ -8,13 +8,14 @@ against the state before the group.
 from collections.abc import Sequence
 from typing import Any, Final
 
-from ...common.progress import with_progress
-from ..collections.execute import execute, result_bytes
-from ..collections.outcome import RESULT_BYTES_MAX, RefusedActionError
-from ..collections.reads import ITEM_BYTES
-from ..collections.values import Collection
-from ..model.commands import CollectionRead
-from ..model.results import Failure
+from raftcache.common.progress import with_progress
+from raftcache.store.collections.execute import execute, result_bytes
+from raftcache.store.collections.outcome import RESULT_BYTES_MAX, RefusedActionError
+from raftcache.store.collections.reads import ITEM_BYTES
+from raftcache.store.collections.values import Collection
+from raftcache.store.model.commands import CollectionRead
+from raftcache.store.model.results import Failure
+
 from .context import ExecutionContext
 from .result_limits import refusal_bytes
 

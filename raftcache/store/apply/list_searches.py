@@ -7,12 +7,13 @@ full size that its list has before the group starts.
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from ...common.progress import with_progress
-from ..collections.actions import Find
-from ..collections.pages import PAGE_ITEMS_MAX
-from ..collections.work import SEARCHES
-from ..model.commands import CollectionRead, CollectionWrite, Group
-from ..model.results import CollectionResult, Failure, SingleResult
+from raftcache.common.progress import with_progress
+from raftcache.store.collections.actions import Find
+from raftcache.store.collections.pages import PAGE_ITEMS_MAX
+from raftcache.store.collections.work import SEARCHES
+from raftcache.store.model.commands import CollectionRead, CollectionWrite, Group
+from raftcache.store.model.results import CollectionResult, Failure, SingleResult
+
 from .context import ExecutionContext
 
 SEARCHED_BYTES_MAX: Final = 1024 * 1024 * 1024

@@ -11,10 +11,10 @@ from typing import Final
 
 import msgspec
 
-from ...common.progress import report_progress
-from ...common.redis_databases import CHANNELS_PREFIX
-from ..model.records import DELETE, MESSAGE_BATCH, SET, Change, Record, Value
-from ..state.keyspace import Keyspace
+from raftcache.common.progress import report_progress
+from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.store.model.records import DELETE, MESSAGE_BATCH, SET, Change, Record, Value
+from raftcache.store.state.keyspace import Keyspace
 
 BATCH_MESSAGES_MAX: Final = 100
 BATCH_BYTES_MAX: Final = 256 * 1024

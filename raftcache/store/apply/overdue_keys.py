@@ -7,11 +7,12 @@ deleted such a key would hide its expiry from the subscribers of keyspace notifi
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from ...common.progress import with_progress
-from ...operations import REDIS_PREFIXES
-from ..model.commands import CompareRange, TransactionChunk
-from ..model.records import EXPIRE
-from ..state.keyspace import NOTIFICATIONS_VERSION, Keyspace
+from raftcache.common.progress import with_progress
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.store.model.commands import CompareRange, TransactionChunk
+from raftcache.store.model.records import EXPIRE
+from raftcache.store.state.keyspace import NOTIFICATIONS_VERSION, Keyspace
+
 from .database_locks import named_keys
 
 

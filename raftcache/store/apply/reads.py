@@ -8,10 +8,17 @@ from collections.abc import Iterator, Mapping
 from operator import attrgetter
 from typing import Any, Final
 
-from ...common.progress import report_progress
-from ..model.commands import Get, GetMany, Range, RangeWithCollections, ReverseRange, Stat
-from ..model.records import Record, Span
-from ..model.results import (
+from raftcache.common.progress import report_progress
+from raftcache.store.model.commands import (
+    Get,
+    GetMany,
+    Range,
+    RangeWithCollections,
+    ReverseRange,
+    Stat,
+)
+from raftcache.store.model.records import Record, Span
+from raftcache.store.model.results import (
     CollectionItem,
     CollectionStatResult,
     Failure,
@@ -25,6 +32,7 @@ from ..model.results import (
     ValuesResult,
     wrong_type,
 )
+
 from .context import ITEM_OVERHEAD_BYTES, ExecutionContext, Handler
 
 _UNDO_BYTES: Final = 32  # the cost of undoing one change of the history, in bytes of the budget

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from itertools import groupby
 from typing import Any, Final
 
-from ...operations import PINNED_SUFFIX
-from ..model import commands
+from raftcache.operations import PINNED_SUFFIX
+from raftcache.store.model import commands
 
 REPEATS_MIN: Final = 3
 """Staging must save at least this many records to make up for its fixed cost."""

@@ -13,10 +13,11 @@ Unless noted otherwise, these limits are part of command version 7.
 
 from typing import Any, Final
 
-from ..collections.actions import DELIVERIES, DeleteConsumer, Preview
-from ..collections.outcome import RESULT_BYTES_MAX
-from ..model.commands import IdempotentCommand
-from ..model.results import Failure
+from raftcache.store.collections.actions import DELIVERIES, DeleteConsumer, Preview
+from raftcache.store.collections.outcome import RESULT_BYTES_MAX
+from raftcache.store.model.commands import IdempotentCommand
+from raftcache.store.model.results import Failure
+
 from .context import ExecutionContext
 
 SMALL_SUM_BYTES: Final = 64

@@ -3,15 +3,29 @@
 from collections.abc import Iterator
 from heapq import merge
 
-from ...common.progress import with_progress
-from ...common.redis_databases import CHANNELS_PREFIX
-from ...limits import TRANSACTION_KEYS_MAX
-from ...operations import HELD_PREFIX
-from ..collections.values import Collection
-from ..model.records import DELETE, EXPIRE, Record, Span, Value, make_record, with_lifetime
-from ..model.results import Failure
-from ..state.keyspace import Keyspace
-from ..state.open_transactions import ALL_PAGES, STAGED_REV, WRITTEN_BYTES_MAX, OpenTransaction
+from raftcache.common.progress import with_progress
+from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.limits import TRANSACTION_KEYS_MAX
+from raftcache.operations import HELD_PREFIX
+from raftcache.store.collections.values import Collection
+from raftcache.store.model.records import (
+    DELETE,
+    EXPIRE,
+    Record,
+    Span,
+    Value,
+    make_record,
+    with_lifetime,
+)
+from raftcache.store.model.results import Failure
+from raftcache.store.state.keyspace import Keyspace
+from raftcache.store.state.open_transactions import (
+    ALL_PAGES,
+    STAGED_REV,
+    WRITTEN_BYTES_MAX,
+    OpenTransaction,
+)
+
 from .context import StagedChanges
 
 

@@ -13,13 +13,21 @@ from typing import Final
 
 import msgspec
 
-from ...common.progress import report_progress, with_progress
-from ...operations import HELD_PREFIX
-from ..collections.actions import CollectionType, Push, PutScores, Ranks, Slice, WriteAction
-from ..collections.execute import execute
-from ..collections.values import Collection
-from ..model.records import Record, Span, prefix_end
-from ..state.keyspace import Keyspace
+from raftcache.common.progress import report_progress, with_progress
+from raftcache.operations import HELD_PREFIX
+from raftcache.store.collections.actions import (
+    CollectionType,
+    Push,
+    PutScores,
+    Ranks,
+    Slice,
+    WriteAction,
+)
+from raftcache.store.collections.execute import execute
+from raftcache.store.collections.values import Collection
+from raftcache.store.model.records import Record, Span, prefix_end
+from raftcache.store.state.keyspace import Keyspace
+
 from .context import StagedChanges
 
 _UNACKNOWLEDGED: Final = Span(HELD_PREFIX, prefix_end(HELD_PREFIX))

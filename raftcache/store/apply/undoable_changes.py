@@ -1,7 +1,8 @@
 """The staged changes of a dry run, which can discard a nested group that exceeds a limit."""
 
-from ..model.records import DELETE, Record, Value
-from ..state.keyspace import Keyspace
+from raftcache.store.model.records import DELETE, Record, Value
+from raftcache.store.state.keyspace import Keyspace
+
 from .context import StagedChanges
 
 

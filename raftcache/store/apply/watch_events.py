@@ -14,8 +14,8 @@ from heapq import nlargest
 from itertools import groupby
 from typing import Final
 
-from ...common.redis_databases import CHANNELS_PREFIX
-from ..model.records import (
+from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.store.model.records import (
     LARGE_VALUE_BYTES,
     MESSAGE_BATCH,
     Change,
@@ -24,8 +24,9 @@ from ..model.records import (
     prefix_end,
     summarized,
 )
-from ..model.results import Event, Failure, Watch, WatchResult
-from ..state.keyspace import Keyspace
+from raftcache.store.model.results import Event, Failure, Watch, WatchResult
+from raftcache.store.state.keyspace import Keyspace
+
 from .message_batches import changes_in_batch
 
 EVENTS_BYTES_MAX: Final = 1024 * 1024

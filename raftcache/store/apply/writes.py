@@ -7,11 +7,11 @@ time stamp of the log entry.
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from ...common.progress import report_progress
-from ...limits import INT64_MAX, INT64_MIN
-from ...operations import PINNED_SUFFIX
-from .. import long_double
-from ..model.commands import (
+from raftcache.common.progress import report_progress
+from raftcache.limits import INT64_MAX, INT64_MIN
+from raftcache.operations import PINNED_SUFFIX
+from raftcache.store import long_double
+from raftcache.store.model.commands import (
     AnyEvict,
     Append,
     Copy,
@@ -30,8 +30,16 @@ from ..model.commands import (
     SetWithOptions,
     Touch,
 )
-from ..model.records import COPIED_BYTES_MAX, DELETE, EVICT, EXPIRE, UNIX_TIME, Record, Value
-from ..model.results import (
+from raftcache.store.model.records import (
+    COPIED_BYTES_MAX,
+    DELETE,
+    EVICT,
+    EXPIRE,
+    UNIX_TIME,
+    Record,
+    Value,
+)
+from raftcache.store.model.results import (
     AppendResult,
     CopyResult,
     DeadlineResult,
@@ -44,8 +52,9 @@ from ..model.results import (
     SingleResult,
     wrong_type,
 )
-from ..state.keyspace import NOTIFICATIONS_VERSION
-from ..state.open_transactions import ALL_PAGES
+from raftcache.store.state.keyspace import NOTIFICATIONS_VERSION
+from raftcache.store.state.open_transactions import ALL_PAGES
+
 from .context import REWRITTEN_BYTES_MAX, ExecutionContext, Handler
 
 _INTEGERS: Final = range(INT64_MIN, INT64_MAX + 1)

@@ -12,7 +12,7 @@ from typing import Annotated, Final, Literal, TypeAlias, get_args
 
 import msgspec
 
-from ...limits import INT64_MAX
+from raftcache.limits import INT64_MAX
 
 CollectionType: TypeAlias = Literal["list", "hash", "set", "zset", "stream"]
 COLLECTION_TYPES: Final[tuple[CollectionType, ...]] = get_args(CollectionType)

@@ -3,8 +3,9 @@
 import re
 from typing import Final
 
-from ...limits import INT64_MAX, INT64_MIN
-from .. import long_double
+from raftcache.limits import INT64_MAX, INT64_MIN
+from raftcache.store import long_double
+
 from .actions import Increment, Put
 from .outcome import Outcome, Unmet
 from .sorted_tree import look_up, updated, value_of, with_value

@@ -5,7 +5,8 @@ from itertools import islice
 from sys import maxsize
 from typing import Final
 
-from ...common.progress import report_progress
+from raftcache.common.progress import report_progress
+
 from .actions import Find, Insert, Push, RemoveEqual, Replace, Trim
 from .outcome import Outcome
 from .pages import Gap, items_of, pages_filled_from_the_end, pages_with

@@ -11,8 +11,8 @@ from typing import ClassVar, Final, Literal, TypeAlias
 
 import msgspec
 
-from ...checksum import crc32
-from ...common.progress import report_progress
+from raftcache.checksum import crc32
+from raftcache.common.progress import report_progress
 
 Width: TypeAlias = Literal[1, 2]
 """The number of items for each element."""

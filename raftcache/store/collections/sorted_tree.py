@@ -4,7 +4,8 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, TypeAlias
 
-from ...common.progress import report_progress, with_progress
+from raftcache.common.progress import report_progress, with_progress
+
 from . import splices
 from .actions import Wanted
 from .pages import Gap, Page, items_of, pages_with

@@ -14,7 +14,8 @@ from typing import TypeAlias
 
 import msgspec
 
-from ...common.progress import report_progress, with_progress
+from raftcache.common.progress import report_progress, with_progress
+
 from .actions import Wanted
 from .pages import Gap, Page, Width, items_of, pages_with
 

@@ -10,7 +10,8 @@ from typing import Any, Final, cast
 
 import msgspec
 
-from ...checksum import crc32
+from raftcache.checksum import crc32
+
 from .actions import COLLECTION_TYPES, CollectionType
 from .outcome import Outcome, StreamOutcome
 from .pages import Page, Width

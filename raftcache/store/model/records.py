@@ -18,10 +18,11 @@ from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from ...checksum import crc32
-from ...sizing import DEADLINE_BYTES, RECORD_BYTES
-from ..collections.actions import CollectionType
-from ..collections.values import Collection
+from raftcache.checksum import crc32
+from raftcache.sizing import DEADLINE_BYTES, RECORD_BYTES
+from raftcache.store.collections.actions import CollectionType
+from raftcache.store.collections.values import Collection
+
 from .lanes import lanes_for, little_endian_numbers
 
 NEVER: Final = 2**63

@@ -10,9 +10,9 @@ from typing import TypeAlias
 
 import msgspec
 
-from ...operations import DatabaseEvent, Notification
-from ..collections.actions import CollectionType
-from ..collections.outcome import Outcome, StreamOutcome
+from raftcache.operations import DatabaseEvent, Notification
+from raftcache.store.collections.actions import CollectionType
+from raftcache.store.collections.outcome import Outcome, StreamOutcome
 
 
 class GetResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):

@@ -16,8 +16,8 @@ from typing import Any, Final, NoReturn, TypeAlias, assert_never
 import msgspec
 from msgspec.structs import replace
 
-from ...checksum import crc32
-from ..model.records import (
+from raftcache.checksum import crc32
+from raftcache.store.model.records import (
     DIGEST_BYTES,
     MASK,
     Span,
@@ -26,10 +26,11 @@ from ..model.records import (
     unpack_digests,
     version_digest,
 )
-from ..state.flushed_keys import FlushedKeys, LargeFlush
-from ..state.reply_cache import Session
-from ..state.sessions import Sessions
-from ..state.watch_tokens import WatchTokens
+from raftcache.store.state.flushed_keys import FlushedKeys, LargeFlush
+from raftcache.store.state.reply_cache import Session
+from raftcache.store.state.sessions import Sessions
+from raftcache.store.state.watch_tokens import WatchTokens
+
 from .format import (
     AnyChanges,
     AnyRecords,

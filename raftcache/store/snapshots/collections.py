@@ -17,12 +17,19 @@ from typing import Final
 
 import msgspec
 
-from ...common.progress import ITEMS_PER_REPORT, report_progress, with_progress
-from ..collections.actions import CollectionType
-from ..collections.pages import Page, page_from
-from ..collections.tree import Branch, leaf_at_rank
-from ..collections.values import TREE_COUNT, Collection, Removals, from_pages, pages_of, width_of
-from ..model.records import CollectionSummary, Value
+from raftcache.common.progress import ITEMS_PER_REPORT, report_progress, with_progress
+from raftcache.store.collections.actions import CollectionType
+from raftcache.store.collections.pages import Page, page_from
+from raftcache.store.collections.tree import Branch, leaf_at_rank
+from raftcache.store.collections.values import (
+    TREE_COUNT,
+    Collection,
+    Removals,
+    from_pages,
+    pages_of,
+    width_of,
+)
+from raftcache.store.model.records import CollectionSummary, Value
 
 BASE_KEYS_VERSION: Final = 9
 PAGE_OVERHEAD_BYTES: Final = 5

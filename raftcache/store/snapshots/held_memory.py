@@ -8,10 +8,10 @@ it is brought up to date when it is read, and a page that is rewritten often cou
 from dataclasses import dataclass
 from typing import Final
 
-from ..collections.values import Collection, replaced_bytes
-from ..model.records import COPIED_BYTES_MAX, Value
-from ..state.open_transactions import PRE_IMAGE_OVERHEAD_BYTES
-from ..state.table import RecordTable
+from raftcache.store.collections.values import Collection, replaced_bytes
+from raftcache.store.model.records import COPIED_BYTES_MAX, Value
+from raftcache.store.state.open_transactions import PRE_IMAGE_OVERHEAD_BYTES
+from raftcache.store.state.table import RecordTable
 
 RECOUNT_PERCENT: Final = 150
 """A value is compared with its pre-image again when its count has grown to this percentage."""

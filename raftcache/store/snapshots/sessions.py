@@ -15,10 +15,10 @@ from typing import NoReturn
 
 import msgspec
 
-from ...limits import SESSION_TTL_MS_MAX
-from ..model.records import DIGEST_BYTES
-from ..model.results import Result
-from ..state.reply_cache import (
+from raftcache.limits import SESSION_TTL_MS_MAX
+from raftcache.store.model.records import DIGEST_BYTES
+from raftcache.store.model.results import Result
+from raftcache.store.state.reply_cache import (
     CachedReply,
     CachedReplyRange,
     Session,
@@ -26,7 +26,8 @@ from ..state.reply_cache import (
     decode_run,
     has_elements,
 )
-from ..state.sessions import WINDOW, Sessions
+from raftcache.store.state.sessions import WINDOW, Sessions
+
 from .format import SessionRow, SessionRows
 
 ROW_BYTES = 56

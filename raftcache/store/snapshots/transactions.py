@@ -4,10 +4,11 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import NamedTuple
 
-from ...operations import REDIS_PREFIXES
-from ..collections.values import Collection
-from ..model.records import Record
-from ..state.open_transactions import OpenTransaction
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.store.collections.values import Collection
+from raftcache.store.model.records import Record
+from raftcache.store.state.open_transactions import OpenTransaction
+
 from .format import ABSENT, ReplacedPages, TransactionRow
 
 

@@ -9,9 +9,10 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from ...operations import REDIS_PREFIXES
-from ...status import CollectionLength, JobCollections
-from ..collections.values import Collection
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.status import CollectionLength, JobCollections
+from raftcache.store.collections.values import Collection
+
 from .containers import OrderedKeys
 
 BACKLOG_TYPES: Final = ("list", "zset")

@@ -20,8 +20,8 @@ from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 from sortedcontainers import SortedList
 
-from ...checksum import crc32
-from ..model.records import Span
+from raftcache.checksum import crc32
+from raftcache.store.model.records import Span
 
 _T = TypeVar("_T")
 

@@ -5,9 +5,9 @@ Freeing a gigabyte of pages at once takes more than a tenth of a second.
 
 from typing import Final
 
-from ...common.progress import report_progress
-from ..collections.tree import Branch, Node
-from ..collections.values import Collection
+from raftcache.common.progress import report_progress
+from raftcache.store.collections.tree import Branch, Node
+from raftcache.store.collections.values import Collection
 
 STEP_BYTES: Final = 1024 * 1024
 """A subtree of up to this size is freed in one step."""

@@ -17,7 +17,8 @@ from typing import Any, Final
 
 import msgspec
 
-from ..model.records import NEVER, Packed, header_of, with_entry
+from raftcache.store.model.records import NEVER, Packed, header_of, with_entry
+
 from .containers import ShardedDict
 
 RUN_ENTRIES: Final = 256

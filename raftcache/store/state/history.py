@@ -17,9 +17,18 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from ...common.progress import report_progress
-from ..collections.actions import COLLECTION_TYPES
-from ..model.records import SET, Change, Packed, Record, Span, Value, header_of, unpack
+from raftcache.common.progress import report_progress
+from raftcache.store.collections.actions import COLLECTION_TYPES
+from raftcache.store.model.records import (
+    SET,
+    Change,
+    Packed,
+    Record,
+    Span,
+    Value,
+    header_of,
+    unpack,
+)
 
 DROPPED_BYTES_MAX: Final = 1024 * 1024
 """The size of the dropped changes that a batch may keep in memory."""

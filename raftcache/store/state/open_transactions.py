@@ -18,12 +18,13 @@ from collections.abc import Callable, Iterable, Sized
 from dataclasses import dataclass, field
 from typing import Final
 
-from ...common.progress import report_progress
-from ...limits import TRANSACTION_IDLE_MS, TRANSACTION_MS_MAX
-from ...operations import REDIS_PREFIXES
-from ..collections.values import Collection
-from ..model.commands import ReservingStep
-from ..model.records import EVICT, EXPIRE, NEVER, SET, Record, Span, prefix_end
+from raftcache.common.progress import report_progress
+from raftcache.limits import TRANSACTION_IDLE_MS, TRANSACTION_MS_MAX
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.store.collections.values import Collection
+from raftcache.store.model.commands import ReservingStep
+from raftcache.store.model.records import EVICT, EXPIRE, NEVER, SET, Record, Span, prefix_end
+
 from .containers import OrderedKeys
 from .reply_cache import mixed
 

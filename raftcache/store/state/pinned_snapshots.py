@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from ..collections.values import Collection
+from raftcache.store.collections.values import Collection
 
 IDLE_MS: Final = 10_000
 """How long a snapshot stays pinned after a chunk was read."""

@@ -12,8 +12,9 @@ from typing import Final
 
 import msgspec
 
-from ...operations import REDIS_PREFIXES
-from ..model.records import RecordColumns, Span, prefix_end
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.store.model.records import RecordColumns, Span, prefix_end
+
 from .backlog import BacklogIndex
 
 DATABASE_PART: Final = slice(len(REDIS_PREFIXES[0]))

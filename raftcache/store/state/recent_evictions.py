@@ -3,7 +3,7 @@
 from collections import Counter
 from typing import Final
 
-from ...status import RECENT_MINUTES
+from raftcache.status import RECENT_MINUTES
 
 _INTERVAL_MS: Final = 5_000
 _INTERVALS: Final = RECENT_MINUTES * 60_000 // _INTERVAL_MS

@@ -11,14 +11,14 @@ from typing import Final
 
 import msgspec
 
-from ..model.records import (
+from raftcache.store.model.records import (
     DIGEST_BYTES,
     EPHEMERAL_INDEX_BYTES,
     EPHEMERAL_KEY_BYTES,
     MASK,
     unpack_digests,
 )
-from ..model.results import (
+from raftcache.store.model.results import (
     BatchResult,
     ChunkResult,
     CollectionResult,

@@ -9,8 +9,9 @@ for monitoring, and are excluded from snapshots and digests.
 from collections import OrderedDict, defaultdict
 from typing import Final
 
-from ...checksum import crc32
-from ...operations import REDIS_PREFIXES
+from raftcache.checksum import crc32
+from raftcache.operations import REDIS_PREFIXES
+
 from .protected_keys import DATABASE_PART
 
 KEYS_MAX: Final = 2_000

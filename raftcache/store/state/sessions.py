@@ -22,9 +22,10 @@ from typing import Final
 
 import msgspec
 
-from ...checksum import crc32
-from ..model.records import MASK, NEVER, unpack_digests
-from ..model.results import Failure, Result, SingleResult
+from raftcache.checksum import crc32
+from raftcache.store.model.records import MASK, NEVER, unpack_digests
+from raftcache.store.model.results import Failure, Result, SingleResult
+
 from .reply_cache import (
     MAY_HAVE_ELEMENTS,
     CachedReply,

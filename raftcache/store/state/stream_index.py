@@ -2,8 +2,9 @@
 
 from collections.abc import Iterable
 
-from ...operations import REDIS_PREFIXES
-from ..collections.values import Collection
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.store.collections.values import Collection
+
 from .containers import OrderedKeys
 
 

@@ -9,15 +9,16 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, TypeAlias
 
-from ...requests import wire_format
-from ...requests.clock import now_ms
-from ...requests.response_times import work_ms
-from ...requests.routing import Kind, OkReply
-from ...requests.sessions import AllocatedNumbers
-from ...requests.specs import RequestSpec
-from ...requests.wire_format import Fields
-from ..shared.session_manager import Numbered, SessionManager
-from ..shared.transport import DIRECT_WAIT_MS
+from raftcache.client.connections.shared.session_manager import Numbered, SessionManager
+from raftcache.client.connections.shared.transport import DIRECT_WAIT_MS
+from raftcache.client.requests import wire_format
+from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.response_times import work_ms
+from raftcache.client.requests.routing import Kind, OkReply
+from raftcache.client.requests.sessions import AllocatedNumbers
+from raftcache.client.requests.specs import RequestSpec
+from raftcache.client.requests.wire_format import Fields
+
 from .callbacks import Timer, when_done
 from .connection import Report
 from .transport import AsyncTransport, FirstRequest

@@ -10,13 +10,14 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from ...requests.clock import now_ms
-from ...requests.listeners import Notifications
-from ...requests.sessions import Listener, Session, State
-from ..shared.guard import RESTART_S, Guard
-from ..shared.session_manager import Cleanup, SessionManager
-from ..shared.session_renewal import renew
-from ..shared.transport import Transport
+from raftcache.client.connections.shared.guard import RESTART_S, Guard
+from raftcache.client.connections.shared.session_manager import Cleanup, SessionManager
+from raftcache.client.connections.shared.session_renewal import renew
+from raftcache.client.connections.shared.transport import Transport
+from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.listeners import Notifications
+from raftcache.client.requests.sessions import Listener, Session, State
+
 from .callbacks import when_done
 from .transport import AsyncTransport
 

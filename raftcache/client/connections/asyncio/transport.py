@@ -11,12 +11,13 @@ from collections.abc import Callable
 import msgspec
 import zmq
 
-from ....errors import OutcomeUnknown
-from ...requests import routing, wire_format
-from ...requests.clock import left_s, now_ms
-from ...requests.wire_format import Fields
-from ..shared.descriptors import reason_of
-from ..shared.zmq_context import ZmqContext
+from raftcache.client.connections.shared.descriptors import reason_of
+from raftcache.client.connections.shared.zmq_context import ZmqContext
+from raftcache.client.requests import routing, wire_format
+from raftcache.client.requests.clock import left_s, now_ms
+from raftcache.client.requests.wire_format import Fields
+from raftcache.errors import OutcomeUnknown
+
 from .connection import AsyncConnection, Report
 
 RETIRED_MAX = 8

@@ -5,8 +5,9 @@ from _socket import socketpair  # gevent replaces that of `socket`
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from ...client_key import ClientKey
-from ...requests.routing import Routing
+from raftcache.client.client_key import ClientKey
+from raftcache.client.requests.routing import Routing
+
 from .transport import BlockingTransport
 from .worker import Worker
 

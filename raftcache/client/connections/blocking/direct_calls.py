@@ -18,19 +18,20 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
 
-from ....errors import OutcomeUnknown, Timeout, Unreachable
-from ...requests import wire_format
-from ...requests.clock import now_ms
-from ...requests.members import MEMBERS_ID
-from ...requests.response_times import work_ms
-from ...requests.routing import Kind, Routing
-from ...requests.sessions import AllocatedNumbers
-from ...requests.specs import RequestSpec
-from ...requests.wire_format import Fields
-from ..shared.connection import Connection
-from ..shared.session_manager import Numbered, SessionManager
-from ..shared.threads import allocate_lock, get_ident
-from ..shared.transport import DIRECT_WAIT_MS, Work, run_blocking
+from raftcache.client.connections.shared.connection import Connection
+from raftcache.client.connections.shared.session_manager import Numbered, SessionManager
+from raftcache.client.connections.shared.threads import allocate_lock, get_ident
+from raftcache.client.connections.shared.transport import DIRECT_WAIT_MS, Work, run_blocking
+from raftcache.client.requests import wire_format
+from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.members import MEMBERS_ID
+from raftcache.client.requests.response_times import work_ms
+from raftcache.client.requests.routing import Kind, Routing
+from raftcache.client.requests.sessions import AllocatedNumbers
+from raftcache.client.requests.specs import RequestSpec
+from raftcache.client.requests.wire_format import Fields
+from raftcache.errors import OutcomeUnknown, Timeout, Unreachable
+
 from .transport import CLOSED_IN_FLIGHT, BlockingTransport, FirstRequest, Interrupted
 from .worker import Worker
 

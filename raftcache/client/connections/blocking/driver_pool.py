@@ -11,13 +11,14 @@ from functools import partial
 from threading import main_thread
 from typing import Any, Final, TypeVar
 
-from ...requests.clock import now_ms
-from ...requests.routing import Routing
-from ...requests.specs import RequestSpec
-from ...requests.wire_format import Fields
-from ..shared.session_manager import Cleanup, SessionManager
-from ..shared.threads import get_ident, new_poll, uses_gevent
-from ..shared.transport import Work, run_blocking
+from raftcache.client.connections.shared.session_manager import Cleanup, SessionManager
+from raftcache.client.connections.shared.threads import get_ident, new_poll, uses_gevent
+from raftcache.client.connections.shared.transport import Work, run_blocking
+from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.routing import Routing
+from raftcache.client.requests.specs import RequestSpec
+from raftcache.client.requests.wire_format import Fields
+
 from .direct_calls import Driver
 from .transport import Interrupted
 

@@ -9,16 +9,17 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from ....errors import RequestError
-from ...client_key import ClientKey
-from ...requests.listeners import Notifications, logger
-from ...requests.sessions import AllocatedNumbers, Listener, Session, State
-from ...requests.wire_format import Fields
-from ..shared.guard import RESTART_S, Guard
-from ..shared.session_manager import Numbered, SessionManager
-from ..shared.session_renewal import renew
-from ..shared.threads import allocate_lock, sleep, start
-from ..shared.transport import Transport, run_blocking
+from raftcache.client.client_key import ClientKey
+from raftcache.client.connections.shared.guard import RESTART_S, Guard
+from raftcache.client.connections.shared.session_manager import Numbered, SessionManager
+from raftcache.client.connections.shared.session_renewal import renew
+from raftcache.client.connections.shared.threads import allocate_lock, sleep, start
+from raftcache.client.connections.shared.transport import Transport, run_blocking
+from raftcache.client.requests.listeners import Notifications, logger
+from raftcache.client.requests.sessions import AllocatedNumbers, Listener, Session, State
+from raftcache.client.requests.wire_format import Fields
+from raftcache.errors import RequestError
+
 from .background_transport import BackgroundTransport
 from .transport import Interrupted
 

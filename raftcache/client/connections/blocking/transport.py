@@ -16,15 +16,15 @@ from collections.abc import Callable, Iterable
 import msgspec
 import zmq
 
-from ....errors import OutcomeUnknown
-from ...requests import routing, specs, wire_format
-from ...requests.clock import now_ms
-from ...requests.members import MEMBERS_ID
-from ...requests.wire_format import Fields
-from ..shared.connection import Connection
-from ..shared.descriptors import reason_of
-from ..shared.threads import sleep
-from ..shared.zmq_context import ZmqContext
+from raftcache.client.connections.shared.connection import Connection
+from raftcache.client.connections.shared.descriptors import reason_of
+from raftcache.client.connections.shared.threads import sleep
+from raftcache.client.connections.shared.zmq_context import ZmqContext
+from raftcache.client.requests import routing, specs, wire_format
+from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.members import MEMBERS_ID
+from raftcache.client.requests.wire_format import Fields
+from raftcache.errors import OutcomeUnknown
 
 CHECK_MS = 200
 """How often a waiting call checks whether it was cancelled. Smaller: more wakeups."""

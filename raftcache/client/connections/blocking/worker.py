@@ -15,10 +15,17 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from ....errors import Unreachable
-from ...requests.clock import left_s
-from ..shared.guard import RESTART_S, Guard
-from ..shared.threads import allocate_lock, get_ident, runs_signal_handlers, signal, start
+from raftcache.client.connections.shared.guard import RESTART_S, Guard
+from raftcache.client.connections.shared.threads import (
+    allocate_lock,
+    get_ident,
+    runs_signal_handlers,
+    signal,
+    start,
+)
+from raftcache.client.requests.clock import left_s
+from raftcache.errors import Unreachable
+
 from .transport import Interrupted
 
 T = TypeVar("T")

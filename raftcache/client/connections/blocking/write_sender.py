@@ -7,14 +7,15 @@ from typing import Final
 
 import msgspec
 
-from ....errors import NO_ANSWER, RequestError
-from ...requests.clock import now_ms
-from ...requests.routing import RoutedCall, Routing
-from ...requests.specs import PROBE
-from ...requests.wire_format import Fields, error_of
-from ..shared.connection import Connection
-from ..shared.session_manager import NO_CHANGE
-from ..shared.transport import run_blocking
+from raftcache.client.connections.shared.connection import Connection
+from raftcache.client.connections.shared.session_manager import NO_CHANGE
+from raftcache.client.connections.shared.transport import run_blocking
+from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.routing import RoutedCall, Routing
+from raftcache.client.requests.specs import PROBE
+from raftcache.client.requests.wire_format import Fields, error_of
+from raftcache.errors import NO_ANSWER, RequestError
+
 from .session import BlockingSessionManager
 from .transport import BlockingTransport
 

@@ -18,12 +18,13 @@ from typing import Any, Final
 import zmq
 from zmq.backend import zmq_poll
 
-from ....common.monitors import open_monitor
-from ....common.tcp_keepalive import limit_silence
-from ....limits import CLIENT_HANDSHAKE_MS
-from ...client_key import KEY_VARIABLE, ClientKey
-from ...forks import generation
-from ...requests.clock import now_ms
+from raftcache.client.client_key import KEY_VARIABLE, ClientKey
+from raftcache.client.forks import generation
+from raftcache.client.requests.clock import now_ms
+from raftcache.common.monitors import open_monitor
+from raftcache.common.tcp_keepalive import limit_silence
+from raftcache.limits import CLIENT_HANDSHAKE_MS
+
 from . import descriptors, wrong_ports
 from .connector import Connector
 from .threads import new_poll

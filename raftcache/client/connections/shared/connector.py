@@ -6,9 +6,10 @@ from typing import Any, Final
 
 import zmq
 
-from ....common.address_family import Resolver, needs_ipv6
-from ...forks import RenewedAfterFork
-from ...requests.clock import now_ms, now_s
+from raftcache.client.forks import RenewedAfterFork
+from raftcache.client.requests.clock import now_ms, now_s
+from raftcache.common.address_family import Resolver, needs_ipv6
+
 from .threads import original, start
 
 LOOKUP_MS: Final = 100

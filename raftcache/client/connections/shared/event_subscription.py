@@ -7,12 +7,13 @@ from typing import Any, Final
 import msgspec
 import zmq
 
-from ....common.key_files import ClientKeys, encrypt, read_client_keys
-from ....common.monitors import open_monitor
-from ....common.tcp_keepalive import limit_silence
-from ....errors import KeyFileError
-from ...forks import RenewedAfterFork
-from ...requests.clock import now_s
+from raftcache.client.forks import RenewedAfterFork
+from raftcache.client.requests.clock import now_s
+from raftcache.common.key_files import ClientKeys, encrypt, read_client_keys
+from raftcache.common.monitors import open_monitor
+from raftcache.common.tcp_keepalive import limit_silence
+from raftcache.errors import KeyFileError
+
 from .connection import MONITOR_EVENT
 from .connector import Connector
 from .zmq_context import ZmqContext

@@ -5,7 +5,7 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Final
 
-from ...requests.listeners import logger
+from raftcache.client.requests.listeners import logger
 
 RESTART_S: Final = 0.1
 """The delay before failed background work is retried."""

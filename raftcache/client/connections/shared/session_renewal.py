@@ -3,11 +3,12 @@
 from contextlib import suppress
 from typing import Final
 
-from ....errors import RequestError, SessionExpired, TooLarge
-from ...requests.clock import now_ms
-from ...requests.routing import Kind, RoutedCall
-from ...requests.sessions import BoundKey, Session
-from ...requests.specs import OPERATIONS_MAX
+from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.routing import Kind, RoutedCall
+from raftcache.client.requests.sessions import BoundKey, Session
+from raftcache.client.requests.specs import OPERATIONS_MAX
+from raftcache.errors import RequestError, SessionExpired, TooLarge
+
 from .transport import Transport
 
 _RENEW_AGAIN_S: Final = 0.05

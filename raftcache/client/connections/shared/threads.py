@@ -14,7 +14,8 @@ from functools import partial
 from importlib import import_module
 from typing import Any
 
-from ...requests.clock import now_s
+from raftcache.client.requests.clock import now_s
+
 from .guard import RESTART_S, Guard
 
 

@@ -8,8 +8,8 @@ and needs no event loop (:func:`run_blocking`).
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
-from ...requests.routing import RoutedCall, Routing
-from ...requests.wire_format import Fields
+from raftcache.client.requests.routing import RoutedCall, Routing
+from raftcache.client.requests.wire_format import Fields
 
 T = TypeVar("T")
 

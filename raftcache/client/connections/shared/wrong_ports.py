@@ -4,8 +4,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from ...requests.clock import now_ms
-from ...requests.specs import CLIENT_PORT_ADVICE
+from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.specs import CLIENT_PORT_ADVICE
+
 from .threads import original, start
 
 _VALID_MS: Final = 10_000

@@ -12,7 +12,8 @@ from typing import Any, Final
 
 import zmq
 
-from ...forks import generation, process_lock
+from raftcache.client.forks import generation, process_lock
+
 from . import descriptors
 
 

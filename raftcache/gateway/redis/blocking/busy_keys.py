@@ -8,7 +8,7 @@ import time
 from collections.abc import Hashable
 from typing import Final
 
-from ....client.raw import Fields
+from raftcache.client.raw import Fields
 
 FRESH_SECONDS: Final = 1.0
 """How long a remembered length stays valid by default."""

@@ -12,9 +12,9 @@ from itertools import islice, pairwise
 from os.path import commonprefix
 from typing import Final, NamedTuple
 
-from ....errors import Compacted, RequestError
-from ..cluster.backend import Backend
-from ..cluster.watches import Watch
+from raftcache.errors import Compacted, RequestError
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.watches import Watch
 
 WATCHES_MAX: Final = 32
 REVIEW_SECONDS: Final = 1.0

@@ -11,20 +11,21 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from ....client.raw import Fields
-from ....errors import RequestError, TooLarge
-from ....store.collections.actions import ELEMENTS_MAX, AutoClaim, Deliver, Preview
-from ..chunking.element_writes import small_pop_count
-from ..chunking.key_reads import read_in_parts
-from ..chunking.large_transactions import fits_one_request
-from ..cluster.backend import Backend
-from ..cluster.deadline import Deadline
-from ..commands.consumer_groups.plans import operation_on
-from ..commands.effects import flattened, takes_new_entries
-from ..commands.error_replies import reply_of
-from ..commands.plans import Plan, Results
-from ..links import Link
-from ..resp.replies import NULL_ARRAY, Reply
+from raftcache.client.raw import Fields
+from raftcache.errors import RequestError, TooLarge
+from raftcache.gateway.redis.chunking.element_writes import small_pop_count
+from raftcache.gateway.redis.chunking.key_reads import read_in_parts
+from raftcache.gateway.redis.chunking.large_transactions import fits_one_request
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.commands.consumer_groups.plans import operation_on
+from raftcache.gateway.redis.commands.effects import flattened, takes_new_entries
+from raftcache.gateway.redis.commands.error_replies import reply_of
+from raftcache.gateway.redis.commands.plans import Plan, Results
+from raftcache.gateway.redis.links import Link
+from raftcache.gateway.redis.resp.replies import NULL_ARRAY, Reply
+from raftcache.store.collections.actions import ELEMENTS_MAX, AutoClaim, Deliver, Preview
+
 from .busy_keys import BusyKeys
 from .smaller_deliveries import SmallerDeliveries, group_of, is_delivery
 

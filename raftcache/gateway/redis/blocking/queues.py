@@ -24,16 +24,17 @@ from typing import TypeAlias
 
 import msgspec
 
-from ....client.raw import Fields, error_of
-from ....errors import RequestError
-from ....operations import REDIS_PREFIXES, WaitingCount
-from ....store.collections.actions import Preview
-from ..chunking.key_reads import read_in_parts
-from ..cluster.backend import OPERATIONS_MAX, Backend
-from ..cluster.deadline import Deadline
-from ..cluster.watches import RETRY_SECONDS
-from ..commands.effects import SMALL_OPERATIONS
-from ..commands.waits import Blocking, BlockingDelivery, BlockingPop
+from raftcache.client.raw import Fields, error_of
+from raftcache.errors import RequestError
+from raftcache.gateway.redis.chunking.key_reads import read_in_parts
+from raftcache.gateway.redis.cluster.backend import OPERATIONS_MAX, Backend
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.cluster.watches import RETRY_SECONDS
+from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS
+from raftcache.gateway.redis.commands.waits import Blocking, BlockingDelivery, BlockingPop
+from raftcache.operations import REDIS_PREFIXES, WaitingCount
+from raftcache.store.collections.actions import Preview
+
 from .busy_keys import BusyKeys
 from .key_watches import KeyWatches
 

@@ -10,16 +10,17 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ....client.raw import Fields
-from ....errors import Overloaded, OverQuota, TooLarge
-from ....store.collections.actions import AutoClaim, Deliver
-from ..chunking import atomic
-from ..chunking.soft_limits import REDUCED_REPLY_BYTES, soft_limit_for
-from ..cluster.backend import Backend
-from ..cluster.deadline import Caller, Deadline
-from ..commands.effects import flattened, takes_new_entries
-from ..commands.error_replies import ReplySizeError
-from ..commands.plans import Results
+from raftcache.client.raw import Fields
+from raftcache.errors import Overloaded, OverQuota, TooLarge
+from raftcache.gateway.redis.chunking import atomic
+from raftcache.gateway.redis.chunking.soft_limits import REDUCED_REPLY_BYTES, soft_limit_for
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.deadline import Caller, Deadline
+from raftcache.gateway.redis.commands.effects import flattened, takes_new_entries
+from raftcache.gateway.redis.commands.error_replies import ReplySizeError
+from raftcache.gateway.redis.commands.plans import Results
+from raftcache.store.collections.actions import AutoClaim, Deliver
+
 from .busy_keys import BusyKeys
 
 COUNTS: Final = (1_000, 10)

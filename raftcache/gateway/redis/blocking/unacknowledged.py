@@ -11,11 +11,11 @@ import secrets
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from ....client.raw import Fields
-from ....errors import RequestError
-from ....operations import HELD_PREFIX
-from ..cluster.backend import Backend
-from ..cluster.database_locks import POLL_SECONDS, LockedError
+from raftcache.client.raw import Fields
+from raftcache.errors import RequestError
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.database_locks import POLL_SECONDS, LockedError
+from raftcache.operations import HELD_PREFIX
 
 COLLECT_SECONDS: Final = 0.005
 """How long requeues are collected, and how long acknowledgements wait for a commit to share."""

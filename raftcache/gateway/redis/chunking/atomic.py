@@ -3,13 +3,12 @@
 import contextlib
 from typing import Final
 
-from ....client.raw import Fields
-from ....errors import Forbidden, NoSpace, TooLarge, Unsupported
-from ....limits import TRANSACTION_KEYS_MAX
-from ..cluster.backend import Backend
-from ..cluster.deadline import Caller, Deadline
-from ..commands.databases import PREFIXES
-from ..commands.effects import (
+from raftcache.client.raw import Fields
+from raftcache.errors import Forbidden, NoSpace, TooLarge, Unsupported
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.deadline import Caller, Deadline
+from raftcache.gateway.redis.commands.databases import PREFIXES
+from raftcache.gateway.redis.commands.effects import (
     created_keys,
     databases_of,
     deleted_or_expiring_keys,
@@ -21,9 +20,11 @@ from ..commands.effects import (
     returns_string,
     stored_keys,
 )
-from ..commands.listing import key_count
-from ..commands.plans import Results
-from ..limits import ELEMENT_REPLY_BYTES_MAX
+from raftcache.gateway.redis.commands.listing import key_count
+from raftcache.gateway.redis.commands.plans import Results
+from raftcache.gateway.redis.limits import ELEMENT_REPLY_BYTES_MAX
+from raftcache.limits import TRANSACTION_KEYS_MAX
+
 from . import large_transactions
 from .large_operations import KEYS_PER_CHUNK, too_many_keys
 from .large_transactions import LargeTransaction, fits_one_request

@@ -14,9 +14,17 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from ....client.raw import Fields
-from ....errors import Compacted, Overloaded, TooLarge
-from ....store.collections.actions import (
+from raftcache.client.raw import Fields
+from raftcache.errors import Compacted, Overloaded, TooLarge
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.commands.collections.plans import seed
+from raftcache.gateway.redis.commands.effects import is_truncated
+from raftcache.gateway.redis.commands.error_replies import check_reply_size
+from raftcache.gateway.redis.commands.plans import Plan
+from raftcache.gateway.redis.limits import ELEMENT_OVERHEAD_BYTES, ELEMENT_REPLY_BYTES_MAX
+from raftcache.gateway.redis.resp.replies import Reply, unavailable
+from raftcache.store.collections.actions import (
     ELEMENTS_MAX,
     Count,
     Find,
@@ -28,15 +36,8 @@ from ....store.collections.actions import (
     Sample,
     Slice,
 )
-from ....store.collections.consumer_groups.rows import rows_bytes
-from ..cluster.backend import Backend
-from ..cluster.deadline import Deadline
-from ..commands.collections.plans import seed
-from ..commands.effects import is_truncated
-from ..commands.error_replies import check_reply_size
-from ..commands.plans import Plan
-from ..limits import ELEMENT_OVERHEAD_BYTES, ELEMENT_REPLY_BYTES_MAX
-from ..resp.replies import Reply, unavailable
+from raftcache.store.collections.consumer_groups.rows import rows_bytes
+
 from .soft_limits import SKIPPED, fits_whole, has_enough
 
 ATTEMPTS: Final = 3

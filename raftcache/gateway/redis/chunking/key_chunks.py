@@ -8,13 +8,18 @@ import math
 from itertools import chain
 from typing import Final
 
-from ....client.raw import Fields
-from ....errors import TooLarge
-from ..cluster.backend import Backend
-from ..cluster.deadline import Deadline
-from ..cluster.reservations import Reservation
-from ..commands.effects import SMALL_OPERATIONS, bytes_of, has_writes, is_truncated
-from ..commands.plans import Plan, Results
+from raftcache.client.raw import Fields
+from raftcache.errors import TooLarge
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.cluster.reservations import Reservation
+from raftcache.gateway.redis.commands.effects import (
+    SMALL_OPERATIONS,
+    bytes_of,
+    has_writes,
+    is_truncated,
+)
+from raftcache.gateway.redis.commands.plans import Plan, Results
 
 _SMALL_VALUE_BYTES: Final = 16 * 1024
 

@@ -10,17 +10,18 @@ import contextlib
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from ....client.raw import Fields, error_of
-from ....errors import Compacted, Conflict
-from ..cluster.backend import Backend
-from ..cluster.deadline import Deadline
-from ..commands.databases import Database
-from ..commands.error_replies import check_reply_size
-from ..commands.listing import names_in
-from ..commands.patterns import Pattern
-from ..commands.plans import Plan
-from ..limits import ELEMENT_OVERHEAD_BYTES, TRANSACTION_REPLY_BYTES_MAX
-from ..resp.replies import Reply
+from raftcache.client.raw import Fields, error_of
+from raftcache.errors import Compacted, Conflict
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.error_replies import check_reply_size
+from raftcache.gateway.redis.commands.listing import names_in
+from raftcache.gateway.redis.commands.patterns import Pattern
+from raftcache.gateway.redis.commands.plans import Plan
+from raftcache.gateway.redis.limits import ELEMENT_OVERHEAD_BYTES, TRANSACTION_REPLY_BYTES_MAX
+from raftcache.gateway.redis.resp.replies import Reply
+
 from .atomic import NO_TRANSACTIONS
 from .large_transactions import ATTEMPTS_MAX, LargeTransaction
 

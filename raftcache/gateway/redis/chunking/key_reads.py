@@ -8,18 +8,19 @@ from typing import Final
 
 import msgspec
 
-from ....client.raw import Fields
-from ....errors import TooLarge
-from ....limits import GROUP_OPS_MAX
-from ....store.collections.actions import Count
-from ..cluster.backend import OPERATIONS_MAX, Backend
-from ..cluster.deadline import Deadline
-from ..cluster.reservations import Reservation
-from ..commands.effects import SMALL_OPERATIONS, is_truncated
-from ..commands.error_replies import check_reply_size
-from ..commands.plans import Plan, Results
-from ..limits import TRANSACTION_REPLY_BYTES_MAX
-from ..resp.replies import Reply
+from raftcache.client.raw import Fields
+from raftcache.errors import TooLarge
+from raftcache.gateway.redis.cluster.backend import OPERATIONS_MAX, Backend
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.cluster.reservations import Reservation
+from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS, is_truncated
+from raftcache.gateway.redis.commands.error_replies import check_reply_size
+from raftcache.gateway.redis.commands.plans import Plan, Results
+from raftcache.gateway.redis.limits import TRANSACTION_REPLY_BYTES_MAX
+from raftcache.gateway.redis.resp.replies import Reply
+from raftcache.limits import GROUP_OPS_MAX
+from raftcache.store.collections.actions import Count
+
 from . import atomic, element_reads
 from .element_reads import elements_bytes, result_of
 from .key_chunks import KeyChunks

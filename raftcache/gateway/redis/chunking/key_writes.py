@@ -10,16 +10,17 @@ import heapq
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from ....client.raw import Fields
-from ....errors import OutcomeUnknown, OverQuota, RequestError, TooLarge
-from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX, TTL_MS_MAX
-from ..cluster.backend import OPERATIONS_MAX, Backend
-from ..cluster.deadline import Deadline
-from ..cluster.reservations import Reservation
-from ..commands.effects import bytes_of, keys_of, only_sets
-from ..commands.error_replies import partly_done, reply_of
-from ..commands.plans import Plan, Results
-from ..resp.replies import OK, Reply
+from raftcache.client.raw import Fields
+from raftcache.errors import OutcomeUnknown, OverQuota, RequestError, TooLarge
+from raftcache.gateway.redis.cluster.backend import OPERATIONS_MAX, Backend
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.cluster.reservations import Reservation
+from raftcache.gateway.redis.commands.effects import bytes_of, keys_of, only_sets
+from raftcache.gateway.redis.commands.error_replies import partly_done, reply_of
+from raftcache.gateway.redis.commands.plans import Plan, Results
+from raftcache.gateway.redis.resp.replies import OK, Reply
+from raftcache.limits import BATCH_OPS_MAX, GROUP_OPS_MAX, TTL_MS_MAX
+
 from . import atomic
 from .key_chunks import KeyChunks
 from .large_transactions import CHUNK_BYTES_MAX

@@ -5,10 +5,11 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from ....client.raw import Fields
-from ....store.collections.actions import AutoClaim, Claim, DeleteConsumer, Deliver
-from ....store.collections.work import elements_per_chunk
-from ..commands.effects import is_truncated
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.effects import is_truncated
+from raftcache.store.collections.actions import AutoClaim, Claim, DeleteConsumer, Deliver
+from raftcache.store.collections.work import elements_per_chunk
+
 from .element_reads import Collected, check_size
 from .soft_limits import fits_whole, has_enough
 

@@ -5,10 +5,15 @@ from typing import Any, Final, Protocol, get_args
 
 from msgspec.structs import replace
 
-from ....client.raw import Fields, error_of
-from ....errors import TooLarge
-from ....limits import RANGE_LIMIT_MAX, TRANSACTION_KEYS_MAX
-from ....store.collections.actions import (
+from raftcache.client.raw import Fields, error_of
+from raftcache.errors import TooLarge
+from raftcache.gateway.redis.commands.collections.plans import seed
+from raftcache.gateway.redis.commands.databases import end_of
+from raftcache.gateway.redis.commands.effects import is_truncated
+from raftcache.gateway.redis.commands.listing import key_count, page
+from raftcache.gateway.redis.commands.plans import Results
+from raftcache.limits import RANGE_LIMIT_MAX, TRANSACTION_KEYS_MAX
+from raftcache.store.collections.actions import (
     Acknowledge,
     Count,
     Pop,
@@ -20,12 +25,8 @@ from ....store.collections.actions import (
     Remove,
     RemoveRange,
 )
-from ....store.collections.work import elements_per_chunk
-from ..commands.collections.plans import seed
-from ..commands.databases import end_of
-from ..commands.effects import is_truncated
-from ..commands.listing import key_count, page
-from ..commands.plans import Results
+from raftcache.store.collections.work import elements_per_chunk
+
 from .element_reads import Collected, Reader, check_size, elements_bytes
 from .large_deliveries import Divisible, execute_in_pieces
 

@@ -14,8 +14,8 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from ....client.raw import Fields, error_of
-from ....errors import (
+from raftcache.client.raw import Fields, error_of
+from raftcache.errors import (
     BadRequest,
     Conflict,
     InternalError,
@@ -28,20 +28,11 @@ from ....errors import (
     Unreachable,
     Unsupported,
 )
-from ....limits import (
-    BATCH_OPS_MAX,
-    GROUP_OPS_MAX,
-    RANGE_LIMIT_MAX,
-    SESSION_NUMBER_MAX,
-    TRANSACTION_IDLE_MS,
-    TRANSACTION_MS_MAX,
-)
-from ....store.collections.work import CHUNK_WORK
-from ..cluster.backend import TRANSACTION_OP, Backend
-from ..cluster.database_locks import POLL_SECONDS
-from ..cluster.deadline import Caller, Deadline
-from ..commands.databases import PREFIXES, unix_ms
-from ..commands.effects import (
+from raftcache.gateway.redis.cluster.backend import TRANSACTION_OP, Backend
+from raftcache.gateway.redis.cluster.database_locks import POLL_SECONDS
+from raftcache.gateway.redis.cluster.deadline import Caller, Deadline
+from raftcache.gateway.redis.commands.databases import PREFIXES, unix_ms
+from raftcache.gateway.redis.commands.effects import (
     SMALL_OPERATIONS,
     count_operations,
     counted_from,
@@ -51,8 +42,18 @@ from ..commands.effects import (
     returns_string,
     work_of,
 )
-from ..commands.plans import Results
-from ..limits import MIB, TRANSACTION_REPLY_BYTES_MAX
+from raftcache.gateway.redis.commands.plans import Results
+from raftcache.gateway.redis.limits import MIB, TRANSACTION_REPLY_BYTES_MAX
+from raftcache.limits import (
+    BATCH_OPS_MAX,
+    GROUP_OPS_MAX,
+    RANGE_LIMIT_MAX,
+    SESSION_NUMBER_MAX,
+    TRANSACTION_IDLE_MS,
+    TRANSACTION_MS_MAX,
+)
+from raftcache.store.collections.work import CHUNK_WORK
+
 from .element_reads import check_size, elements_bytes, payload_bytes
 from .large_operations import execute_divided
 from .soft_limits import SKIPPED

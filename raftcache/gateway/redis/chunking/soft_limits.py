@@ -7,8 +7,8 @@ exceeds them is still returned, so each reply has at least one entry.
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from ....client.raw import Fields
-from ..limits import (
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.limits import (
     CONNECTIONS_BYTES_MAX,
     ELEMENT_OVERHEAD_BYTES,
     STREAM_REPLY_BYTES,

@@ -5,7 +5,7 @@ import io
 from collections.abc import AsyncIterator
 from typing import Any, Final, TypeVar
 
-from ..resp.replies import Encoded, encode_in_pieces
+from raftcache.gateway.redis.resp.replies import Encoded, encode_in_pieces
 
 ITEMS_PER_TURN: Final = 500
 ENCODED_BYTES_PER_TURN: Final = 128 * 1024

@@ -16,9 +16,9 @@ from typing import Any, Final, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from ....client import AsyncClient, raw
-from ....client.raw import Deliver, Fields, Kind, OneWrite
-from ....errors import (
+from raftcache.client import AsyncClient, raw
+from raftcache.client.raw import Deliver, Fields, Kind, OneWrite
+from raftcache.errors import (
     InternalError,
     OverQuota,
     RequestError,
@@ -26,9 +26,8 @@ from ....errors import (
     TooLarge,
     Unreachable,
 )
-from ....limits import BATCH_OPS_MAX, GROUP_OPS_MAX
-from ..commands.databases import unix_ms
-from ..commands.effects import (
+from raftcache.gateway.redis.commands.databases import unix_ms
+from raftcache.gateway.redis.commands.effects import (
     SMALL_OPERATIONS,
     count_operations,
     counted_from,
@@ -42,7 +41,9 @@ from ..commands.effects import (
     uses_request_budget,
     work_of,
 )
-from ..limits import LARGE_READS_MAX
+from raftcache.gateway.redis.limits import LARGE_READS_MAX
+from raftcache.limits import BATCH_OPS_MAX, GROUP_OPS_MAX
+
 from .batches import Outcome
 from .command_queue import LEFT_MS, BatchingDelay, CommandQueue, Entry, Lane
 from .database_locks import DatabaseLocks, LockedError, MustWaitError

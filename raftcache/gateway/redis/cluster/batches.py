@@ -6,8 +6,8 @@ from itertools import accumulate, chain, repeat
 from operator import itemgetter
 from typing import Final, TypeAlias
 
-from ....client.raw import Fields, OneWrite
-from ....errors import (
+from raftcache.client.raw import Fields, OneWrite
+from raftcache.errors import (
     BadRequest,
     NoSpace,
     OutcomeUnknown,
@@ -18,8 +18,8 @@ from ....errors import (
     Unsupported,
     WrongType,
 )
-from ....limits import BATCH_OPS_MAX
-from ....store.collections.work import SEARCHES
+from raftcache.limits import BATCH_OPS_MAX
+from raftcache.store.collections.work import SEARCHES
 
 PARTIAL_REFUSALS: Final = (BadRequest, NoSpace, OverQuota, TooLarge, Unsupported)
 """Errors of a whole request that only some of its operations may have caused."""

@@ -15,10 +15,11 @@ from typing import Final, Protocol
 
 import msgspec
 
-from ....client.raw import Deliver, Fields, QueueLimits, RequestQueue
-from ....errors import RequestError, ResultsFull
-from ....limits import BATCH_OPS_MAX
-from ..commands.effects import databases_of, is_pop, is_truncated
+from raftcache.client.raw import Deliver, Fields, QueueLimits, RequestQueue
+from raftcache.errors import RequestError, ResultsFull
+from raftcache.gateway.redis.commands.effects import databases_of, is_pop, is_truncated
+from raftcache.limits import BATCH_OPS_MAX
+
 from . import batches
 from .batches import PARTIAL_REFUSALS, Outcome
 from .database_locks import LockedError

@@ -6,11 +6,12 @@ A busy worker sends no pop, but it keeps the connection on which it has taken it
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from ....client.raw import Fields
-from ....common.job_systems.queues import REPORTED_BYTES_MAX, has_replies
-from ....operations import REDIS_ENTRIES_MAX, ConnectedCount
-from ....store.collections import actions
-from ..commands.effects import flattened
+from raftcache.client.raw import Fields
+from raftcache.common.job_systems.queues import REPORTED_BYTES_MAX, has_replies
+from raftcache.gateway.redis.commands.effects import flattened
+from raftcache.operations import REDIS_ENTRIES_MAX, ConnectedCount
+from raftcache.store.collections import actions
+
 from .deadline import Caller
 
 TAKING_ACTIONS: Final = frozenset({actions.Pop, actions.Deliver})

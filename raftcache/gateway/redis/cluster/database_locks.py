@@ -11,9 +11,10 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine
 from time import monotonic
 from typing import Any, Final
 
-from ....client.raw import Fields
-from ....errors import DefiniteError, Overloaded, RequestError
-from ..commands.databases import PREFIXES
+from raftcache.client.raw import Fields
+from raftcache.errors import DefiniteError, Overloaded, RequestError
+from raftcache.gateway.redis.commands.databases import PREFIXES
+
 from .reservations import Reservation, covering
 
 POLL_SECONDS: Final = 0.025

@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from ....client.raw import Fields
-from ....errors import TooLarge
-from ....store.collections.actions import ELEMENTS_MAX, Acknowledge, Deliver
+from raftcache.client.raw import Fields
+from raftcache.errors import TooLarge
+from raftcache.store.collections.actions import ELEMENTS_MAX, Acknowledge, Deliver
 
 ENTRIES_MAX: Final = 100
 """A command for more entries gains little, and is not merged."""

@@ -8,14 +8,15 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from ....client import AsyncClient, raw
-from ....client.raw import Fields, Kind, ask_node
-from ....common.redis_state import RedisState
-from ....errors import Forbidden, RequestError, Unreachable
-from ....limits import GATEWAY_MESSAGE_BYTES_MAX
-from ...settings import NodeAddress, Settings
-from ..commands.job_databases import JobDatabases
-from ..resp.replies import ReplyError, unavailable
+from raftcache.client import AsyncClient, raw
+from raftcache.client.raw import Fields, Kind, ask_node
+from raftcache.common.redis_state import RedisState
+from raftcache.errors import Forbidden, RequestError, Unreachable
+from raftcache.gateway.redis.commands.job_databases import JobDatabases
+from raftcache.gateway.redis.resp.replies import ReplyError, unavailable
+from raftcache.gateway.settings import NodeAddress, Settings
+from raftcache.limits import GATEWAY_MESSAGE_BYTES_MAX
+
 from .backend import Backend
 from .batches import PARTIAL_REFUSALS
 from .deadline import Deadline

@@ -11,9 +11,10 @@ from collections.abc import Awaitable, Callable, Coroutine
 from time import monotonic
 from typing import Any, Final, TypeVar
 
-from ....errors import IndefiniteError, NoLeader, RequestError, Timeout, Unreachable
-from ..commands.error_replies import cause_of, is_unavailable, reply_of
-from ..resp.replies import ReplyError, unavailable
+from raftcache.errors import IndefiniteError, NoLeader, RequestError, Timeout, Unreachable
+from raftcache.gateway.redis.commands.error_replies import cause_of, is_unavailable, reply_of
+from raftcache.gateway.redis.resp.replies import ReplyError, unavailable
+
 from .deadline import Deadline
 
 FRESH_SECONDS: Final = 0.5

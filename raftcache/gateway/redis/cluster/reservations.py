@@ -12,8 +12,9 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Any
 
-from ....client.raw import Fields
-from ..commands.effects import flattened, has_writes, keys_of, prefixes_of
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.effects import flattened, has_writes, keys_of, prefixes_of
+
 from .deadline import Deadline
 
 

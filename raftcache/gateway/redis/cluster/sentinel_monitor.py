@@ -4,8 +4,9 @@ import asyncio
 import contextlib
 from collections.abc import Callable
 
-from ....errors import RequestError
-from ....status import Status
+from raftcache.errors import RequestError
+from raftcache.status import Status
+
 from .backend import Backend
 from .quorum import FRESH_SECONDS, RETRY_SECONDS
 

@@ -3,8 +3,9 @@
 import asyncio
 from typing import Final
 
-from ....limits import KEY_BYTES_MAX
-from ..commands.cursors import Cursors
+from raftcache.gateway.redis.commands.cursors import Cursors
+from raftcache.limits import KEY_BYTES_MAX
+
 from .nodes import GRACE_SECONDS, Nodes
 
 _RECENT: Final = 16

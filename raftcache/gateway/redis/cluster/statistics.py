@@ -2,12 +2,13 @@
 
 from typing import Final
 
-from ....client.raw import Kind, request
-from ....common.redis_databases import job_databases_of
-from ....errors import RequestError
-from ....status import Counts, Status
-from ..commands.databases import PREFIXES
-from ..commands.error_replies import reply_of
+from raftcache.client.raw import Kind, request
+from raftcache.common.redis_databases import job_databases_of
+from raftcache.errors import RequestError
+from raftcache.gateway.redis.commands.databases import PREFIXES
+from raftcache.gateway.redis.commands.error_replies import reply_of
+from raftcache.status import Counts, Status
+
 from .nodes import Nodes, SharedRefresh
 
 _COUNTS: Final = [{"op": "range", "prefix": prefix, "count_only": True} for prefix in PREFIXES]

@@ -4,10 +4,11 @@ import asyncio
 from collections.abc import Collection
 from typing import Final, NamedTuple
 
-from ....client import raw
-from ....client.raw import Fields
-from ....errors import Compacted, RequestError
-from ....operations import DatabaseEvent, Notification
+from raftcache.client import raw
+from raftcache.client.raw import Fields
+from raftcache.errors import Compacted, RequestError
+from raftcache.operations import DatabaseEvent, Notification
+
 from .backend import Backend
 
 POLL_TIMEOUT_MS: Final = 1_000

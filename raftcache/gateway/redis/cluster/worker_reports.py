@@ -7,9 +7,10 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from ....common.job_systems.queues import limit_report
-from ....errors import Unsupported
-from ....operations import ConnectedCount, WaitingCount
+from raftcache.common.job_systems.queues import limit_report
+from raftcache.errors import Unsupported
+from raftcache.operations import ConnectedCount, WaitingCount
+
 from .nodes import Nodes
 
 PAUSE_SECONDS: Final = 1.0

@@ -5,8 +5,9 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
-from ....limits import INT64_MIN
-from ..resp.replies import LimitError, Reply, ReplyError
+from raftcache.gateway.redis.resp.replies import LimitError, Reply, ReplyError
+from raftcache.limits import INT64_MIN
+
 from .databases import Database
 from .plans import SYNTAX_ERROR, Arguments, Execute, Plan, Results, integer
 from .strings import STRING_TOO_LARGE, get, setrange

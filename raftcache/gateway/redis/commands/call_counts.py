@@ -5,8 +5,9 @@ from typing import Final
 
 import msgspec
 
-from ..limits import UNKNOWN_NAMES_MAX
-from ..resp.replies import ReplyError
+from raftcache.gateway.redis.limits import UNKNOWN_NAMES_MAX
+from raftcache.gateway.redis.resp.replies import ReplyError
+
 from .plans import Arguments
 from .table import COMMANDS, command_of
 from .unsupported import UNSUPPORTED

@@ -3,9 +3,9 @@
 import secrets
 from typing import Final
 
-from ....common.redis_state import RedisState
-from ....limits import KEY_BYTES_MAX
-from ..resp.replies import ReplyError
+from raftcache.common.redis_state import RedisState
+from raftcache.gateway.redis.resp.replies import ReplyError
+from raftcache.limits import KEY_BYTES_MAX
 
 _NUMBERS: Final = 10**14 - 1  # Lua prints 14 digits.
 

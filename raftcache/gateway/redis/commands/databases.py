@@ -5,9 +5,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
 
-from ....limits import KEY_BYTES_MAX
-from ....operations import REDIS_PREFIXES
-from ..resp.replies import LimitError, ReplyError
+from raftcache.gateway.redis.resp.replies import LimitError, ReplyError
+from raftcache.limits import KEY_BYTES_MAX
+from raftcache.operations import REDIS_PREFIXES
+
 from .cursors import Cursors
 from .job_databases import JobDatabases
 

@@ -9,11 +9,12 @@ from itertools import chain, repeat
 from operator import itemgetter
 from typing import Final
 
-from ....client.raw import Fields
-from ....errors import TooLarge
-from ....limits import RANGE_LIMIT_MAX
-from ....operations import REDIS_PREFIXES, WRITE_OPS
-from ....store.collections.actions import (
+from raftcache.client.raw import Fields
+from raftcache.errors import TooLarge
+from raftcache.gateway.redis.limits import SHORT_ARGUMENT_BYTES
+from raftcache.limits import RANGE_LIMIT_MAX
+from raftcache.operations import REDIS_PREFIXES, WRITE_OPS
+from raftcache.store.collections.actions import (
     DELIVERIES,
     ELEMENTS_MAX,
     AddEntry,
@@ -27,8 +28,7 @@ from ....store.collections.actions import (
     PutScores,
     RemoveRange,
 )
-from ....store.collections.work import action_work
-from ..limits import SHORT_ARGUMENT_BYTES
+from raftcache.store.collections.work import action_work
 
 SMALL_OPERATIONS: Final = 100
 """A plan with more operations gets requests of its own."""

@@ -6,10 +6,10 @@ Clients retry a command after ``LOADING``, ``TRYAGAIN``, ``MASTERDOWN``, ``CLUST
 
 from typing import Final
 
-from .... import errors
-from ....errors import RequestError
-from ....settings import JOB_SHARE_SETTING
-from ..resp.replies import ErrorCode, ReplyError, unavailable
+from raftcache import errors
+from raftcache.errors import RequestError
+from raftcache.gateway.redis.resp.replies import ErrorCode, ReplyError, unavailable
+from raftcache.settings import JOB_SHARE_SETTING
 
 WRONG_TYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of value"
 

@@ -2,9 +2,10 @@
 
 from typing import Final, NamedTuple
 
-from ....client.raw import Fields
-from ....limits import INT64_MAX, INT64_MIN
-from ..resp.replies import Reply, ReplyError, shown
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.resp.replies import Reply, ReplyError, shown
+from raftcache.limits import INT64_MAX, INT64_MIN
+
 from .databases import Database, unix_ms
 from .effects import flattened
 from .plans import Arguments, Plan, Results, integer, name_of

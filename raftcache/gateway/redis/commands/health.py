@@ -2,7 +2,8 @@
 
 import time
 
-from ..resp.replies import PONG
+from raftcache.gateway.redis.resp.replies import PONG
+
 from .databases import Database
 from .plans import Arguments, Plan, constant, wrong_arity
 

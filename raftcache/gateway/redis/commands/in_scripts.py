@@ -2,7 +2,8 @@
 
 from typing import Final
 
-from ..resp.replies import ErrorCode, ReplyError
+from raftcache.gateway.redis.resp.replies import ErrorCode, ReplyError
+
 from .collections.stream_arguments import asks_to_block
 from .command import Command
 from .plans import Arguments

@@ -5,8 +5,8 @@ Each node reports its own setting, so the job databases are known even without a
 
 from collections.abc import Collection, Iterable
 
-from ....common.redis_databases import job_databases_of
-from ....operations import REDIS_PREFIXES
+from raftcache.common.redis_databases import job_databases_of
+from raftcache.operations import REDIS_PREFIXES
 
 
 class JobDatabases:

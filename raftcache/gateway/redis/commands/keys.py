@@ -2,9 +2,10 @@
 
 from itertools import zip_longest
 
-from ....client.raw import Fields
-from ....sizing import DEADLINE_BYTES, RECORD_BYTES
-from ..resp.replies import OK, Reply, ReplyError, Status, shown
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.resp.replies import OK, Reply, ReplyError, Status, shown
+from raftcache.sizing import DEADLINE_BYTES, RECORD_BYTES
+
 from .databases import Database
 from .plans import SYNTAX_ERROR, Arguments, Plan, Results, constant, integer, numbered, wrong_arity
 

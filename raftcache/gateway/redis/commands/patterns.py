@@ -3,8 +3,8 @@
 import re
 from typing import Final
 
-from ..limits import PATTERN_BYTES_MAX
-from ..resp.replies import LimitError
+from raftcache.gateway.redis.limits import PATTERN_BYTES_MAX
+from raftcache.gateway.redis.resp.replies import LimitError
 
 _MEMBER: Final = re.compile(rb"\\(.)|([^\]])-(.)|([^\]])", re.DOTALL)
 _TOKEN: Final = re.compile(

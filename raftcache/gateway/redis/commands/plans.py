@@ -11,9 +11,10 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from ....client.raw import Fields, error_of
-from ....limits import INT64_MAX, INT64_MIN
-from ..resp.replies import NULL_ARRAY, OK, Reply, ReplyError
+from raftcache.client.raw import Fields, error_of
+from raftcache.gateway.redis.resp.replies import NULL_ARRAY, OK, Reply, ReplyError
+from raftcache.limits import INT64_MAX, INT64_MIN
+
 from .databases import Database
 from .effects import has_writes
 from .error_replies import reply_of

@@ -6,9 +6,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ....client.raw import Fields
-from ....limits import INT64_MIN, TTL_MS_MAX
-from ..resp.replies import OK, Reply, ReplyError
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.resp.replies import OK, Reply, ReplyError
+from raftcache.limits import INT64_MIN, TTL_MS_MAX
+
 from .databases import Database
 from .error_replies import WRONG_TYPE
 from .expiry import UNITS, deadline, no_deadline

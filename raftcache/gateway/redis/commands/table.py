@@ -4,7 +4,8 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
-from ..resp.replies import ReplyError
+from raftcache.gateway.redis.resp.replies import ReplyError
+
 from . import bitfields, expiry, health, keys, listing, pubsub, strings
 from .collections import algebra, blocking_pops, hashes, lists, sets, sorted_sets, streams
 from .command import (

@@ -3,7 +3,8 @@
 from collections.abc import Iterable
 from typing import Final
 
-from ..resp.replies import ErrorCode, ReplyError, shown
+from raftcache.gateway.redis.resp.replies import ErrorCode, ReplyError, shown
+
 from .plans import Arguments
 from .redaction import SHOWN_BYTES, first_word, harmless_arguments
 

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from ..resp.replies import QUEUED, encode
+from raftcache.gateway.redis.resp.replies import QUEUED, encode
 
 DELAYED_BYTES_MAX: Final = 9_000
 """How many bytes of replies are delayed while later commands are unanswered."""

@@ -7,12 +7,17 @@ never wait, so that a pipeline of jobs shares one commit.
 
 from typing import Final
 
-from ..commands.collections import lists, sorted_sets
-from ..commands.collections.stream_arguments import WriteOptions, asks_to_block, entry_id
-from ..commands.command import Command
-from ..commands.plans import Arguments, integer
-from ..commands.waits import Wait
-from ..resp.replies import ReplyError
+from raftcache.gateway.redis.commands.collections import lists, sorted_sets
+from raftcache.gateway.redis.commands.collections.stream_arguments import (
+    WriteOptions,
+    asks_to_block,
+    entry_id,
+)
+from raftcache.gateway.redis.commands.command import Command
+from raftcache.gateway.redis.commands.plans import Arguments, integer
+from raftcache.gateway.redis.commands.waits import Wait
+from raftcache.gateway.redis.resp.replies import ReplyError
+
 from .state import ClientState
 
 _FLUSHES: Final = frozenset({"flushdb", "flushall"})

@@ -9,18 +9,26 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ....errors import RequestError
-from ..blocking.polls import is_poll
-from ..chunking import element_reads, element_writes, key_chunks, key_listing, key_reads, key_writes
-from ..cluster.backend import Backend
-from ..cluster.deadline import Deadline
-from ..commands.command import Execution
-from ..commands.effects import SMALL_OPERATIONS
-from ..commands.error_replies import reply_of
-from ..commands.patterns import Pattern
-from ..commands.plans import Arguments, Plan
-from ..limits import LARGE_COMMAND_BYTES
-from ..resp.replies import Reply
+from raftcache.errors import RequestError
+from raftcache.gateway.redis.blocking.polls import is_poll
+from raftcache.gateway.redis.chunking import (
+    element_reads,
+    element_writes,
+    key_chunks,
+    key_listing,
+    key_reads,
+    key_writes,
+)
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.commands.command import Execution
+from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS
+from raftcache.gateway.redis.commands.error_replies import reply_of
+from raftcache.gateway.redis.commands.patterns import Pattern
+from raftcache.gateway.redis.commands.plans import Arguments, Plan
+from raftcache.gateway.redis.limits import LARGE_COMMAND_BYTES
+from raftcache.gateway.redis.resp.replies import Reply
+
 from . import flush
 from .running_memory import command_bytes
 from .state import ClientState, Waiting

@@ -4,14 +4,15 @@ import asyncio
 from functools import partial
 from typing import Final
 
-from ....client import raw
-from ....client.raw import Fields
-from ....errors import RequestError, Unsupported
-from ..cluster.backend import Backend
-from ..cluster.deadline import Deadline
-from ..commands.error_replies import partly_done
-from ..commands.plans import Plan
-from ..resp.replies import OK, Reply
+from raftcache.client import raw
+from raftcache.client.raw import Fields
+from raftcache.errors import RequestError, Unsupported
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.commands.error_replies import partly_done
+from raftcache.gateway.redis.commands.plans import Plan
+from raftcache.gateway.redis.resp.replies import OK, Reply
+
 from .state import GatewayState
 
 SCRIPT_SECONDS_MAX: Final = 1.0

@@ -11,16 +11,16 @@ from typing import Final
 
 import msgspec
 
-from ....client.raw import Fields, error_of
-from ....errors import RequestError, Unreachable
-from ....store.collections.actions import Count, LookUp, Sample
-from ..cluster.backend import OPERATIONS_MAX, Backend
-from ..cluster.batches import PARTIAL_REFUSALS, Outcome, count_sharing
-from ..cluster.command_queue import BYTES_MAX, Lane
-from ..cluster.deadline import Deadline
-from ..commands.effects import flattened, is_pop, returns_string
-from ..commands.plans import Plan
-from ..limits import SHARED_COMMIT_READ_BYTES_MAX
+from raftcache.client.raw import Fields, error_of
+from raftcache.errors import RequestError, Unreachable
+from raftcache.gateway.redis.cluster.backend import OPERATIONS_MAX, Backend
+from raftcache.gateway.redis.cluster.batches import PARTIAL_REFUSALS, Outcome, count_sharing
+from raftcache.gateway.redis.cluster.command_queue import BYTES_MAX, Lane
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.commands.effects import flattened, is_pop, returns_string
+from raftcache.gateway.redis.commands.plans import Plan
+from raftcache.gateway.redis.limits import SHARED_COMMIT_READ_BYTES_MAX
+from raftcache.store.collections.actions import Count, LookUp, Sample
 
 ELEMENT_BYTES_MAX: Final = 8 * 1024 * 1024
 """The elements that one commit may return: half of what the nodes allow."""

@@ -6,18 +6,16 @@ from functools import partial
 from itertools import chain
 from typing import Any, Final
 
-from ....errors import OverQuota, RequestError, TooLarge
-from ....limits import GROUP_OPS_MAX
-from ....store.collections.work import CHUNK_WORK
-from ..chunking import atomic
-from ..chunking.key_reads import SplitReads
-from ..chunking.key_writes import SPLIT_CAUSES, SplitTransaction
-from ..chunking.large_transactions import fits_one_request
-from ..chunking.turns import ITEMS_PER_TURN, in_turns
-from ..cluster.backend import REQUEST_BYTES_MIN
-from ..cluster.reservations import Reservation
-from ..commands.databases import PREFIXES, Database
-from ..commands.effects import (
+from raftcache.errors import OverQuota, RequestError, TooLarge
+from raftcache.gateway.redis.chunking import atomic
+from raftcache.gateway.redis.chunking.key_reads import SplitReads
+from raftcache.gateway.redis.chunking.key_writes import SPLIT_CAUSES, SplitTransaction
+from raftcache.gateway.redis.chunking.large_transactions import fits_one_request
+from raftcache.gateway.redis.chunking.turns import ITEMS_PER_TURN, in_turns
+from raftcache.gateway.redis.cluster.backend import REQUEST_BYTES_MIN
+from raftcache.gateway.redis.cluster.reservations import Reservation
+from raftcache.gateway.redis.commands.databases import PREFIXES, Database
+from raftcache.gateway.redis.commands.effects import (
     SMALL_OPERATIONS,
     carried_bytes,
     count_operations,
@@ -25,18 +23,28 @@ from ..commands.effects import (
     prefixes_of,
     work_of,
 )
-from ..commands.error_replies import reply_of
-from ..commands.expiry import DELETE_IF_PAST, expire_if_late
-from ..commands.plans import Plan, answers_of, condition, constant, numbered, transaction
-from ..commands.waits import Wait
-from ..limits import (
+from raftcache.gateway.redis.commands.error_replies import reply_of
+from raftcache.gateway.redis.commands.expiry import DELETE_IF_PAST, expire_if_late
+from raftcache.gateway.redis.commands.plans import (
+    Plan,
+    answers_of,
+    condition,
+    constant,
+    numbered,
+    transaction,
+)
+from raftcache.gateway.redis.commands.waits import Wait
+from raftcache.gateway.redis.limits import (
     LARGE_COMMAND_BYTES,
     QUEUED_BYTES_MAX,
     TRANSACTION_BYTES_MAX,
     TRANSACTION_COMMANDS_MAX,
 )
-from ..resp.replies import NULL_ARRAY, OK, LimitError, Reply, ReplyError
-from ..scripts.commands import ScriptCommand
+from raftcache.gateway.redis.resp.replies import NULL_ARRAY, OK, LimitError, Reply, ReplyError
+from raftcache.gateway.redis.scripts.commands import ScriptCommand
+from raftcache.limits import GROUP_OPS_MAX
+from raftcache.store.collections.work import CHUNK_WORK
+
 from .server.handlers import ServerPlan, script_command
 from .session import QueuedSteps, discarded, transaction_exceeds
 from .state import ClientState, Waiting

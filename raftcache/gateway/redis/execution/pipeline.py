@@ -14,20 +14,26 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from ....client.raw import Fields
-from ....errors import RequestError, TooLarge, Unreachable
-from ....limits import BATCH_OPS_MAX
-from ..chunking.turns import encode_in_turns
-from ..cluster.backend import COMMON_LANES, OPERATIONS_MAX, lane_of
-from ..cluster.batches import PARTIAL_REFUSALS, Outcome, count_executed, count_sharing
-from ..cluster.command_queue import Lane
-from ..cluster.deadline import Callers, Deadline
-from ..commands.effects import is_truncated, needs_large_transaction
-from ..commands.error_replies import reply_of
-from ..commands.plans import Plan
-from ..limits import COMPUTED_PER_COMMIT_MAX, SCRIPTS_PER_COMMIT_MAX
-from ..resp.replies import QUEUED, Reply, ReplyError
-from ..scripts.commands import ScriptCommand, can_join_script
+from raftcache.client.raw import Fields
+from raftcache.errors import RequestError, TooLarge, Unreachable
+from raftcache.gateway.redis.chunking.turns import encode_in_turns
+from raftcache.gateway.redis.cluster.backend import COMMON_LANES, OPERATIONS_MAX, lane_of
+from raftcache.gateway.redis.cluster.batches import (
+    PARTIAL_REFUSALS,
+    Outcome,
+    count_executed,
+    count_sharing,
+)
+from raftcache.gateway.redis.cluster.command_queue import Lane
+from raftcache.gateway.redis.cluster.deadline import Callers, Deadline
+from raftcache.gateway.redis.commands.effects import is_truncated, needs_large_transaction
+from raftcache.gateway.redis.commands.error_replies import reply_of
+from raftcache.gateway.redis.commands.plans import Plan
+from raftcache.gateway.redis.limits import COMPUTED_PER_COMMIT_MAX, SCRIPTS_PER_COMMIT_MAX
+from raftcache.gateway.redis.resp.replies import QUEUED, Reply, ReplyError
+from raftcache.gateway.redis.scripts.commands import ScriptCommand, can_join_script
+from raftcache.limits import BATCH_OPS_MAX
+
 from . import mixed
 from .dispatch import QUEUED_PLAN, Work
 from .state import ClientState, Waiting

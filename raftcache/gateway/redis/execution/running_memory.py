@@ -3,8 +3,8 @@
 import contextlib
 from collections.abc import Iterator, Sequence
 
-from ..limits import ARGUMENT_OVERHEAD_BYTES, RUNNING_BYTES_MAX
-from ..resp.replies import ReplyError
+from raftcache.gateway.redis.limits import ARGUMENT_OVERHEAD_BYTES, RUNNING_BYTES_MAX
+from raftcache.gateway.redis.resp.replies import ReplyError
 
 
 def command_bytes(arguments: Sequence[bytes], keys: int) -> int:

@@ -4,12 +4,13 @@ import contextlib
 from dataclasses import dataclass
 from typing import Final, NamedTuple, TypeAlias
 
-from ..commands.call_counts import counted_name
-from ..commands.command import Command
-from ..commands.databases import Database
-from ..commands.plans import Arguments, Plan, numbered
-from ..limits import QUEUED_BYTES_MAX
-from ..resp.replies import ReplyError
+from raftcache.gateway.redis.commands.call_counts import counted_name
+from raftcache.gateway.redis.commands.command import Command
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.plans import Arguments, Plan, numbered
+from raftcache.gateway.redis.limits import QUEUED_BYTES_MAX
+from raftcache.gateway.redis.resp.replies import ReplyError
+
 from .running_memory import command_bytes
 
 QueuedSteps: TypeAlias = list[tuple[Command, Arguments] | Plan]

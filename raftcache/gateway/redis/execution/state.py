@@ -5,24 +5,25 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
-from ...access.roles import Role
-from ...settings import Settings
-from ..blocking.waiters import Waiters
-from ..cluster.backend import Backend
-from ..cluster.deadline import Deadline
-from ..cluster.nodes import Nodes
-from ..cluster.sentinel_monitor import SentinelMonitor
-from ..cluster.shared_cursors import SharedCursors
-from ..cluster.statistics import Statistics
-from ..commands.databases import Database
-from ..links import Link
-from ..monitoring.command_stats import CommandStats
-from ..monitoring.meter import Meter
-from ..monitoring.slow_log import SlowLog
-from ..pubsub.channels import Channels, Subscriber
-from ..pubsub.flags import NotificationFlags
-from ..resp.replies import Reply, ReplyError
-from ..scripts.commands import Scripts
+from raftcache.gateway.access.roles import Role
+from raftcache.gateway.redis.blocking.waiters import Waiters
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.cluster.nodes import Nodes
+from raftcache.gateway.redis.cluster.sentinel_monitor import SentinelMonitor
+from raftcache.gateway.redis.cluster.shared_cursors import SharedCursors
+from raftcache.gateway.redis.cluster.statistics import Statistics
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.links import Link
+from raftcache.gateway.redis.monitoring.command_stats import CommandStats
+from raftcache.gateway.redis.monitoring.meter import Meter
+from raftcache.gateway.redis.monitoring.slow_log import SlowLog
+from raftcache.gateway.redis.pubsub.channels import Channels, Subscriber
+from raftcache.gateway.redis.pubsub.flags import NotificationFlags
+from raftcache.gateway.redis.resp.replies import Reply, ReplyError
+from raftcache.gateway.redis.scripts.commands import Scripts
+from raftcache.gateway.settings import Settings
+
 from .running_memory import RunningMemory
 from .session import Session
 

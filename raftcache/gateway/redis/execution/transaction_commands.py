@@ -2,13 +2,14 @@
 
 from typing import Final
 
-from ....client.raw import Fields
-from ....errors import RequestError
-from ..commands.databases import Database
-from ..commands.error_replies import reply_of
-from ..commands.plans import Arguments, Plan, constant, numbered
-from ..limits import ARGUMENT_OVERHEAD_BYTES, WATCHED_KEYS_MAX
-from ..resp.replies import OK, Reply, ReplyError
+from raftcache.client.raw import Fields
+from raftcache.errors import RequestError
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.error_replies import reply_of
+from raftcache.gateway.redis.commands.plans import Arguments, Plan, constant, numbered
+from raftcache.gateway.redis.limits import ARGUMENT_OVERHEAD_BYTES, WATCHED_KEYS_MAX
+from raftcache.gateway.redis.resp.replies import OK, Reply, ReplyError
+
 from .multi_exec import begin_exec
 from .server.handlers import ServerPlan
 from .session import Session

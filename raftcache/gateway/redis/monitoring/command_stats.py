@@ -5,10 +5,15 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
-from ....metrics import CommandCounts
-from ..commands.call_counts import KNOWN_NAMES, SIMPLE_NAMES, UNKNOWN, CallCounts
-from ..limits import ERROR_CODES_MAX, UNKNOWN_NAMES_MAX
-from ..resp.replies import ReplyError
+from raftcache.gateway.redis.commands.call_counts import (
+    KNOWN_NAMES,
+    SIMPLE_NAMES,
+    UNKNOWN,
+    CallCounts,
+)
+from raftcache.gateway.redis.limits import ERROR_CODES_MAX, UNKNOWN_NAMES_MAX
+from raftcache.gateway.redis.resp.replies import ReplyError
+from raftcache.metrics import CommandCounts
 
 _ERROR_CODE: Final = re.compile(rb"[A-Z][A-Z0-9_]{0,31}(?= |\Z)")
 

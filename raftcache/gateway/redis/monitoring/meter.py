@@ -9,10 +9,17 @@ from collections import deque
 from time import monotonic
 from typing import Final
 
-from ..cluster.deadline import Deadline
-from ..commands.call_counts import KNOWN_NAMES, SIMPLE_NAMES, UNKNOWN, counted_name, is_rejected
-from ..commands.plans import Arguments
-from ..resp.replies import QUEUED, LimitError, Reply, ReplyError
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.commands.call_counts import (
+    KNOWN_NAMES,
+    SIMPLE_NAMES,
+    UNKNOWN,
+    counted_name,
+    is_rejected,
+)
+from raftcache.gateway.redis.commands.plans import Arguments
+from raftcache.gateway.redis.resp.replies import QUEUED, LimitError, Reply, ReplyError
+
 from .command_stats import CommandStats
 from .slow_log import SlowLog
 

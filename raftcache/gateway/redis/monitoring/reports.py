@@ -8,10 +8,16 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from ....common.inspect_replies import REPORT_SECONDS, CommandTotals, GatewayReport, SlowRequest
-from ....errors import RequestError
-from ....metrics import CommandCounts
-from ..cluster.nodes import Nodes
+from raftcache.common.inspect_replies import (
+    REPORT_SECONDS,
+    CommandTotals,
+    GatewayReport,
+    SlowRequest,
+)
+from raftcache.errors import RequestError
+from raftcache.gateway.redis.cluster.nodes import Nodes
+from raftcache.metrics import CommandCounts
+
 from .command_stats import CommandStats
 from .slow_log import SlowEntry, SlowLog
 

@@ -8,12 +8,12 @@ from itertools import chain
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from ....common.inspect_replies import SLOW_MS
-from ..commands.plans import Arguments
-from ..commands.redaction import REDACTED, SHOWN_BYTES, mentions_credential
-from ..commands.table import COMMANDS
-from ..limits import SLOW_LOG_ENTRIES_MAX
-from ..resp.replies import ReplyError
+from raftcache.common.inspect_replies import SLOW_MS
+from raftcache.gateway.redis.commands.plans import Arguments
+from raftcache.gateway.redis.commands.redaction import REDACTED, SHOWN_BYTES, mentions_credential
+from raftcache.gateway.redis.commands.table import COMMANDS
+from raftcache.gateway.redis.limits import SLOW_LOG_ENTRIES_MAX
+from raftcache.gateway.redis.resp.replies import ReplyError
 
 SLOW_SECONDS: Final = SLOW_MS / 1_000
 SAMPLE_SECONDS: Final = 0.1

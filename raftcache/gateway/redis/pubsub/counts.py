@@ -6,8 +6,8 @@ from typing import Annotated, Final, TypeAlias
 
 import msgspec
 
-from ..commands.patterns import Pattern
-from ..limits import PATTERN_BYTES_MAX, REMOTE_SUBSCRIPTIONS_BYTES_MAX
+from raftcache.gateway.redis.commands.patterns import Pattern
+from raftcache.gateway.redis.limits import PATTERN_BYTES_MAX, REMOTE_SUBSCRIPTIONS_BYTES_MAX
 
 SUBSCRIPTION_BYTES: Final = 500
 """The memory of a subscription besides its name."""

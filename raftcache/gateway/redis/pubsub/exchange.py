@@ -14,12 +14,13 @@ from typing import Final
 
 import msgspec
 
-from ....client.raw import Fields
-from ....errors import BadRequest, RequestError, Unsupported
-from ....operations import SUBSCRIPTIONS_OP
-from ..cluster.nodes import Nodes
-from ..cluster.watches import POLL_TIMEOUT_MS
-from ..limits import PATTERN_BYTES_MAX
+from raftcache.client.raw import Fields
+from raftcache.errors import BadRequest, RequestError, Unsupported
+from raftcache.gateway.redis.cluster.nodes import Nodes
+from raftcache.gateway.redis.cluster.watches import POLL_TIMEOUT_MS
+from raftcache.gateway.redis.limits import PATTERN_BYTES_MAX
+from raftcache.operations import SUBSCRIPTIONS_OP
+
 from .counts import SubscriberCounts, Topic, Update
 
 PAUSE_SECONDS: Final = 0.01

@@ -6,10 +6,10 @@ from functools import cached_property
 from itertools import product
 from typing import Final
 
-from ....client.raw import Kind, request
-from ....common.redis_databases import NOTIFICATION_FLAGS_KEY
-from ....operations import KeyEvent, SelectedEvent
-from ..cluster.backend import Backend
+from raftcache.client.raw import Kind, request
+from raftcache.common.redis_databases import NOTIFICATION_FLAGS_KEY
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.operations import KeyEvent, SelectedEvent
 
 SETTING: Final = "notify-keyspace-events"
 VALID_FLAGS: Final = "Ag$lshzxeKEtmdn"

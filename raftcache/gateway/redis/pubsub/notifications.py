@@ -9,9 +9,10 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Final
 
-from ....operations import KEY_EVENTS, DatabaseEvent, SelectedEvent
-from ..commands.databases import DATABASE_COUNT
-from ..commands.patterns import Pattern, may_start_with
+from raftcache.gateway.redis.commands.databases import DATABASE_COUNT
+from raftcache.gateway.redis.commands.patterns import Pattern, may_start_with
+from raftcache.operations import KEY_EVENTS, DatabaseEvent, SelectedEvent
+
 from .counts import Topic
 from .flags import NotificationFlags
 

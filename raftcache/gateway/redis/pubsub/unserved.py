@@ -10,10 +10,11 @@ import time
 from itertools import islice
 from typing import Final
 
-from ....errors import RequestError
-from ....monitoring.subscription_warnings import unserved_warning
-from ....operations import SUBSCRIPTIONS_OP, UNSERVED_CHANNELS_MAX, UNSERVED_LENGTH_MAX
-from ..cluster.nodes import Nodes
+from raftcache.errors import RequestError
+from raftcache.gateway.redis.cluster.nodes import Nodes
+from raftcache.monitoring.subscription_warnings import unserved_warning
+from raftcache.operations import SUBSCRIPTIONS_OP, UNSERVED_CHANNELS_MAX, UNSERVED_LENGTH_MAX
+
 from .counts import Topic
 from .notifications import is_unserved
 

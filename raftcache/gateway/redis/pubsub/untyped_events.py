@@ -1,8 +1,8 @@
 """Compatibility with 0.5.0: its nodes can't select the events of one type of collection."""
 
-from ....errors import BadRequest
-from ....operations import DatabaseEvent, SelectedEvent
-from ..cluster.watches import Changes, Watch
+from raftcache.errors import BadRequest
+from raftcache.gateway.redis.cluster.watches import Changes, Watch
+from raftcache.operations import DatabaseEvent, SelectedEvent
 
 
 async def poll_any_node(watch: Watch, timeout_ms: int, wanted: frozenset[DatabaseEvent]) -> Changes:

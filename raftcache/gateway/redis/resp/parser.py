@@ -8,7 +8,12 @@ import re
 from collections import deque
 from typing import Final, NamedTuple
 
-from ..limits import ARGUMENT_OVERHEAD_BYTES, COMMAND_ARGUMENTS_MAX, LINE_BYTES_MAX
+from raftcache.gateway.redis.limits import (
+    ARGUMENT_OVERHEAD_BYTES,
+    COMMAND_ARGUMENTS_MAX,
+    LINE_BYTES_MAX,
+)
+
 from .replies import ReplyError, shown
 
 _ARGUMENTS_MAX: Final = 2**31 - 1

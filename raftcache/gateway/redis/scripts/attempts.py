@@ -13,16 +13,17 @@ from itertools import takewhile
 from time import monotonic
 from typing import Final, TypeAlias
 
-from ....errors import RequestError
-from ..chunking.atomic import NO_TRANSACTIONS
-from ..cluster.backend import Backend
-from ..cluster.deadline import Deadline
-from ..cluster.shared_cursors import SharedCursors
-from ..commands.databases import DatabaseContext
-from ..commands.effects import databases_of
-from ..commands.error_replies import is_unavailable, reply_of
-from ..monitoring.command_stats import CommandStats
-from ..resp.replies import ReplyError, unavailable
+from raftcache.errors import RequestError
+from raftcache.gateway.redis.chunking.atomic import NO_TRANSACTIONS
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.cluster.shared_cursors import SharedCursors
+from raftcache.gateway.redis.commands.databases import DatabaseContext
+from raftcache.gateway.redis.commands.effects import databases_of
+from raftcache.gateway.redis.commands.error_replies import is_unavailable, reply_of
+from raftcache.gateway.redis.monitoring.command_stats import CommandStats
+from raftcache.gateway.redis.resp.replies import ReplyError, unavailable
+
 from .large_runs import LargeRun
 from .messages import SMALL_CALLS, Escalated, Script
 from .scheduler import Scheduler

@@ -8,11 +8,11 @@ import secrets
 from collections.abc import Collection
 from typing import Final
 
-from ....client.raw import Fields
-from ....errors import RequestError
-from ....limits import HOLD_MS_MAX, SESSION_NUMBER_MAX
-from ..cluster.backend import Backend
-from ..commands.effects import databases_named
+from raftcache.client.raw import Fields
+from raftcache.errors import RequestError
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.commands.effects import databases_named
+from raftcache.limits import HOLD_MS_MAX, SESSION_NUMBER_MAX
 
 MARGIN_SECONDS: Final = 0.1
 SLOWDOWN: Final = 3

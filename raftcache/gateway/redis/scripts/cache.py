@@ -9,11 +9,12 @@ import asyncio
 import time
 from typing import Final
 
-from ....client.raw import Fields
-from ....limits import SESSION_NUMBER_MAX
-from ..cluster.deadline import Deadline
-from ..cluster.nodes import Nodes, SharedRefresh
-from ..commands.databases import unix_ms
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.cluster.nodes import Nodes, SharedRefresh
+from raftcache.gateway.redis.commands.databases import unix_ms
+from raftcache.limits import SESSION_NUMBER_MAX
+
 from .sandbox import digest_of
 
 LEASE_SECONDS: Final = 0.1

@@ -2,11 +2,12 @@
 
 from typing import Final
 
-from ....client.raw import Fields
-from ....common.redis_databases import CHANNELS_PREFIX
-from ....errors import InternalError
-from ..commands.databases import MISSING_KEY, PREFIXES, end_of
-from ..commands.effects import keys_of
+from raftcache.client.raw import Fields
+from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.errors import InternalError
+from raftcache.gateway.redis.commands.databases import MISSING_KEY, PREFIXES, end_of
+from raftcache.gateway.redis.commands.effects import keys_of
+
 from .messages import Changes
 
 _KEY_PREFIXES: Final = (*PREFIXES, CHANNELS_PREFIX, MISSING_KEY)

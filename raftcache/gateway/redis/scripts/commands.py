@@ -5,15 +5,24 @@ import contextlib
 from dataclasses import dataclass
 from typing import Final
 
-from ....client.raw import Fields
-from ...access.roles import Role
-from ..chunking.turns import in_turns
-from ..cluster.deadline import Caller, Deadline
-from ..commands.command import Command, Execution
-from ..commands.databases import Database
-from ..commands.effects import SMALL_OPERATIONS, first_uses, flattened
-from ..commands.plans import Arguments, Plan, constant, integer
-from ..resp.replies import NULL_ARRAY, OK, Reply, ReplyError, Status, shown, unavailable
+from raftcache.client.raw import Fields
+from raftcache.gateway.access.roles import Role
+from raftcache.gateway.redis.chunking.turns import in_turns
+from raftcache.gateway.redis.cluster.deadline import Caller, Deadline
+from raftcache.gateway.redis.commands.command import Command, Execution
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS, first_uses, flattened
+from raftcache.gateway.redis.commands.plans import Arguments, Plan, constant, integer
+from raftcache.gateway.redis.resp.replies import (
+    NULL_ARRAY,
+    OK,
+    Reply,
+    ReplyError,
+    Status,
+    shown,
+    unavailable,
+)
+
 from . import group_runs
 from .attempts import Attempts
 from .cache import ScriptCache

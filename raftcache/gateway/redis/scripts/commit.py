@@ -2,13 +2,14 @@
 
 from typing import Final
 
-from ....client.raw import Fields, error_of
-from ....errors import Conflict, TooLarge
-from ..chunking.large_transactions import fits_one_request
-from ..cluster.backend import Backend
-from ..cluster.deadline import Deadline
-from ..commands.plans import Plan, guarded, ok
-from ..resp.replies import OK, Reply, Status
+from raftcache.client.raw import Fields, error_of
+from raftcache.errors import Conflict, TooLarge
+from raftcache.gateway.redis.chunking.large_transactions import fits_one_request
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.commands.plans import Plan, guarded, ok
+from raftcache.gateway.redis.resp.replies import OK, Reply, Status
+
 from .barrier import WriteBarrier
 from .messages import Finished, Script, restore_actions
 from .transactions import ScriptTransaction

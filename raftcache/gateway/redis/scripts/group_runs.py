@@ -8,9 +8,10 @@ from functools import partial
 from time import monotonic
 from typing import Final
 
-from ....errors import InternalError, RequestError
-from ..commands.plans import constant
-from ..resp.replies import ReplyError
+from raftcache.errors import InternalError, RequestError
+from raftcache.gateway.redis.commands.plans import constant
+from raftcache.gateway.redis.resp.replies import ReplyError
+
 from .checks import check_changes, check_written_keys
 from .messages import (
     Answer,

@@ -10,14 +10,15 @@ from functools import partial
 from time import monotonic
 from typing import TypeAlias
 
-from ....client.raw import Fields, error_of
-from ....errors import InternalError
-from ..chunking import large_transactions
-from ..chunking.large_transactions import LargeTransaction
-from ..chunking.turns import in_turns
-from ..cluster.backend import Backend
-from ..commands.effects import databases_of
-from ..resp.replies import Reply
+from raftcache.client.raw import Fields, error_of
+from raftcache.errors import InternalError
+from raftcache.gateway.redis.chunking import large_transactions
+from raftcache.gateway.redis.chunking.large_transactions import LargeTransaction
+from raftcache.gateway.redis.chunking.turns import in_turns
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.commands.effects import databases_of
+from raftcache.gateway.redis.resp.replies import Reply
+
 from .checks import check_changes, check_written_keys
 from .group_runs import error_of_failure, stopped_reply
 from .messages import (

@@ -14,7 +14,8 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from ....common.build import PACKAGE
+from raftcache.common.build import PACKAGE
+
 from . import sandbox
 from .sandbox import launcher
 

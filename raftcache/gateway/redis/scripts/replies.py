@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from ..resp.replies import Encoded, Members, ReplyError, Status, encode
+from raftcache.gateway.redis.resp.replies import Encoded, Members, ReplyError, Status, encode
 
 
 def reply_of_script(message: Any) -> Any:

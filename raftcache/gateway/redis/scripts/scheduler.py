@@ -32,15 +32,16 @@ from itertools import chain
 from time import monotonic
 from typing import Any, Final
 
-from ....client.raw import Fields
-from ....errors import InternalError, RequestError, TooLarge
-from ..cluster.backend import Backend
-from ..cluster.batches import PARTIAL_REFUSALS
-from ..cluster.command_queue import BUSY_CONNECTIONS, BatchingDelay
-from ..cluster.database_locks import MustWaitError
-from ..commands.effects import databases_of
-from ..limits import SCRIPTS_PER_COMMIT_MAX
-from ..resp.replies import Reply, ReplyError
+from raftcache.client.raw import Fields
+from raftcache.errors import InternalError, RequestError, TooLarge
+from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.cluster.batches import PARTIAL_REFUSALS
+from raftcache.gateway.redis.cluster.command_queue import BUSY_CONNECTIONS, BatchingDelay
+from raftcache.gateway.redis.cluster.database_locks import MustWaitError
+from raftcache.gateway.redis.commands.effects import databases_of
+from raftcache.gateway.redis.limits import SCRIPTS_PER_COMMIT_MAX
+from raftcache.gateway.redis.resp.replies import Reply, ReplyError
+
 from .barrier import WriteBarrier
 from .commit import CONFLICT, commit_group
 from .group_runs import GroupRun

@@ -10,10 +10,11 @@ import contextlib
 from dataclasses import dataclass, field
 from typing import Final
 
-from ....client.raw import Fields
-from ....common.redis_state import pages_of
-from ....errors import Forbidden, RequestError, TooLarge
-from ..cluster.nodes import Nodes
+from raftcache.client.raw import Fields
+from raftcache.common.redis_state import pages_of
+from raftcache.errors import Forbidden, RequestError, TooLarge
+from raftcache.gateway.redis.cluster.nodes import Nodes
+
 from .sandbox import digest_of
 
 PAUSE_SECONDS: Final = 1.0

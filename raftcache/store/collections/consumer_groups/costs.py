@@ -2,10 +2,11 @@
 
 from typing import Any, Final
 
-from .. import actions, pages
-from ..outcome import RESULT_BYTES_PER_WORK
-from ..reads import check_size
-from ..values import COLLECTION_BYTES, REMOVALS_BYTES, Collection
+from raftcache.store.collections import actions, pages
+from raftcache.store.collections.outcome import RESULT_BYTES_PER_WORK
+from raftcache.store.collections.reads import check_size
+from raftcache.store.collections.values import COLLECTION_BYTES, REMOVALS_BYTES, Collection
+
 from .counters import entries_after
 from .records import group_of, has_group
 

@@ -8,13 +8,14 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from ....common.progress import with_progress
-from ....limits import INT64_MAX
-from ..actions import AddEntry, Remove, SetLastId, WriteAction
-from ..outcome import Outcome
-from ..reads import RankRange, between_keys
-from ..sorted_tree import look_up
-from ..values import NO_ID, NO_REMOVALS, Collection, Removals
+from raftcache.common.progress import with_progress
+from raftcache.limits import INT64_MAX
+from raftcache.store.collections.actions import AddEntry, Remove, SetLastId, WriteAction
+from raftcache.store.collections.outcome import Outcome
+from raftcache.store.collections.reads import RankRange, between_keys
+from raftcache.store.collections.sorted_tree import look_up
+from raftcache.store.collections.values import NO_ID, NO_REMOVALS, Collection, Removals
+
 from .records import Group, MissingError
 
 

@@ -5,13 +5,26 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ....common.progress import with_progress
-from ....limits import INT64_MAX
-from ..actions import ELEMENTS_MAX, Acknowledge, AutoClaim, Claim, Deliver, Preview
-from ..outcome import RESULT_BYTES_MAX, RESULT_BYTES_PER_WORK, Outcome, StreamOutcome
-from ..reads import RankRange, check_count, check_size
-from ..sorted_tree import existing_keys, look_up
-from ..values import Collection
+from raftcache.common.progress import with_progress
+from raftcache.limits import INT64_MAX
+from raftcache.store.collections.actions import (
+    ELEMENTS_MAX,
+    Acknowledge,
+    AutoClaim,
+    Claim,
+    Deliver,
+    Preview,
+)
+from raftcache.store.collections.outcome import (
+    RESULT_BYTES_MAX,
+    RESULT_BYTES_PER_WORK,
+    Outcome,
+    StreamOutcome,
+)
+from raftcache.store.collections.reads import RankRange, check_count, check_size
+from raftcache.store.collections.sorted_tree import existing_keys, look_up
+from raftcache.store.collections.values import Collection
+
 from . import records
 from .costs import EXAMINED_PER_WORK, pending_work
 from .counters import entries_after, entries_read_after

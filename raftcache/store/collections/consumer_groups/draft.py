@@ -1,7 +1,8 @@
 """Collects the changes of one action to one consumer group, and keeps its counts and its index."""
 
-from ..sorted_tree import value_of, with_values
-from ..values import Collection
+from raftcache.store.collections.sorted_tree import value_of, with_values
+from raftcache.store.collections.values import Collection
+
 from .records import (
     CONSUMER,
     GROUP,

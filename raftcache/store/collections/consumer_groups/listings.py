@@ -7,7 +7,7 @@ search that finds few entries is truncated too.
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, Literal, NamedTuple
 
-from ..actions import (
+from raftcache.store.collections.actions import (
     CountPending,
     DescribeStream,
     ListConsumers,
@@ -15,9 +15,10 @@ from ..actions import (
     ListGroups,
     ListPending,
 )
-from ..outcome import RESULT_BYTES_PER_WORK, Outcome
-from ..reads import RankRange, between_keys
-from ..values import Collection
+from raftcache.store.collections.outcome import RESULT_BYTES_PER_WORK, Outcome
+from raftcache.store.collections.reads import RankRange, between_keys
+from raftcache.store.collections.values import Collection
+
 from . import counters, records
 from .costs import EXAMINED_PER_WORK
 from .records import CONSUMER, GROUP, ID_BYTES, OWNED, PENDING

@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from ....common.progress import with_progress
-from ..actions import (
+from raftcache.common.progress import with_progress
+from raftcache.store.collections.actions import (
     CreateConsumer,
     CreateGroup,
     DeleteConsumer,
@@ -11,11 +11,12 @@ from ..actions import (
     RestorePending,
     SetGroupId,
 )
-from ..outcome import Outcome
-from ..reads import check_count
-from ..sorted_tree import with_value
-from ..tree import without_ranks
-from ..values import NO_ID, Collection
+from raftcache.store.collections.outcome import Outcome
+from raftcache.store.collections.reads import check_count
+from raftcache.store.collections.sorted_tree import with_value
+from raftcache.store.collections.tree import without_ranks
+from raftcache.store.collections.values import NO_ID, Collection
+
 from . import records
 from .costs import pending_work
 from .draft import GroupDraft

@@ -15,11 +15,11 @@ from typing import Final
 
 import msgspec
 
-from ....limits import INT64_MAX
-from ..reads import RankRange, between_keys
-from ..sorted_tree import value_of, values_of
-from ..tree import items_between
-from ..values import Collection
+from raftcache.limits import INT64_MAX
+from raftcache.store.collections.reads import RankRange, between_keys
+from raftcache.store.collections.sorted_tree import value_of, values_of
+from raftcache.store.collections.tree import items_between
+from raftcache.store.collections.values import Collection
 
 GROUP: Final = b"\1"
 CONSUMER: Final = b"\2"

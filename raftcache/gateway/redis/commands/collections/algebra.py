@@ -14,8 +14,31 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from .....client.raw import Fields
-from .....store.collections.actions import (
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.command import (
+    ALL_KEYS,
+    NO_KEYS,
+    ONE_KEY,
+    READ,
+    TWO_KEYS,
+    WRITE,
+    Command,
+    computed,
+)
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.error_replies import WRONG_TYPE
+from raftcache.gateway.redis.commands.plans import (
+    SYNTAX_ERROR,
+    Arguments,
+    Execute,
+    Plan,
+    integer,
+    name_of,
+    ok,
+)
+from raftcache.gateway.redis.resp import replies
+from raftcache.gateway.redis.resp.replies import Pairs, Reply, ReplyError
+from raftcache.store.collections.actions import (
     ELEMENTS_MAX,
     CollectionType,
     Count,
@@ -26,12 +49,7 @@ from .....store.collections.actions import (
     ReadAction,
     Slice,
 )
-from ...resp import replies
-from ...resp.replies import Pairs, Reply, ReplyError
-from ..command import ALL_KEYS, NO_KEYS, ONE_KEY, READ, TWO_KEYS, WRITE, Command, computed
-from ..databases import Database
-from ..error_replies import WRONG_TYPE
-from ..plans import SYNTAX_ERROR, Arguments, Execute, Plan, integer, name_of, ok
+
 from .arguments import at_least
 from .plans import count, reading, writing
 from .ranges import slice_of

@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from .....limits import INT64_MAX
-from ...resp.replies import ReplyError
-from ..plans import SYNTAX_ERROR, Arguments, integer
+from raftcache.gateway.redis.commands.plans import SYNTAX_ERROR, Arguments, integer
+from raftcache.gateway.redis.resp.replies import ReplyError
+from raftcache.limits import INT64_MAX
 
 _NOT_POSITIVE: Final = "ERR value is out of range, must be positive"
 

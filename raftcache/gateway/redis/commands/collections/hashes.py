@@ -4,12 +4,20 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from .....store import long_double
-from .....store.collections.actions import Increment, LookUp, Put, Ranks, Remove, Slice
-from ...resp.replies import Reply, ReplyError
-from ..command import ONE_KEY, READ, WRITE, Command, Execution
-from ..databases import Database
-from ..plans import Arguments, Plan, Results, integer, ok, wrong_arity
+from raftcache.gateway.redis.commands.command import ONE_KEY, READ, WRITE, Command, Execution
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.plans import (
+    Arguments,
+    Plan,
+    Results,
+    integer,
+    ok,
+    wrong_arity,
+)
+from raftcache.gateway.redis.resp.replies import Reply, ReplyError
+from raftcache.store import long_double
+from raftcache.store.collections.actions import Increment, LookUp, Put, Ranks, Remove, Slice
+
 from .plans import checked, count, members, random_members, reading, size, writing
 from .scans import scan_row
 

@@ -3,8 +3,28 @@
 from functools import partial
 from typing import Final
 
-from .....limits import INT64_MIN
-from .....store.collections.actions import (
+from raftcache.gateway.redis.commands.command import (
+    NO_KEYS,
+    ONE_KEY,
+    READ,
+    TWO_KEYS,
+    WRITE,
+    Command,
+    Execution,
+)
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.plans import (
+    SYNTAX_ERROR,
+    Arguments,
+    Plan,
+    Results,
+    integer,
+    ok,
+    wrong_arity,
+)
+from raftcache.gateway.redis.resp.replies import NULL_ARRAY, OK, Reply, ReplyError
+from raftcache.limits import INT64_MIN
+from raftcache.store.collections.actions import (
     Find,
     Insert,
     Pop,
@@ -15,10 +35,7 @@ from .....store.collections.actions import (
     Slice,
     Trim,
 )
-from ...resp.replies import NULL_ARRAY, OK, Reply, ReplyError
-from ..command import NO_KEYS, ONE_KEY, READ, TWO_KEYS, WRITE, Command, Execution
-from ..databases import Database
-from ..plans import SYNTAX_ERROR, Arguments, Plan, Results, integer, ok, wrong_arity
+
 from .arguments import at_least, is_second, multi_pop, pop_count
 from .plans import (
     checked,

@@ -4,8 +4,11 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from .....client.raw import Fields
-from .....store.collections.actions import (
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.plans import Arguments, Plan, Results
+from raftcache.gateway.redis.resp.replies import NULL_ARRAY, Pairs, Reply, ReplyError
+from raftcache.store.collections.actions import (
     CollectionType,
     Count,
     Pop,
@@ -13,9 +16,7 @@ from .....store.collections.actions import (
     Sample,
     WriteAction,
 )
-from ...resp.replies import NULL_ARRAY, Pairs, Reply, ReplyError
-from ..databases import Database
-from ..plans import Arguments, Plan, Results
+
 from .arguments import sample_size
 
 

@@ -4,9 +4,10 @@ from collections.abc import Callable, Mapping
 from itertools import islice
 from typing import Final, TypeAlias
 
-from .....store.collections.actions import Members, Ranks, Scores, Selection, Slice
-from ...resp.replies import ReplyError
-from ..plans import SYNTAX_ERROR, Arguments, integer
+from raftcache.gateway.redis.commands.plans import SYNTAX_ERROR, Arguments, integer
+from raftcache.gateway.redis.resp.replies import ReplyError
+from raftcache.store.collections.actions import Members, Ranks, Scores, Selection, Slice
+
 from .scores import score_end
 
 RangeParser: TypeAlias = Callable[[bytes, bytes], Selection]

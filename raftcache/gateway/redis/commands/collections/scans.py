@@ -9,14 +9,15 @@ from itertools import chain, compress
 from os.path import commonprefix
 from typing import Final
 
-from .....client.raw import Fields
-from .....store.collections.actions import ELEMENTS_MAX, CollectionType, Members, Slice
-from .....store.model.records import prefix_end
-from ...resp.replies import LimitError, Reply, ReplyError
-from ..command import ONE_KEY, READ, Command, Execution, Needs
-from ..databases import Database
-from ..listing import cursor_in, scan_options
-from ..plans import Arguments, Plan, Results
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.command import ONE_KEY, READ, Command, Execution, Needs
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.listing import cursor_in, scan_options
+from raftcache.gateway.redis.commands.plans import Arguments, Plan, Results
+from raftcache.gateway.redis.resp.replies import LimitError, Reply, ReplyError
+from raftcache.store.collections.actions import ELEMENTS_MAX, CollectionType, Members, Slice
+from raftcache.store.model.records import prefix_end
+
 from .plans import error_if_found, members, reading
 
 WHOLE_MAX: Final = 128

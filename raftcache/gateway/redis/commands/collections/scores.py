@@ -4,7 +4,7 @@ import math
 import re
 from typing import Final
 
-from ...resp.replies import ReplyError
+from raftcache.gateway.redis.resp.replies import ReplyError
 
 _NUMBER: Final = re.compile(
     rb"[+-]?(?:inf(?:inity)?|(?P<decimal>\d++\.?\d*+|\.\d++)(?:e[+-]?\d++)?"

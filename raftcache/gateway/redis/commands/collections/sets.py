@@ -3,11 +3,19 @@
 from functools import partial
 from typing import Final
 
-from .....store.collections.actions import LookUp, PopRandom, Put, Ranks, Remove, Slice
-from ...resp.replies import Members, Reply, ReplyError
-from ..command import ONE_KEY, READ, TWO_KEYS, WRITE, Command, Execution
-from ..databases import Database
-from ..plans import SYNTAX_ERROR, Arguments, Plan, Results
+from raftcache.gateway.redis.commands.command import (
+    ONE_KEY,
+    READ,
+    TWO_KEYS,
+    WRITE,
+    Command,
+    Execution,
+)
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.plans import SYNTAX_ERROR, Arguments, Plan, Results
+from raftcache.gateway.redis.resp.replies import Members, Reply, ReplyError
+from raftcache.store.collections.actions import LookUp, PopRandom, Put, Ranks, Remove, Slice
+
 from .arguments import pop_count
 from .plans import (
     checked,

@@ -5,11 +5,19 @@ from functools import partial
 from itertools import chain, takewhile
 from typing import Final, Literal
 
-from .....store.collections.actions import Count, LookUp, Pop, PutScores, Remove, RemoveRange
-from ...resp.replies import Reply, ReplyError
-from ..command import NO_KEYS, ONE_KEY, READ, WRITE, Command, Execution
-from ..databases import Database
-from ..plans import SYNTAX_ERROR, Arguments, Plan, Results
+from raftcache.gateway.redis.commands.command import (
+    NO_KEYS,
+    ONE_KEY,
+    READ,
+    WRITE,
+    Command,
+    Execution,
+)
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.plans import SYNTAX_ERROR, Arguments, Plan, Results
+from raftcache.gateway.redis.resp.replies import Reply, ReplyError
+from raftcache.store.collections.actions import Count, LookUp, Pop, PutScores, Remove, RemoveRange
+
 from .arguments import multi_pop, pop_count
 from .plans import (
     checked,

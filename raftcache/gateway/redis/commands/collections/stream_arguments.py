@@ -4,11 +4,12 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from .....limits import INT64_MIN
-from .....store.collections.actions import Members, Ranks, RemoveRange, Selection
-from .....store.collections.streams import ID_PART_MAX, pack_id
-from ...resp.replies import ReplyError
-from ..plans import SYNTAX_ERROR, Arguments, integer
+from raftcache.gateway.redis.commands.plans import SYNTAX_ERROR, Arguments, integer
+from raftcache.gateway.redis.resp.replies import ReplyError
+from raftcache.limits import INT64_MIN
+from raftcache.store.collections.actions import Members, Ranks, RemoveRange, Selection
+from raftcache.store.collections.streams import ID_PART_MAX, pack_id
+
 from .arguments import at_least
 
 FIRST_ID: Final = pack_id(0, 0)

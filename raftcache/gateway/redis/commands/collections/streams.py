@@ -5,15 +5,30 @@ from typing import Final
 
 import msgspec
 
-from .....client.raw import Fields
-from .....limits import STREAM_ENTRY_EXTRA_BYTES
-from .....store.collections.actions import AddEntry, Members, Remove, Slice
-from .....store.collections.streams import pack_id, unpack_id
-from ...resp.replies import NULL_ARRAY, NestedMap, Reply, ReplyError
-from ..command import NO_KEYS, ONE_KEY, READ, WRITE, Command, Execution
-from ..databases import Database, unix_ms
-from ..plans import SYNTAX_ERROR, Arguments, Plan, Results, integer, wrong_arity
-from ..waits import BlockingRead
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.command import (
+    NO_KEYS,
+    ONE_KEY,
+    READ,
+    WRITE,
+    Command,
+    Execution,
+)
+from raftcache.gateway.redis.commands.databases import Database, unix_ms
+from raftcache.gateway.redis.commands.plans import (
+    SYNTAX_ERROR,
+    Arguments,
+    Plan,
+    Results,
+    integer,
+    wrong_arity,
+)
+from raftcache.gateway.redis.commands.waits import BlockingRead
+from raftcache.gateway.redis.resp.replies import NULL_ARRAY, NestedMap, Reply, ReplyError
+from raftcache.limits import STREAM_ENTRY_EXTRA_BYTES
+from raftcache.store.collections.actions import AddEntry, Members, Remove, Slice
+from raftcache.store.collections.streams import pack_id, unpack_id
+
 from .plans import count, error_if_found, reading, size, writing
 from .stream_arguments import (
     WriteOptions,

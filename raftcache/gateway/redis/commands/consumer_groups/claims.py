@@ -3,16 +3,21 @@
 import contextlib
 from typing import Any, Final
 
-from .....client.raw import Fields
-from .....limits import INT64_MAX, INT64_MIN
-from .....store.collections.actions import AutoClaim, Claim
-from ...resp.replies import Reply, ReplyError
-from ..collections.arguments import at_least
-from ..collections.stream_arguments import FIRST_ID, closed_range, entry_id
-from ..collections.streams import entries_in, shown_id
-from ..command import ONE_KEY, WRITE, Command, Execution
-from ..databases import Database, unix_ms
-from ..plans import SYNTAX_ERROR, Arguments, Plan, Results
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.collections.arguments import at_least
+from raftcache.gateway.redis.commands.collections.stream_arguments import (
+    FIRST_ID,
+    closed_range,
+    entry_id,
+)
+from raftcache.gateway.redis.commands.collections.streams import entries_in, shown_id
+from raftcache.gateway.redis.commands.command import ONE_KEY, WRITE, Command, Execution
+from raftcache.gateway.redis.commands.databases import Database, unix_ms
+from raftcache.gateway.redis.commands.plans import SYNTAX_ERROR, Arguments, Plan, Results
+from raftcache.gateway.redis.resp.replies import Reply, ReplyError
+from raftcache.limits import INT64_MAX, INT64_MIN
+from raftcache.store.collections.actions import AutoClaim, Claim
+
 from .plans import checked_name, error_if_group_exists, no_key_or_group, on_stream, quoted
 
 _DEFAULT_COUNT: Final = 100

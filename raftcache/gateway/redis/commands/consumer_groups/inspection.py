@@ -3,8 +3,18 @@
 from itertools import starmap
 from typing import Any, Final
 
-from .....client.raw import Fields
-from .....store.collections.actions import (
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.collections.plans import error_if_found
+from raftcache.gateway.redis.commands.collections.stream_arguments import (
+    BLOCK_ENTRIES,
+    closed_range,
+)
+from raftcache.gateway.redis.commands.collections.streams import entries_in, shown_id
+from raftcache.gateway.redis.commands.command import NO_KEYS, ONE_KEY, READ, Command, Execution
+from raftcache.gateway.redis.commands.databases import Database, unix_ms
+from raftcache.gateway.redis.commands.plans import SYNTAX_ERROR, Arguments, Plan, Results, integer
+from raftcache.gateway.redis.resp.replies import NULL_ARRAY, Reply, ReplyError
+from raftcache.store.collections.actions import (
     Action,
     CountPending,
     DescribeStream,
@@ -15,14 +25,8 @@ from .....store.collections.actions import (
     Ranks,
     Slice,
 )
-from .....store.collections.consumer_groups.rows import ConsumerRow, GroupRow, StreamRow
-from ...resp.replies import NULL_ARRAY, Reply, ReplyError
-from ..collections.plans import error_if_found
-from ..collections.stream_arguments import BLOCK_ENTRIES, closed_range
-from ..collections.streams import entries_in, shown_id
-from ..command import NO_KEYS, ONE_KEY, READ, Command, Execution
-from ..databases import Database, unix_ms
-from ..plans import SYNTAX_ERROR, Arguments, Plan, Results, integer
+from raftcache.store.collections.consumer_groups.rows import ConsumerRow, GroupRow, StreamRow
+
 from .plans import (
     NO_SUCH_KEY,
     checked_name,

@@ -3,7 +3,17 @@
 from functools import partial
 from typing import Final
 
-from .....store.collections.actions import (
+from raftcache.gateway.redis.commands.collections.plans import count, error_if_found
+from raftcache.gateway.redis.commands.collections.stream_arguments import (
+    FIRST_ID,
+    RANGE_ENDS,
+    entry_id,
+)
+from raftcache.gateway.redis.commands.command import NO_KEYS, ONE_KEY, WRITE, Command, Execution
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.plans import SYNTAX_ERROR, Arguments, Plan, integer, ok
+from raftcache.gateway.redis.resp.replies import Reply, ReplyError
+from raftcache.store.collections.actions import (
     CreateConsumer,
     CreateGroup,
     DeleteConsumer,
@@ -11,12 +21,7 @@ from .....store.collections.actions import (
     SetGroupId,
     SetLastId,
 )
-from ...resp.replies import Reply, ReplyError
-from ..collections.plans import count, error_if_found
-from ..collections.stream_arguments import FIRST_ID, RANGE_ENDS, entry_id
-from ..command import NO_KEYS, ONE_KEY, WRITE, Command, Execution
-from ..databases import Database
-from ..plans import SYNTAX_ERROR, Arguments, Plan, integer, ok
+
 from .plans import (
     NO_SUCH_KEY,
     checked_name,

@@ -7,12 +7,13 @@ only reads and writes of strings.
 from collections.abc import Iterator
 from typing import Final
 
-from ...limits import ARGUMENT_OVERHEAD_BYTES, KIB
-from ...resp.replies import OK, Reply
-from ..command import ALL_KEYS, ONE_KEY, READ, WRITE, computed
-from ..databases import Database
-from ..plans import Arguments, Execute, Plan, constant
-from ..strings import get, set_, setrange
+from raftcache.gateway.redis.commands.command import ALL_KEYS, ONE_KEY, READ, WRITE, computed
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.plans import Arguments, Execute, Plan, constant
+from raftcache.gateway.redis.commands.strings import get, set_, setrange
+from raftcache.gateway.redis.limits import ARGUMENT_OVERHEAD_BYTES, KIB
+from raftcache.gateway.redis.resp.replies import OK, Reply
+
 from .registers import estimate, union
 from .values import HyperLogLog
 

@@ -17,7 +17,8 @@ from itertools import accumulate
 from operator import mul
 from typing import Final, Self
 
-from ...resp.replies import ReplyError
+from raftcache.gateway.redis.resp.replies import ReplyError
+
 from .registers import REGISTER_COUNT
 
 _REGISTER_BITS: Final = 6

@@ -9,7 +9,7 @@ import struct
 from collections.abc import Iterable
 from typing import Final
 
-from .....limits import INT64_MAX, INT64_MIN
+from raftcache.limits import INT64_MAX, INT64_MIN
 
 _INDEX_BITS: Final = 14
 REGISTER_COUNT: Final = 1 << _INDEX_BITS

@@ -6,7 +6,8 @@ from functools import lru_cache
 from itertools import compress
 from typing import Final
 
-from ...resp.replies import ReplyError
+from raftcache.gateway.redis.resp.replies import ReplyError
+
 from .encodings import DENSE_BYTES, Dense, Sparse
 from .registers import estimate, index_and_rank, union
 

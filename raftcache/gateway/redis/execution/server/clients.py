@@ -5,11 +5,12 @@ import time
 from collections.abc import Iterable
 from typing import Final
 
-from ....access.roles import Role
-from ...commands.plans import SYNTAX_ERROR, Arguments, integer
-from ...commands.redaction import redact_unknown
-from ...resp.replies import OK, Reply, ReplyError, Status, Verbatim, shown
-from ..state import ClientState, address_text
+from raftcache.gateway.access.roles import Role
+from raftcache.gateway.redis.commands.plans import SYNTAX_ERROR, Arguments, integer
+from raftcache.gateway.redis.commands.redaction import redact_unknown
+from raftcache.gateway.redis.execution.state import ClientState, address_text
+from raftcache.gateway.redis.resp.replies import OK, Reply, ReplyError, Status, Verbatim, shown
+
 from .information import REDIS_VERSION
 
 LABEL_BYTES_MAX: Final = 1_024

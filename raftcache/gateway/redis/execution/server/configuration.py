@@ -5,18 +5,24 @@ from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Final
 
-from .....common.inspect_replies import SLOW_MS
-from .....common.redis_databases import NOTIFICATION_FLAGS_KEY
-from .....errors import Forbidden, RequestError
-from ....access.roles import Role
-from ...commands.error_replies import reply_of
-from ...commands.plans import SYNTAX_ERROR, Arguments, Plan, Results, constant
-from ...commands.unsupported import config_refusal
-from ...commands.waits import Wait
-from ...limits import SLOW_LOG_ENTRIES_MAX
-from ...pubsub.flags import SETTING, UNPUBLISHED, VALID_FLAGS, NotificationFlags, read_flags
-from ...resp.replies import OK, Reply, ReplyError
-from ..state import ClientState
+from raftcache.common.inspect_replies import SLOW_MS
+from raftcache.common.redis_databases import NOTIFICATION_FLAGS_KEY
+from raftcache.errors import Forbidden, RequestError
+from raftcache.gateway.access.roles import Role
+from raftcache.gateway.redis.commands.error_replies import reply_of
+from raftcache.gateway.redis.commands.plans import SYNTAX_ERROR, Arguments, Plan, Results, constant
+from raftcache.gateway.redis.commands.unsupported import config_refusal
+from raftcache.gateway.redis.commands.waits import Wait
+from raftcache.gateway.redis.execution.state import ClientState
+from raftcache.gateway.redis.limits import SLOW_LOG_ENTRIES_MAX
+from raftcache.gateway.redis.pubsub.flags import (
+    SETTING,
+    UNPUBLISHED,
+    VALID_FLAGS,
+    NotificationFlags,
+    read_flags,
+)
+from raftcache.gateway.redis.resp.replies import OK, Reply, ReplyError
 
 _MEMORY_SETTINGS: Final = {b"maxmemory": "maxmemory", b"maxmemory-policy": "maxmemory_policy"}
 """With their fields in ``INFO``."""

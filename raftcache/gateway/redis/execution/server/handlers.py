@@ -4,15 +4,16 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
 
-from ...commands.command import Command, Needs
-from ...commands.databases import Database
-from ...commands.in_scripts import NOT_IN_SCRIPTS
-from ...commands.plans import Arguments, Plan
-from ...commands.table import command_of
-from ...commands.waits import Wait
-from ...resp.replies import Reply, ReplyError
-from ...scripts.commands import ScriptCommand
-from ..state import ClientState
+from raftcache.gateway.redis.commands.command import Command, Needs
+from raftcache.gateway.redis.commands.databases import Database
+from raftcache.gateway.redis.commands.in_scripts import NOT_IN_SCRIPTS
+from raftcache.gateway.redis.commands.plans import Arguments, Plan
+from raftcache.gateway.redis.commands.table import command_of
+from raftcache.gateway.redis.commands.waits import Wait
+from raftcache.gateway.redis.execution.state import ClientState
+from raftcache.gateway.redis.resp.replies import Reply, ReplyError
+from raftcache.gateway.redis.scripts.commands import ScriptCommand
+
 from . import (
     clients,
     configuration,

@@ -1,9 +1,9 @@
 """The commands with which clients check a server and its replication."""
 
-from ...commands.plans import Arguments, integer
-from ...commands.waits import Wait
-from ...resp.replies import Reply, ReplyError
-from ..state import ClientState
+from raftcache.gateway.redis.commands.plans import Arguments, integer
+from raftcache.gateway.redis.commands.waits import Wait
+from raftcache.gateway.redis.execution.state import ClientState
+from raftcache.gateway.redis.resp.replies import Reply, ReplyError
 
 
 def needs_quorum(client: ClientState, _arguments: Arguments) -> Wait | None:

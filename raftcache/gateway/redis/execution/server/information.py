@@ -4,12 +4,12 @@ import os
 import time
 from typing import Final
 
-from .....metrics import CommandCounts
-from .....version import __version__
-from ...commands.plans import Arguments
-from ...commands.waits import Wait
-from ...resp.replies import Reply, Verbatim
-from ..state import ClientState, GatewayState
+from raftcache.gateway.redis.commands.plans import Arguments
+from raftcache.gateway.redis.commands.waits import Wait
+from raftcache.gateway.redis.execution.state import ClientState, GatewayState
+from raftcache.gateway.redis.resp.replies import Reply, Verbatim
+from raftcache.metrics import CommandCounts
+from raftcache.version import __version__
 
 REDIS_VERSION: Final = b"7.0.15"
 """The release of Redis whose replies the gateway gives. Clients choose their commands by it."""

@@ -1,10 +1,10 @@
 """``COMMAND``, which describes the rows of the table."""
 
-from ...commands.command import Command, fits
-from ...commands.plans import Arguments
-from ...commands.table import COMMANDS
-from ...resp.replies import Members, Reply, ReplyError, Status
-from ..state import ClientState
+from raftcache.gateway.redis.commands.command import Command, fits
+from raftcache.gateway.redis.commands.plans import Arguments
+from raftcache.gateway.redis.commands.table import COMMANDS
+from raftcache.gateway.redis.execution.state import ClientState
+from raftcache.gateway.redis.resp.replies import Members, Reply, ReplyError, Status
 
 
 def describe(_client: ClientState, arguments: Arguments) -> Reply:

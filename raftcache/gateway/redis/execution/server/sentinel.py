@@ -6,10 +6,10 @@ other gateways: a client asks the gateways in its own list.
 
 from typing import Final
 
-from ...commands.plans import Arguments
-from ...commands.waits import Wait
-from ...resp.replies import NULL_ARRAY, Reply
-from ..state import ClientState
+from raftcache.gateway.redis.commands.plans import Arguments
+from raftcache.gateway.redis.commands.waits import Wait
+from raftcache.gateway.redis.execution.state import ClientState
+from raftcache.gateway.redis.resp.replies import NULL_ARRAY, Reply
 
 USUAL_SERVICE: Final = b"mymaster"
 

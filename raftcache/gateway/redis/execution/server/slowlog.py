@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from ...commands.plans import Arguments, integer, wrong_arity
-from ...monitoring.slow_log import SlowEntry
-from ...resp.replies import OK, Reply, ReplyError, Status
-from ..state import ClientState
+from raftcache.gateway.redis.commands.plans import Arguments, integer, wrong_arity
+from raftcache.gateway.redis.execution.state import ClientState
+from raftcache.gateway.redis.monitoring.slow_log import SlowEntry
+from raftcache.gateway.redis.resp.replies import OK, Reply, ReplyError, Status
 
 _DEFAULT_COUNT: Final = 10
 _BAD_COUNT: Final = "ERR count should be greater than or equal to -1"

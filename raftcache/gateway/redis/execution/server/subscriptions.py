@@ -4,13 +4,13 @@ import contextlib
 from functools import partial
 from typing import Final
 
-from ...commands.command import Command, Execution, Needs
-from ...commands.patterns import Pattern, check_length
-from ...commands.plans import Arguments, name_of, wrong_arity
-from ...commands.waits import Wait
-from ...links import while_connected
-from ...resp.replies import PONG, Encoded, Reply, ReplyError, push, unavailable
-from ..state import ClientState
+from raftcache.gateway.redis.commands.command import Command, Execution, Needs
+from raftcache.gateway.redis.commands.patterns import Pattern, check_length
+from raftcache.gateway.redis.commands.plans import Arguments, name_of, wrong_arity
+from raftcache.gateway.redis.commands.waits import Wait
+from raftcache.gateway.redis.execution.state import ClientState
+from raftcache.gateway.redis.links import while_connected
+from raftcache.gateway.redis.resp.replies import PONG, Encoded, Reply, ReplyError, push, unavailable
 
 _NOT_ANSWERED: Final = "the cluster did not answer in time: try again later"
 _PING: Final = Command(

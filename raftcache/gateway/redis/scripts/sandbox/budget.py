@@ -7,9 +7,8 @@ transaction.
 from time import monotonic, thread_time
 from typing import Final
 
-from .....limits import TRANSACTION_KEYS_MAX
-from ...commands.effects import carried_bytes
-from ...limits import (
+from raftcache.gateway.redis.commands.effects import carried_bytes
+from raftcache.gateway.redis.limits import (
     MIB,
     QUEUED_BYTES_MAX,
     SCRIPT_CALL_SECONDS,
@@ -19,7 +18,8 @@ from ...limits import (
     TRANSACTION_BYTES_MAX,
     TRANSACTION_COMMANDS_MAX,
 )
-from ..messages import SMALL_CALLS, Mode
+from raftcache.gateway.redis.scripts.messages import SMALL_CALLS, Mode
+from raftcache.limits import TRANSACTION_KEYS_MAX
 
 SMALL_KEYS: Final = 1_000
 SMALL_ROUND_TRIPS: Final = 64

@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from .....client.raw import Fields
-from .....store.collections.actions import ELEMENTS_MAX, Pop, Push, Put, PutScores, Remove
-from ...commands.effects import keys_of
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.effects import keys_of
+from raftcache.store.collections.actions import ELEMENTS_MAX, Pop, Push, Put, PutScores, Remove
 
 _ITEMS: Final[dict[type, tuple[str, ...]]] = {
     Push: ("elements",),

@@ -12,11 +12,12 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from .....client.raw import Fields
-from .....errors import TooLarge
-from .....limits import KEY_BYTES_MAX
-from .....store.collections.actions import Wanted
-from ..messages import FETCH_KEYS, Details, pages_of, reads_of
+from raftcache.client.raw import Fields
+from raftcache.errors import TooLarge
+from raftcache.gateway.redis.scripts.messages import FETCH_KEYS, Details, pages_of, reads_of
+from raftcache.limits import KEY_BYTES_MAX
+from raftcache.store.collections.actions import Wanted
+
 from .key_templates import KeyRead, KeyTemplates
 from .listings import Reader
 from .read_ahead import Blocks, KeyPatterns, Neighbours

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from time import process_time
 from typing import Final, NoReturn
 
-from ..messages import LENGTH_BYTES
+from raftcache.gateway.redis.scripts.messages import LENGTH_BYTES
 
 REPORT_BYTES: Final = 1 << 20
 """The child ends when its reports have this total size."""

@@ -7,8 +7,9 @@ reply, whereas a missing value often makes a script fail or return.
 import re
 from typing import Final
 
-from ...commands.plans import Arguments
-from ...resp.replies import Reply
+from raftcache.gateway.redis.commands.plans import Arguments
+from raftcache.gateway.redis.resp.replies import Reply
+
 from .replies import string_bytes
 
 _REPLIES_MAX: Final = 32

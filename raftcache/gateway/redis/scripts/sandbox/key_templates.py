@@ -13,8 +13,8 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from ...commands.databases import PREFIXES, end_of
-from ..messages import FETCH_KEYS, Script, Task
+from raftcache.gateway.redis.commands.databases import PREFIXES, end_of
+from raftcache.gateway.redis.scripts.messages import FETCH_KEYS, Script, Task
 
 READS_MAX: Final = 32
 """How many reads of a script call get templates. ``read_ahead`` predicts the later reads."""

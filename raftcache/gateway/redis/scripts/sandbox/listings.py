@@ -4,8 +4,8 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from typing import NamedTuple, TypeAlias
 
-from .....client.raw import Fields
-from .....limits import RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
+from raftcache.client.raw import Fields
+from raftcache.limits import RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
 
 Reader: TypeAlias = Callable[[list[Fields]], list[Fields]]
 """Returns the results of operations in the cluster."""

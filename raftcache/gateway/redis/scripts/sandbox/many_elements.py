@@ -7,13 +7,13 @@ never waits here, because a scratch copy returns each result at once.
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from .....client.raw import Fields
-from .....errors import TooLarge
-from ...chunking.large_operations import execute_divided
-from ...commands.effects import is_pop, is_truncated
-from ...commands.plans import Results
-from ...limits import TRANSACTION_BYTES_MAX
-from ...resp.replies import LimitError, ReplyError
+from raftcache.client.raw import Fields
+from raftcache.errors import TooLarge
+from raftcache.gateway.redis.chunking.large_operations import execute_divided
+from raftcache.gateway.redis.commands.effects import is_pop, is_truncated
+from raftcache.gateway.redis.commands.plans import Results
+from raftcache.gateway.redis.limits import TRANSACTION_BYTES_MAX
+from raftcache.gateway.redis.resp.replies import LimitError, ReplyError
 
 
 @dataclass(slots=True)

@@ -13,10 +13,13 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from .....client.raw import Fields
-from .....store.apply import elements, writes
-from .....store.apply.context import ExecutionContext, Handler, StagedChanges
-from .....store.collections.actions import (
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.consumer_groups.plans import NEEDS_UPGRADE, operation_on
+from raftcache.gateway.redis.resp.replies import LimitError
+from raftcache.gateway.redis.scripts.messages import FETCH_KEYS
+from raftcache.store.apply import elements, writes
+from raftcache.store.apply.context import ExecutionContext, Handler, StagedChanges
+from raftcache.store.collections.actions import (
     ELEMENTS_MAX,
     GROUP_ACTIONS,
     CreateGroup,
@@ -27,18 +30,16 @@ from .....store.collections.actions import (
     Slice,
     Wanted,
 )
-from .....store.collections.execute import execute
-from .....store.collections.outcome import StreamOutcome
-from .....store.collections.pages import Gap
-from .....store.collections.partial import copy_of, filled, time_of
-from .....store.collections.sorted_tree import missing_pages
-from .....store.collections.tree import GapError, leaves_of
-from .....store.collections.values import Collection
-from .....store.model.commands import CollectionMove, CollectionPop, Copy
-from .....store.model.results import CopyResult
-from ...commands.consumer_groups.plans import NEEDS_UPGRADE, operation_on
-from ...resp.replies import LimitError
-from ..messages import FETCH_KEYS
+from raftcache.store.collections.execute import execute
+from raftcache.store.collections.outcome import StreamOutcome
+from raftcache.store.collections.pages import Gap
+from raftcache.store.collections.partial import copy_of, filled, time_of
+from raftcache.store.collections.sorted_tree import missing_pages
+from raftcache.store.collections.tree import GapError, leaves_of
+from raftcache.store.collections.values import Collection
+from raftcache.store.model.commands import CollectionMove, CollectionPop, Copy
+from raftcache.store.model.results import CopyResult
+
 from .fetched import Fetched, LackingPages, NotFetchedError, OutdatedError, size_of
 from .key_templates import KeyTemplates
 from .listings import Reader

@@ -11,9 +11,10 @@ from collections.abc import Iterable
 from itertools import combinations, islice
 from typing import Final
 
-from .....client.raw import Fields
-from ...commands.databases import PREFIXES, end_of
-from ..messages import FETCH_KEYS
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.databases import PREFIXES, end_of
+from raftcache.gateway.redis.scripts.messages import FETCH_KEYS
+
 from .listings import Bounds, Page
 
 AHEAD_KEYS: Final = 32

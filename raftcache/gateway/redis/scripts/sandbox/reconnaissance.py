@@ -15,9 +15,10 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from .....client.raw import Fields
-from ...commands.plans import Arguments
-from ...resp.replies import Reply
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.plans import Arguments
+from raftcache.gateway.redis.resp.replies import Reply
+
 from .fetched import Lacking, NotFetchedError
 from .forks import Fork
 from .guessed_replies import GuessedReplies

@@ -4,7 +4,7 @@ import io
 from itertools import chain
 from typing import Any
 
-from ...resp.replies import Reply, encode
+from raftcache.gateway.redis.resp.replies import Reply, encode
 
 
 def as_in_lua(reply: Reply, protocol: int) -> Any:

@@ -19,21 +19,32 @@ from typing import Final
 
 import msgspec
 
-from .....client.raw import Fields
-from .....common.redis_databases import CHANNELS_PREFIX
-from .....limits import COMPARED_KEYS_MAX, GROUP_OPS_MAX
-from .....operations import WRITE_OPS
-from .....protocol.replies import result_fields
-from .....store.apply import reads, transactions, writes
-from .....store.apply.context import (
+from raftcache.client.raw import Fields
+from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.gateway.redis.commands.databases import PREFIXES, unix_ms
+from raftcache.gateway.redis.commands.effects import (
+    counted_from,
+    databases_named,
+    first_uses,
+    is_pop,
+)
+from raftcache.gateway.redis.commands.plans import Results, condition
+from raftcache.gateway.redis.limits import SCRIPT_DATA_BYTES_MAX
+from raftcache.gateway.redis.resp.replies import LimitError
+from raftcache.gateway.redis.scripts.messages import FETCH_KEYS, Changes, Run
+from raftcache.limits import COMPARED_KEYS_MAX, GROUP_OPS_MAX
+from raftcache.operations import WRITE_OPS
+from raftcache.protocol.replies import result_fields
+from raftcache.store.apply import reads, transactions, writes
+from raftcache.store.apply.context import (
     ExecutionContext,
     Handler,
     StagedChanges,
     StoreLimits,
     empty_keyspace,
 )
-from .....store.apply.group_limits import exceeded_limit
-from .....store.collections.actions import (
+from raftcache.store.apply.group_limits import exceeded_limit
+from raftcache.store.collections.actions import (
     AutoClaim,
     Claim,
     Pop,
@@ -42,17 +53,12 @@ from .....store.collections.actions import (
     RemoveEqual,
     RemoveRange,
 )
-from .....store.collections.outcome import RESULT_BYTES_MAX
-from .....store.collections.values import Collection
-from .....store.model.commands import COMMAND_VERSION, RejectedOperation
-from .....store.model.records import UNIX_TIME, Record, Span, prefix_end
-from .....store.model.results import Failure
-from ...commands.databases import PREFIXES, unix_ms
-from ...commands.effects import counted_from, databases_named, first_uses, is_pop
-from ...commands.plans import Results, condition
-from ...limits import SCRIPT_DATA_BYTES_MAX
-from ...resp.replies import LimitError
-from ..messages import FETCH_KEYS, Changes, Run
+from raftcache.store.collections.outcome import RESULT_BYTES_MAX
+from raftcache.store.collections.values import Collection
+from raftcache.store.model.commands import COMMAND_VERSION, RejectedOperation
+from raftcache.store.model.records import UNIX_TIME, Record, Span, prefix_end
+from raftcache.store.model.results import Failure
+
 from .budget import Budget, EscalationError, FullError
 from .combined import CombinedWrites
 from .fetched import Fetched, Lacking, LackingKeys, LackingPages, NotFetchedError, OutdatedError

@@ -8,15 +8,16 @@ from typing import Any, Final
 
 import msgspec
 
-from .....client.raw import Fields
-from .....limits import STREAM_ENTRY_EXTRA_BYTES
-from .....operations import GetWire, Scalar
-from .....protocol.operations import OperationBuilder
-from .....protocol.refusals import FieldError
-from .....protocol.schema import OPERATION_WIRES
-from .....settings import Limits
-from .....store.collections.execute import stored_items
-from .....store.model.commands import (
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.databases import Database, DatabaseContext
+from raftcache.limits import STREAM_ENTRY_EXTRA_BYTES
+from raftcache.operations import GetWire, Scalar
+from raftcache.protocol.operations import OperationBuilder
+from raftcache.protocol.refusals import FieldError
+from raftcache.protocol.schema import OPERATION_WIRES
+from raftcache.settings import Limits
+from raftcache.store.collections.execute import stored_items
+from raftcache.store.model.commands import (
     COMPARES_BY_FIELD,
     CollectionMove,
     CollectionPop,
@@ -29,7 +30,6 @@ from .....store.model.commands import (
     RejectedOperation,
     Stat,
 )
-from ...commands.databases import Database, DatabaseContext
 
 _WITH_ONLY_A_KEY: Final = {"get": Get, "stat": Stat, "delete": Delete}
 _DECODERS: Final = {

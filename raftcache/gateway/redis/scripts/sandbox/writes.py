@@ -5,10 +5,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from .....client.raw import Fields
-from .....limits import TTL_MS_MAX
-from .....store.collections.actions import AutoClaim, Claim, Find, Ranks, RemoveRange
-from ...commands.effects import keys_of, takes_new_entries
+from raftcache.client.raw import Fields
+from raftcache.gateway.redis.commands.effects import keys_of, takes_new_entries
+from raftcache.limits import TTL_MS_MAX
+from raftcache.store.collections.actions import AutoClaim, Claim, Find, Ranks, RemoveRange
 
 FINAL_VALUE_BYTES: Final = 256
 """The maximum length of a final value that is sent instead of the writes that produced it."""
