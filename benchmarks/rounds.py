@@ -12,7 +12,7 @@ Result = TypeVar("Result")
 
 
 def in_rounds(
-    measure: Callable[[*Case], Result],
+    measure: Callable[list(Case), Result],
     cases: Sequence[tuple[*Case]],
     rounds: int,
     *,

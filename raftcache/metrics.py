@@ -73,7 +73,7 @@ class Histogram:
 
     def durations(self) -> Durations:
         """Return what has been counted so far."""
-        return Durations([*self.counts], round(self.sum_seconds, 6))
+        return Durations(list(self.counts), round(self.sum_seconds, 6))
 
 
 @dataclass(slots=True)

@@ -65,7 +65,7 @@ def test_the_wheel_holds_the_product_and_nothing_else(wheel: Path) -> None:
     others = ("raftcache_orchestrator/testing/", f"{MANUAL}/")
     assert not [name for name in names if "test" in name and not name.startswith(others)]
     assert not [name for name in names if "__pycache__" in name]
-    assert {"raftcache/py.typed", "raftcache_orchestrator/py.typed"} <= {*names}
+    assert {"raftcache/py.typed", "raftcache_orchestrator/py.typed"} <= set(names)
     assert [name for name, rest in needs if "extra" not in rest] == ["msgspec", "pyzmq"]
 
 

@@ -63,7 +63,7 @@ class Backlog(RedisWorker):
 
     def step(self) -> None:
         """Push one batch of jobs, or make room for the next batch."""
-        numbers = [*itertools.islice(self._numbers, BATCH_JOBS)]
+        numbers = list(itertools.islice(self._numbers, BATCH_JOBS))
         jobs = [str(number).ljust(JOB_BYTES) for number in numbers]
         try:
             self._producer.send(("RPUSH", KEY, *jobs))

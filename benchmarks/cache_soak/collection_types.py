@@ -45,7 +45,7 @@ def _elements(numbers: Sequence[int]) -> list[bytes]:
 
 
 def _fields_and_values(numbers: Sequence[int]) -> list[bytes]:
-    return [*chain.from_iterable((_field(number), _element(number)) for number in numbers)]
+    return list(chain.from_iterable((_field(number), _element(number)) for number in numbers))
 
 
 def _write_hash(change: Change) -> list[Words]:

@@ -71,7 +71,7 @@ class Collector(RedisWorker):
             self._given_up.clear()
         random = self._random
         rank = 0 if random.random() < LARGE_SHARE else log_uniform(random, 1, self._small)
-        place = (random.choice([*TYPES]), rank)
+        place = (random.choice(list(TYPES)), rank)
         collection = self._collections.get(place) or self._create(*place)
         try:
             self._write(collection)
@@ -112,7 +112,7 @@ class Collector(RedisWorker):
         first = self._next_number
         self._next_number += self._random.randint(1, min(BATCH_MAX, capacity // 4))
         added = range(first, self._next_number)
-        removed = [*islice(numbers, max(0, len(numbers) + len(added) - capacity))]
+        removed = list(islice(numbers, max(0, len(numbers) + len(added) - capacity)))
         return Change(collection.key, added, removed, capacity)
 
     def _expiry(self, change: Change) -> list[Words]:

@@ -80,7 +80,7 @@ def measure(rows: dict[str, Row], seconds: float, rounds: int) -> Samples:
         for turn in range(rounds):
             print(f"round {turn + 1} of {rounds}", file=sys.stderr)
             for load in LOADS:
-                for name, row in [*rows.items()][:: -1 if turn % 2 else 1]:
+                for name, row in list(rows.items())[:: -1 if turn % 2 else 1]:
                     if load in row.mixes:
                         work = Work(row.mixes[load], 1, seconds, row.warm_up)
                         samples[name, load].append(row.system.measure(work, row.driver))
@@ -96,7 +96,7 @@ def report(names: Sequence[str], samples: Samples) -> str:
     lines += ["", "| load | latency of | compared with | ratio |", "| --- | --- | --- | ---: |"]
     for load, name, other in RATIOS:
         if name in names and other in names:
-            pairs = [*zip(samples[name, load], samples[other, load], strict=True)]
+            pairs = list(zip(samples[name, load], samples[other, load], strict=True))
             lines.append(f"| {load} | {name} | {other} | {ratio(pairs, 'p50_ms')[0]} |")
     return "\n".join(lines)
 
@@ -118,11 +118,11 @@ def main(given: argparse.Namespace) -> None:
     names = {name for name in ROWS if any(text in name for text in given.only.split(","))}
     if RELAY in names:
         names.add(GATEWAY)  # it has the cluster, and fills it
-    for name in [*names]:
+    for name in list(names):
         if missing := ROWS[name].system.missing():
             print(f"left out: {name} needs {missing}", file=sys.stderr)
             names.remove(name)
     rows = {name: row for name, row in ROWS.items() if name in names}
     samples = measure(rows, given.seconds, given.rounds)
     print(f"{describe_host()}. Operations per second, and the median latency:\n")
-    print(report([*rows], samples))
+    print(report(list(rows), samples))

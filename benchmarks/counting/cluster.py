@@ -99,7 +99,7 @@ class CountedCluster(RaftCache):
             self._ask_in_turns(warm_up, settle)
             counted = self._count_bytecodes(lambda: self._ask_in_turns(request, settle))
         self.ask(warm_up)
-        before = [*map(kernel.context_switches, self.pids)]
+        before = list(map(kernel.context_switches, self.pids))
         self.ask(request)
         switches = [kernel.context_switches(p) - n for p, n in zip(self.pids, before, strict=True)]
         system_calls = kernel.system_calls(self.pids, lambda: self.ask(request)) if strace else []

@@ -68,4 +68,4 @@ def _strace(pid: int) -> Iterator["subprocess.Popen[str]"]:
 
 
 def _threads(pid: int) -> list[Path]:
-    return [*Path(f"/proc/{pid}/task").iterdir()]
+    return list(Path(f"/proc/{pid}/task").iterdir())

@@ -88,7 +88,7 @@ class RedisWithSentinel(Redis):
                 f"sentinel failover-timeout {_NAME} {self._down_after_ms * 2}\n",
                 "--sentinel",
             )
-        self._sentinels = [*map(connect, self.sentinel_ports)]
+        self._sentinels = list(map(connect, self.sentinel_ports))
         self._wait(lambda: all(map(_knows_all, self._sentinels)))
 
     def primary_port(self) -> int:

@@ -36,7 +36,7 @@ class StandaloneNodes(System):
         addresses = {f"n{number}": f"{prefix}.{number}" for number in (1, 2, 3)}
         command = ["node", "--join", ",".join(addresses.values())]
         if self._has_keys:
-            CredentialFolder.create(self.folder / "keys", [*addresses])
+            CredentialFolder.create(self.folder / "keys", list(addresses))
             command += ["--keys", str(self.folder / "keys")]
         self.environment = {"RAFTCACHE_KEY": str(self.key)}
         for name, address in addresses.items():

@@ -178,7 +178,7 @@ def _on_all_keys(size: int) -> Iterator[Case]:
         _store(send, "1", size, bind=True, **session)
         return {"op": "session_close", **session}
 
-    keys = [*map(str, range(min(size, BATCH_OPS_MAX)))]
+    keys = list(map(str, range(min(size, BATCH_OPS_MAX))))
     everything = {"op": "delete_range", "prefix": ""}
     page = {"op": "range", "prefix": "", "limit": RANGE_LIMIT_MAX, "reverse": True}
     watch = {"op": "watch", "prefix": "", "prev": True, "wait_ms": 0}
@@ -264,7 +264,7 @@ def _on_collections(size: int) -> Iterator[Case]:
         return {"op": "collection", "key": "0", "type": kind, "action": action}
 
     search = write("list", actions.RemoveEqual(b"0"))
-    scattered = actions.PutScores(members(0, length, 100), [*map(float, range(size))])
+    scattered = actions.PutScores(members(0, length, 100), list(map(float, range(size))))
     everything = {"op": "collection_read", "key": "0", "action": actions.Slice(actions.Ranks())}
     moves = [
         write("list", actions.Pop(1)) | {"key": str(key), "target": "moved"} for key in range(size)
@@ -327,7 +327,7 @@ def _without_keys(size: int) -> Iterator[Case]:
         },
         "a long report": {"op": "redis_report", "gateway": "1", "report": b"-" * size},
         "a new gateway": {"op": "redis_subscriptions", "gateway": "1"},
-        "a hold": {"op": "redis_hold", "hold": 1, "hold_ms": 1, "databases": [*range(16)]},
+        "a hold": {"op": "redis_hold", "hold": 1, "hold_ms": 1, "databases": list(range(16))},
         "too many rules": {"op": "fault_set", "rules": [{"peer": "n9", "direction": "in"}] * size},
     }
     for title, request in requests.items():

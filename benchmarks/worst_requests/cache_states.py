@@ -80,9 +80,9 @@ def under_prefix(request: Fields) -> Fields:
     moved = dict(request)
     for name, value in request.items():
         if name in _KEY_FIELDS:
-            moved[name] = [*map(_moved, value)] if name == "keys" else _moved(value)
+            moved[name] = list(map(_moved, value)) if name == "keys" else _moved(value)
         elif name in _NESTED_FIELDS:
-            moved[name] = [*map(under_prefix, value)]
+            moved[name] = list(map(under_prefix, value))
     if request.get("step") == "begin":
         moved["databases"] = [JOB_DATABASE]
     return moved

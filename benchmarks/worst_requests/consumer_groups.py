@@ -53,7 +53,7 @@ def group_cases(size: int) -> list[GroupCase]:
         GroupCase("scattered claims", _scattered, [a.Claim(_GROUP, b"new", ids)]),
         GroupCase("all details", _scattered, [a.ListGroupDetails(), a.DestroyGroup(_GROUP)]),
         GroupCase("listing many groups", _many_groups, [a.ListGroups()] * few),
-        GroupCase("destroying many groups", _many_groups, [*map(a.DestroyGroup, names)]),
+        GroupCase("destroying many groups", _many_groups, list(map(a.DestroyGroup, names))),
     ]
 
 

@@ -42,7 +42,7 @@ class OtherClients(ExitStack):
 
     def add_native(self, endpoints: Sequence[str]) -> None:
         """Add a client that holds a lock, and whose writes fail if the lock is lost."""
-        client = self.enter_context(Client([*endpoints]))
+        client = self.enter_context(Client(list(endpoints)))
         held = self.enter_context(client.lock("benchmark"))
         self._repeat(partial(client.set, "other", "value", fence=held.fence))
 

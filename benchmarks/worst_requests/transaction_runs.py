@@ -36,8 +36,8 @@ def measure_transaction(
     Also return the cells of a row below :data:`HEADER`.
     """
     with shipped_cluster(state) as site, _gateways(site) as addresses, ExitStack() as stack:
-        endpoints, admin = [*site.endpoints.values()], stack.enter_context(closing(Nodes(site)))
-        nodes, gateways = [*map(_process_at, endpoints)], [*map(_process_at, addresses)]
+        endpoints, admin = list(site.endpoints.values()), stack.enter_context(closing(Nodes(site)))
+        nodes, gateways = list(map(_process_at, endpoints)), list(map(_process_at, addresses))
         cache = CacheState(state, admin, share)
         cache.add_small_keys()
         connection = RedisConnection(addresses[0], TIMEOUT_SECONDS, JOB_DATABASE)
@@ -59,7 +59,7 @@ def measure_transaction(
         times = seconds, max(others.waits), max(others.busy_seconds), turn_ms / 1_000
         peaks = map(_peak_mib, (nodes, gateways, gateways[0].children(recursive=True)))
         cells = [*(f"{each:.2f} s" for each in times), *(f"{each} MiB" for each in peaks)]
-        return Measurement(seconds, turn_ms, elections, (*others.errors,)), cells
+        return Measurement(seconds, turn_ms, elections, tuple(others.errors)), cells
 
 
 @contextmanager

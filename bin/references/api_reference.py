@@ -93,7 +93,7 @@ def _describe(name: str, value: Any) -> list[str]:
         is_same = _is_twin if twin else _is_same_method
         shared = {
             own: members.pop(own)
-            for own in [*members]
+            for own in list(members)
             if own in theirs and is_same(members[own], theirs[own])
         }
         known = {"__init__", *shared, *members, *["__iter__"] * hasattr(value, "__aiter__")}

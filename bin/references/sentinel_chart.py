@@ -75,8 +75,8 @@ def draw() -> str:
     shapes = [
         *(label(12, number * len(SYSTEMS), fault) for number, fault in enumerate(FAULTS)),
         *(label(230, row, system) for row, system in enumerate(SYSTEMS * len(FAULTS))),
-        *bars(330, "Accepted Celery tasks lost", [*lost], "%", "0"),
-        *bars(570, "Longest pause of the worker", [*pauses], "s", "under 0.1 s"),
+        *bars(330, "Accepted Celery tasks lost", list(lost), "%", "0"),
+        *bars(570, "Longest pause of the worker", list(pauses), "s", "under 0.1 s"),
         *(label(576, row, "the worker exited") for row, count in enumerate(exits) if count),
     ]
     return FRAME.format(shapes="\n".join(shapes))

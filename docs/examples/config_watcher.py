@@ -42,7 +42,7 @@ def follow(config: Client[str], on_change: Callable[[Settings], None]) -> NoRetu
 def read_all(config: Client[str]) -> tuple[Settings, int]:
     """Return all settings as of one revision, and that revision."""
     page = config.range("")
-    items = [*page.items]
+    items = list(page.items)
     while page.more:  # a page has up to 1,000 keys or 1 MiB
         page = config.range("", after=items[-1].key, at_rev=page.at_rev)
         items += page.items

@@ -79,7 +79,7 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True):
             return self
         if later.action == "partition" and self.rule.is_cut:
             return replace(self, pairs=frozenset())
-        kinds, later_kinds = {*self.rule.types}, {*later.rule.types}
+        kinds, later_kinds = set(self.rule.types), set(later.rule.types)
         is_covered = self.rule.is_cut or not later_kinds or (kinds and kinds <= later_kinds)
         if later.action == self.action and is_covered:
             return replace(self, pairs=self.pairs - later.pairs)
@@ -88,7 +88,7 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True):
     def without(self, names: Collection[str]) -> Self:
         """Return this fault without the links of some nodes."""
         return replace(
-            self, pairs=frozenset(pair for pair in self.pairs if {*pair}.isdisjoint(names))
+            self, pairs=frozenset(pair for pair in self.pairs if set(pair).isdisjoint(names))
         )
 
     def extended_to(self, added: Sequence[str], members: Sequence[str]) -> Self:
@@ -204,7 +204,7 @@ class FaultList(msgspec.Struct, frozen=True, kw_only=True):
                 disturbed.setdefault(pair, []).append(fault)
         rules = (
             LinkRule(source, replace(rule, peer=target))
-            for source, target in sorted(disturbed, key=lambda pair: [*map(natural_key, pair)])
+            for source, target in sorted(disturbed, key=lambda pair: list(map(natural_key, pair)))
             for rule in _rules_of_pair(disturbed[source, target])
         )
         return LinkState(frozenset(cuts), tuple(rules))

@@ -198,7 +198,7 @@ def describe_faults(links: LinkState) -> list[str]:
         if opposite not in lines:
             arrow = "<->" if opposite in faults else "->"
             lines[(source, target), rule] = f"{source} {arrow} {target}: {describe_rule(rule)}"
-    return [*lines.values()]
+    return list(lines.values())
 
 
 def describe_rule(rule: FaultRule) -> str:

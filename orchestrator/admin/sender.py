@@ -55,7 +55,7 @@ class Sender:
         """How much later than expected the last reply came. A long poll allows for that, because
         routing does not learn from long polls, and would take a slow node for a failed one."""
         self._endpoints: Mapping[str, str] = {}
-        self._routing = Routing([*endpoints.values()], _limits(0), key=key)
+        self._routing = Routing(list(endpoints.values()), _limits(0), key=key)
         self._transport = BlockingTransport(self._routing, lambda: True)
         self.set_nodes(endpoints, None)
         self.set_leader(leader)

@@ -51,7 +51,7 @@ def view_as_json(view: ClusterView) -> dict[str, Any]:
         **msgspec.structs.asdict(view),
         "nodes": nodes,
         "health": view.health,
-        "trusted_keys_differ": [*view.differing_keys],
+        "trusted_keys_differ": list(view.differing_keys),
     }
 
 

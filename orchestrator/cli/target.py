@@ -119,7 +119,7 @@ def _warn_of_others(paths: Paths, named: str, console: Console) -> None:
 
     try:
         own = {node.client for node in load_existing(paths).nodes}
-        is_other = not own & {*endpoints_of(named)}
+        is_other = not own & set(endpoints_of(named))
     except (OrchestratorError, argparse.ArgumentTypeError):
         is_other = True
     if is_other:

@@ -65,7 +65,7 @@ class CredentialFolder:
         """
         for name in nodes:
             _check_name(name)
-        if ADMIN in nodes or len({*nodes}) < len(nodes):
+        if ADMIN in nodes or len(set(nodes)) < len(nodes):
             raise UsageError(f"the names of the nodes must differ, and none can be '{ADMIN}'")
         if (path / TRUSTED_FILE).exists():
             raise BadConfiguration(
@@ -173,7 +173,7 @@ class CredentialFolder:
         return "removed"
 
     def _give_cluster_keys(self, keys: list[str]) -> None:
-        for name in self.trusted.clients.keys() - {*self.absent_clients()}:
+        for name in self.trusted.clients.keys() - set(self.absent_clients()):
             _write(self._client_path(name), replace(self._client(name), cluster=keys))
         self._save(replace(self.trusted, cluster=keys))
 

@@ -227,7 +227,7 @@ class AsyncClient(AsyncClientBase[V]):
 
     async def _await_watches(self, deadline_ms: float) -> None:
         """Wait until all watches have started, so that they miss nothing after the next call."""
-        for watch in [*self._unstarted]:
+        for watch in list(self._unstarted):
             await watch._await_start(deadline_ms)  # noqa: SLF001 - a part of the client
         self._check_usable()
 
@@ -276,7 +276,7 @@ class AsyncClient(AsyncClientBase[V]):
 
     async def _close(self) -> None:
         self._is_closing = True
-        for watch in [*self._watches]:
+        for watch in list(self._watches):
             watch.close()
         tasks = [task for queue in self._queues.values() for task in queue.close()]
         tasks += [*self._direct.continue_all(), *self._sessions.stop()]

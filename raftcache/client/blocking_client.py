@@ -268,7 +268,7 @@ class Client(BlockingClientBase[V], Closeable):
         if self._keepalive.is_inherited:
             return  # it was closed before a fork: the sockets and threads are the parent's
         self._is_closing = True
-        for watch in [*self._watches]:
+        for watch in list(self._watches):
             watch.close()
         self._run(self._finish_writes(in_outage=True))
         self._keepalive.close()

@@ -36,7 +36,7 @@ class Fixture:
 
     def disconnect(self) -> None:
         """Close all clients' connections to a cluster that is about to end."""
-        for client in [*self.clients]:
+        for client in list(self.clients):
             client._disconnect()  # noqa: SLF001 - of this module
 
 
@@ -88,7 +88,7 @@ class _FixtureClient(_Base):  # type: ignore[misc]
                 self._is_connected = False
                 if not self._is_async:
                     super().close()
-                for watch in [*self._watches]:
+                for watch in list(self._watches):
                     with contextlib.suppress(RuntimeError):  # its event loop is closed
                         watch.close()
 

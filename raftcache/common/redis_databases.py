@@ -25,7 +25,7 @@ def job_databases_of(never_evict: Iterable[str]) -> list[int]:
 def never_evict_line(databases: Iterable[int], never_evict: Iterable[str] = ()) -> str:
     """Return the line of ``cluster.yaml`` that adds databases to the present ``never_evict``."""
     numbers = {start.decode(): number for number, start in enumerate(REDIS_PREFIXES)}
-    present = {*never_evict}
+    present = set(never_evict)
     all_databases = {*databases, *(numbers[prefix] for prefix in present & numbers.keys())}
     other_prefixes = present - numbers.keys()
     return f"never_evict: {json.dumps([*sorted(all_databases), *sorted(other_prefixes)])}"

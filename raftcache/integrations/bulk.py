@@ -18,7 +18,7 @@ def store(
 ) -> dict[bytes, Exception]:
     """Write keys; return the error for each one that was refused."""
     refused: dict[bytes, Exception] = {}
-    unsent = [*values]
+    unsent = list(values)
     while unsent:
         pipeline = client.pipeline()
         results = {name: pipeline.set(name, values[name], ttl=ttl) for name in unsent}

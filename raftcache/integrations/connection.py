@@ -130,7 +130,7 @@ class Connection:
     def _delete_outdated(self, client: Client[bytes]) -> None:
         """Delete the outdated keys, page by page. Every thread does so until none is left."""
         outdated = iter(self._outdated.copy())
-        while page := [*islice(filter(self._outdated.__contains__, outdated), OUTDATED_PAGE)]:
+        while page := list(islice(filter(self._outdated.__contains__, outdated), OUTDATED_PAGE)):
             bulk.delete(client, [name for name, is_prefix in page if not is_prefix])
             for name, is_prefix in page:
                 if is_prefix:

@@ -120,7 +120,7 @@ class ObjectCache:
     def set_many(self, values: Mapping[str, Any], ttl: float | None) -> set[str]:
         """Store objects; return the keys of those that can't be stored, and delete these keys."""
         if ttl == 0:
-            return set() if self.delete_many(values) else {*values}
+            return set() if self.delete_many(values) else set(values)
         keys = {self._name(key): key for key in values}
         try:
             dumped = {name: self._dumps(values[key]) for name, key in keys.items()}
@@ -137,7 +137,7 @@ class ObjectCache:
             bulk.delete(client, errors)
             return {keys[name] for name in errors}
 
-        return self._run(write, {*values}, keys)
+        return self._run(write, set(values), keys)
 
     def set(self, key: str, value: Any, ttl: float | None) -> bool:
         """Store an object; return False and delete the key if it can't be stored."""
@@ -214,7 +214,7 @@ class ObjectCache:
 
     def delete_many(self, keys: Iterable[str]) -> bool:
         """Delete several objects; return False if an outage prevented it."""
-        names = [*map(self._name, keys)]
+        names = list(map(self._name, keys))
         return self._run(lambda client: bulk.delete(client, names), MISSING, names) is None
 
     def clear(self, start: str = "") -> bool:

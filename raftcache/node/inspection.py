@@ -137,12 +137,12 @@ def _memory(
     keyspace: Keyspace, prefix: bytes, after: bytes, limits: Limits, time_ms: int
 ) -> MemoryPage:
     rest = Span(max(prefix, after + b"\0"), prefix_end(prefix))
-    keys = [*islice(keyspace.keys_in(rest), PAGE_KEYS)]
+    keys = list(islice(keyspace.keys_in(rest), PAGE_KEYS))
     folders = []
     direct = Usage(prefix)
     sizes: list[tuple[int, bytes]] = []
     for folder, group in groupby(keys, lambda key: folder_of(prefix, key)):
-        members = [*group]
+        members = list(group)
         usage = direct
         if folder:
             folders.append(usage := Usage(common_folder(members[0], members[-1])))
@@ -209,7 +209,7 @@ def _sessions(keyspace: Keyspace, after: int, time_ms: int) -> dict[str, Any]:
         session = keyspace.sessions.get(session_id)
         after = session_id
         assert session is not None, "it was listed in the same turn"
-        keys = [*session.keys]
+        keys = list(session.keys)
         locks = islice(filter(LOCK_KEY.search, with_progress(keys)), PAGE_KEYS)
         others = filterfalse(LOCK_KEY.search, with_progress(keys))
         shown = [*locks, *islice(others, BOUND_KEYS_SHOWN)]
@@ -228,7 +228,7 @@ def _queues(store: StateMachine, after: bytes, time_ms: int) -> dict[str, Any]:
     for prefix in keyspace.jobs.prefixes.keys_in(Span(after + b"\0", None)):
         if work >= PAGE_KEYS:
             return {"items": items, "next": after}
-        errors = [*islice(keyspace.keys_in(_span(prefix + ERRORS), reverse=True), ERRORS_READ)]
+        errors = list(islice(keyspace.keys_in(_span(prefix + ERRORS), reverse=True), ERRORS_READ))
         if named := queue_name(prefix):
             queue = _queue(keyspace, prefix, named, errors, time_ms)
             items.append(with_served_times(store, queue, time_ms))

@@ -66,7 +66,7 @@ def plain_batch(wire: BatchWire[Any, Any], value_bytes: int) -> Batch | Idempote
         wires: list[Any] = _decode_plain(wire.ops)
     except UNDECODABLE:
         return None
-    kinds = {*map(type, wires)}
+    kinds = set(map(type, wires))
     if kinds == {PlainGet}:
         return Batch(tuple([Get(plain.key) for plain in wires]))
     if kinds != {PlainSet} or max([len(plain.value) for plain in wires]) > value_bytes:
@@ -85,13 +85,13 @@ def plain_batch(wire: BatchWire[Any, Any], value_bytes: int) -> Batch | Idempote
 
 def combine_operations(operations: list[Operation]) -> Batch | IdempotentBatch:
     """Combine operations with consecutive sequence numbers into one command, or return a batch."""
-    if {*map(type, operations)} == {IdempotentCommand}:
+    if set(map(type, operations)) == {IdempotentCommand}:
         numbered = cast("list[IdempotentCommand]", operations)
         first, count = numbered[0], len(numbered)
         seqs = [command.seq for command in numbered]
         if (
             count > 1
-            and seqs == [*range(first.seq, first.seq + count)]
+            and seqs == list(range(first.seq, first.seq + count))
             and all(
                 (command.session, command.ack) == (first.session, first.ack) for command in numbered
             )
@@ -109,7 +109,7 @@ def _idempotent_batch(
     if wire.seq is not UNSET or wire.session is UNSET or first is UNSET or count == 1:
         return None
     ack = 0 if wire.ack is UNSET else wire.ack
-    if first <= ack or seqs != [*range(first, first + count)]:
+    if first <= ack or seqs != list(range(first, first + count)):
         return None
     digests = pack_digests([digest_of(command) for command in sets])
     return IdempotentBatch(wire.session, first, ack, digests, tuple(sets))

@@ -143,12 +143,12 @@ def _struct_replacer(structs: Sequence[inspect.StructType], *, json: bool) -> _R
         tag = {} if first.tag_field is None else {first.tag_field: None}
         return _map_replacer(tag | fields[first.tag], json=json)
     if first.tag is None:
-        return partial(_by_position, [*fields[None].values()], json=json)
+        return partial(_by_position, list(fields[None].values()), json=json)
 
     def replace(raw: Raw) -> list[Any]:
         head, *rest = operations_of(raw, json=json)
         tag = decode_with_floats(head, int, json=json)
-        return [tag, *_apply_in_turn([*fields.get(tag, {}).values()], rest)]
+        return [tag, *_apply_in_turn(list(fields.get(tag, {}).values()), rest)]
 
     return replace
 

@@ -109,7 +109,7 @@ def _refusal(state: RaftState, target: Configuration) -> str:
         return "another change is under way: wait until it is complete"
     if not target.voters:
         return "nobody would vote: keep at least one voter"
-    both = sorted({*target.voters} & {*target.learners})
+    both = sorted(set(target.voters) & set(target.learners))
     if both:
         return f"{', '.join(both)} can't be voter and learner at once: choose one"
     return ""
@@ -150,8 +150,8 @@ def _in_order(configuration: Configuration, *, incarnation_mark: int = 0) -> Con
     members = [member for member in configuration.members if member.server_id in everyone]
     return msgspec.structs.replace(
         configuration,
-        voters=tuple(sorted({*configuration.voters})),
-        learners=tuple(sorted({*configuration.learners})),
+        voters=tuple(sorted(set(configuration.voters))),
+        learners=tuple(sorted(set(configuration.learners))),
         members=tuple(sorted(members, key=lambda member: member.server_id)),
         incarnation_mark=max(configuration.incarnation_mark, incarnation_mark),
     )

@@ -261,7 +261,7 @@ class StateMachine:
             if keyspace.flushed.unfinished:
                 keyspace.free_flushed(FREED_MAX)
         elif type(commands[0]) in _EVICTIONS:
-            evictions: list[Any] = [*takewhile(lambda op: type(op) in _EVICTIONS, commands)]
+            evictions: list[Any] = list(takewhile(lambda op: type(op) in _EVICTIONS, commands))
             results += writes.evict_all(context, evictions)
             commands = commands[len(evictions) :]
         if are_plain(commands) and not keyspace.transactions:

@@ -31,7 +31,7 @@ def test_scripts_and_pipelines_are_compared_with_a_commit_and_with_incr():
     done = run_benchmark("redis_speed", "HEAD", "--seconds", "0.1", "--rounds", "1")
 
     ratios = [re.findall(r"\d\.\d+ \[", row) for row in done.stdout.splitlines()[1:]]
-    assert [*map(len, ratios)] == [2] * 3 + [1] * 7
+    assert list(map(len, ratios)) == [2] * 3 + [1] * 7
 
 
 def test_commands_on_collections_are_compared_with_those_on_strings():
@@ -41,7 +41,7 @@ def test_commands_on_collections_are_compared_with_those_on_strings():
     done = run_benchmark("collections_speed", *options)
 
     ratios = [re.findall(r"\d\.\d+ \[", row) for row in done.stdout.splitlines()[1:]]
-    assert [*map(len, ratios)] == [0, 2, 2, 2, 2, 2, 0, 2, 2, 2]
+    assert list(map(len, ratios)) == [0, 2, 2, 2, 2, 2, 0, 2, 2, 2]
 
 
 def test_a_commit_that_does_not_exist_is_named():
@@ -59,4 +59,4 @@ def test_another_commit_supplies_the_product_but_not_the_benchmarks(tmp_path):
         output, _ = RaftCache(name, "fsync", checkout=folder).run(str(program)).communicate()
 
     expected = [ROOT / "benchmarks", folder / "orchestrator", folder / "raftcache"]
-    assert output.decode().splitlines() == [*map(str, expected)]
+    assert output.decode().splitlines() == list(map(str, expected))

@@ -19,9 +19,9 @@ def test_every_module_with_options_is_a_subcommand():
     folder = BENCHMARKS / "commands"
     paths = [path for path in folder.rglob("*.py") if "def add_arguments" in path.read_text()]
 
-    assert {" ".join(path.relative_to(folder).with_suffix("").parts) for path in paths} == {
-        *COMMANDS
-    }
+    assert {" ".join(path.relative_to(folder).with_suffix("").parts) for path in paths} == set(
+        COMMANDS
+    )
 
 
 def test_a_missing_package_is_reported_with_the_command_that_installs_it(monkeypatch, capsys):

@@ -14,7 +14,7 @@ from .scripts import run_benchmark
 def test_each_policy_misses_each_key_once_if_all_keys_fit(tmp_path):
     program("redis-server", "system")
     trace = tmp_path / "loop.xz"
-    trace.write_bytes(lzma.compress(struct.pack(">400I", *[*range(100)] * 4)))
+    trace.write_bytes(lzma.compress(struct.pack(">400I", *list(range(100)) * 4)))
 
     done = run_benchmark("hit_ratio", trace, "--keys", "1000")
 

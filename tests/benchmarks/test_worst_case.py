@@ -15,7 +15,7 @@ def test_the_longest_iteration_and_the_elections_are_reported():
     results = dict(
         re.findall(r"^(requests|longest iteration|elections): (.*)", done.stdout, re.MULTILINE)
     )
-    assert [*results] == ["requests", "longest iteration", "elections"]
+    assert list(results) == ["requests", "longest iteration", "elections"]
     assert results["requests"] == "28"
     assert done.returncode == (results["elections"] != "0")
 

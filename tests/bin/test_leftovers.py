@@ -48,7 +48,7 @@ def test_ctrl_c_during_the_setup_of_a_fixture_leaves_nothing(tmp_path):
         try:
             prefix = wait_until(ready.read_text, "the cluster runs")
             processes = psutil.Process(run.pid).children(recursive=True)
-            namespaces = [*Path("/var/run/netns").glob(f"{prefix}[a-z]*")]
+            namespaces = list(Path("/var/run/netns").glob(f"{prefix}[a-z]*"))
             assert any("raftcache.node" in process.cmdline() for process in processes)
             assert namespaces
         finally:
@@ -57,4 +57,4 @@ def test_ctrl_c_during_the_setup_of_a_fixture_leaves_nothing(tmp_path):
 
     assert [process for process in processes if process.is_running()] == []
     assert [path for path in namespaces if path.exists()] == []
-    assert [*Path("/etc/netns").glob(f"{prefix}[a-z]*")] == []
+    assert list(Path("/etc/netns").glob(f"{prefix}[a-z]*")) == []

@@ -49,7 +49,7 @@ def test_the_exit_codes_of_nodes_are_all_there() -> None:
 def test_every_alarm_is_explained() -> None:
     section = TROUBLESHOOTING.partition("## Alarms")[2].partition("\n## ")[0]
 
-    assert set(Alarm) == {*re.findall(r"^\| `([a-z_]+)` \|", section, re.MULTILINE)}
+    assert set(Alarm) == set(re.findall(r"^\| `([a-z_]+)` \|", section, re.MULTILINE))
 
 
 def messages() -> list[str]:

@@ -56,4 +56,4 @@ def test_every_page_that_the_source_names_exists() -> None:
 def test_the_index_lists_every_page() -> None:
     index = ROOT / "docs/README.md"
 
-    assert {*PAGES} - {path for path, _ in links(index)} - {index, ROOT / "README.md"} == set()
+    assert set(PAGES) - {path for path, _ in links(index)} - {index, ROOT / "README.md"} == set()

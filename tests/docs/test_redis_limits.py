@@ -156,7 +156,7 @@ def test_the_linked_timeout_for_lost_hosts_comes_from_the_code() -> None:
 
 def test_every_limit_of_the_gateway_is_compared_with_the_page() -> None:
     source = Path(limits.__file__).read_text(encoding="utf-8")
-    defined = {*re.findall(r"^([A-Z_]+)(?::| =)", source, re.MULTILINE)} - {"KIB", "MIB"}
+    defined = set(re.findall(r"^([A-Z_]+)(?::| =)", source, re.MULTILINE)) - {"KIB", "MIB"}
     compared = re.findall(r"\blimits\.([A-Z_]+)", Path(__file__).read_text(encoding="utf-8"))
 
     assert defined

@@ -47,7 +47,7 @@ def parse(words: list[str]) -> None:
 def test_every_command_in_a_sentence_exists(page: Path) -> None:
     named = re.findall(r"`bin/cluster ([a-z]+)", page.read_text(encoding="utf-8"))
 
-    assert {*named} <= {verb.split()[0] for verb in ENTRIES}
+    assert set(named) <= {verb.split()[0] for verb in ENTRIES}
 
 
 def test_api_reference_has_every_public_name_and_method() -> None:
@@ -55,7 +55,10 @@ def test_api_reference_has_every_public_name_and_method() -> None:
     methods = [name for name, _ in inspect.getmembers(client.Client, callable) if name[0] != "_"]
 
     assert re.findall(r":(?:class|meth|func|mod):`", page) == []
-    assert {*re.findall(r"^### (\w+)$", page, re.MULTILINE)} == {*client.__all__, *recipes.__all__}
+    assert set(re.findall(r"^### (\w+)$", page, re.MULTILINE)) == {
+        *client.__all__,
+        *recipes.__all__,
+    }
     assert [name for name in methods if f"#### `Client.{name}`" not in page] == []
 
 

@@ -22,7 +22,7 @@ def test_a_bug_applies_to_the_present_code(bug: Bug) -> None:
 
 def test_names_are_unique() -> None:
     assert len({bug.name for bug in BUGS}) == len(BUGS)
-    assert [bug_named(one.name) for one in BUGS] == [*BUGS]
+    assert [bug_named(one.name) for one in BUGS] == list(BUGS)
 
 
 def majority_bug(old: str, new: str) -> Bug:

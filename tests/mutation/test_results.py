@@ -14,7 +14,7 @@ TESTS = noted_tests()
 
 
 def test_every_bug_has_a_row_that_names_a_test():
-    assert {*TESTS} == {bug.name for bug in BUGS}
+    assert set(TESTS) == {bug.name for bug in BUGS}
 
 
 def test_every_named_test_exists():

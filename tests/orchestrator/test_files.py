@@ -40,7 +40,7 @@ def contents(folder):
 def test_others_can_read_a_file_neither_while_it_is_written_nor_afterwards(tmp_path, target):
     with open_private(target) as file:
         file.write(b"new")
-        [folder] = {*tmp_path.iterdir()} - {target}
+        [folder] = set(tmp_path.iterdir()) - {target}
         assert (folder.stat().st_mode & 0o777, target.read_bytes()) == (0o700, b"old")
 
     assert (target.stat().st_mode & 0o777, contents(tmp_path)) == (0o600, [b"new"])

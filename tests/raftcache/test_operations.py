@@ -194,7 +194,7 @@ def test_namespaces_find_exactly_the_keys_of_a_request(name):
     moved = with_prefix(b"n/", dict.fromkeys(texts, b"k"))
 
     assert {field for field in texts if moved[field] == b"n/k"} == keys, "see `more_keys`"
-    assert keys - {"key", *operations.RANGE_FIELDS} == {*row.more_keys}
+    assert keys - {"key", *operations.RANGE_FIELDS} == set(row.more_keys)
     assert all(keys_used({field: b"k"}, {b"k"}) for field in row.more_keys)
 
 

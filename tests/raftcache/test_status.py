@@ -56,4 +56,4 @@ def test_an_alarm_of_a_newer_release_has_a_code_but_no_kind():
 def test_the_manual_explains_every_alarm():
     manual = (Path(__file__).parents[2] / "docs/operate/troubleshooting.md").read_text()
 
-    assert {*Alarm} <= {*re.findall(r"`(\w+)", manual)}
+    assert set(Alarm) <= set(re.findall(r"`(\w+)", manual))

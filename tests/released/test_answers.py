@@ -87,7 +87,7 @@ def differences_in(situation):
     """
     found = {}
     deadline = time.monotonic() + BOUND_S
-    remaining = {release: [*RECORDED[release][situation]] for release in RELEASES}
+    remaining = {release: list(RECORDED[release][situation]) for release in RELEASES}
     for command in commands_of(situation):
         expected = {
             release: lines.pop(0)

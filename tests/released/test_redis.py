@@ -30,4 +30,4 @@ def test_replies_are_those_of_the_release(release, tmp_path):
 
 
 def test_the_next_release_records_every_command():
-    assert {*COMMANDS} <= {*CONVERSATION.encode().translate(None, b"~;").split()}
+    assert set(COMMANDS) <= set(CONVERSATION.encode().translate(None, b"~;").split())

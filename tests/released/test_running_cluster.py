@@ -78,7 +78,7 @@ def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
 
     outdated = {one["name"]: one["command"] for one in shell.status("ok")["differences"]}
     assert outdated.keys() >= {"n1", "n2", "n3"}
-    assert {*outdated.values()} == {"bin/cluster restart --rolling"}
+    assert set(outdated.values()) == {"bin/cluster restart --rolling"}
 
     assert sorted(shell.document("restart", "--rolling")["nodes"]) == ["n1", "n2", "n3"]
     status = shell.status("ok")

@@ -70,8 +70,8 @@ def test_tokens_keep_their_roles(stored):
     lines = dict(line.split() for line in (stored / "tokens").read_text().splitlines())
     tokens = TokenFile(str(stored / "tokens"))
 
-    assert [*lines] == ["read", "write", "admin"]
-    assert [tokens.role_of(token.encode()).name.lower() for token in lines.values()] == [*lines]
+    assert list(lines) == ["read", "write", "admin"]
+    assert [tokens.role_of(token.encode()).name.lower() for token in lines.values()] == list(lines)
 
 
 @pytest.mark.processes

@@ -30,7 +30,7 @@ def assert_causes_come_first(events, *, with_processes=False):
         elif event["kind"] in {"leader_lost", "stopping", "process"}:
             followers.discard(event["node"])
         elif event["kind"] == "undone":  # The nodes may have been started again.
-            followers -= {*event["fault"]["targets"]}
+            followers -= set(event["fault"]["targets"])
         elif event["kind"] == "election_started":
             assert event["node"] not in followers, f"{what} is listed before the loss of the leader"
         if with_processes:
@@ -58,12 +58,12 @@ class _States:
             case "stopping":  # The node closes its sockets before its process ends.
                 self._stopping.add(event["node"])
             case "fault":
-                self._down |= {*event["fault"]["targets"]}
+                self._down |= set(event["fault"]["targets"])
             case "members":
                 states = {one["id"]: one["process"] for one in event["nodes"]}
                 self._seen |= {node for node, state in states.items() if state == "running"}
-                found = {node for node in self._seen & {*states} if states[node] in DOWN}
-                assert found == self._down & self._seen & {*states}, (
+                found = {node for node in self._seen & set(states) if states[node] in DOWN}
+                assert found == self._down & self._seen & set(states), (
                     f"{what} does not fit the events before"
                 )
             case "leader_gone":

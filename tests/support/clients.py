@@ -76,7 +76,7 @@ class Blocking:
         async def collect():
             return [item async for item in iterator]
 
-        return self.run(collect()) if self.loop else [*iterator]
+        return self.run(collect()) if self.loop else list(iterator)
 
     def recipe(self, name, *args, **options):
         """Create the ``Lock``, ``Semaphore``, ``Election`` or ``WorkQueue`` for this client."""

@@ -80,7 +80,7 @@ class Model:
 
     def heal(self, names):
         for link, faults in self._faults.items():
-            if {*link} & {*names}:
+            if set(link) & set(names):
                 faults.clear()
 
     def add(self, added):
@@ -94,7 +94,7 @@ class Model:
         self.nodes.append(added)
 
     def _present(self):
-        return [link for link in self._faults if {*link} <= {*self.nodes, CLIENTS}]
+        return [link for link in self._faults if set(link) <= {*self.nodes, CLIENTS}]
 
     def _forget_ended(self):
         """A fault has ended when no existing link has it, so later nodes do not get it."""
@@ -152,7 +152,7 @@ def _replaces(later, earlier, *, applies):
         return False
     if later.action == "partition":
         return _is_cut(earlier)
-    is_covered = _is_cut(earlier) or {*(earlier.types or KINDS)} <= {*(later.types or KINDS)}
+    is_covered = _is_cut(earlier) or set(earlier.types or KINDS) <= set(later.types or KINDS)
     return applies and later.action == earlier.action and is_covered
 
 

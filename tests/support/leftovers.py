@@ -27,7 +27,7 @@ def clean_up_after_the_run(*command):
     """Register a command for the end of the test run, in case a fixture has not cleaned up."""
     if path := os.environ.get(_CLEANUPS_VARIABLE):
         with Path(path).open("a") as file:
-            print(json.dumps([*map(str, command)]), file=file)
+            print(json.dumps(list(map(str, command))), file=file)
 
 
 def main(command):

@@ -44,7 +44,7 @@ def _comparable(value):
 def _content(request):
     """Return the fields of a request that stay the same when it is retried."""
     fields = {name: value for name, value in request.items() if name not in _OF_AN_ATTEMPT}
-    return fields | {"ops": [*map(_content, fields.get("ops", ()))]}
+    return fields | {"ops": list(map(_content, fields.get("ops", ())))}
 
 
 class LossyNode(MemoryNode):

@@ -117,7 +117,7 @@ class MemoryStore:
         """All changes, as a watch reports them."""
         with self._lock:
             self._read_events()
-            return [*self._events]
+            return list(self._events)
 
     def _read_events(self) -> None:
         while (last_rev := self._events[-1]["rev"] if self._events else 0) < self.rev:
@@ -164,7 +164,7 @@ def refusing(store: MemoryStore, rule: Callable[[Request], Fields | None]):
     def refuse(request: Request) -> Fields | None:
         if request["op"] != "batch":
             return refusal_of(request)
-        refusals = [*map(refusal_of, request["ops"])]
+        refusals = list(map(refusal_of, request["ops"]))
         if not any(refusals):
             return None
         others = [op for op, refusal in zip(request["ops"], refusals, strict=True) if not refusal]

@@ -53,7 +53,7 @@ def calls(page: Path) -> Iterator[list[str]]:
         for line in lines or block.text.splitlines():
             words: list[str] = []
             for word in [*_words(line), ";"]:
-                if {*word} <= _OPERATORS:
+                if set(word) <= _OPERATORS:
                     if words[:1] == ["bin/cluster"]:
                         yield words[1:]
                     words = []
@@ -64,7 +64,7 @@ def calls(page: Path) -> Iterator[list[str]]:
 def _words(line: str) -> list[str]:
     lexer = shlex.shlex(line, posix=True, punctuation_chars=True)
     lexer.whitespace_split = True
-    return [*lexer]
+    return list(lexer)
 
 
 def programs(page: Path, language: str = "python") -> list[str]:

@@ -133,8 +133,10 @@ class Cluster(ExitStack):
     @property
     def writes(self):
         """The write requests that have reached the node, one for each sequence number."""
-        requests = filter(is_write, [*self.node.requests])
-        return [*{(request["session"], request["seq"]): request for request in requests}.values()]
+        requests = filter(is_write, list(self.node.requests))
+        return list(
+            {(request["session"], request["seq"]): request for request in requests}.values()
+        )
 
     @property
     def names(self):
@@ -175,7 +177,7 @@ class Cluster(ExitStack):
 
     def await_answered(self, matches):
         """Wait until the gateway has the node's reply to a matching request."""
-        wait_until(lambda: any(map(matches, [*self.node.requests])), "the request arrives")
+        wait_until(lambda: any(map(matches, list(self.node.requests))), "the request arrives")
         self._await_replies()
 
     def _await_replies(self):
@@ -190,7 +192,7 @@ class Cluster(ExitStack):
 
     def before(self, matches, *operations, once=False):
         """Execute operations of another client right before each matching request."""
-        pending, refuse = [*operations], self.store.refuse
+        pending, refuse = list(operations), self.store.refuse
 
         def interfere(request):
             if pending and matches(request):
@@ -285,7 +287,7 @@ class Cluster(ExitStack):
         shifted_time = SimpleNamespace(**vars(time) | {"monotonic": monotonic})
         self._patches.setattr(self.gateway._loop, "time", monotonic)
         self._patches.setattr(clock, "now_s", shifted(clock.now_s))
-        for name, module in [*sys.modules.items()]:
+        for name, module in list(sys.modules.items()):
             if name.startswith("raftcache.gateway.redis."):
                 if hasattr(module, "monotonic"):
                     self._patches.setattr(module, "monotonic", monotonic)

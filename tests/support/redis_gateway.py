@@ -94,7 +94,7 @@ class RedisGateway(Running):
         address = Address("127.0.0.1", 0)
         defaults = {"redis": address, "value_bytes": 1024 * 1024, "timeout_ms": 60_000}
         super().__init__(endpoints, **defaults | settings)
-        self.endpoints = [*endpoints]
+        self.endpoints = list(endpoints)
 
     @property
     def redis_port(self) -> int:

@@ -37,7 +37,7 @@ def run_here(*arguments: str) -> tuple[int, str, str]:
     Commands that start a program get their own process: they keep its signal handlers, and make it
     adopt orphans and reap all of its children, which would affect later tests.
     """
-    if TAKES_COMMAND & {*arguments}:
+    if TAKES_COMMAND & set(arguments):
         done = subprocess.run(
             [sys.executable, *_COMMAND_LINE, *arguments],
             env={**os.environ, "PYTHONPATH": str(ROOT)},

@@ -14,7 +14,7 @@ def node(name, **fields):
 def view_of(*nodes, **fields):
     """Return a cluster that n1 leads in term 4, unless ``fields`` say otherwise."""
     usual = {"cluster": "demo", "leader": "n1", "term": 4, "quorum": 2, "supervisor_running": True}
-    return ClusterView(nodes=[*nodes], **usual | fields)
+    return ClusterView(nodes=list(nodes), **usual | fields)
 
 
 THREE_READY = view_of(node("n1"), node("n2"), node("n3"))

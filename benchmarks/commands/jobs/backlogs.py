@@ -20,9 +20,9 @@ def commands_for(source: Any, key: bytes) -> Iterator[tuple[Any, ...]]:
         case b"list":
             name, items = "RPUSH", read("LRANGE", key, 0, -1)
         case b"set":
-            name, items = "SADD", [*read("SMEMBERS", key)]
+            name, items = "SADD", list(read("SMEMBERS", key))
         case b"hash":
-            name, items = "HSET", [*chain(*read("HGETALL", key).items())]
+            name, items = "HSET", list(chain(*read("HGETALL", key).items()))
         case b"zset":
             pairs = source.zrange(key, 0, -1, withscores=True)
             name, items = "ZADD", [item for pair in pairs for item in reversed(pair)]

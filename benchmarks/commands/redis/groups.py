@@ -37,7 +37,7 @@ def execute(system: System, commands: Iterable[str]) -> None:
     """Send commands in pipelines."""
     remaining = iter(commands)
     with redis.Redis(port=int(system.target)) as client:
-        while chunk := [*islice(remaining, PIPELINE)]:
+        while chunk := list(islice(remaining, PIPELINE)):
             pipeline = client.pipeline(transaction=False)
             for command in chunk:
                 pipeline.execute_command(*command.split())
@@ -76,7 +76,7 @@ def main(given: argparse.Namespace) -> None:
         for system in (ours, theirs):
             execute(system, map("XADD jobs {0}-1 job item{0:012}".format, range(given.entries)))
             create_group(system, consumers)
-        rates = in_rounds(run_round, [*product((ours, theirs), LOADS)], given.rounds)
+        rates = in_rounds(run_round, list(product((ours, theirs), LOADS)), given.rounds)
     print(f"{'per second':<12}{'ours':>8}{'Redis':>10}  to our SET")
     for name in LOADS:
         row = f"{name:<12}{median(rates[ours, name]):>8,.0f}{median(rates[theirs, name]):>10,.0f}"

@@ -83,7 +83,7 @@ def measure(
     with Redis("Redis", "memory") as redis:
         commands = redis.folder / "commands"
         with commands.open("wb") as file:
-            file.writelines(encode([*command], 2) for command in writes)
+            file.writelines(encode(list(command), 2) for command in writes)
         load(commands, int(redis.target), database)
 
         def fill(method: str) -> Usage:

@@ -74,7 +74,7 @@ LOADS: Final = (
 def command_of(gateway: Gateway, load: Load) -> list[str]:
     """Return the command of a load; its script is loaded first."""
     if not load.script:
-        return [*load.arguments]
+        return list(load.arguments)
     loading = ["redis-cli", "-p", gateway.target, "SCRIPT", "LOAD", load.script]
     digest = subprocess.run(loading, capture_output=True, text=True, check=True).stdout.strip()
     return ["EVALSHA", digest, str(len(load.arguments)), *load.arguments]

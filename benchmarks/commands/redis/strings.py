@@ -54,7 +54,7 @@ def measure(connections: int, seconds: float, rounds: int) -> dict[tuple[str, st
 
         def run(system: str, command: str, count: int) -> float:
             if system == NATIVE:
-                endpoints = [*cluster.endpoints.values()]
+                endpoints = list(cluster.endpoints.values())
                 return asyncio.run(with_client(endpoints, command, connections, count))
             return send_commands(
                 ports[system], COMMANDS[command], count, callers=connections, keys=KEYS

@@ -105,7 +105,7 @@ def measure(cluster: Cluster, given: argparse.Namespace, single: Connection) -> 
         f"{'single p50':>10} {'p99':>8} {'term':>4} {'elections':>9} {'turn':>7} {'bytes/key':>9}"
     )
     start = 0
-    for end in [*dict.fromkeys([min(FIRST, count), *range(STEP, count, STEP), count])]:
+    for end in list(dict.fromkeys([min(FIRST, count), *range(STEP, count, STEP), count])):
         portions = batches(start, end, count, scatter=given.scatter)
         cpu = nodes.cpu_seconds()
         own = time.process_time()

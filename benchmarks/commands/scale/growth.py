@@ -139,7 +139,7 @@ def compare_keys(given: argparse.Namespace) -> None:
     with site() as few, site(keys=given.keys) as many:
         empty = many.resident()
         many.fill(FEW, given.keys)
-        take_snapshots(many.cluster, [*many.pids])
+        take_snapshots(many.cluster, list(many.pids))
         many.refresh()
         print(f"memory per key: {(many.resident() - empty) / (given.keys - FEW):.0f} bytes")
         title = f"{given.keys:,} keys instead of {FEW:,}"

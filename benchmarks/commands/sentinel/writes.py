@@ -74,11 +74,11 @@ def measure(servers: Servers, callers: int, cut_seconds: float) -> tuple[float, 
         for thread in threads:
             thread.join()
     client = connect(servers.port())
-    keys = [*done]
+    keys = list(done)
     pages = [keys[first : first + 500] for first in range(0, len(keys), 500)]
     values = [value for page in pages for value in client.mget(page)]
     kept = [done[key] for key, value in zip(keys, values, strict=True) if value]
-    return len(done), len(done) - len(kept), pause_ms([*done.values()]), pause_ms(kept)
+    return len(done), len(done) - len(kept), pause_ms(list(done.values())), pause_ms(kept)
 
 
 def pause_ms(times: list[float]) -> float:

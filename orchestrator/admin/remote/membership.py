@@ -24,7 +24,7 @@ class RemoteOperation(Operation):
         # Now all members are asked: an endpoint may be that of a node which was removed.
         self._members = cluster.look_up().members
         names = dict.fromkeys(member.id for member in self._members.members)
-        super().__init__(cluster, state, [*names], notify)
+        super().__init__(cluster, state, list(names), notify)
 
     def observe(self) -> ClusterView:
         """Return the state of the nodes that are members now."""

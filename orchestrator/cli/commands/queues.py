@@ -42,7 +42,7 @@ _NO_EXCEPTION = "none: its workers have ended, or have released it"
     argument(
         "action",
         nargs="?",
-        choices=[*_DONE],
+        choices=list(_DONE),
         metavar="retry|discard|clear",
         help="default: list the failed jobs",
     ),
@@ -238,7 +238,7 @@ def _change(call: CommandCall, admin: QueueAdmin) -> int:
     done = 0
     verb = _DONE[options.action]
     notes = ProgressNotes(console.note)
-    ids = sorted({*options.ids})
+    ids = sorted(set(options.ids))
     is_agreed = ids or options.action == "retry" or options.yes or console.as_json
     if is_agreed or not _is_interactive():
         changes = admin.change(options.action, ids)

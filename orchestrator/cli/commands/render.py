@@ -43,7 +43,9 @@ def _image(text: str) -> str:
 
 
 @command(
-    argument("target", choices=[*TARGETS], metavar="|".join(TARGETS), help="what runs the nodes"),
+    argument(
+        "target", choices=list(TARGETS), metavar="|".join(TARGETS), help="what runs the nodes"
+    ),
     argument(
         "--hosts",
         type=parse_hosts,
@@ -137,4 +139,4 @@ def write_files(folder: Path, files: dict[str, str], *, force: bool) -> list[Pat
             path.write_text(text, encoding="utf-8")
     except OSError as error:
         raise BadConfiguration(f"{error.filename or folder}: {error.strerror}") from error
-    return [*paths]
+    return list(paths)

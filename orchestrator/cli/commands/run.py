@@ -101,7 +101,7 @@ def run_run(call: CommandCall) -> int:
         ok=code == EXIT_OK,
         command=command,
         exit_code=code,
-        endpoints=[*site.endpoints.values()],
+        endpoints=list(site.endpoints.values()),
         seconds=round(time.monotonic() - began, 3),
         **chaos,
     )

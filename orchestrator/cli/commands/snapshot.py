@@ -27,7 +27,7 @@ _OPTIONS = {
 
 
 @command(
-    argument("what", choices=[*_OPTIONS], metavar="save|inspect|restore"),
+    argument("what", choices=list(_OPTIONS), metavar="save|inspect|restore"),
     argument("path", metavar="FILE", help="save: also a folder, a pipe, or - for standard output"),
     argument(
         "--keep",

@@ -103,7 +103,7 @@ def _whole_file(spec: Spec, names: Collection[str], text: _FileText) -> list[str
 def _whole_section(spec: Spec, section: str, names: list[str], content: Node | None) -> list[str]:
     """Return all settings of a section, with the new values."""
     lines = [
-        *_unchanged_lines(content, [*map(_key, names)]),
+        *_unchanged_lines(content, list(map(_key, names))),
         *(_line(spec, name) for name in names),
     ]
     return [f"{section}:", *(" " * _INDENT + line for line in lines)]
@@ -135,7 +135,7 @@ def _key(name: str) -> str:
 def _by_section(spec: Spec, names: Collection[str]) -> Iterable[tuple[str, list[str]]]:
     ordered = [name for name in SETTINGS if name in names and SETTINGS[name].value(spec)]
     for section, settings in groupby(ordered, lambda name: SETTINGS[name].setting.section):
-        yield section, [*settings]
+        yield section, list(settings)
 
 
 def _line(spec: Spec, name: str) -> str:

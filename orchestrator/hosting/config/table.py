@@ -89,5 +89,5 @@ def settings_as_text(values: Mapping[str, Any]) -> dict[str, str]:
     """
     spec = Spec(**{field: values[field] for field in Spec.__struct_fields__ if field in values})
     return {
-        name: row.text(spec) for name, row in SETTINGS.items() if values.keys() >= {*row.fields}
+        name: row.text(spec) for name, row in SETTINGS.items() if values.keys() >= set(row.fields)
     }

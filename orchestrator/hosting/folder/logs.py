@@ -40,13 +40,13 @@ def last_lines_with_crashes(paths: Paths, names: list[str], count: int) -> dict[
     parser = CrashParser()
     files = rotated_files(paths.supervisor_log)
     lines = [line for file in files for line in last_lines(file, _SUPERVISOR_LINES)]
-    incidents = [*filter(None, map(parser.parse, lines))]
+    incidents = list(filter(None, map(parser.parse, lines)))
     found = {}
     for name in names:
         crashes = [incident.line for incident in incidents if incident.process == name]
         # A line without a time sorts first, so it stays with the line before it.
         merged = heapq.merge(last_lines(paths.log(name), count), crashes, key=stamp_of)
-        found[name] = [*deque(merged, maxlen=count)]
+        found[name] = list(deque(merged, maxlen=count))
     return found
 
 
@@ -75,7 +75,7 @@ def follow(paths: Paths, names: list[str]) -> Iterator[tuple[str, str]]:
     crashes = CrashFollower(paths)
     while True:
         yield from ((incident.process, incident.line) for incident in crashes.new_incidents(names))
-        logs = {name: [*tail.new_lines()] for name, tail in tails}
+        logs = {name: list(tail.new_lines()) for name, tail in tails}
         yield from in_order_of_time(logs)
         if not any(logs.values()):
             time.sleep(POLL_SECONDS)

@@ -106,8 +106,10 @@ def data_in_memory(state: ClusterState, notes: ProgressNotes) -> ClusterData:
     with closing(OneShotClient(state)) as client:
         for page in client.pages(b"", keys_only=True, snapshot=False):
             if records := dict(_records(client, page)):
-                digests = [*map(record_digest, records, records.values())]
-                keyspace.table.load([*records], RecordColumns.of([*records.values()]), digests)
+                digests = list(map(record_digest, records, records.values()))
+                keyspace.table.load(
+                    list(records), RecordColumns.of(list(records.values())), digests
+                )
             notes.say(f"reading the keys: {len(keyspace):,} so far")
         reply = client.send(FROM_NOW)
         skip_revisions(keyspace, FROM_NOW.read(reply))

@@ -63,7 +63,7 @@ def confirm_rules(paths: Paths, names: Iterable[str], since_ms: float = 0.0) -> 
     replies = _ask(paths, _running(paths, names), {"op": "fault_list"})
     with update_faults(paths) as file:
         links = file.faults.link_state()
-        for name, reply in [*replies.items()]:
+        for name, reply in list(replies.items()):
             rules = rules_for(links, name)
             # Compatibility with 0.4.0: its nodes do not read the file, and report no time.
             if parse_rules(reply.get("rules")) != rules:
@@ -110,7 +110,7 @@ def _with_unlisted_rules(faults: FaultList, replies: Mapping[str, Reply]) -> Fau
     for fault in found:
         faults = faults.with_link_fault(fault)
     peers = {name for fault in found for name in fault.ends}
-    return faults.healed(peers - {*faults.nodes})
+    return faults.healed(peers - set(faults.nodes))
 
 
 def _running(paths: Paths, names: Iterable[str]) -> list[str]:

@@ -130,7 +130,7 @@ def pause_processes(processes: Mapping[str, Process]) -> None:
             if f"{name}.json" in arguments_of(process.pid) or not is_alive(process):
                 break
         send(process, signal.SIGSTOP)
-    wait_paused([*processes.values()], _SIGNAL_SECONDS)
+    wait_paused(list(processes.values()), _SIGNAL_SECONDS)
 
 
 def _is_paused(process: Process) -> bool:

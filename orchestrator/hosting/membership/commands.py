@@ -116,7 +116,7 @@ def begin(
             resolve_interrupted(state, operation.executor(), notify, given_up=names_in(given_up))
             before = operation.before
             operation = LocalOperation(paths, state, notify)
-            operation.gone = {*before} - {*operation.before}
+            operation.gone = set(before) - set(operation.before)
         yield operation
         save(paths, state)
 
@@ -147,14 +147,14 @@ def resolve_interrupted(
     change = state.change
     if change is None:
         return
-    lost = {*given_up}
+    lost = set(given_up)
     if change.step == PLANNED:
         work.discard()
         notify(f"`{change.words}` was interrupted before the cluster knew of it: undone")
-    elif lost & {*change.added}:
+    elif lost & set(change.added):
         work.revert_addition()
         notify(f"`{change.words}` was interrupted: undone, {', '.join(change.added)} removed again")
-    elif lost & {*change.replaced}:
+    elif lost & set(change.replaced):
         state.change = None  # it is replaced again, from the start
     else:
         notify(f"`{change.words}` was interrupted: it is finished first")

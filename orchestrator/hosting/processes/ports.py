@@ -114,7 +114,7 @@ def reserve_ports(host: str, offsets: Iterable[int], *, start: int) -> PortReser
     Ranges in which nodes with other numbers or a gateway listen come last, because the free ports
     there may belong to a node that is down.
     """
-    wanted = {*offsets}
+    wanted = set(offsets)
     unused = _reserve_first(host, {*wanted, *range(1, PORT_BAND)}, start)
     return unused or _reserve_first(host, wanted, start)
 

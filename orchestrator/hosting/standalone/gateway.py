@@ -71,7 +71,9 @@ def read_gateway_settings(
         UsageError: the endpoints of the nodes are missing.
         BadConfiguration: a value is not allowed, or another one is missing.
     """
-    own = setting_variables(environment, VARIABLES, [*map(variable_of, (*FLAGS, *_GENERAL))], warn)
+    own = setting_variables(
+        environment, VARIABLES, list(map(variable_of, (*FLAGS, *_GENERAL))), warn
+    )
     values = {
         flag: given.get(flag)
         or own.get(variable_of(flag))
@@ -115,14 +117,14 @@ def read_gateway_settings(
         connections=connections,
         large_transactions=large_transactions,
         unconfirmed_pops=unconfirmed_pops,
-        never_evict=[*never_evict],
+        never_evict=list(never_evict),
         redis=redis,
         redis_advertised=advertised,
-        seeds=[*seeds],
+        seeds=list(seeds),
         key=key,
         tls=files if files.certificate else None,
         tokens_file=values["tokens"],
-        names=[*names],
+        names=list(names),
         node_routes=NodeRoutes(
             access="token" if values["tokens"] else "off",
             command=_command(seeds, key),

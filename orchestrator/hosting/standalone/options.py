@@ -71,7 +71,7 @@ def _path(value: Scalar) -> str:
 
 def _addresses(value: Scalar) -> tuple[Address, ...]:
     found = tuple(parse_address(part) for part in _text(value).split(",") if part.strip())
-    if len({*found}) < len(found):
+    if len(set(found)) < len(found):
         raise ValueError("an address is listed twice")
     return found
 
@@ -176,7 +176,9 @@ def read_options(
     values = _read_file(Path(file)) if file else {}
     problems: list[str] = []
     known = flags()
-    own = setting_variables(environment, VARIABLES, [*map(variable_of, (*known, "config"))], warn)
+    own = setting_variables(
+        environment, VARIABLES, list(map(variable_of, (*known, "config"))), warn
+    )
     for sources in (
         {variable_of(flag): (flag, own.get(variable_of(flag))) for flag in known},
         {f"--{flag}": (flag, given.get(flag)) for flag in known},

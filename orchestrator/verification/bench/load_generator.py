@@ -147,7 +147,7 @@ def _keep_busy(
                 connection.send(slot, whole(next(supply), slot), time.perf_counter())
             epoll.register(descriptor, select.EPOLLIN)
         heard = time.perf_counter()
-        left = {*connections}
+        left = set(connections)
         while time.perf_counter() - heard < SILENCE_SECONDS:
             told = [descriptor for descriptor, _ in epoll.poll(0 if left else SILENCE_SECONDS)]
             ready = left.union(told)

@@ -172,7 +172,7 @@ class CommandFaults:
             ended_ms=ended_ms,
             operations=(),
             events=self._log.events,
-            faults=[*faults_of_report(self._faults, ended_ms)],
+            faults=list(faults_of_report(self._faults, ended_ms)),
             skipped=skipped_steps(self._faults),
         )
         path = make_folder(runs, self._scenario.name) / REPORT

@@ -103,7 +103,7 @@ COMMANDS: Final = {
     "hdel": Command("hash", "t", True, _remove),
     "hincrby": Command("hash", "ti", True, _hincrby),
     "hget": Command("hash", "t", False, dict.get),
-    "hgetall": Command("hash", "", False, lambda fields: [*sum(sorted(fields.items()), ())]),
+    "hgetall": Command("hash", "", False, lambda fields: list(sum(sorted(fields.items()), ()))),
     "sadd": Command("set", "t", True, _put),
     "srem": Command("set", "t", True, _remove),
     "spop": Command("set", "", True, _spop),
@@ -132,7 +132,7 @@ def next_states(state: State, words: tuple[str, ...], reply: Any) -> Iterator[St
     if name == "spop":
         choices = [[member] for member, _ in state[1]] or [[None]]
     for chosen in choices:
-        elements: Any = [*state[1]] if type_name == "list" else dict(state[1])
+        elements: Any = list(state[1]) if type_name == "list" else dict(state[1])
         with suppress(ValueError):  # HINCRBY on a field that is not a number.
             expected = command.run(elements, *chosen)
             if reply is ANY_REPLY or _in_order(name, reply) == expected:
@@ -145,5 +145,5 @@ def _in_order(name: str, reply: Any) -> Any:
     if name == "smembers" and isinstance(reply, list):
         return sorted(reply)
     if name == "hgetall" and isinstance(reply, list) and len(reply) % 2 == 0:
-        return [*sum(sorted(zip(reply[::2], reply[1::2], strict=True)), ())]
+        return list(sum(sorted(zip(reply[::2], reply[1::2], strict=True)), ()))
     return reply

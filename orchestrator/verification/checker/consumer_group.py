@@ -64,7 +64,7 @@ def check_consumer_group(history: GroupHistory) -> list[str]:
     acknowledgements = defaultdict(list)
     for acknowledgement in history.acknowledgements:
         acknowledgements[acknowledgement.entry_id].append(acknowledgement)
-    violations = [*_of_additions(history)]
+    violations = list(_of_additions(history))
     for entry_id, of_entry in deliveries.items():
         found = (
             *_of_deliveries(of_entry),

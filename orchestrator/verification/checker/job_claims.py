@@ -109,7 +109,7 @@ def _queues(operations: Sequence[Operation]) -> list[_Queue]:
             for key in keys
             if is_within(key, span.args)
         ]
-    return [*queues.values()]
+    return list(queues.values())
 
 
 def _answered_claim(claim: Operation, job: _Job) -> Operation:

@@ -30,7 +30,7 @@ class _Changes:
         certain = (
             returned(write) if _has_changed(write) else math.inf for write in reversed(writes)
         )
-        self._first_ends = [*accumulate(certain, min, initial=math.inf)][::-1]
+        self._first_ends = list(accumulate(certain, min, initial=math.inf))[::-1]
 
     def certain_between(self, first: Operation, second: Operation) -> bool:
         return self._first_ends[bisect_right(self._calls, returned(first))] < second.call_ns

@@ -81,7 +81,7 @@ def describe_violations(violations: Iterable[tuple[str, str]], total: int) -> li
     for what, name in violations:
         found[what][name] = None
     return [
-        f"{what} ({len(names):,} of {total:,}: {', '.join([*names][:_SHOWN_MAX])})"
+        f"{what} ({len(names):,} of {total:,}: {', '.join(list(names)[:_SHOWN_MAX])})"
         for what, names in found.items()
     ]
 
@@ -92,7 +92,7 @@ def missing_elements(history: JobHistory) -> list[str]:
     delivered = {delivery.name for delivery in history.deliveries}
     return [
         name
-        for name, sent in [*history.sent.items()]
+        for name, sent in list(history.sent.items())
         if sent.is_element and name not in delivered
         if sent.outcome == "accepted" or name in published
     ]
@@ -123,7 +123,7 @@ def _of_messages(history: JobHistory) -> Iterator[tuple[str, str]]:
     for subscription in history.subscriptions:
         yield from _of_subscription(history, subscription)
     for first, second in combinations(history.subscriptions, 2):
-        common = {*first.names} & {*second.names}
+        common = set(first.names) & set(second.names)
         orders = (
             [name for name in dict.fromkeys(subscription.names) if name in common]
             for subscription in (first, second)

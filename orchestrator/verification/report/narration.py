@@ -63,13 +63,13 @@ def describe_elections(
         present = (lane for lane in lanes if lane["from"] <= won and lane["condition"] != "removed")
         nodes = {lane["node"] for lane in present if won <= lane["to"]}
         faults = [fault for fault in run.faults if before_ms < fault.from_ms]
-        messages = [*_messages(run, election)]
+        messages = list(_messages(run, election))
         ends = {message[end] for message in messages for end in ("from", "to")}
         yield {
             "began": run.since(election.began_ms),
             "won": won,
             "nodes": in_order({*nodes, *ends}),
-            "lines": _lines(election, [*nodes], after_fault(election, faults)),
+            "lines": _lines(election, list(nodes), after_fault(election, faults)),
             "messages": messages,
         }
         before_ms = election.won_ms
@@ -125,7 +125,7 @@ def _faults(run: Run) -> str:
             f"{fault.text} at {run.since(fault.from_ms) / 1_000:.1f} s" for fault in run.faults
         ]
     else:
-        parts = [*_kinds(run)]
+        parts = list(_kinds(run))
     separator = "; " if any("," in part for part in parts) else ", "
     return f"{counts}: {separator.join(parts)}" if parts else counts
 

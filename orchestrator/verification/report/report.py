@@ -62,7 +62,7 @@ def page_data(run: Run) -> dict[str, Any]:
         (operation.client, operation.call_ns): number for number, operation in enumerate(operations)
     }
     clients = in_order({operation.client for operation in operations})
-    keys = [*dict.fromkeys(show(operation.key) for operation in operations)]
+    keys = list(dict.fromkeys(show(operation.key) for operation in operations))
     kinds = sorted({operation.op for operation in operations})
     lanes = lanes_of(run)
     elections = elections_of(run)
@@ -83,7 +83,7 @@ def page_data(run: Run) -> dict[str, Any]:
         "operations": _columns(run, operations, clients, keys, kinds),
         "blamed": [positions[operation.client, operation.call_ns] for operation in run.blamed],
         "roles": lanes,
-        "elections": [*describe_elections(run, elections, lanes)],
+        "elections": list(describe_elections(run, elections, lanes)),
         "faults": [
             {
                 "from": run.since(fault.from_ms),
@@ -97,7 +97,7 @@ def page_data(run: Run) -> dict[str, Any]:
             }
             for fault in run.faults
         ],
-        "skipped": [*run.skipped],
+        "skipped": list(run.skipped),
         "gaps": [
             {"from": run.since(gap.from_ms), "to": run.since(gap.to_ms), "cause": gap.cause}
             for gap in run.gaps
@@ -121,7 +121,7 @@ def _verdict(run: Run) -> dict[str, Any]:
     return {
         "state": "violated" if missed else run.state,
         "sentence": " ".join([*missed, run.sentence]),
-        "violations": [*run.violations],
+        "violations": list(run.violations),
     }
 
 

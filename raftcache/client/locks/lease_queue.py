@@ -340,7 +340,7 @@ class Queue:
     def contenders(self) -> Steps[Contenders]:
         """Return the labels of the clients that hold a place, and of those that wait."""
         page = yield REQUESTS.page(self.prefix)
-        items: list[Item[bytes]] = [*page.items]
+        items: list[Item[bytes]] = list(page.items)
         while (rest := REQUESTS.next_page(self.prefix, page, keys_only=False)) is not None:
             page = yield rest
             items += page.items

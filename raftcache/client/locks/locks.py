@@ -104,7 +104,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
     def _check_not_held(self, owner: object) -> None:
         """Raise an error if ``owner`` would wait for itself."""
         if self._queue.places == 1 and any(
-            held.owner == owner and held.state() is not State.LOST for held in [*self._entered]
+            held.owner == owner and held.state() is not State.LOST for held in list(self._entered)
         ):
             raise RuntimeError(
                 f"{self._queue.name!r} is already held by this thread or task, in a `with` block"

@@ -65,7 +65,7 @@ class _Watches(_Thread):
         while not connection.has_ended():
             self.check_cancelled()
             waiting = {group for group, _, _ in polls.values()}
-            for group in {*reads.groups([*self._memories.copy()])} - waiting:
+            for group in set(reads.groups(list(self._memories.copy()))) - waiting:
                 seconds = self._round_trip.extend_s(REQUEST_S)
                 steps = reads.poll(group, seconds, HOLD_MS)
                 request_id = self.next_id()

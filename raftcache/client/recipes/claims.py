@@ -69,7 +69,7 @@ class OpenClaims:
             _delete([claim], entry[1])
 
     def _delete_all(self) -> None:
-        entries = [*self._held.copy().values()]
+        entries = list(self._held.copy().values())
         self._held.clear()
         while self._abandoned:
             entries.append(self._abandoned.popleft())

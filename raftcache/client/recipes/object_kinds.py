@@ -75,5 +75,5 @@ def fields_of(kind: Any) -> Iterable[str] | None:
     if hasattr(kind, "__attrs_attrs__"):
         return [attribute.name for attribute in kind.__attrs_attrs__]
     if is_model(kind):
-        return [*(kind.model_fields if hasattr(kind, "model_fields") else kind.__fields__)]
+        return list(kind.model_fields if hasattr(kind, "model_fields") else kind.__fields__)
     return getattr(kind, "__struct_fields__", getattr(kind, "__dataclass_fields__", None))

@@ -65,7 +65,7 @@ _STANDARD: Final[dict[type, _Conversion]] = {
         lambda it: (getattr(it.default_factory, "__name__", None), dict(it)),
         lambda parts: defaultdict(_FACTORIES.get(parts[0]), parts[1]),
     ),
-    deque: _by_arguments(deque, lambda items: ([*items], items.maxlen)),
+    deque: _by_arguments(deque, lambda items: (list(items), items.maxlen)),
     bytearray: _by_arguments(bytearray, lambda data: [bytes(data)]),
     dt.date: _by_arguments(dt.date, lambda day: (day.year, day.month, day.day)),
     dt.timedelta: _by_arguments(dt.timedelta, lambda it: (it.days, it.seconds, it.microseconds)),
@@ -134,7 +134,7 @@ def _conversion(kind: type) -> _Conversion:
         raise TypeError(f"objects of type {kind.__qualname__} are not supported")
     if dataclasses.is_dataclass(kind):  # without class variables
         fields = [field.name for field in dataclasses.fields(kind)]
-    names = [*fields]
+    names = list(fields)
     layout = digest(annotation_form((names, _field_types(kind))), 4)
 
     def create(parts: list[Any]) -> Any:

@@ -132,7 +132,7 @@ def txn(
         Conflict: The keys changed during every attempt. Nothing was written.
     """
     codec = requests.codec
-    compare = compare if isinstance(compare, Compare) else [*compare]
+    compare = compare if isinstance(compare, Compare) else list(compare)
     then, otherwise = operations_of(then), operations_of(otherwise)
     spec = requests.txn(compare, then, otherwise, fence)  # raises if an argument is not valid
     keys = [*_conditions(then), *_conditions(otherwise)]

@@ -70,7 +70,7 @@ class Notifications:
             of_session = self._session_changes.of(session, session_state)
         of_client = self._without_repeats(self._with_outage(of_session, session_state))
         calls = []
-        for listener in [*self._listeners]:
+        for listener in list(self._listeners):
             states = (
                 listener.due(of_session) if isinstance(listener, SessionListener) else of_client
             )

@@ -220,7 +220,7 @@ def operations_of(operations: Iterable[Operation]) -> list[Operation]:
     """
     if isinstance(operations, Operation) or not isinstance(operations, Iterable):
         raise TypeError(f"expected a list of operations, not {operations!r}")
-    found = [*operations]
+    found = list(operations)
     for operation in found:
         if not isinstance(operation, Operation):
             raise TypeError(

@@ -146,7 +146,7 @@ def _plain_raw(value: object) -> object:
 def _check_keys(stored: bytes) -> None:
     def check(pairs: list[tuple[str, Any]]) -> None:
         names = [name for name, _ in pairs]
-        if len({*names}) < len(names):
+        if len(set(names)) < len(names):
             twice = next(name for name in names if names.count(name) > 1)
             raise ValueError(
                 f"two keys of a dict are both {twice!r} in JSON, so one of them would be lost: use"

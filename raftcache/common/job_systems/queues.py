@@ -39,7 +39,9 @@ class _Names:
 
 
 _PRIORITIES: Final = [b"%d" % priority for priority in range(1, 10)]
-_PRIORITY_SEPARATORS: Final = [*filter(None, (library.priority_separator for library in LIBRARIES))]
+_PRIORITY_SEPARATORS: Final = list(
+    filter(None, (library.priority_separator for library in LIBRARIES))
+)
 _QUEUE_LISTS: Final = any_of(library.queue_lists for library in LIBRARIES)
 _REPLY_LISTS: Final = any_of(library.reply_lists for library in LIBRARIES)
 _QUEUE_ZSETS: Final = _Names(lambda library: library.queue_zsets)

@@ -32,7 +32,7 @@ async def collect(context: Context, steps: Collection[T]) -> T:
         if isinstance(step, Pause):
             await asyncio.sleep(step.seconds)
             return None
-        names = [*nodes] if step.nodes is None else step.nodes
+        names = list(nodes) if step.nodes is None else step.nodes
         replies = await asyncio.gather(*(ask(node, step.request) for node in names))
         return dict(zip(names, replies, strict=True))
 

@@ -47,7 +47,7 @@ def _with_all_alarms(nodes: Mapping[str, Status | None]) -> dict[str, Status]:
     """Return the statuses of the nodes that answer, with the alarms that compare several nodes."""
     up = {name: status for name, status in nodes.items() if status is not None}
     alarms = alarms_of([Observation(name, state_of(status), status) for name, status in up.items()])
-    return {name: msgspec.structs.replace(up[name], alarms=[*alarms[name]]) for name in up}
+    return {name: msgspec.structs.replace(up[name], alarms=list(alarms[name])) for name in up}
 
 
 def _counter(name: str, status: Status) -> int | None:

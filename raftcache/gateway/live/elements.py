@@ -54,12 +54,12 @@ async def elements(context: Context, call: RouteCall) -> Elements:
     columns = [reply["members"] or []]
     if kind == "stream":
         columns = [[id_text(member).encode() for member in columns[0]]]
-        columns.append([*map(_entry_text, reply["values"] or ())])
+        columns.append(list(map(_entry_text, reply["values"] or ())))
     elif kind == "zset":
-        columns.append([*map(_score_text, reply["scores"] or ())])
+        columns.append(list(map(_score_text, reply["scores"] or ())))
     elif kind == "hash":
         columns.append(reply["values"] or [])
-    rows = [[*map(excerpt_of, cells)] for cells in zip(*columns, strict=True)]
+    rows = [list(map(excerpt_of, cells)) for cells in zip(*columns, strict=True)]
     return Elements(kind, reply["length"], rows)
 
 

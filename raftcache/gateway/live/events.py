@@ -120,7 +120,7 @@ class _History:
     def after(self, number: int) -> list[Frame]:
         """Return the frames after this one, oldest first."""
         newest = takewhile(lambda frame: frame.number > number, reversed(self._frames))
-        return [*newest][::-1]
+        return list(newest)[::-1]
 
 
 class LiveEvents:

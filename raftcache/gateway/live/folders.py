@@ -162,7 +162,7 @@ async def _list(context: Context, prefix: bytes, after: bytes) -> tuple[list[Fol
         ):
             if len(entries) == ROWS:
                 return entries, after
-            items = [*group]
+            items = list(group)
             after = name
             size = sum(map(_size_of, items)) if values else None
             if not folder_of(prefix, name):

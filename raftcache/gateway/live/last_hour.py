@@ -98,7 +98,7 @@ class LastHour:
     def add(self, at_ms: float, replies: Mapping[str, Mapping[str, Any] | None]) -> None:
         """Add a sample from each node's ``status`` reply, which is None for a silent node."""
         statuses = _statuses_in(replies)
-        absent = self._states_of_absent(at_ms, [*replies], statuses)
+        absent = self._states_of_absent(at_ms, list(replies), statuses)
         nodes = [Observation(name, state_of(status), status) for name, status in statuses.items()]
         nodes += [Observation(name, state) for name, state in absent.items()]
         leader = latest_leader(nodes, is_local=self._is_local)

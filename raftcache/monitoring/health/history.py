@@ -146,7 +146,7 @@ class History:
         """Process the next judgement."""
         is_first = self._health is None
         self._health = health
-        changes = [*self._node_changes(at_ms, health, is_first=is_first)]
+        changes = list(self._node_changes(at_ms, health, is_first=is_first))
         links, self._links = self._links, self._known_links(health)
         if is_first:
             self._described = self._links
@@ -209,13 +209,15 @@ class History:
             for pair, link in self._links.items()
             if link.source in absent
             and (link.target in absent or not link.is_cut)
-            and self._nodes.keys() >= {*pair}
+            and self._nodes.keys() >= set(pair)
         }
         return kept | {(link.source, link.target): link for link in health.links}
 
     def _link_lines(self, at_ms: float) -> Iterator[Line]:
         links = self._links
-        before = {pair: link for pair, link in self._described.items() if {*pair} <= {*self._nodes}}
+        before = {
+            pair: link for pair, link in self._described.items() if set(pair) <= set(self._nodes)
+        }
         new = [link for pair, link in links.items() if before.get(pair) != link]
         if cuts := [link for link in new if link.is_cut]:
             yield _line(at_ms, "cut", _ends(cuts), self._describe_cuts())
@@ -228,7 +230,7 @@ class History:
     def _describe_cuts(self) -> str:
         assert self._health is not None, "links come from a judgement"
         cuts = cuts_of(self._links.values())
-        names = [*self._nodes]
+        names = list(self._nodes)
         if groups := partition_of(cuts, names):
             return _describe_partition(groups)
         parts = [part.removeprefix("cut: ") for part in describe_cuts(cuts, names)]

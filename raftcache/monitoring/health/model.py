@@ -87,7 +87,7 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
     def headlines(self, queue_problems: Sequence[str]) -> list[str]:
         """Return what a screen says first. Without a leader, no queue can have a worker."""
         lines = [*self.problems, *(queue_problems if self.leader else ()), self.evictions]
-        return [*filter(None, lines)]
+        return list(filter(None, lines))
 
     def node(self, name: str) -> NodeHealth:
         """Return the judgement of one node."""

@@ -211,7 +211,7 @@ def _with_redis_queues(
         idle=collections.idle,
         job_queues=collections.queues,
         has_more_keys=collections.has_more,
-        warnings=[*job_warnings(statuses.values())],
+        warnings=list(job_warnings(statuses.values())),
         groups=consumer_groups.items,
         has_more_groups=consumer_groups.has_more,
         has_leader=any(status.leader for status in statuses.values()),
@@ -342,7 +342,7 @@ def hot(seconds: float = 3.0, limit: int = 10) -> Collection[Hot]:
     request = {"op": "inspect", "topic": "hot", "sample": secrets.randbits(48)}
     started, unknown = yield from ask_all({**request, "sample_ms": round(seconds * 1_000)})
     yield Pause(seconds)
-    replies, lost = yield from ask_all(request, [*started])
+    replies, lost = yield from ask_all(request, list(started))
     samples = [msgspec.convert(reply, Sample) for reply in replies.values()]
     return Hot(
         seconds,
@@ -375,7 +375,9 @@ def slow() -> Collection[Slow]:
     for request in sorted(requests, key=attrgetter("duration_ms"), reverse=True):
         slowest.setdefault(request.kind, request)
     requests.sort(key=attrgetter("unix_ms"), reverse=True)
-    return Slow(SLOW_MS, requests, [*slowest.values()], unknown, command_totals(replies.values()))
+    return Slow(
+        SLOW_MS, requests, list(slowest.values()), unknown, command_totals(replies.values())
+    )
 
 
 def clients() -> Collection[Clients]:
@@ -411,4 +413,4 @@ def _with_locks(sessions: list[SessionInfo]) -> list[ClientSession]:
             found[session_id].locks.append(place)
         else:
             found[session_id].bound_keys.append(key)
-    return [*found.values()]
+    return list(found.values())

@@ -43,7 +43,7 @@ class BacklogReport:
     def longest(self, count: int, name: bytes) -> list[CollectionLength]:
         """Return the longest keys of each database and type, and the keys with this name."""
         items = dict.fromkeys([*self._index.longest(count), *self._named(name)])
-        return [*map(self.describe, items)]
+        return list(map(self.describe, items))
 
     def idle(self, count: int, name: bytes) -> list[CollectionLength]:
         """Return the empty queues with the most waiting workers, plus any called ``name``."""

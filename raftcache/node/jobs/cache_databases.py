@@ -42,7 +42,7 @@ class JobSearch:
     """Searches all databases."""
 
     def __init__(self) -> None:
-        self._databases = [*map(_DatabaseSearch, REDIS_PREFIXES)]
+        self._databases = list(map(_DatabaseSearch, REDIS_PREFIXES))
         self._library_search_due_ms = 0
 
     def library_keys(
@@ -62,7 +62,7 @@ class JobSearch:
         writes = (
             (getattr(op, "key", b""), getattr(op, "collection_type", "string")) for op in refused
         )
-        return [*dict.fromkeys([*scanned, *Evidence(keyspace).for_writes(writes)])]
+        return list(dict.fromkeys([*scanned, *Evidence(keyspace).for_writes(writes)]))
 
     def search(
         self, keyspace: Keyspace, protected: tuple[bytes, ...], with_workers: Container[int]
@@ -147,7 +147,7 @@ class _DatabaseSearch:
 
         The name of such a key contains one of the substrings in ``MARKERS``.
         """
-        keys = [*islice(keyspace.keys_in(Span(self._cursor, self.span.end)), count)]
+        keys = list(islice(keyspace.keys_in(Span(self._cursor, self.span.end)), count))
         all_keys = b"".join(keys)
         markers = [marker for marker in MARKERS if marker in all_keys]
         marked = sorted(key for marker in markers for key in keys if marker in key)
@@ -160,7 +160,7 @@ class _DatabaseSearch:
 
 def _keys_at_ends(keyspace: Keyspace, span: Span, count: int) -> list[bytes]:
     """Return the first and the last ``count`` keys of a span, without duplicates."""
-    keys = [*islice(keyspace.keys_in(span), count)]
+    keys = list(islice(keyspace.keys_in(span), count))
     if len(keys) == count:
         keys += islice(keyspace.keys_in(span, reverse=True), count)
-    return [*dict.fromkeys(keys)]
+    return list(dict.fromkeys(keys))

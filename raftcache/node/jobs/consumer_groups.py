@@ -40,7 +40,7 @@ class GroupReport:
         for examined, key in enumerate(self._streams(name, after)):
             if max(examined, len(items)) >= PAGE_GROUPS:
                 return {"items": items, "has_more": has_more, "next": after}
-            groups = [*islice(self._groups_of(key), PAGE_GROUPS + 1)]
+            groups = list(islice(self._groups_of(key), PAGE_GROUPS + 1))
             items += groups[:PAGE_GROUPS]
             has_more |= len(groups) > PAGE_GROUPS
             after = key

@@ -61,7 +61,7 @@ class QueueReport:
             if (item.database, name) not in found:
                 described = self._library_queue(item, queue) if queue else self._single_key(item)
                 found[item.database, name] = described
-        return [*found.values()]
+        return list(found.values())
 
     def _single_key(self, item: CollectionLength) -> JobQueue:
         if item.length and not item.needs_workers:
@@ -93,7 +93,7 @@ class QueueReport:
             CollectionLength(database, key.name, key.type, self._length(database, key))
             for key in keys
         ]
-        return self._waiting_in([*map(self._backlog.describe, items)])
+        return self._waiting_in(list(map(self._backlog.describe, items)))
 
     def _waiting_in(self, items: list[CollectionLength]) -> JobQueue:
         """Describe the jobs in the keys from which the same workers take, the main key first."""

@@ -95,7 +95,7 @@ class TtlRefresher:
         return node.raft.accepts_proposals and node.has_room
 
     def _take(self) -> list[tuple[bytes, int]]:
-        waiting = [*self._waiting.items()]
+        waiting = list(self._waiting.items())
         self._waiting = dict(waiting[TOUCHES_MAX:])
         if not self._waiting:
             self._urgent_ms = self._deadline_ms = NEVER

@@ -444,7 +444,7 @@ def lost_voters(configuration: Configuration, without_state: Iterable[str]) -> l
         for member in configuration.members
         if configuration.is_voter(member.server_id)
     }
-    lost = in_order(voters & {*without_state})
+    lost = in_order(voters & set(without_state))
     return lost if len(voters) - len(lost) <= len(voters) // 2 else []
 
 

@@ -58,7 +58,7 @@ def change(
     for newcomer in add:
         _check(newcomer)
     names = [newcomer.node_id for newcomer in add]
-    if len({*names}) < len(names):
+    if len(set(names)) < len(names):
         raise PlanRefused("a member would be added twice: list each name once")
     draft = _Draft(present)
     for gone in sorted(remove):
@@ -158,8 +158,8 @@ class _Draft:
     def __init__(self, present: Configuration) -> None:
         self._present = present
         self._members = {member.server_id: member for member in present.members}
-        self._voters = {*present.voters}
-        self._learners = {*present.learners}
+        self._voters = set(present.voters)
+        self._learners = set(present.learners)
         self._mark = present.highest_incarnation()
         self._waiting: set[ServerId] = set()
         """The learners that this change waits for."""
@@ -269,7 +269,7 @@ def _check(newcomer: NewNode) -> None:
 
 
 def _refuse_shared_endpoint(member: Member, newcomer: NewNode) -> None:
-    shared = {*_endpoints(member)} & {*newcomer[1:]}
+    shared = set(_endpoints(member)) & set(newcomer[1:])
     if shared:
         raise PlanRefused(
             f"{member.node_id} listens at {min(shared)}: {newcomer.node_id} needs another endpoint"

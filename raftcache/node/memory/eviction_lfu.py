@@ -167,7 +167,7 @@ class LfuEstimate:
         _, sizes, keys = zip(*sample, strict=True)
         ranks = [density / size for density, size in zip(self._densities(keys), sizes, strict=True)]
         order = sorted(range(len(sample)), key=ranks.__getitem__)
-        ends = [*accumulate(map(sizes.__getitem__, order[: len(sample) // 12]))]
+        ends = list(accumulate(map(sizes.__getitem__, order[: len(sample) // 12])))
         least = max(1, bisect_right(ends, sum(sizes) // 12))
         rank_max = ranks[order[least - 1]] + _NEGLIGIBLE_DENSITY * len(sizes) / sum(sizes)
         most = max(least, len(sample) // 3)

@@ -68,7 +68,7 @@ def takes_lock(command: Any, store: StateMachine) -> bool:
 
     These are small bound keys, and the key in which a lock with a delay names its holder.
     """
-    parts = [*storing_parts(command)]
+    parts = list(storing_parts(command))
     others = [op for op in parts if not _is_lock(op)]
     return len(others) < len(parts) and all(op.growth(store) <= 0 for op in others)
 

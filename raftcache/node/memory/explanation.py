@@ -55,7 +55,7 @@ def explain_job_share(keyspace: Keyspace, limits: Limits) -> str:
 
 
 def _causes(keyspace: Keyspace, eviction: str) -> Iterator[_Cause]:
-    unevictable = [*_never_evicted(keyspace)]
+    unevictable = list(_never_evicted(keyspace))
     yield from unevictable
     table = keyspace.table
     ordinary_bytes = keyspace.data_bytes - sum(cause.size for cause in unevictable)

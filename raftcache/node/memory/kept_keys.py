@@ -9,7 +9,7 @@ class KeptKeys:
     """A union of collections of keys. They are not copied, because each may be large."""
 
     def __init__(self, *parts: Container[bytes]) -> None:
-        self._parts = [*parts]
+        self._parts = list(parts)
         self.staged: list[StagedKeys] = []
         """The transactions whose staged keys are among the parts."""
 

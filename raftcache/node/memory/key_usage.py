@@ -94,5 +94,5 @@ class KeyUsage:
         reads, self._reads = self._reads, []
         leader = self._node.raft.state.leader_id
         if reads and leader is not None:
-            keys = [*islice(dict.fromkeys(reads), REPORTED_MAX)]
+            keys = list(islice(dict.fromkeys(reads), REPORTED_MAX))
             self._node.outbox.frame(leader).keys_read.append(KeysRead(keys))

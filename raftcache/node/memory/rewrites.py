@@ -225,14 +225,14 @@ class Rewrites:
 
     def _count_new_moves(self) -> None:
         """Update the totals by the operations since the last copy."""
-        sources = {*filter(self._source_sizes.__contains__, self.lengths.newly_grown)}
+        sources = set(filter(self._source_sizes.__contains__, self.lengths.newly_grown))
         self.lengths.newly_grown.clear()
         for position, lengths in enumerate(self._all):
             for move in with_progress(lengths.moves[self._counted_moves[position] :]):
                 self._target_growth[move.target] += move.growth(self._store)
                 sources.add(move.key)
             self._counted_moves[position] = len(lengths.moves)
-        for source in with_progress([*sources]):
+        for source in with_progress(list(sources)):
             record = self._store.find(source)
             size = self._grown(source) + (0 if record is None else len(record.value))
             self._source_bytes += size - self._source_sizes.get(source, 0)

@@ -40,7 +40,7 @@ class StagedKeys:
         staged = self.transaction.staged
         new_keys = islice(reversed(staged), len(staged) - self._examined)
         self._examined = len(staged)
-        while keys := [*islice(new_keys, EXAMINED_KEYS)]:
+        while keys := list(islice(new_keys, EXAMINED_KEYS)):
             self.on_changed(keys)
             report_progress()
 
@@ -48,14 +48,14 @@ class StagedKeys:
         """Build :attr:`unstaged` from lists that contain all evictable keys."""
         self.unstaged = OrderedKeys()
         for keys in lists:
-            self.on_changed([*filterfalse(self.transaction.staged.__contains__, keys)])
+            self.on_changed(list(filterfalse(self.transaction.staged.__contains__, keys)))
             report_progress()
 
     def on_changed(self, keys: Sequence[bytes]) -> None:
         """Examine keys that were staged, or whose stored records have changed."""
         staged, unstaged = self.transaction.staged, self.unstaged
         if unstaged is None:
-            keys = [*filter(staged.__contains__, keys)]
+            keys = list(filter(staged.__contains__, keys))
         evictable = {key: size for _, size, key in self._summarize(keys)} if keys else {}
         for key in keys:
             self.size_bytes -= self.sizes.pop(key, 0)

@@ -102,7 +102,7 @@ class EventBridge:
 
     def publish(self, kind: str, term: Term, **fields: Any) -> None:
         """Publish an event of the node itself, and log it as in ``joined incarnation=2``."""
-        if [*fields] == ["reason"]:
+        if list(fields) == ["reason"]:
             line = f"{kind}: {fields['reason']}"
         else:
             line = " ".join([kind, *(f"{name}={_text(value)}" for name, value in fields.items())])

@@ -85,7 +85,7 @@ class NodeMetrics:
         """Count the operations of a batch or of a transaction."""
         reads = len(results)
         if is_mutation:
-            kinds = [*map(type, results)]
+            kinds = list(map(type, results))
             reads = sum(map(kinds.count, _OF_READS))
         self.batched.reads += reads
         self.batched.writes += len(results) - reads

@@ -98,7 +98,7 @@ class SubscriptionRelay:
     def answer_due(self) -> None:
         """Forget the silent gateways, and answer the requests that need not wait any longer."""
         now_ms = self._node.now_ms
-        for name, gateway in [*self._gateways.items()]:
+        for name, gateway in list(self._gateways.items()):
             if now_ms - gateway.polled_ms >= SILENCE_MS or gateway.inbox_bytes > INBOX_BYTES_MAX:
                 self._forget(name)
         for gateway in self._gateways.values():
@@ -181,9 +181,9 @@ class SubscriptionRelay:
         if waiting is not None:
             fields = {
                 "epoch": self._epoch,
-                "gateways": [*self._gateways],
+                "gateways": list(self._gateways),
                 "complete": self._node.now_ms >= self._complete_ms,
-                "updates": [*islice(gateway.inbox, UPDATES_PER_REPLY)],
+                "updates": list(islice(gateway.inbox, UPDATES_PER_REPLY)),
             }
             self._node.replies.result(waiting.pending, fields)
 

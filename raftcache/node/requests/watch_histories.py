@@ -130,7 +130,7 @@ class WatchHistories:
 
     def _extend(self, name: _Name, changes: list[Change]) -> None:
         history = self._histories[name]
-        sizes = [*map(_size, changes)]
+        sizes = list(map(_size, changes))
         history.changes += changes
         history.size_bytes += sum(sizes)
         self.size_bytes += sum(sizes)

@@ -123,7 +123,7 @@ class WriteBarriers:
 
     def expire(self, now_ms: int) -> None:
         """End a barrier that has timed out, and refuse the requests whose deadline has passed."""
-        waiting = [*self._waiting]
+        waiting = list(self._waiting)
         for pending in (*take_expired(waiting, now_ms), *take_expired(self.delayed, now_ms)):
             self._refuse(pending)
         self._waiting = deque(waiting)

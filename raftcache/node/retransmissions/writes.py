@@ -198,7 +198,7 @@ class AppliedBatches:
         """Remember the result of a command that is applied, if it is a numbered batch."""
         if type(command) is not IdempotentBatch or type(result) is Failure:
             return
-        if _NOT_REMEMBERED & {*map(type, result.results)}:
+        if _NOT_REMEMBERED & set(map(type, result.results)):
             return
         key = idempotency_key_of(command)
         if key in self._results:

@@ -220,7 +220,7 @@ class StagedChanges:
         """
         keyspace = self._keyspace
         keyspace.open_revision()
-        for key, kind in with_progress([*self._kinds.items()]):
+        for key, kind in with_progress(list(self._kinds.items())):
             before = keyspace.get(key)
             record = self.records[key]
             if record is not None:

@@ -43,7 +43,7 @@ def dry_run(keyspace: Keyspace, limits: StoreLimits, command: Any) -> Effect:
     _HANDLERS[type(command)](context, command)
     changes: dict[bytes, int] = {}
     bound: Counter[int] = Counter()
-    for key, after in with_progress([*staged.records.items()]):
+    for key, after in with_progress(list(staged.records.items())):
         before = keyspace.get(key)
         changes[key] = keyspace.size_of(key, after) - keyspace.size_of(key, before)
         bound[before.session if before else 0] -= 1
@@ -60,7 +60,7 @@ def _batch(context: ExecutionContext, command: Batch | IdempotentBatch) -> None:
     first: dict[object, Any] = {}  # Of operations with the same number, only the first is executed.
     for position, op in enumerate(batch.ops):
         first.setdefault((op.session, op.seq) if type(op) is IdempotentCommand else position, op)
-    transactions.execute_group(context, Group((), (*first.values(),)))
+    transactions.execute_group(context, Group((), tuple(first.values())))
 
 
 def _txn(context: ExecutionContext, command: Txn) -> None:

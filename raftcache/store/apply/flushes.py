@@ -56,7 +56,7 @@ def _flush_many(context: ExecutionContext, command: Flush, span: Span) -> Single
     keeps_recipes = command.keep == "recipes"
     special = _special_keys(keyspace, span, keeps_recipes=keeps_recipes)
     deleted: list[tuple[bytes, Record]] = []
-    for key in with_progress([*special]):
+    for key in with_progress(list(special)):
         record = _record(keyspace, key)
         if not _stays(command, key, record):
             deleted.append((key, record))
@@ -68,7 +68,7 @@ def _flush_many(context: ExecutionContext, command: Flush, span: Span) -> Single
         keys = islice(filterfalse(special.__contains__, keyspace.keys_in(span)), ordinary)
         return _delete(context, sorted(deleted + [(key, _record(keyspace, key)) for key in keys]))
     context.delete_budget -= len(deleted)
-    keyspace.flush(span, [*special], sorted(deleted), keeps_recipes=keeps_recipes)
+    keyspace.flush(span, list(special), sorted(deleted), keeps_recipes=keeps_recipes)
     return DeleteRangeResult(count)
 
 
@@ -81,13 +81,13 @@ def _special_keys(keyspace: Keyspace, span: Span, *, keeps_recipes: bool) -> dic
         named = (key for key in _with_recipe_names(keyspace, span) if _is_of_queue(keyspace, key))
     special = dict.fromkeys(named)
     for session in filter(None, map(keyspace.sessions.get, with_progress(keyspace.sessions.ids()))):
-        special |= {key: None for key in with_progress([*session.keys]) if key in span}
+        special |= {key: None for key in with_progress(list(session.keys)) if key in span}
     return special
 
 
 def _with_recipe_names(keyspace: Keyspace, span: Span) -> Iterator[bytes]:
     keys = keyspace.keys_in(span)
-    while part := [*islice(keys, _PART_KEYS)]:
+    while part := list(islice(keys, _PART_KEYS)):
         names = b"".join(part)
         if PINNED_SUFFIX in names or DELAY_FOLDER in names:
             yield from filter(may_be_of_recipe, part)

@@ -75,8 +75,8 @@ def get_many(context: ExecutionContext, query: GetMany) -> SingleResult:
     stats = context.stats
     on_read = stats.on_read
     keys = query.keys
-    records = [*map(context.view.get, keys)]
-    found = [*filter(None, records)]
+    records = list(map(context.view.get, keys))
+    found = list(filter(None, records))
     stats.hits += len(found)
     stats.misses += len(keys) - len(found)
     if on_read is not None and (stats.reports_all_reads or any(map(_DEADLINE, found))):
@@ -85,7 +85,7 @@ def get_many(context: ExecutionContext, query: GetMany) -> SingleResult:
                 on_read(key, record)
     values: list[Any] = [None if record is None else record.value for record in records]
     size = ITEM_OVERHEAD_BYTES * len(found) + sum(map(len, filter(None, values)))
-    if size <= context.reply_budget and {*map(type, values)} <= _STRING_OR_MISSING:
+    if size <= context.reply_budget and set(map(type, values)) <= _STRING_OR_MISSING:
         return ValuesResult(values, [])
     errors = []
     for position, value in enumerate(values):

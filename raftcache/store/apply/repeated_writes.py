@@ -35,18 +35,18 @@ _ON_ONE_RECORD: Final = frozenset(
 
 def split_for_staging(ops: Sequence[Any]) -> list[tuple[Sequence[Any], bool]]:
     """Split operations into consecutive runs, and return pairs of (run, should be staged)."""
-    kinds = {*map(type, ops)}
+    kinds = set(map(type, ops))
     if commands.CollectionWrite not in kinds:
         return [(ops, False)]
     if kinds <= _ON_ONE_RECORD:
         return [(ops, _should_stage(ops))]
-    parts = [[*part] for _, part in groupby(ops, lambda op: type(op) in _ON_ONE_RECORD)]
+    parts = [list(part) for _, part in groupby(ops, lambda op: type(op) in _ON_ONE_RECORD)]
     return [(part, _should_stage(part)) for part in parts]
 
 
 def _should_stage(ops: Sequence[Any]) -> bool:
     keys = [op.key for op in ops if type(op) is commands.CollectionWrite]
-    repeats = len(keys) - len({*keys})
+    repeats = len(keys) - len(set(keys))
     if repeats < REPEATS_MIN or len(ops) > repeats * _OPERATIONS_PER_REPEAT_MAX:
         return False
     # The job index must see a pinned key even if the key is created and removed again.

@@ -140,7 +140,7 @@ class TransactionView(StagedChanges):
 
     def _update_indexes(self) -> None:
         transaction = self._transaction
-        for key in with_progress([*transaction.unindexed]):
+        for key in with_progress(list(transaction.unindexed)):
             transaction.hidden.discard(key)
             transaction.added.discard(key)
             exists = self.get(key) is not None

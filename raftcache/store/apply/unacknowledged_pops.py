@@ -103,7 +103,7 @@ def drop_unacknowledged(view: Keyspace | StagedChanges, span: Span) -> None:
     """Discard the unacknowledged pops whose elements came from keys in ``span``."""
     dropped = [
         (key, popped)
-        for key, popped in with_progress([*view.scan(_UNACKNOWLEDGED, {})])
+        for key, popped in with_progress(list(view.scan(_UNACKNOWLEDGED, {})))
         if (origin := origin_of(popped)) is not None and origin.key in span
     ]
     if dropped:

@@ -30,7 +30,7 @@ class UndoableChanges(StagedChanges):
         while len(self._kinds) > kind_count:
             self._kinds.popitem()
         self._sorted = None
-        self._unsorted = [*self._kinds]
+        self._unsorted = list(self._kinds)
 
     def put(
         self,

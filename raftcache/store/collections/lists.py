@@ -113,7 +113,7 @@ def find(collection: Collection, action: Find, room_bytes: int) -> Outcome:
     )
     fitting = max(room_bytes // ITEM_BYTES, 1)
     later = islice(matches, _at_most(action.offset), None)
-    ranks = [*islice(later, min(_at_most(action.limit), fitting + 1))]
+    ranks = list(islice(later, min(_at_most(action.limit), fitting + 1)))
     return collection.outcome(len(ranks), numbers=ranks[:fitting], more=len(ranks) > fitting)
 
 

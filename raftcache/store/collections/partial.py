@@ -36,7 +36,7 @@ def read_pages(collection: Collection, action: ReadPages, now_ms: int, room_byte
             if room_bytes < 0 and any(found):
                 break
             found[tree][start] = page
-    outlines = [*map(_outline, roots, found)]
+    outlines = list(map(_outline, roots, found))
     if collection.groups is None and collection.removals is None:
         return collection.outcome(trees=outlines)
     removals = collection.removals or NO_REMOVALS
@@ -122,7 +122,7 @@ def filled(copy: Collection, outcome: Outcome) -> Collection:
     trees = []
     for tree, (root, outline) in enumerate(zip_longest(copy.numbered_trees, outcome.trees or ())):
         fetched = _leaves(tree, outline or [], copy.width)
-        starts = [*accumulate((leaf.count for leaf in fetched), initial=0)]
+        starts = list(accumulate((leaf.count for leaf in fetched), initial=0))
         leaves: list[Page | Gap] = []
         for leaf in leaves_of(root):
             leaves += _in_place_of(leaf, fetched, starts) if isinstance(leaf, Gap) else (leaf,)

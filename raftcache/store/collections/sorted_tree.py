@@ -73,7 +73,7 @@ def existing_keys(root: Node | None, keys: Sequence[bytes]) -> set[bytes]:
         path, leaf = leaf_at_key(root, keys[position])
         end = _end_of_page(keys, position, key_after(path))
         present = [leaf.first] if leaf.count == 1 else _page_for(root, keys, position)[1][::2]
-        existing |= {*keys[position:end]}.intersection(present)
+        existing |= set(keys[position:end]).intersection(present)
         position = end
         report_progress()
     return existing

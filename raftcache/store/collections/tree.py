@@ -292,7 +292,7 @@ def _without(node: Node, start: int, stop: int, width: Width) -> Sequence[Node]:
         items = items_of(node.data)
         del items[max(start, 0) * width : stop * width]
         return pages_with(items, width)
-    starts = [*accumulate(node.counts[:-1], initial=0)]
+    starts = list(accumulate(node.counts[:-1], initial=0))
     first = max(bisect_right(starts, start) - 1, 0)
     end = bisect_right(starts, stop - 1)
     kept = [
@@ -308,12 +308,12 @@ def _without(node: Node, start: int, stop: int, width: Width) -> Sequence[Node]:
 
 def _with_child(branch: Branch, index: int, new: Node) -> Branch:
     """Return a branch in which one child has changed, without visiting the others."""
-    children = [*branch.children]
+    children = list(branch.children)
     old = children[index]
     children[index] = new
     counts = branch.counts
     if new.count != old.count:
-        new_counts = [*counts]
+        new_counts = list(counts)
         new_counts[index] = new.count
         counts = tuple(new_counts)
     firsts = branch.firsts

@@ -25,7 +25,7 @@ class Lanes:
 
     def split(self, joined: int) -> list[int]:
         """Return the lower 64 bits of each lane."""
-        return [*self._layout.unpack(joined.to_bytes(self._layout.size, "little"))]
+        return list(self._layout.unpack(joined.to_bytes(self._layout.size, "little")))
 
 
 @lru_cache(maxsize=16)

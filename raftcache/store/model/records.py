@@ -179,18 +179,18 @@ class RecordColumns(NamedTuple):
         if len(portions) == 1:
             return portions[0]
         whole = ((*portion[:4], *portion.lifetimes()) for portion in portions)
-        columns = [[*chain.from_iterable(parts)] for parts in zip(*whole, strict=True)]
+        columns = [list(chain.from_iterable(parts)) for parts in zip(*whole, strict=True)]
         return cls(*columns[:4], *_without_zeros(*columns[4:]))
 
     def select(self, choose: Callable[[list[Any]], Iterable[Any]]) -> "RecordColumns":
         """Return the records whose fields ``choose`` takes from each column."""
-        columns = [[*choose(column)] if column else [] for column in self]
+        columns = [list(choose(column)) if column else [] for column in self]
         return RecordColumns(*columns[:4], *_without_zeros(*columns[4:]))
 
     def records(self) -> list[Record]:
         """Return the records."""
         revisions = zip(self.mod_revs, self.create_revs, self.key_versions, strict=True)
-        return [*map(make_record, self.values, revisions, *self.lifetimes())]
+        return list(map(make_record, self.values, revisions, *self.lifetimes()))
 
     def digests(self, keys: list[bytes]) -> list[int]:
         """Return the digests of the records, which have these keys."""
@@ -200,7 +200,7 @@ class RecordColumns(NamedTuple):
         revisions = map(pack_revisions, self.mod_revs, self.create_revs, self.key_versions)
         digests = _fields_digests(keys, values, revisions, self.deadlines_ms)
         if self.ttls_ms or self.sessions:
-            return [*map(_mix_lifetime, digests, *self.lifetimes()[1:])]
+            return list(map(_mix_lifetime, digests, *self.lifetimes()[1:]))
         return digests
 
     def lifetimes(self) -> list[list[int]]:
@@ -233,7 +233,7 @@ class Change(msgspec.Struct, frozen=True, gc=False):
 
 def are_strings(items: Iterable[object]) -> bool:
     """Return whether all of these values or packed records are plain ``bytes``."""
-    return {*map(type, items)} <= {bytes}
+    return set(map(type, items)) <= {bytes}
 
 
 def prefix_end(prefix: bytes) -> bytes | None:
@@ -361,7 +361,7 @@ def _fields_digests(
 ) -> list[int]:
     """Return :func:`fields_digest` of many records, in two thirds of the time."""
     lanes = lanes_for(len(keys))
-    highs = [*map(crc32, revisions, map(crc32, keys))]
+    highs = list(map(crc32, revisions, map(crc32, keys)))
     lasting = (lanes.join(highs) << 32 | lanes.join(map(crc32, values, highs))) * MIX & lanes.mask
     lasting ^= lasting >> 29
     if not deadlines_ms:
@@ -484,11 +484,11 @@ def unpack_columns(records: list[Any]) -> RecordColumns:
     """Return the fields of packed records, without creating an object for each record."""
     starts: list[Any]
     try:
-        starts = [*map(getitem, records, repeat(slice(HEADER_BYTES)))]
+        starts = list(map(getitem, records, repeat(slice(HEADER_BYTES))))
         headers = records
     except TypeError:  # There is a LargeRecord.
         headers = [packed if type(packed) is bytes else packed.header for packed in records]
-        starts = [*map(getitem, headers, repeat(slice(HEADER_BYTES)))]
+        starts = list(map(getitem, headers, repeat(slice(HEADER_BYTES))))
     rows = _ROW_PADDING.join([*starts, b""])
     numbers = little_endian_numbers(rows)
     mod_revs, create_revs, key_versions, deadlines_ms = (
@@ -497,7 +497,7 @@ def unpack_columns(records: list[Any]) -> RecordColumns:
     lengths = rows[HEADER_BYTES - 1 :: 8 * _ROW_NUMBERS]
     is_extended = lengths.count(HEADER_BYTES) < len(lengths)
     if headers is records and not is_extended:
-        values = [*map(getitem, records, repeat(slice(HEADER_BYTES, None)))]
+        values = list(map(getitem, records, repeat(slice(HEADER_BYTES, None))))
     else:
         values = [
             packed[length:] if type(packed) is bytes else packed.value

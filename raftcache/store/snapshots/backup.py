@@ -146,7 +146,7 @@ class BackupFilter:
             fields: list[Any] = _split_fields(data)
             kind = msgspec.msgpack.decode(fields[0])
             if kind == Header.__struct_config__.tag:
-                fields = [*_split_fields(encode_slice(self._backup_header()))]
+                fields = list(_split_fields(encode_slice(self._backup_header())))
             elif msgspec.msgpack.decode(fields[1]) in self._dropped_numbers:
                 continue
             elif kind == End.__struct_config__.tag:
@@ -214,7 +214,7 @@ class BackupFilter:
         page_numbers, self._page_numbers = self._page_numbers, []
         exists = self._find_existing(made)
         if not all(exists):
-            digests = [*compress(digests, exists)]
+            digests = list(compress(digests, exists))
             made = _selected(made, exists, digests)
             if not exists[0]:
                 self._dropped_numbers.update(page_numbers)
@@ -283,7 +283,7 @@ class _AcknowledgedSessions:
         for row in self._rows.values():
             sessions.add(Session(row.session_id, row.ttl_ms, row.renewed_ms, row.ack))
         self.digest = sessions.digest()
-        return [replace(made, rows=[*self._rows.values()])]
+        return [replace(made, rows=list(self._rows.values()))]
 
 
 def _last_seq(seq: int, digest: int | bytes) -> int:
@@ -294,7 +294,7 @@ def _last_seq(seq: int, digest: int | bytes) -> int:
 def _digests_of(made: AnyRecords, fragments: list[ValueFragment]) -> list[int]:
     """Return the digests of the records. Slices before version 6 do not store them."""
     if isinstance(made, RecordsWithDigests):
-        return [*unpack_digests(made.digests)]
+        return list(unpack_digests(made.digests))
     columns = columns_of(made)
     if fragments:
         first = b"".join([*(fragment.data for fragment in fragments), made.values[0]])
@@ -305,14 +305,14 @@ def _digests_of(made: AnyRecords, fragments: list[ValueFragment]) -> list[int]:
 def _selected(made: AnyRecords, exists: list[bool], digests: list[int]) -> AnyRecords:
     """Return a slice with only the records that exist, which have these digests."""
     fields: dict[str, Any] = {
-        name: [*compress(column, exists)]
+        name: list(compress(column, exists))
         for name, column in msgspec.structs.asdict(made).items()
         if isinstance(column, list)
     }
     if isinstance(made, RecordsWithDigests):
         fields["digests"] = pack_digests(digests)
     if isinstance(made, RecordsWithCollections):
-        collections = {*made.collections}
+        collections = set(made.collections)
         kept = compress(range(len(exists)), exists)
         fields["collections"] = [new for new, old in enumerate(kept) if old in collections]
     return replace(made, **fields)

@@ -122,7 +122,7 @@ class SharedPages:
 def _parts_of(collection: Collection) -> Iterator[list[Page]]:
     """Yield all pages of a collection, and report progress after each part."""
     remaining = chain.from_iterable(pages_of(collection))
-    while part := [*islice(remaining, ITEMS_PER_REPORT)]:
+    while part := list(islice(remaining, ITEMS_PER_REPORT)):
         yield part
         report_progress()
 
@@ -153,7 +153,9 @@ def encode_value(value: Value, shared: SharedPages | None) -> bytes:
     If ``shared`` is None, the pages of a collection are left out.
     """
     if isinstance(value, Collection):
-        trees = [] if shared is None else [[*map(shared.encode, tree)] for tree in pages_of(value)]
+        trees = (
+            [] if shared is None else [list(map(shared.encode, tree)) for tree in pages_of(value)]
+        )
         fields = value.type, value.last_id, trees
         return _encode(fields if value.removals is None else _Stored(*fields, value.removals))
     return value if isinstance(value, bytes) else _encode(value)
@@ -200,7 +202,7 @@ class CollectionLoader:
             self.add_pages(stored.type, tree, pages)
         shared = pages_for(stored.type)
         try:
-            trees = [[*map(shared.resolve, with_progress(tree))] for tree in self._trees]
+            trees = [list(map(shared.resolve, with_progress(tree))) for tree in self._trees]
         except IndexError:
             raise ValueError("it refers to a page that does not exist") from None
         collection = from_pages(stored.type, trees, stored.last_id, stored.removals)

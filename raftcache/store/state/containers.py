@@ -28,9 +28,9 @@ _T = TypeVar("_T")
 _BUCKETS: Final = 4096
 _BUCKETS_PER_DICT: Final = (4, 5, 6, 7)
 """With equal shares of random keys, all dicts would grow within the same few log entries."""
-_DICT_NUMBERS: Final = [
-    *islice(chain.from_iterable(map(repeat, range(_BUCKETS), cycle(_BUCKETS_PER_DICT))), _BUCKETS)
-]
+_DICT_NUMBERS: Final = list(
+    islice(chain.from_iterable(map(repeat, range(_BUCKETS), cycle(_BUCKETS_PER_DICT))), _BUCKETS)
+)
 _share_dicts: Final = itemgetter(*_DICT_NUMBERS)
 BUCKET_MASK: Final = _BUCKETS - 1
 SHARED: Final = slice(-2)
@@ -45,9 +45,9 @@ class ShardedDict(Generic[_T]):
     __slots__ = ("dicts",)
 
     def __init__(self) -> None:
-        self.dicts: list[dict[bytes, _T]] = [
-            *_share_dicts([{} for _ in range(_DICT_NUMBERS[-1] + 1)])
-        ]
+        self.dicts: list[dict[bytes, _T]] = list(
+            _share_dicts([{} for _ in range(_DICT_NUMBERS[-1] + 1)])
+        )
         """The dict of each bucket, for callers that process many keys."""
 
     def get(self, key: bytes) -> _T | None:
@@ -250,7 +250,7 @@ class OrderedKeys(SortedList):  # type: ignore[misc]  # sortedcontainers has no 
         new = [left[len(left) * at // count : len(left) * (at + 1) // count] for at in range(count)]
         self._set_lists([*lists[:first], *new, *lists[stop:]])
         taken = OrderedKeys()
-        taken._set_lists([*filter(None, inside)])
+        taken._set_lists(list(filter(None, inside)))
         return taken
 
     def _set_lists(self, lists: list[list[bytes]]) -> None:

@@ -83,7 +83,7 @@ class DeadlineIndex:
         """Return the id of the run that gets the next entries."""
         if len(self._open) >= RUN_ENTRIES:
             times_ms, keys = zip(*self._open, strict=True)
-            self._close_run(_Run(array("Q", times_ms), [*keys]))
+            self._close_run(_Run(array("Q", times_ms), list(keys)))
         return self._open_id
 
     def _close_run(self, run: _Run) -> None:
@@ -115,10 +115,10 @@ class DeadlineIndex:
     def add_sorted_keys(self, times_ms: list[int], keys: list[bytes]) -> None:
         """Like :meth:`add_all`. If the keys fill a run, they only have to be sorted by time."""
         if self._open or len(keys) < RUN_ENTRIES:
-            self.add_all([*zip(times_ms, keys, strict=True)])
+            self.add_all(list(zip(times_ms, keys, strict=True)))
             return
         in_order = itemgetter(*sorted(range(len(keys)), key=times_ms.__getitem__))
-        run = _Run(array("Q", in_order(times_ms)), [*in_order(keys)])
+        run = _Run(array("Q", in_order(times_ms)), list(in_order(keys)))
         self._close_run(run)
         self._count += len(keys)
         self.next_ms = min(self.next_ms, run.times_ms[0])
@@ -182,7 +182,7 @@ class DeadlineIndex:
 
     def _entries(self, run_id: int) -> list[tuple[int, bytes]]:
         run = self._runs.get(run_id)
-        return [] if run is None else [*zip(run.times_ms, run.keys, strict=True)]
+        return [] if run is None else list(zip(run.times_ms, run.keys, strict=True))
 
     def _find_due(self, time_ms: int) -> int | None:
         """Return the run that begins with the next key that is due by ``time_ms``, or None."""

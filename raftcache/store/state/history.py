@@ -193,7 +193,7 @@ class History:
                 break
             else:
                 found.append([step])
-        return [*chain.from_iterable(reversed(found))]
+        return list(chain.from_iterable(reversed(found)))
 
     def undo(self, span: Span, at_rev: int) -> dict[bytes, Record | None]:
         """Return the records at ``at_rev`` of the keys of ``span`` that have changed since.
@@ -310,7 +310,7 @@ class ChangedKeys:
         """Return the revision after a page of about this size; None if all changes fit in it."""
         first = bisect_left(self._revs, from_rev)
         keys = self._keys[first : first + bytes_max // CHANGED_KEY_BYTES]
-        sizes = [*accumulate(CHANGED_KEY_BYTES + len(key) for key in keys)]
+        sizes = list(accumulate(CHANGED_KEY_BYTES + len(key) for key in keys))
         last = first + bisect_left(sizes, bytes_max)
         return self._revs[last] + 1 if last < len(self._revs) else None
 

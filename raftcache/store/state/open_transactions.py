@@ -96,7 +96,7 @@ class OpenTransaction:
     @property
     def prefixes(self) -> tuple[bytes, ...]:
         """The prefixes of its databases."""
-        return (*self.growth,)
+        return tuple(self.growth)
 
     @property
     def deadline_ms(self) -> int:
@@ -205,7 +205,7 @@ class OpenTransactions(dict[int, OpenTransaction]):
 
     def expire(self, time_ms: int) -> None:
         """Abort the transactions whose deadlines have passed."""
-        for transaction in [*self.values()]:
+        for transaction in list(self.values()):
             if transaction.deadline_ms <= time_ms:
                 self.abort(transaction.number)
 
@@ -216,7 +216,7 @@ class OpenTransactions(dict[int, OpenTransaction]):
 
         ``keeps_pages``: the key is still a collection. The writer then calls :meth:`on_replaced`.
         """
-        for transaction in [*self.values()]:
+        for transaction in list(self.values()):
             if key in transaction.staged:
                 transaction.unindexed.add(key)
             if not key.startswith(transaction.prefixes):
@@ -250,7 +250,7 @@ class OpenTransactions(dict[int, OpenTransaction]):
 
     def on_flush(self, span: Span) -> None:
         """Abort the transactions that overlap a large flush, which bypasses :meth:`on_change`."""
-        for transaction in [*self.values()]:
+        for transaction in list(self.values()):
             if any(span.overlaps(Span(start, prefix_end(start))) for start in transaction.prefixes):
                 self.abort(transaction.number)
 

@@ -46,7 +46,7 @@ class ProtectedKeys:
         """The part of these totals that is in each job database."""
         self.uncounted = [
             Span(prefix, prefix_end(prefix))
-            for prefix in sorted({*prefixes})
+            for prefix in sorted(set(prefixes))
             if not any(prefix != other and prefix.startswith(other) for other in prefixes)
         ]
         """The ranges whose keys are not in the totals yet, in order."""
@@ -69,8 +69,8 @@ class ProtectedKeys:
 
     def add_jobs(self, keys: Sequence[bytes], columns: RecordColumns) -> None:
         """Like :meth:`count`, for added records in a job database. It also updates the backlog."""
-        sizes = [*map(add, map(len, keys), map(len, columns.values))]
-        timed_sizes = [*compress(sizes, columns.deadlines_ms)]
+        sizes = list(map(add, map(len, keys), map(len, columns.values)))
+        timed_sizes = list(compress(sizes, columns.deadlines_ms))
         self.counts[True] += len(timed_sizes)
         self.counts[False] += len(sizes) - len(timed_sizes)
         self.payloads[True] += sum(timed_sizes)

@@ -85,7 +85,7 @@ def keys(ask, cache):
     write(ask, b"empty", "stream", [CreateGroup(b"g", None, 1), RestorePending(b"g", pending)])
     write(ask, b"empty", "stream", [CreateConsumer(b"g", b"bob", HOUR_MS)])
     cache.expire("long", 36_000)
-    return [*cache.keys()]
+    return list(cache.keys())
 
 
 def contents(ask, keys):
@@ -136,7 +136,7 @@ def test_export_has_one_revision_of_a_key_that_changes(cache, ask, keys, monkeyp
     monkeypatch.setattr(OneShotClient, "send", disturbed)
     run_here("export", "changed", "--force", "--prefix", "long")
 
-    lines = [*map(json.loads, Path("changed").read_bytes().splitlines())]
+    lines = list(map(json.loads, Path("changed").read_bytes().splitlines()))
     found = [text.encode() for line in lines for text in line.get("elements") or [line["value"]]]
     assert (
         found == {"pop": LONG, "failover": LONG[10:], "string": [b"text"], "deletion": []}[change]

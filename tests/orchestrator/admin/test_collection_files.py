@@ -21,7 +21,7 @@ def groups(*records):
 
 def read(*lines):
     data = "".join(json.dumps(line) + "\n" for line in lines).encode()
-    return [*read_rows(io.BytesIO(data), kind=None, encoding=None)]
+    return list(read_rows(io.BytesIO(data), kind=None, encoding=None))
 
 
 @pytest.mark.parametrize(

@@ -256,7 +256,7 @@ def test_a_session_has_the_name_of_the_process_if_the_nodes_accept_it(stack, is_
         return {"session": 7}
 
     with client_of(stack, nodes_of(stack, opens)).session():
-        assert {*names} == {client_name() if is_upgraded else None}
+        assert set(names) == {client_name() if is_upgraded else None}
 
 
 def test_the_outcome_of_a_deletion_by_prefix_is_unknown_if_the_cluster_stops(stack):

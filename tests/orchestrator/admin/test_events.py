@@ -35,15 +35,17 @@ def at(t_ms, node):
 
 
 def test_late_events_are_sorted_by_time(order_of):
-    assert order_of((10.0, at(9.0, "b")), (11.0, at(8.0, "a")), (12.0, at(10.0, "c"))) == [*"abc"]
+    assert order_of((10.0, at(9.0, "b")), (11.0, at(8.0, "a")), (12.0, at(10.0, "c"))) == list(
+        "abc"
+    )
 
 
 def test_events_with_equal_times_keep_their_order(order_of):
-    assert order_of(*((10.0, at(0.0, node)) for node in "cab")) == [*"cab"]
+    assert order_of(*((10.0, at(0.0, node)) for node in "cab")) == list("cab")
 
 
 def test_event_is_emitted_before_much_later_arrivals(order_of):
-    assert order_of((1.0, at(1.0, "a")), (500.0, None), (501.0, at(0.5, "b"))) == [*"ab"]
+    assert order_of((1.0, at(1.0, "a")), (500.0, None), (501.0, at(0.5, "b"))) == list("ab")
 
 
 def test_the_time_to_connect_over_a_slow_link_is_neither_counted_nor_reported(monkeypatch):

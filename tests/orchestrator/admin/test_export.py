@@ -142,7 +142,7 @@ def test_the_output_of_a_failed_export_is_refused(cache, local, tmp_path, monkey
 
     assert (run_here(*local, "import", "in")[0], cache.count()) == (64, 0)
     assert run_here(*local, "export", "keys")[0] == 75
-    assert [*tmp_path.iterdir()] == [tmp_path / "in"]
+    assert list(tmp_path.iterdir()) == [tmp_path / "in"]
 
 
 def test_export_replaces_a_file_only_with_force(local, tmp_path):
@@ -261,7 +261,7 @@ def test_a_folder_keeps_the_last_snapshots_and_all_other_files(local, tmp_path):
     last = save("--keep", "2")
 
     assert sorted(last["deleted"]) == saved[:2]
-    left = {*map(str, (tmp_path / "backups").iterdir())}
+    left = set(map(str, (tmp_path / "backups").iterdir()))
     assert left == {saved[2], last["file"], *map(str, others)}
     code, _, err = run_here(*local, "import", "backups")
     assert (code, f"the newest is backups/{Path(last['file']).name}" in err) == (64, True)

@@ -47,7 +47,7 @@ def test_no_exported_cell_is_a_formula_whichever_separator_is_expected(separator
     text = io.StringIO(FORMATS["csv"].encode(rows).decode(), newline="")
 
     for cells in csv.reader(text, delimiter=separator):
-        assert not [cell for cell in cells if cell.lstrip(" ").startswith((*"=+-@\uff1d",))]
+        assert not [cell for cell in cells if cell.lstrip(" ").startswith(tuple("=+-@\uff1d"))]
 
 
 @pytest.mark.parametrize(

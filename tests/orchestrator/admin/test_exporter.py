@@ -31,7 +31,7 @@ def exporter_of(stack, script, prefix=b""):
 def test_only_keys_that_import_can_write_are_exported(stack, fields, rows, bound_keys):
     exporter = exporter_of(stack, StoredKeys({b"k": fields}))
 
-    assert [*exporter.pages()] == [rows]
+    assert list(exporter.pages()) == [rows]
     assert (exporter.keys, exporter.bound_keys) == (len(rows), bound_keys)
 
 

@@ -37,7 +37,7 @@ def after_loss_of(
             state,
             answers,
             before=THREE_READY,
-            lost=[*lost],
+            lost=list(lost),
             began_ms=1000.0,
             wait=wait,
             links=links,

@@ -56,7 +56,7 @@ def importer_of(stack, node, rows=ROWS):
 def test_batches_are_limited_by_keys_and_by_bytes(stack, value_sizes, batch_sizes):
     node = Node()
     importer_of(stack, node, [Row(b"k", bytes(size)) for size in value_sizes]).write()
-    assert [*map(len, node.batches)] == batch_sizes
+    assert list(map(len, node.batches)) == batch_sizes
 
 
 @pytest.mark.parametrize("code", ["too_large", "over_quota"])

@@ -113,10 +113,10 @@ def test_jobs_in_every_state_are_kept(start, namespace, name, prefix, kind):
     queue.put(b"delayed", delay=HOUR_MS / 1_000)
     file = io.BytesIO(FORMATS[kind].HEADER + FORMATS[kind].encode(exported(source, prefix)))
 
-    checked(target, [*read_rows(file, kind=None, encoding=None)]).write()
+    checked(target, list(read_rows(file, kind=None, encoding=None))).write()
 
     unbound = [item.key for item in source.cache.items() if not item.session]
-    assert [*target.cache.keys()] == unbound
+    assert list(target.cache.keys()) == unbound
     assert copy.put(b"later") == 6
     assert drained(copy) == [b"claimed", b"waiting", b"later"]
     [failed] = copy.failed()
@@ -171,7 +171,7 @@ def test_a_queue_in_use_gets_no_failed_jobs_and_needs_no_history(start, monkeypa
     assert len(sent) >= after
     assert "at_rev" not in repr([spec.fields for spec in sent])
     assert target.mail.stats().failed == 0
-    assert {b"5", b"6", b"7"} <= {*drained(target.mail)}
+    assert {b"5", b"6", b"7"} <= set(drained(target.mail))
     assert target.mail.stats() == QueueStats(0, 0, 0)
 
 

@@ -16,7 +16,7 @@ def view(states, isolated=(), leader=None):
         rules = [
             {"peer": peer, "direction": "out", "drop": 1.0}
             for source, peer in permutations(NAMES, 2)
-            if source == name and {name, peer} & {*isolated}
+            if source == name and {name, peer} & set(isolated)
         ]
         role = "leader" if name == leader else "follower"
         status = {"faults": rules, "role": role, "term": 4} if state == "behind" else None

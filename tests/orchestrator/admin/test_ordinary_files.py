@@ -12,7 +12,7 @@ from orchestrator.admin.data.files.rows import BadLine
 def read(text):
     warnings = {}
     rows = read_rows(io.BytesIO(text.encode()), kind=None, encoding=None, warn=warnings.setdefault)
-    return [(row.key, row.value, row.ttl_ms) for row in rows], [*warnings]
+    return [(row.key, row.value, row.ttl_ms) for row in rows], list(warnings)
 
 
 def as_csv(fields):

@@ -111,8 +111,10 @@ def test_nodes_outside_the_majority_of_those_that_report_their_trusted_keys_diff
 def test_the_digest_of_trusted_keys_depends_on_all_but_their_order():
     def digest(cluster="ab", nodes=(("n1", "cd"), ("n2", "e")), client=("web", "read", "fg")):
         name, role, keys = client
-        clients = {name: TrustedClient(role, [*keys])}
-        return Trusted(1, [*cluster], {name: [*keys] for name, keys in nodes}, clients).digest()
+        clients = {name: TrustedClient(role, list(keys))}
+        return Trusted(
+            1, list(cluster), {name: list(keys) for name, keys in nodes}, clients
+        ).digest()
 
     assert digest("ba", (("n2", "e"), ("n1", "dc")), ("web", "read", "gf")) == digest()
     changed = [

@@ -127,7 +127,7 @@ def test_watch_names_the_upgrade_path_for_an_unsupported_node(stack: ExitStack) 
     def omits_is_last(_node: FakeNode, _request: Request) -> Fields:
         return {"events": [{"kind": "set", "rev": 1}], "next_rev": 2, "leader": LEADER}
 
-    stream, _ = watching(stack, [*nodes_of(stack, omits_is_last)])
+    stream, _ = watching(stack, list(nodes_of(stack, omits_is_last)))
 
     with pytest.raises(UsageError, match="one release at a time"):
         next(stream.events())
@@ -148,7 +148,7 @@ def test_compacted_revisions_are_reported(stack: ExitStack) -> None:
     def has_forgotten(_node: FakeNode, _request: Request) -> Fields:
         return refusal("compacted", oldest=9)
 
-    stream, _ = watching(stack, [*nodes_of(stack, has_forgotten)], from_rev=4)
+    stream, _ = watching(stack, list(nodes_of(stack, has_forgotten)), from_rev=4)
 
     with pytest.raises(CheckFailed, match="the changes from revision 4 to 8 are no longer stored"):
         next(stream.events())
@@ -170,7 +170,7 @@ def test_watch_ends_when_the_folder_has_a_new_cluster(
         *nodes_of(stack, dies_while_holding),
         *nodes_of(stack, sends_one(), cluster_id=NEW_CLUSTER_ID),
     ]
-    stream, _ = watching(stack, [*nodes], from_rev=from_rev, loaded_id=NEW_CLUSTER_ID)
+    stream, _ = watching(stack, list(nodes), from_rev=from_rev, loaded_id=NEW_CLUSTER_ID)
 
     with pytest.raises(CheckFailed, match="a new cluster has replaced"):
         next(stream.events())
@@ -181,7 +181,7 @@ def test_watch_ends_before_it_yields_a_change_of_another_cluster(stack: ExitStac
         cluster_id = CLUSTER_ID if request["from_rev"] == 1 else NEW_CLUSTER_ID
         return {**sends_one()(node, request), "cluster_id": cluster_id}
 
-    events = watching(stack, [*nodes_of(stack, is_replaced)])[0].events()
+    events = watching(stack, list(nodes_of(stack, is_replaced)))[0].events()
 
     assert next(events)["rev"] == 1
     with pytest.raises(CheckFailed, match="a new cluster has replaced"):

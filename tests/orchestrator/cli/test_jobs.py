@@ -480,6 +480,6 @@ def test_closing_the_terminal_ends_all_of_it(
     terminal.close()
 
     wait_until(lambda: not any(identify(pid) for pid in pids), "all have ended")
-    wait_until(lambda: not [*Path(terminal.temporary).iterdir()], "the cluster is gone, too")
+    wait_until(lambda: not list(Path(terminal.temporary).iterdir()), "the cluster is gone, too")
     if verb == "lock":
         assert shell("lock", "hup", "--wait", "10s", "--", "true")[0] == 0

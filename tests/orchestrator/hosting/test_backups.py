@@ -45,7 +45,7 @@ def test_only_the_oldest_backups_of_this_cluster_are_deleted(folder, keep, left)
     # The new file has the oldest name, as after the clock was set back.
     BackupFolder(folder, "demo").delete_oldest(ours[1], OURS, keep)
 
-    assert {*folder.iterdir()} == {*map(ours.get, left), *others}
+    assert set(folder.iterdir()) == {*map(ours.get, left), *others}
 
 
 @pytest.mark.sampled

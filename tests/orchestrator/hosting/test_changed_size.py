@@ -51,7 +51,7 @@ def test_a_copy_on_other_ports(paths, stopped_cluster, monkeypatch, size):
 
     after = load(paths)
     assert after.cluster_id != before.cluster_id
-    assert len(after.voters()) == len([*paths.nodes.iterdir()]) == size
+    assert len(after.voters()) == len(list(paths.nodes.iterdir())) == size
 
 
 @pytest.mark.sampled

@@ -22,13 +22,13 @@ def folder(tmp_path: Path) -> CredentialFolder:
 
 
 def secrets(path: Path) -> set[str]:
-    return {*re.findall(r'"secret": "(.{40})"', path.read_text())}
+    return set(re.findall(r'"secret": "(.{40})"', path.read_text()))
 
 
 def test_each_file_has_only_its_own_secrets(folder: CredentialFolder) -> None:
     files = {path.name: secrets(path) for path in folder.path.iterdir()}
 
-    assert {*files} == {"trusted.json", "client-admin.json", "node-n1.json", "node-n2.json"}
+    assert set(files) == {"trusted.json", "client-admin.json", "node-n1.json", "node-n2.json"}
     assert {name: len(found) for name, found in files.items()} == {
         "trusted.json": 0,
         "client-admin.json": 1,

@@ -93,7 +93,7 @@ def test_a_file_is_replaced_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.M
         replace_file(path, content)
         disk.is_full = False
         assert path.read_bytes() == content
-    assert [*tmp_path.iterdir()] == [path]
+    assert list(tmp_path.iterdir()) == [path]
 
 
 def test_a_file_that_would_have_to_grow_on_a_full_disk_stays_as_it_is(

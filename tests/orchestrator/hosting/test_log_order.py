@@ -8,4 +8,4 @@ def test_a_crash_and_its_traceback_precede_the_election():
 
     lines = in_order_of_time({"n1": [started, elected], "n2": [crashed, "Traceback"]})
 
-    assert [*lines] == [("n1", started), ("n2", crashed), ("n2", "Traceback"), ("n1", elected)]
+    assert list(lines) == [("n1", started), ("n2", crashed), ("n2", "Traceback"), ("n1", elected)]

@@ -55,8 +55,8 @@ class World:
         self.votes = dict.fromkeys(names, 1)  # the incarnation that votes
         self.learns: dict[str, int] = {}  # the incarnation of a learner
         self.mark = 1
-        self.running = {*names}
-        self.kept_by_supervisord = {*names}
+        self.running = set(names)
+        self.kept_by_supervisord = set(names)
         self.directories = dict.fromkeys(names, 1)  # the incarnation of each
         self.archived: dict[str, int] = {}
         self.leader = "n1"
@@ -163,7 +163,7 @@ class FakeEffects:
     def unregister(self, names: list[str]) -> None:
         self._world.event(f"forget {names}")
         self._world.kept_by_supervisord = {record.name for record in self._state.nodes}
-        assert not self._world.running & {*names}, "only stopped nodes can be removed"
+        assert not self._world.running & set(names), "only stopped nodes can be removed"
 
     def archive(self, name: str, where: str) -> None:
         world = self._world
@@ -194,7 +194,7 @@ class FakeEffects:
         return self._world.view()
 
     def have_caught_up(self, names: list[str]) -> bool:
-        return {*names} <= self._world.running
+        return set(names) <= self._world.running
 
 
 Plan = Callable[[ClusterState, ClusterView], tuple[MembershipChange, list[NodeRecord]]]
@@ -259,7 +259,7 @@ def check(world: World, plan: Plan) -> bool:
     names = {record.name for record in state.nodes}
     assert state.change is None
     assert names in (MEMBERS_AFTER[plan], {"n1", "n2", "n3"})
-    assert {*world.votes} == names
+    assert set(world.votes) == names
     assert world.learns == {}
     assert world.running == names
     assert world.kept_by_supervisord == names
@@ -277,7 +277,7 @@ def test_uninterrupted_change_completes(plan: Plan) -> None:
     begin(world, plan)
 
     assert check(world, plan)
-    assert {*world.gateway} == MEMBERS_AFTER[plan]
+    assert set(world.gateway) == MEMBERS_AFTER[plan]
     assert len(world.archived) == (1 if plan in (removing, replacing) else 0)
 
 
@@ -499,12 +499,12 @@ def test_successive_changes_keep_state_and_incarnations_consistent(
         state = world.read()
         assert state.change is None
         assert world.directories == world.votes
-        assert world.running == world.kept_by_supervisord == {*world.votes}
+        assert world.running == world.kept_by_supervisord == set(world.votes)
         assert {record.name: record.incarnation for record in state.nodes} == world.votes
         incarnations.append(world.votes["n2"])
 
     assert incarnations == [1, 3, 4, 4, 4, 6]
-    assert {*world.votes} == {"n1", "n2", "n3", "n4"}
+    assert set(world.votes) == {"n1", "n2", "n3", "n4"}
     assert [world.archived[path] for path in sorted(world.archived)] == [1, 1, 3, 4]
 
 

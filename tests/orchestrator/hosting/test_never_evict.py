@@ -25,7 +25,7 @@ def spec_with(value):
         ("0", ("redis/0/",), [0]),
         ("[15, redis/15/, 1, 'app:']", ("app:", "redis/1/", "redis/15/"), [1, 15]),
         ("[redis/3/celery]", ("redis/3/celery",), []),
-        ("[redis/]", ("redis/",), [*range(16)]),
+        ("[redis/]", ("redis/",), list(range(16))),
     ],
 )
 def test_databases_and_prefixes_reach_standalone_nodes_and_gateways(value, prefixes, databases):
@@ -39,7 +39,7 @@ def test_databases_and_prefixes_reach_standalone_nodes_and_gateways(value, prefi
 
     arguments = gateway_arguments(spec, ["a"], files="f", http_host="127.0.0.1")
     flags = dict(argument.removeprefix("--").split("=", 1) for argument in arguments)
-    assert read_gateway_settings(flags, {}).never_evict == [*prefixes]
+    assert read_gateway_settings(flags, {}).never_evict == list(prefixes)
 
 
 @pytest.mark.parametrize(

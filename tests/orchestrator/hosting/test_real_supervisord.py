@@ -57,7 +57,7 @@ def paths(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Paths]:
 
 def launch(paths: Paths, *nodes: str) -> Process:
     supervisor = Supervisor(paths)
-    supervisor.configure([*nodes], restart="never")
+    supervisor.configure(list(nodes), restart="never")
     return supervisor.launch("a run")
 
 

@@ -28,7 +28,7 @@ class SlowlyJoining:
         """For each learner, the number of ``members`` calls until it becomes a voter."""
 
     def choose(self):
-        return [*self.names]
+        return list(self.names)
 
     def has_process(self, _name):
         return True
@@ -37,14 +37,14 @@ class SlowlyJoining:
         pass
 
     def stop(self, names):
-        assert not self.learners, f"{names} stopped while {[*self.learners]} could not vote"
+        assert not self.learners, f"{names} stopped while {list(self.learners)} could not vote"
         self.stopped += names
 
     def start(self, names):
         self.learners.update(dict.fromkeys(names, self._polls))
 
     def members(self):
-        self.learners -= Counter([*self.learners])
+        self.learners -= Counter(list(self.learners))
         return Members(members=[member(name, joins=name in self.learners) for name in self.names])
 
 

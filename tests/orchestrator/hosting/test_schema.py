@@ -97,7 +97,7 @@ def test_schema_settings_and_descriptions_match() -> None:
     assert paths(schema()) == {*SETTINGS, *SECTIONS}
 
 
-@pytest.mark.parametrize("document", [*invalid_documents()])
+@pytest.mark.parametrize("document", list(invalid_documents()))
 def test_schema_rejects_files_that_the_parser_refuses(document):
     assert not VALIDATOR.is_valid(document)
 

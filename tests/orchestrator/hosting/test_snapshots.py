@@ -213,7 +213,7 @@ def test_a_save_adds_the_time_to_the_snapshot_of_an_older_node(tmp_path, saved):
 
     assert contents.keys == KEYS
     assert contents.size_bytes == target.stat().st_size
-    assert {*tmp_path.iterdir()} == {saved, target}
+    assert set(tmp_path.iterdir()) == {saved, target}
 
 
 def test_a_save_replaces_no_file_unasked_and_makes_no_folder(paths: Paths, saved: Path) -> None:
@@ -359,7 +359,7 @@ def test_a_save_to_a_full_disk_names_the_file(tmp_path, saved, monkeypatch):
     with closing(read_export(str(saved))) as reader, pytest.raises(RaftCacheError) as caught:
         snapshots.export_to(reader, tmp_path / "target", ProgressNotes(), force=False)
     assert str(caught.value) == f"could not write {tmp_path / 'target'}: full"
-    assert [*tmp_path.iterdir()] == [saved]
+    assert list(tmp_path.iterdir()) == [saved]
 
 
 def test_a_file_is_replaced_by_the_second_save_only_when_that_is_asked_for(
@@ -376,7 +376,7 @@ def test_a_file_is_replaced_by_the_second_save_only_when_that_is_asked_for(
 
     with closing(reader), closing(read_export(str(target))) as copy:
         assert snapshots.contents_of(copy).keys == KEYS
-    assert {*tmp_path.iterdir()} == {saved, target}
+    assert set(tmp_path.iterdir()) == {saved, target}
     assert target.stat().st_mode & 0o777 == 0o600
 
 

@@ -53,7 +53,7 @@ def test_supervisord_reads_odd_paths_as_they_are(
 def test_nodes_are_stopped_by_force_and_not_restarted_with_restart_never(paths):
     text = configuration(paths, ["n1"], restart="never", sockets=paths.run)
     node = text.split("[program:gateway]")[0].splitlines()
-    assert {"stopsignal=KILL", "autorestart=false", "startretries=0"} <= {*node}
+    assert {"stopsignal=KILL", "autorestart=false", "startretries=0"} <= set(node)
     assert "inet_http_server" not in text  # no control over TCP
 
 

@@ -142,7 +142,7 @@ def test_a_suite_runs_its_tests_against_real_clusters(tmp_path: Path, temporary:
     assert "cluster of raft_cluster" in done.stdout, "a failure describes the cluster"
     assert "pause leader\n" in done.stdout
     assert " leads in term " in done.stdout
-    assert not [*temporary.glob("raftcache-*")]
+    assert not list(temporary.glob("raftcache-*"))
 
 
 def test_killed_test_suite_leaves_no_cluster_behind(tmp_path: Path, temporary: Path) -> None:
@@ -150,7 +150,7 @@ def test_killed_test_suite_leaves_no_cluster_behind(tmp_path: Path, temporary: P
 
     assert done.returncode == -signal.SIGKILL, done.stdout + done.stderr
     port = int((tmp_path / "endpoint").read_text().rpartition(":")[2])
-    wait_until(lambda: not [*temporary.glob("raftcache-*")], "the folder is deleted")
+    wait_until(lambda: not list(temporary.glob("raftcache-*")), "the folder is deleted")
     assert is_free("127.0.0.1", port)
 
 
@@ -159,4 +159,4 @@ def test_ctrl_c_ends_the_suite_in_order(tmp_path: Path, temporary: Path) -> None
 
     assert done.returncode == pytest.ExitCode.INTERRUPTED, done.stdout + done.stderr
     assert not done.stderr
-    assert not [*temporary.glob("raftcache-*")]
+    assert not list(temporary.glob("raftcache-*"))

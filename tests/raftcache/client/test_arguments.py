@@ -81,15 +81,15 @@ def test_invalid_client_options_raise(make, words, client):
 def test_invalid_call_does_not_fail_others_in_its_batch(store):
     async def main(endpoint: str) -> list[Any]:
         async with AsyncClient([endpoint]) as client:
-            return [
-                *await asyncio.gather(
+            return list(
+                await asyncio.gather(
                     client.incr("a"),
                     client.incr("b", 1 << 70),
                     client.set("c", "v", if_mod_rev=object()),
                     client.incr("a"),
                     return_exceptions=True,
                 )
-            ]
+            )
 
     with serving(store) as nodes:
         first, *wrong, last = asyncio.run(main(nodes[0].endpoint))

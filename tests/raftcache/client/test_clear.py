@@ -93,7 +93,7 @@ def test_other_namespaces_stay_and_a_key_that_expires_is_not_pinned(
     other.set_many({"shop": "", "shop0": ""})
     client.set("a~pinned", "", ttl=600)
     assert (client.clear(), client.clear()) == (1, 0)
-    assert [*other.keys()] == [b"shop", b"shop0"]
+    assert list(other.keys()) == [b"shop", b"shop0"]
 
 
 @ONCE
@@ -124,7 +124,7 @@ def test_keys_that_are_written_after_the_listing(client, other, release, monkeyp
     shop.set("job~pinned", "", ttl=600)
     monkeypatch.setattr(client.inner, "_perform", write_first)
     client.clear()
-    assert [*shop.keys()] == [b"bound", b"job~pinned"]
+    assert list(shop.keys()) == [b"bound", b"job~pinned"]
 
 
 @ONCE

@@ -36,7 +36,7 @@ def fill(node, variant):
 
 
 def test_every_operation_has_a_case():
-    assert {*map(type, REFUSED + ACCEPTED)} == {*get_args(Operation)}
+    assert set(map(type, REFUSED + ACCEPTED)) == set(get_args(Operation))
 
 
 @pytest.mark.slow

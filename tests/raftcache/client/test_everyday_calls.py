@@ -221,7 +221,7 @@ def test_concurrent_updates_are_all_applied(client):
     with ThreadPoolExecutor(4) as pool:
         sums = pool.map(lambda _: client.update("n", lambda old: old + 1, 0), range(40))
 
-    assert sorted(sums) == [*range(1, 41)]
+    assert sorted(sums) == list(range(1, 41))
 
 
 def test_update_raises_conflict_after_its_timeout(client, monkeypatch):
@@ -249,7 +249,7 @@ def test_blocking_client_works_like_a_dict(client):
     client["k"] = None
 
     assert ("k" in client, "other" in client) == (True, False)
-    assert (client["k"], [*client]) == (None, [b"k"])
+    assert (client["k"], list(client)) == (None, [b"k"])
     del client["k"]
     for call in (client.__getitem__, client.__delitem__):
         with pytest.raises(KeyError, match="k"):
@@ -480,7 +480,7 @@ def test_watch_has_previous_values_and_ranges_go_backwards_over_pages(cache, mon
     assert (event.key, event.prev, event.value) == (b"a", 0, 1)
     for snapshot in (True, False):
         keys = cache.keys(reverse=True, snapshot=snapshot, as_str=True)
-        assert cache.collect(keys) == [*"fedcba"]
+        assert cache.collect(keys) == list("fedcba")
     bound, expiring, *_ = cache.collect(cache.items(reverse=True))
     assert (bound.ttl, bound.session) == (None, cache.session().id)
     assert (0 < expiring.ttl <= 3_600, expiring.session) == (True, 0)

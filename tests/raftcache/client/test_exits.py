@@ -89,7 +89,7 @@ def keys_after(tmp_path):
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=BOUND_S)
         errors = done.stderr.replace(str(path), "").replace(sys.base_prefix, "")
         assert "raftcache" not in errors
-        return {*client.keys(as_str=True)}
+        return set(client.keys(as_str=True))
 
     with MemoryNode() as node, Client(node.endpoint, timeout=BOUND_S) as client:
         yield run

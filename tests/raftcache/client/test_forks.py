@@ -168,7 +168,7 @@ def test_threads_that_make_their_first_call_at_once_share_one_new_session(store,
 
         def work():
             with ThreadPoolExecutor(8) as pool:
-                assert sorted(pool.map(client.incr, ["n"] * 8)) == [*range(2, 10)]
+                assert sorted(pool.map(client.incr, ["n"] * 8)) == list(range(2, 10))
 
         in_child(fork, work)
         assert client.incr("n") == 10

@@ -9,7 +9,7 @@ def test_keys_are_written_read_listed_and_deleted(client):
     client.set_many(values)
 
     assert client.get_many(values) == values
-    assert client.collect(client.keys()) == [*values]
+    assert client.collect(client.keys()) == list(values)
     assert client.incr(NAME) == 1
     assert client.clear() == 4
 

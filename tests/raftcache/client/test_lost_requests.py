@@ -124,7 +124,7 @@ WRITES = {
     "cas": [Case("a", b"2", if_value=b"1")],
     "copy": [Case("a", "new", move=True)],
     "delete": [Case("a")],
-    "delete_many": [Case([*KEYS])],
+    "delete_many": [Case(list(KEYS))],
     "delete_range": [Case("a")],
     "expire": [Case("a", 600)],
     "get": [Case("a")],
@@ -141,7 +141,7 @@ COMMANDS = WRITES | {
     "clear": [Case()],
     "count": [Case()],
     "exists": [Case("a")],
-    "get_many": [Case([*KEYS])],
+    "get_many": [Case(list(KEYS))],
     "get_or_set": [Case("new", b"1")],
     "get_record": [Case("a")],
     "items": [Case()],
@@ -265,7 +265,7 @@ def all_cases():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("kind", "name", "create", "method", "case"), [*all_cases()])
+@pytest.mark.parametrize(("kind", "name", "create", "method", "case"), list(all_cases()))
 def test_a_call_reports_what_has_happened(kind, name, create, method, case):
     def create_call(client, seconds):
         target = (case.of or create)(client)
@@ -449,7 +449,7 @@ def public_classes():
                 yield getattr(module, name.removeprefix("Async"))
 
 
-@pytest.mark.parametrize("public", [*public_classes()])
+@pytest.mark.parametrize("public", list(public_classes()))
 def test_every_method_has_a_case(public):
     name = public.__name__.removeprefix("Async").replace("Namespace", "Client")
     methods = {

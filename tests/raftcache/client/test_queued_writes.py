@@ -311,7 +311,7 @@ def test_an_outage_ends_the_wait_for_room(client, gate, monkeypatch, limit, two)
         for key in "def":
             client.set(key, "1", wait=False)
         assert client.write_stats() == {"written": 0, "failed": 4}
-    assert [*client.get_many([*"abcdef"])] == ["d", "e"]
+    assert list(client.get_many(list("abcdef"))) == ["d", "e"]
 
 
 @plain
@@ -367,7 +367,7 @@ def test_a_write_is_refused_if_its_repair_has_no_room(node, gate, monkeypatch):
                 replace_or_delete(client, b"b", b"new")
                 with pytest.raises(Unreachable, match="keeps its old value"):
                     replace_or_delete(client, b"c", b"new")
-            assert client.get_many([*"abc"]) == {"c": b"old"}
+            assert client.get_many(list("abc")) == {"c": b"old"}
 
 
 @pytest.mark.parametrize("node", [{"value_bytes_max": 10, "request_bytes": 4_096}], indirect=True)
@@ -431,7 +431,7 @@ def test_threads_fill_a_short_queue_while_others_read_ranges(node, monkeypatch):
                 client.set(f"{prefix}{number}", "1", wait=False)
             return client.count(prefix)
 
-        assert [*pool.map(fill, "abcdefgh")] == [100] * 8
+        assert list(pool.map(fill, "abcdefgh")) == [100] * 8
         assert client.write_stats() == {"written": 800, "failed": 0}
 
 
@@ -484,12 +484,12 @@ def test_an_unanswered_write_can_not_arrive_after_a_later_delete(
 
 
 def test_close_sends_the_queue_and_ends_its_session_and_threads(kind, node):
-    before = {*threading.enumerate()}
+    before = set(threading.enumerate())
     with connected(kind, node) as client:
         client.set("k", "1", wait=False)
     assert client.write_stats() == {"written": 1, "failed": 0}
     assert node.requests[-1]["op"] == "session_close"
-    wait_until(lambda: {*threading.enumerate()} <= before)
+    wait_until(lambda: set(threading.enumerate()) <= before)
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
@@ -508,7 +508,7 @@ def test_a_child_process_has_a_queue_of_its_own(node, fork):
 
         def child():
             client.set("child", "1", wait=False)
-            assert [*client.keys()] == [b"child"]
+            assert list(client.keys()) == [b"child"]
             client.close()
 
         in_child(fork, child)

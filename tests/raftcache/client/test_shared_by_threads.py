@@ -44,7 +44,7 @@ def in_threads(work, rounds):
 def test_each_write_has_its_own_sequence_number(client):
     sums = in_threads(lambda _: client.incr("n"), 50)
 
-    assert sorted(sums) == [*range(1, THREADS * 50 + 1)]
+    assert sorted(sums) == list(range(1, THREADS * 50 + 1))
     assert client.session().numbers.free == WINDOW
 
 
@@ -105,7 +105,7 @@ def test_a_weak_set_is_iterated_while_it_changes():
 
     def add(_number):
         items.add(item := Item())
-        return item in [*items]
+        return item in list(items)
 
     assert all(in_threads(add, 1_000))
-    assert [*items] == []
+    assert list(items) == []

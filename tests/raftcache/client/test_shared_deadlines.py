@@ -38,7 +38,7 @@ SHARED = {
 def test_a_short_deadline_ends_only_its_own_call(kind, shared, order, moment):
     create, expected = SHARED[shared]
     limits = {"short": SHORT_S, "long": LONG_S}
-    first, second = [*limits] if order == "short first" else [*reversed(limits)]
+    first, second = list(limits) if order == "short first" else list(reversed(limits))
     with LossyNode() as node, connected(kind, node, timeout=LONG_S) as client:
         client.get("connected")
         begin = partial(client.begin, create(client))

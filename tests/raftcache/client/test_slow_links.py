@@ -79,7 +79,7 @@ def test_a_lock_can_be_tried_once(slowed_client, store):
     held = lock.acquire(0)
 
     assert lock.acquire(0) is None
-    assert [*store.values] == [held.fence.key]
+    assert list(store.values) == [held.fence.key]
 
 
 def test_a_watch_with_short_waits_gets_every_change_once(client, link, store):

@@ -54,4 +54,4 @@ def test_every_kind_of_file_in_the_package_counts(package):
         (package / f"new{suffix}").touch()
         builds.append(build_in(package))
 
-    assert len({*builds}) == len(builds)
+    assert len(set(builds)) == len(builds)

@@ -167,7 +167,7 @@ def test_keys_and_values_keep_their_types(cache):
 
     found = cache.get_many([*values, "missing"])
     assert found == values
-    assert [*map(type, found.values())] == [*map(type, values.values())]
+    assert list(map(type, found.values())) == list(map(type, values.values()))
 
 
 @pytest.mark.parametrize(
@@ -231,7 +231,7 @@ def test_incr_is_atomic(cache, client, start):
     cache.set("n", start, None if cache.is_django else 0)
 
     with ThreadPoolExecutor(4) as pool:
-        totals = [*pool.map(lambda _: cache.inc("n"), range(20))]
+        totals = list(pool.map(lambda _: cache.inc("n"), range(20)))
 
     assert sorted(totals) == [start + count for count in range(1, 21)]
     assert ttl_of(cache, client, "n") is None

@@ -38,7 +38,7 @@ def test_coroutines_add_to_the_same_integer_atomically(node, client):
 
     cache = RaftCache(node.endpoint, {"TIMEOUT": 60})
 
-    assert sorted(asyncio.run(visit())) == [*range(1, 21)]
+    assert sorted(asyncio.run(visit())) == list(range(1, 21))
     assert client.get_record("django::1:visits").ttl is None
 
 
@@ -107,7 +107,7 @@ def test_clear_deletes_all_versions_of_its_key_prefix_only(node, client, key_pre
 
     cache.clear()
 
-    assert [*client.keys()] == [b"django:shop-logins:1:a"]
+    assert list(client.keys()) == [b"django:shop-logins:1:a"]
 
 
 def test_clear_deletes_the_whole_prefix_if_keys_are_made_differently(node, client):
@@ -124,7 +124,7 @@ def test_clear_deletes_the_whole_prefix_if_keys_are_made_differently(node, clien
         cache.set("a", 1)
         assert client.count("shop:") == 1
         cache.clear()
-        assert [*client.keys()] == [b"django::1:a"]
+        assert list(client.keys()) == [b"django::1:a"]
 
 
 class Json:

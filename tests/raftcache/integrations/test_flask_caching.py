@@ -49,7 +49,7 @@ def test_a_flask_application_caches_objects_in_the_cluster(node):
         client.set("another", b"stays")
         cache.set_many({str(number): number for number in range(10_001)})
         assert cache.clear() is True
-        assert [*client.keys()] == [b"another"]
+        assert list(client.keys()) == [b"another"]
 
 
 def test_inc_creates_a_number_with_the_default_timeout(node, client):
@@ -71,7 +71,7 @@ def test_the_key_prefix_is_a_text_or_a_function(node, client):
     cache.set("k", 1)
     RaftCache(node.endpoint, key_prefix="d/", ignore_delete_many_errors=True).set("k", 1)
 
-    assert [*client.keys()] == [b"a/k", b"b/k", b"c/k", b"d/k"]
+    assert list(client.keys()) == [b"a/k", b"b/k", b"c/k", b"d/k"]
     assert RaftCache(node.endpoint).default_timeout == 300
 
 

@@ -22,7 +22,7 @@ class NeedsOptions:
 def test_common_options_have_any_letter_case(make, caplog, spell, ignore):
     cache = make("a", **{spell("timeout"): 7, spell(ignore): True, spell("wait"): False})
 
-    assert [*connection._shared] == [("a", 7, True)]
+    assert list(connection._shared) == [("a", 7, True)]
     assert not cache._objects.waits
     assert not caplog.records
 
@@ -79,6 +79,6 @@ def test_an_unusable_option_of_another_backend_only_warns(node, client, caplog, 
     RaftCache(node.endpoint, {"OPTIONS": options}).set("a", 1)
 
     assert client.get("django::1:a") == b"1"
-    assert [*connection._shared] == [(node.endpoint, connection.TIMEOUT_S, False)]
+    assert list(connection._shared) == [(node.endpoint, connection.TIMEOUT_S, False)]
     [message] = caplog.messages
     assert f"option {next(iter(options))} has no effect" in message

@@ -106,7 +106,7 @@ def test_flush_waits_for_writes_and_for_the_deletion_of_old_values(cache, client
     cache.add("a", "old")
     cache.set_many({"a": LARGE, "b": 2})
     cache.flush()
-    assert [*client.keys(as_str=True)] == [cache.prefix + "b"]
+    assert list(client.keys(as_str=True)) == [cache.prefix + "b"]
 
 
 def test_flush_can_have_a_timeout(cache, gate):

@@ -80,7 +80,7 @@ def test_every_acknowledged_write_of_a_worker_is_applied(raft_cluster, tmp_path,
     ):
         first, second, sessions, lost = zip(*pool.map(request, [port] * REQUESTS), strict=True)
 
-    assert sorted(first) == sorted(second) == [*range(1, REQUESTS + 1)]
+    assert sorted(first) == sorted(second) == list(range(1, REQUESTS + 1))
     assert len(set(sessions)) <= 3, "the threads of a worker share one session"
     assert all(lost), "the lock is the master's"
     with raft_cluster.client() as client:

@@ -34,7 +34,7 @@ def test_no_task_runs_until_all_timers_are_checked() -> None:
 
 def test_a_task_whose_place_has_passed_runs_at_once_in_another_turn() -> None:
     scheduler = Recording()
-    scheduler.actions[Task.APPLY] = lambda: [*map(scheduler.wake, (Task.PEERS, Task.REPLICATE))]
+    scheduler.actions[Task.APPLY] = lambda: list(map(scheduler.wake, (Task.PEERS, Task.REPLICATE)))
     scheduler.wake(Task.APPLY)
 
     assert scheduler.turn(1_011) == [Task.PEERS]

@@ -50,7 +50,7 @@ OPS = st.sampled_from(["set", "get", "incr", "batch", "what", 1])
 
 @given(st.fixed_dictionaries({"op": OPS}, optional=FIELDS), st.randoms(use_true_random=False))
 def test_fast_request_decoding_equals_the_general_path(fields: dict[str, Any], random: Any) -> None:
-    items = [*fields.items()]
+    items = list(fields.items())
     random.shuffle(items)
     frame = msgspec.msgpack.encode(dict(items))
     short = decoded(frame)
@@ -72,11 +72,11 @@ def test_sets_with_time_to_live_and_sequence_number_decode_as_on_the_general_pat
         named = zip(["ttl_ms", "session", "seq", "ack"], values, strict=True)
         fields = {name: value for name, value in named if value is not ...}
         frames.append(msgspec.msgpack.encode({"op": "set", "key": b"k", "value": b"v", **fields}))
-    fast = [*map(decoded, frames)]
+    fast = list(map(decoded, frames))
 
     monkeypatch.setattr(requests, "PLAIN_HEADS", frozenset())
 
-    assert fast == [*map(decoded, frames)]
+    assert fast == list(map(decoded, frames))
 
 
 @given(st.binary(max_size=40), st.sampled_from([*PLAIN_HEADS, b""]))

@@ -51,7 +51,7 @@ def with_floats(value):
     if isinstance(value, dict):
         return {name: it if name == "id" else with_floats(it) for name, it in value.items()}
     if isinstance(value, list):
-        return [*map(with_floats, value)]
+        return list(map(with_floats, value))
     return float(value) if type(value) is int and abs(value) < 2**53 else value
 
 
@@ -82,7 +82,7 @@ def sample(kind, choice):
         case inspect.StructType():
             fields = {field.encode_name: sample(field.type, choice) for field in kind.fields}
             tagged = ({} if kind.tag is None else {kind.tag_field: kind.tag}) | fields
-            return [*tagged.values()] if kind.array_like else tagged
+            return list(tagged.values()) if kind.array_like else tagged
     others = {inspect.BoolType: True, inspect.FloatType: 0.5}
     return None if isinstance(kind, inspect.NoneType) else others.get(type(kind), "x")
 

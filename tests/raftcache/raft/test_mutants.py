@@ -62,7 +62,7 @@ def named(bug: Bug) -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("planted", [*map(bug_named, CLASSIC)], ids=named, indirect=True)
+@pytest.mark.parametrize("planted", list(map(bug_named, CLASSIC)), ids=named, indirect=True)
 def test_random_faults_detect_the_seeded_bug(planted: Bug) -> None:
     for seed in range(SEEDS_MAX):
         try:
@@ -73,7 +73,7 @@ def test_random_faults_detect_the_seeded_bug(planted: Bug) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("planted", [*map(bug_named, OF_MEMBERSHIP)], ids=named, indirect=True)
+@pytest.mark.parametrize("planted", list(map(bug_named, OF_MEMBERSHIP)), ids=named, indirect=True)
 def test_random_membership_changes_detect_the_seeded_bug(planted: Bug) -> None:
     """Thesis chapter 4."""
     for seed in range(SEEDS_MAX):

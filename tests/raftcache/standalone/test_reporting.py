@@ -47,7 +47,7 @@ def test_readiness_is_reported_once_and_the_watchdog_only_while_alive(tmp_path, 
             manager._report(Status.of(status))
             lines = systemd.recv(1_000).decode().splitlines()
             assert lines[0].startswith("STATUS=")
-            return {*lines[1:]}
+            return set(lines[1:])
 
         assert report(READY | waiting) == {"WATCHDOG=1", "EXTEND_TIMEOUT_USEC=30000000"}
         assert report(READY) == {"WATCHDOG=1", "READY=1"}

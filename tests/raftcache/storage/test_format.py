@@ -184,4 +184,4 @@ def test_the_page_has_every_kind_of_slice() -> None:
     cells = re.findall(r"^\| ([\d, ]+) \|", table, re.MULTILINE)
     source = (ROOT / "raftcache/store/snapshots/format.py").read_text(encoding="utf-8")
 
-    assert {*", ".join(cells).split(", ")} == {*re.findall(r"\btag=(\d+)", source)}
+    assert set(", ".join(cells).split(", ")) == set(re.findall(r"\btag=(\d+)", source))

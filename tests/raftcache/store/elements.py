@@ -24,7 +24,7 @@ def read(key, action=None, **fields):
 
 
 def push(key, *elements, **fields):
-    return write(key, "list", Push([*elements]), **fields)
+    return write(key, "list", Push(list(elements)), **fields)
 
 
 def pop(key, count=1, *, last=False, **fields):
@@ -32,11 +32,11 @@ def pop(key, count=1, *, last=False, **fields):
 
 
 def add_members(key, *members):
-    return write(key, "set", Put([*members]))
+    return write(key, "set", Put(list(members)))
 
 
 def add_scores(key, scores):
-    return write(key, "zset", PutScores([*scores], [*map(float, scores.values())]))
+    return write(key, "zset", PutScores(list(scores), list(map(float, scores.values()))))
 
 
 class Store:

@@ -39,7 +39,7 @@ def late_freeing(monkeypatch):
 
 def backup_of(slices, taken_ms=0):
     backup = BackupFilter(taken_ms)
-    return [*backup.complete([*backup.draft(slices)])]
+    return list(backup.complete(list(backup.draft(slices))))
 
 
 def data_of(machine):

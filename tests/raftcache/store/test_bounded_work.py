@@ -38,7 +38,7 @@ from raftcache.store.model.records import (
 )
 
 LARGE = b"1" * (COPIED_BYTES_MAX + 1)
-LIFETIMES = [*product([0, 1, 2**62 + 7], [0, 5_000, UNIX_TIME + 2**63 - 1], [0, 2**53 - 1])]
+LIFETIMES = list(product([0, 1, 2**62 + 7], [0, 5_000, UNIX_TIME + 2**63 - 1], [0, 2**53 - 1]))
 
 
 def apply(machine, *entry):

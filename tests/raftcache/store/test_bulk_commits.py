@@ -66,7 +66,7 @@ def contents(store):
     table = store.keyspace.table
     totals = store.data_bytes, table.volatile_bytes, table.pinned_bytes, table.job_bytes
     protected = table.protected.counts, table.protected.payloads, table.protected.backlog.totals()
-    records = [*store.keyspace.scan(Span(b"", None), {})]
+    records = list(store.keyspace.scan(Span(b"", None), {}))
     return records, store.store_rev, table.digest_sum, table.redis_deadlines, totals, protected
 
 
@@ -129,7 +129,7 @@ def test_sorted_keys_are_removed_from_any_position(step):
             ordered.remove_sorted(keys[start:stop:step])
 
             ordered._check()
-            assert [*ordered] == sorted({*keys} - {*keys[start:stop:step]})
+            assert list(ordered) == sorted(set(keys) - set(keys[start:stop:step]))
 
 
 @pytest.mark.parametrize("is_bulk", [False, True])

@@ -43,7 +43,7 @@ def test_columns_have_the_fields_and_digests_of_their_records(records) -> None:
     columns = unpack_columns([pack(record, MASK, MASK, 2**32 - 1) for record in records])
 
     assert columns == RecordColumns.of(records)
-    assert columns.digests(keys) == [*map(record_digest, keys, records)]
+    assert columns.digests(keys) == list(map(record_digest, keys, records))
 
 
 @given(RECORDS, RECORDS)
@@ -60,7 +60,7 @@ def test_the_keys_after_a_cursor_span_several_lists(after, count) -> None:
     keys._reset(8)
     cursor = None if after is None else b"%03d" % after
 
-    assert keys.keys_after(cursor, count) == [*keys.irange(cursor, None, (False, True))][:count]
+    assert keys.keys_after(cursor, count) == list(keys.irange(cursor, None, (False, True)))[:count]
 
 
 def test_the_checksum_is_that_of_zlib() -> None:
@@ -81,7 +81,7 @@ def expiring_keys(count):
 
 def slices_of(machine, size):
     run = machine.begin_snapshot()
-    return [*iter(lambda: run.next_slice(size), None)]
+    return list(iter(lambda: run.next_slice(size), None))
 
 
 @pytest.mark.parametrize("offset", [0, 8, 16, 32, HEADER_BYTES])

@@ -34,7 +34,7 @@ def test_compact_discards_history_up_to_a_revision(to: int | None, oldest: int) 
     assert (missed.error, missed.oldest) == ("compacted", oldest + 1)
     changes = machine.feed.past(oldest + 1)
     assert not isinstance(changes, Failure)
-    assert [change.rev for change in changes] == [*range(oldest + 1, 5)]
+    assert [change.rev for change in changes] == list(range(oldest + 1, 5))
     assert machine.keyspace.history.size_bytes == 2 * (4 - oldest)
 
 

@@ -155,7 +155,7 @@ def test_editing_pages_in_place_gives_the_same_tree_as_packing_them(small_pages)
         values = {key: random.choice([None, b"", key]) for key in keys}
         expected = sorted_tree.updated(root, sorted(values), values.get)
         root = sorted_tree.with_values(root, values)
-        assert [*tree.leaves_of(root)] == [*tree.leaves_of(expected)]
+        assert list(tree.leaves_of(root)) == list(tree.leaves_of(expected))
 
 
 def test_removed_entries_are_counted_only_from_version_9_on():

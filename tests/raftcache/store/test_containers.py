@@ -13,7 +13,7 @@ KEYS = st.binary(min_size=1, max_size=2)
 
 
 def sizes_of(buckets):
-    return [*{id(each): len(each) for each in buckets.dicts}.values()]
+    return list({id(each): len(each) for each in buckets.dicts}.values())
 
 
 @given(st.lists(st.tuples(KEYS, st.none() | st.integers())))

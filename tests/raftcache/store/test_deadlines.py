@@ -111,7 +111,7 @@ def test_few_remaining_keys_do_not_keep_their_runs():
     store, keys = filled(10 * RUN_ENTRIES + 1, 10_000)
 
     kept = keys[:: RUN_ENTRIES // RUN_ENTRIES_MIN]
-    at(store, 1, *[Delete(key) for key in sorted({*keys} - {*kept})])
+    at(store, 1, *[Delete(key) for key in sorted(set(keys) - set(kept))])
 
     index = store.keyspace.deadlines
     assert (index._runs, index._heads, index._unprepared) == ({}, [], [])
@@ -129,7 +129,7 @@ def test_the_index_shares_the_key_object_after_overwrites(together):
             at(store, 0, *entry)
 
         timed, ordered = (chain(*store.keyspace.key_lists(timed=timed)) for timed in (True, False))
-        assert {*map(id, timed)} == {*map(id, ordered)}
+        assert set(map(id, timed)) == set(map(id, ordered))
 
 
 @pytest.mark.sampled

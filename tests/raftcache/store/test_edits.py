@@ -228,7 +228,7 @@ def test_copy_obeys_its_options(store, whole, field, source, fields, copied, val
     [result] = store(whole, **{field: [op("copy", source, **fields)]})["results"]
 
     assert result == {"ok": True, "copied": copied, "found": source == "a"}
-    assert [*map(store.value, "abc")] == values
+    assert list(map(store.value, "abc")) == values
 
 
 @pytest.mark.parametrize("lifetime", [{}, {"ttl_ms": 5}, {"ttl_ms": 5, "sliding": True}])
@@ -252,7 +252,7 @@ def test_delete_range_can_keep_bound_keys(store, keep_bound, left):
     store("set", "b", value="1")
 
     assert store("delete_range", prefix="", keep_bound=keep_bound)["deleted"] == left.count(None)
-    assert [*map(store.value, "ab")] == left
+    assert list(map(store.value, "ab")) == left
 
 
 def test_a_copy_of_a_bound_key_outlives_the_session(store):
@@ -262,7 +262,7 @@ def test_a_copy_of_a_bound_key_outlives_the_session(store):
 
     store("session_close", session=session)
 
-    assert [*map(store.value, "ab")] == [None, "1"]
+    assert list(map(store.value, "ab")) == [None, "1"]
 
 
 @pytest.mark.parametrize(
@@ -471,7 +471,7 @@ def test_a_failure_in_a_group_undoes_nothing_and_inner_conditions_see_earlier_wr
 
     outcomes = [one.get("error", one.get("succeeded")) for one in results]
     assert outcomes == [None, "wrong_type", "bad_request", False, True, "bad_request"]
-    assert [*map(store.value, "ab")] == ["x", "2"]
+    assert list(map(store.value, "ab")) == ["x", "2"]
 
 
 @pytest.mark.parametrize("deadlines", [(0, 0), (0, 1), (1, 0)])

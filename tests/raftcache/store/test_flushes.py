@@ -110,8 +110,8 @@ def test_large_flushes_equal_deletions_also_with_snapshots_in_between(seed, monk
 def assert_equal_to_readers(large, plain):
     assert (large.store_rev, large.key_count) == (plain.store_rev, plain.key_count)
     assert large.keyspace.watch_tokens.numbers == plain.keyspace.watch_tokens.numbers
-    assert [*map(large.find, KEYS)] == [*map(plain.find, KEYS)]
-    assert [*large.keyspace.jobs.prefixes] == [*plain.keyspace.jobs.prefixes]
+    assert list(map(large.find, KEYS)) == list(map(plain.find, KEYS))
+    assert list(large.keyspace.jobs.prefixes) == list(plain.keyspace.jobs.prefixes)
     for at_rev in (None, max(0, plain.store_rev - 3)):
         for count_only in (False, True):
             query = c.Range(b"a/", b"c/4", 99, count_only=count_only, at_rev=at_rev)
@@ -198,7 +198,7 @@ def test_cutting_a_range_keeps_the_order_of_keys_valid(seed):
     stop = random.choice([start + 1, random.randrange(start, len(names)) + 1, len(names)])
     taken = ordered.cut(Span(names[start], names[stop] if stop < len(names) else None))
     ordered._check()
-    assert [*ordered] == names[:start] + names[stop:]
-    assert [*taken] == names[start:stop]
+    assert list(ordered) == names[:start] + names[stop:]
+    assert list(taken) == names[start:stop]
     taken.remove_all(random.sample(names[start:stop], stop - start))
     assert not taken

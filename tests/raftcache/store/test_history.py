@@ -95,7 +95,7 @@ def test_history_with_batched_appends_matches_a_plain_model(
         with patch("raftcache.store.state.history.DROPPED_BYTES_MAX", 20):
             assert history.forget(up_to) == oldest
         assert_same(history, plain, oldest, rev)
-        taken.append((history.changes(), [*plain.changes]))
+        taken.append((history.changes(), list(plain.changes)))
     for walk, changes in taken:
         assert list(walk) == changes, "what was taken is of its moment"
 

@@ -358,7 +358,7 @@ def test_a_snapshot_stores_the_shared_pages_of_a_collection_once(store, is_list,
         transactions = keyspace.transactions
         records = [transactions[2].pre_images[B], keyspace.table.get(B), transactions[1].staged[B]]
         assert [record.value.trees[0].count for record in records] == [600, 601, 602]
-        assert len({id([*pages_of(record.value)[0]][1]) for record in records}) == 1
+        assert len({id(list(pages_of(record.value)[0])[1]) for record in records}) == 1
     step(store, "commit")
     original, store.machine = store.machine, loaded
     step(store, "commit")

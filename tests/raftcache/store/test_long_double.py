@@ -49,7 +49,7 @@ def test_numbers_and_sums_are_the_nearest_of_the_type(seed):
             numbers[text.encode()] = expected
 
     for one, number in numbers.items():
-        other = random.choice([one, *random.sample([*numbers], 2)])
+        other = random.choice([one, *random.sample(list(numbers), 2)])
         shown = long_double.add(long_double.parse(one), long_double.parse(other))
         expected = rounded(number + numbers[other])
         if expected is None:

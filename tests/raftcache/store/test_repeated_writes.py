@@ -84,4 +84,4 @@ def test_one_record_is_stored_unless_the_key_is_pinned(key, records):
         (result,) = at(machine, 1, c.Group((), (c.Mark(key), *[push(key)] * 10)))
 
     assert put.call_count == records
-    assert [each.mod_rev for each in result.results[1:]] == [*range(1, 11)]
+    assert [each.mod_rev for each in result.results[1:]] == list(range(1, 11))

@@ -99,7 +99,7 @@ def test_a_full_session_gets_elements_again_after_it_has_acknowledged_some(kind)
         assert (refused["error"], store.exists(b"n")) == ("results_full", False)
     else:
         assert errors(refused)[0] is None
-        assert {*errors(refused)[1:]} == {"results_full"}
+        assert set(errors(refused)[1:]) == {"results_full"}
     assert length(store) == 2
     assert not any(errors(store(request(8), session=session, ack=7)))
 

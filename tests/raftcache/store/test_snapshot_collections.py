@@ -90,7 +90,7 @@ def test_damaged_pages_are_refused(damage):
     store(add_members(b"k", *[b"%d" % number for number in range(1_000)]))
     rows = rest_of(store.machine.begin_snapshot(), 2_000)[:-1]
     slices = [decode_slice(data, number) for number, data in enumerate(rows)]
-    position = [*map(type, slices)].index(Pages)
+    position = list(map(type, slices)).index(Pages)
     values = slices[position].values
     changes = {
         "element": {"values": [values[0].replace(b"10", b"1x"), *values[1:]]},

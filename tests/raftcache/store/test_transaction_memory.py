@@ -248,7 +248,7 @@ def random_requests(random):
     """Yield writes, and the steps of transactions. The store refuses many of them."""
     for _ in range(120):
         ops = [op for _ in range(random.choice([1, 1, 4])) for op in random_writes(random)]
-        yield from WAYS[random.choice([*WAYS])](ops) if ops else ()
+        yield from WAYS[random.choice(list(WAYS))](ops) if ops else ()
         if random.random() < 0.2:
             reader = random.randint(1, 3)
             yield from (step("abort", reader), begin(reader))
@@ -306,7 +306,7 @@ def test_flush_counts_the_collections_that_it_removes():
 
 
 def distinct_page_bytes(keyspace):
-    records = [*map(keyspace.get, (KEY, OTHER, ELSEWHERE))]
+    records = list(map(keyspace.get, (KEY, OTHER, ELSEWHERE)))
     for transaction in keyspace.transactions.values():
         records += [*transaction.staged.values(), *transaction.pre_images.values()]
     trees = [each for record in filter(None, records) for each in pages_of(record.value)]

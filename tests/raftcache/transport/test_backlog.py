@@ -204,7 +204,7 @@ def test_a_stuck_client_loses_its_backlog_only_when_all_backlogs_are_full(
         for _ in range(QUEUED_MAX + 1):
             server.send([client, b""], bytes(size))
         server.flush()
-        backlogs.append({*server.backlogs})
+        backlogs.append(set(server.backlogs))
     server.close()
 
     assert backlogs == [{b"stuck"}, kept]

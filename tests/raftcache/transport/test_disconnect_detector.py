@@ -56,7 +56,7 @@ def test_peer_exit_is_detected_each_time(context: zmq.Context[Socket]) -> None:
     listener = sockets.create_server(("127.0.0.1", 0))
     address = listener.getsockname()
     peers.connect("n2#1", f"tcp://127.0.0.1:{address[1]}")
-    before = [*waiter._sources.values()]
+    before = list(waiter._sources.values())
     for _ in range(3):
         connection, _ = listener.accept()
         greet(connection)
@@ -68,12 +68,12 @@ def test_peer_exit_is_detected_each_time(context: zmq.Context[Socket]) -> None:
         assert wait_until_gone(watch, waiter) == ["n2#1"]
         answers = [watch.probe_again() for _ in range(PROBES + 5)]
         assert answers == [["n2#1"]] * (PROBES - 1) + [[]] * 6
-        assert [*waiter._sources.values()] == before, "no question is left open"
+        assert list(waiter._sources.values()) == before, "no question is left open"
         listener = sockets.create_server(address)
 
     listener.close()
     peers.follow({})
-    assert [*waiter._sources.values()] == []
+    assert list(waiter._sources.values()) == []
     assert watch.take_gone() + watch.probe_again() == []
     peers.close()
 
@@ -98,7 +98,7 @@ def test_closed_connection_is_no_peer_exit_while_the_port_listens(
             found += watch.take_gone() + watch.probe_again()
 
         assert found == []
-        assert len([*waiter._sources.values()]) == 1, "no question is left open"
+        assert len(list(waiter._sources.values())) == 1, "no question is left open"
         assert watch.sources.isdisjoint(range(1_000)), "nor is one waited for"
         peers.close()
 
@@ -208,7 +208,7 @@ def test_peer_on_another_host_is_not_probed(context: zmq.Context[Socket]) -> Non
 
     watch.add("n2#1", connection)
 
-    assert [*waiter._sources.values()] == []
+    assert list(waiter._sources.values()) == []
     assert watch.take_gone() == []
     connection.close()
 
@@ -226,12 +226,12 @@ def test_removed_peer_is_no_longer_probed(context: zmq.Context[Socket]) -> None:
         wait_until_connected(peers, waiter)
         end(listener, connection)
         assert wait_until_gone(watch, waiter) == ["n2#1"]
-        [monitor] = [*waiter._sources.values()]
+        [monitor] = list(waiter._sources.values())
         assert monitor in watch.sources
 
         peers.follow({})
 
-        assert [*waiter._sources.values()] == []
+        assert list(waiter._sources.values()) == []
         assert watch.take_gone() + watch.probe_again() == []
         assert monitor not in watch.sources
     wait_until(lambda: count_descriptors() <= before + 5, "libzmq has closed the sockets")

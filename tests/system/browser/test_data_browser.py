@@ -231,7 +231,7 @@ def test_folders_are_listed_searched_and_deleted_after_a_question(page, cache):
     button(page, "Delete folder").click()
     answer(page, "Delete")
     page.see("#browser .result", "Deleted 3,000 keys")
-    assert [*cache.keys()] == [b"users"]
+    assert list(cache.keys()) == [b"users"]
 
 
 def test_changes_are_shown_as_they_happen(page, cache):

@@ -16,7 +16,7 @@ def test_the_page_shows_what_was_sampled_before_it_was_opened(page: LivePage) ->
     def sample() -> list[dict]:
         events = page.tab.evaluate("async (path) => (await fetch(path)).json()", path)
         pairs = zip(events[::2], events[1::2], strict=True)
-        return next(([*pair] for pair in pairs if pair[0]["leader"] and pair[1]["nodes"]), [])
+        return next((list(pair) for pair in pairs if pair[0]["leader"] and pair[1]["nodes"]), [])
 
     wait_until(sample, "the gateway has sampled a leader")
     health, load = ({**event, "t_ms": event["t_ms"] - 40 * 60_000} for event in sample())

@@ -73,7 +73,7 @@ def test_the_report_of_an_action_ends_with_the_next_change(page: LivePage, shell
 
 def test_a_partition_is_drawn_until_it_is_healed(page: LivePage) -> None:
     others = followers(page)
-    [apart] = {"n1", "n2", "n3"} - {*others}
+    [apart] = {"n1", "n2", "n3"} - set(others)
 
     page.press("partition", apart)
 

@@ -88,7 +88,7 @@ class Faults:
             words = "is paused" if action == "pause" else "was "
             return Step(line=1, action=action, selector=node), f"{node} {words}"
         side = {node, *rng.sample(NODES, action == "partition")}
-        rest = {*NODES} - side
+        rest = set(NODES) - side
         self.cuts |= {*product(side, rest), *product(rest, side)}
         groups = "|".join(",".join(sorted(group)) for group in (side, rest))
         selector = groups if action == "partition" else node
@@ -140,7 +140,7 @@ class Observers:
 
     def report(self, faults):
         """Return the conditions and the leaders at the end of a report of the run so far."""
-        events, now_ms = [*self._events], time.monotonic() * 1_000
+        events, now_ms = list(self._events), time.monotonic() * 1_000
         run = Run(
             title="",
             state="ok",
@@ -150,7 +150,7 @@ class Observers:
             ended_ms=now_ms,
             operations=(),
             events=events,
-            faults=[*faults_of_report(faults, now_ms)],
+            faults=list(faults_of_report(faults, now_ms)),
         )
         data = json.loads(re.search(r'id="run">(.*?)</script>', render(run), re.DOTALL)[1])
         last = {lane["node"]: lane for lane in data["roles"]}

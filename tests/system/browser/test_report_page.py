@@ -70,7 +70,7 @@ def test_every_fault_has_a_label_and_no_two_overlap(
         assert tab.locator("#faults li").count() == count
 
     labels = [one for one in drawn if re.fullmatch(r"\d+(\. partition.*)?", one["text"])]
-    assert {int(one["text"].partition(".")[0]) for one in labels} == {*range(1, count + 1)}
+    assert {int(one["text"].partition(".")[0]) for one in labels} == set(range(1, count + 1))
     assert count > 5 or all(one["text"].endswith(text) for one in labels)
     for one, other in combinations(labels, 2):
         is_beside = one["x"] + one["width"] <= other["x"] or one["text"] == other["text"]
@@ -97,7 +97,7 @@ def test_one_colour_has_one_meaning(browser, tmp_path: Path, scheme: str) -> Non
         tab.emulate_media(color_scheme=scheme)
         colours = tab.evaluate("(names) => names.map(colour)", names.split())
 
-    assert len({*colours} - {""}) == len(colours)
+    assert len(set(colours) - {""}) == len(colours)
 
 
 def test_expectations_and_output_are_shown_as_text(browser, tmp_path: Path) -> None:

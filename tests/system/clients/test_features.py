@@ -30,7 +30,7 @@ def test_key_expires_after_its_time_to_live(client, other):
     client.set("long", "v", ttl=3_600)
     client.set("short", "v", ttl=0.05)
 
-    wait_until(lambda: [*other.keys()] == [b"long"])
+    wait_until(lambda: list(other.keys()) == [b"long"])
     assert 0 < other.ttl("long") <= 3_600
 
 
@@ -113,4 +113,4 @@ def test_a_result_is_computed_once_in_the_whole_cluster(raft_cluster):
     with ThreadPoolExecutor(4) as pool:
         results = pool.map(work, [raft_cluster.client(timeout=BOUND_S) for _ in range(4)])
 
-    assert ([*results], calls) == ([{"x": 7}] * 4, [7])
+    assert (list(results), calls) == ([{"x": 7}] * 4, [7])

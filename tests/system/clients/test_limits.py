@@ -144,7 +144,7 @@ def test_an_iteration_without_a_snapshot_finishes_while_its_keys_change(small_hi
     with Client(small_history.endpoints, timeout=BOUND_S) as cache:
         cache.batch([Set(key, "1") for key in ("k1", "k2", "k3")])
 
-        assert [*iterate(cache, snapshot=False)] == [b"k1", b"k2", b"k3"]
+        assert list(iterate(cache, snapshot=False)) == [b"k1", b"k2", b"k3"]
         assert asyncio.run(with_asyncio(cache)) == [b"k1", b"k2", b"k3"]
         with pytest.raises(Compacted):
-            [*iterate(cache)]
+            list(iterate(cache))

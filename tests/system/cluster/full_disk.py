@@ -45,7 +45,7 @@ def works_on_a_full_disk(shell: Shell) -> None:
     assert shell("start")[0] == 0
     assert shell("restart", "n2")[0] == 0
     processes = shell.pids()
-    assert {*processes} == {"supervisord", "n1", "n2", "n3"}
+    assert set(processes) == {"supervisord", "n1", "n2", "n3"}
 
     filler.unlink()
     wait_until(lambda: shell("set", "b", "after")[0] == 0, "writes are taken again")

@@ -151,7 +151,7 @@ def test_another_build_is_reported_until_all_processes_run_it(tmp_path):
         assert differences(shell) == dict.fromkeys(("n1", "n2", "gateway"), (["build"], ROLLING))
         gateway = shell.document("up")["gateway"]
         shell.document("restart", "n1", "--rolling")
-        assert [*differences(shell)] == ["n2", "gateway"], "the gateway waits for the last node"
+        assert list(differences(shell)) == ["n2", "gateway"], "the gateway waits for the last node"
         assert "the gateway still runs an old build" in shell("restart", "n2")[2]
 
         assert shell.document("up")["gateway"]["build"] != gateway["build"]

@@ -34,7 +34,7 @@ def test_up_serves_https_and_prints_where_the_tokens_are(shell, tmp_path):
     assert url.startswith("https://localhost:")
     assert tokens.stat().st_mode & 0o777 == 0o600
     roles = dict(line.split() for line in tokens.read_text().splitlines())
-    assert [*roles] == ["read", "write", "admin"]
+    assert list(roles) == ["read", "write", "admin"]
     assert all(token not in json.dumps(started) for token in roles.values())
 
     request = urllib.request.Request(f"{url}/api/v1/cluster")  # noqa: S310 - our own URL

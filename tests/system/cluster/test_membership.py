@@ -46,7 +46,7 @@ def writing(shell):
         finally:
             stop.set()
         writer.result()
-        assert written == [*range(1, int(client.get("counter")) + 1)]
+        assert written == list(range(1, int(client.get("counter")) + 1))
 
 
 def roles(shell: Shell) -> dict[str, str]:
@@ -95,7 +95,7 @@ def test_a_cluster_grows_and_shrinks_under_load_without_a_failed_write(shell: Sh
         assert "n5.removed-" in out
     assert roles(shell) == dict.fromkeys(["n1", "n2", "n3"], "voter")
     assert shell("wait", "--for", "ready")[0] == 0
-    assert {"n1", "n2", "n3", "supervisord"} == {*shell.pids()}
+    assert {"n1", "n2", "n3", "supervisord"} == set(shell.pids())
 
 
 def test_removed_leader_is_added_again_with_a_new_incarnation(shell: Shell) -> None:
@@ -219,5 +219,5 @@ def test_a_removal_that_dies_is_settled_by_the_next(shell: Shell, before: str) -
     done = "n4" not in roles(shell)
     assert done == (before == "archive")
     assert ("is finished" if done else "undone") in err
-    assert {node.name for node in load_existing(cluster.paths).nodes} == {*roles(shell)}
+    assert {node.name for node in load_existing(cluster.paths).nodes} == set(roles(shell))
     assert ("n4" in shell.pids()) == (not done)

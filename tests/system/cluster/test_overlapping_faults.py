@@ -43,7 +43,7 @@ def reported_rules(cluster):
 
     def answered():
         view = cluster.status()
-        is_complete = view.statuses.keys() == {*view.running}
+        is_complete = view.statuses.keys() == set(view.running)
         return is_complete and all(node.state != "crashed" for node in view.nodes) and view
 
     view = wait_until(answered, "all running nodes answer")

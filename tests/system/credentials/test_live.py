@@ -290,7 +290,7 @@ def test_every_key_is_replaced_while_a_client_writes(cluster, web):
         writer.join()
 
     assert failures == []
-    assert written == [*range(1, len(written) + 1)]
+    assert written == list(range(1, len(written) + 1))
 
 
 @pytest.mark.parametrize("language", ["python", "js"])

@@ -127,7 +127,7 @@ class Network:
             _ip(*inside, "link", "set", device, "name", "eth0", "up")
             _ip(*inside, "address", "add", f"10.77.0.{number}/24", "dev", "eth0")
         self.addresses = {host.name: f"10.77.0.{host.number}" for host in self.hosts}
-        self._namespaces = [*namespaces.values()]
+        self._namespaces = list(namespaces.values())
         self._write_names()
         self.switch = Switch(devices)
         self._enter(f"/var/run/netns/{self._observer}")

@@ -43,7 +43,7 @@ def urls():
         settings |= {name: temporary[name] for name in ("cluster", "base_port")}
         file.write_text(yaml.safe_dump(settings))
         site.up()
-        with RedisGateway([*site.endpoints.values()], timeout_ms=REQUEST_TIMEOUT_MS) as other:
+        with RedisGateway(list(site.endpoints.values()), timeout_ms=REQUEST_TIMEOUT_MS) as other:
             yield f"{site.serve_redis()}/15", f"{other.redis_url}/15"
 
 
@@ -62,7 +62,7 @@ def jobs(request, urls, tmp_path, monkeypatch):
 
 def run_a_job(jobs: JobSystem) -> None:
     def has_run() -> bool:
-        assert {*jobs.exited()} <= {BULK}, jobs.logs()
+        assert set(jobs.exited()) <= {BULK}, jobs.logs()
         return jobs.sent[-1] in jobs.runs() and jobs.accepted() == jobs.sent
 
     jobs.send()
@@ -83,10 +83,10 @@ def test_bulk_calls_lose_and_repeat_no_job(urls, jobs):
     run_a_job(jobs)
 
     runs = jobs.runs()
-    assert {*runs.values()} == {1}
+    assert set(runs.values()) == {1}
     assert jobs.found()
     for found in jobs.found():
-        expected, actual = {*found["expected"]}, {*found["actual"]}
+        expected, actual = set(found["expected"]), set(found["actual"])
         assert len(actual) == len(found["actual"]), "a job is there twice"
         assert not expected - actual - runs.keys(), "jobs are lost"
-        assert not actual - expected - {*jobs.sent}, "jobs were not removed"
+        assert not actual - expected - set(jobs.sent), "jobs were not removed"

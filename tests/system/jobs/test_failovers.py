@@ -56,7 +56,7 @@ STEPS = (
 def run_some_jobs(jobs: JobSystem) -> None:
     def have_run() -> bool:
         assert not jobs.exited()
-        return jobs.runs().keys() == {*jobs.sent} and jobs.accepted() == jobs.sent
+        return jobs.runs().keys() == set(jobs.sent) and jobs.accepted() == jobs.sent
 
     for _ in range(JOBS_AT_ONCE):
         jobs.send()
@@ -69,7 +69,7 @@ def await_each_worker(jobs: JobSystem) -> None:
 
     def all_work() -> bool:
         run_some_jobs(jobs)
-        return jobs.workers_of(jobs.sent[first:]) == {*WORKERS}
+        return jobs.workers_of(jobs.sent[first:]) == set(WORKERS)
 
     wait_until(all_work, "each worker runs a job", WAIT_SECONDS)
 

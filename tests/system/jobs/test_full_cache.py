@@ -60,15 +60,15 @@ def test_a_new_worker_runs_all_accepted_jobs_while_the_sender_keeps_the_memory_f
         ):
             jobs.start(SENDER, f"{of_sender.redis_url}/15")
             send_until(jobs, jobs.refused, "the sender is refused")
-            backlog = {*jobs.accepted()}
+            backlog = set(jobs.accepted())
             assert backlog
 
             jobs.start(WORKERS[0], f"{of_worker.redis_url}/15")
             send_until(jobs, lambda: jobs.runs().keys() >= backlog, "the backlog has run")
 
             wait_until(lambda: not jobs.unanswered(), "the sender has finished")
-            wait_until(lambda: jobs.runs().keys() == {*jobs.accepted()}, "all jobs have run")
-            assert {*jobs.runs().values()} == {1}
+            wait_until(lambda: jobs.runs().keys() == set(jobs.accepted()), "all jobs have run")
+            assert set(jobs.runs().values()) == {1}
             assert not jobs.exited()
 
 
@@ -115,8 +115,8 @@ def free_memory_after_retries(nodes: Nodes, client: redis.Redis) -> None:
 
 
 def assert_each_job_runs_once(jobs: JobSystem) -> None:
-    wait_until(lambda: jobs.runs().keys() == {*jobs.sent}, "all jobs have run")
-    assert {*jobs.runs().values()} == {1}
+    wait_until(lambda: jobs.runs().keys() == set(jobs.sent), "all jobs have run")
+    assert set(jobs.runs().values()) == {1}
     assert not jobs.exited()
     assert "maxmemory" not in jobs.logs()
 

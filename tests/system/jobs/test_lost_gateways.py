@@ -90,7 +90,7 @@ def start_worker_and_lose_reply(cluster, url, jobs, key_part):
     """
 
     async def drop_connections():
-        for connection in [*cluster.gateway._gateway._redis._connections]:
+        for connection in list(cluster.gateway._gateway._redis._connections):
             connection.drop()
 
     def writes_key(request):

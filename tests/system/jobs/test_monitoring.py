@@ -33,7 +33,7 @@ def test_a_job_in_a_cache_database_is_noticed_without_a_worker(system, nodes, tm
 
         [found] = nodes.done("n1", "status")["jobs"]["unprotected"]
 
-    assert (found["database"], [*map(str.lower, found["systems"])]) == (1, [system])
+    assert (found["database"], list(map(str.lower, found["systems"]))) == (1, [system])
 
 
 @pytest.mark.parametrize("system", ["celery", "bullmq"])

@@ -190,12 +190,12 @@ def test_the_alert_for_a_consumer_group_has_its_figures(tmp_path):
 def test_every_alert_is_tested():
     defined = re.findall(r"alert: RaftCache(\w+)", (DOCS / "alerts.yml").read_text())
 
-    assert {alert for _, _, alerts in situations() for alert in alerts} == {*defined}
+    assert {alert for _, _, alerts in situations() for alert in alerts} == set(defined)
 
 
 @pytest.mark.parametrize("is_gateway", [True, False])
 def test_every_metric_of_the_alerts_is_exposed(is_gateway):
-    used = {*re.findall(r"raftcache_[a-z_]+", (DOCS / "alerts.yml").read_text())}
+    used = set(re.findall(r"raftcache_[a-z_]+", (DOCS / "alerts.yml").read_text()))
 
     exposed = re.findall(r"# TYPE (\w+)", exposition({}, is_gateway=is_gateway).decode())
 

@@ -47,7 +47,7 @@ def gateway() -> Iterator[int]:
         stopped = next(node.name for node in view.nodes if node.name != view.leader)
         cluster.cluster.stop(stopped)
         is_over = threading.Event()
-        load = threading.Thread(target=use, args=([*cluster.endpoints.values()], is_over))
+        load = threading.Thread(target=use, args=(list(cluster.endpoints.values()), is_over))
         load.start()
         yield port
         is_over.set()

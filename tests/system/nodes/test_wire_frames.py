@@ -189,7 +189,7 @@ NO_HANDSHAKE = [
 
 def test_connections_without_a_handshake_are_closed_and_block_no_client(target: Target) -> None:
     """All are open at once, because some last until the timeout of the handshake."""
-    cases = [*product(["client", "peer", "events"], NO_HANDSHAKE)]
+    cases = list(product(["client", "peer", "events"], NO_HANDSHAKE))
     with ExitStack() as stack:
         connections = []
         for port, sent in cases + [("client", b"")] * SILENT_CONNECTIONS:

@@ -43,7 +43,7 @@ class HeldTransaction:
     @property
     def attempts(self):
         """How often the transaction has begun. It runs again if the nodes have lost it."""
-        return len([*self._folder.glob("began-*")])
+        return len(list(self._folder.glob("began-*")))
 
     @property
     def number(self):
@@ -126,7 +126,7 @@ def return_with_a_snapshot(nodes, lagging):
         nodes.done(leader, "set", key="filler", value=bytes(500_000))
         statuses = [nodes.done(node.name, "status") for node in nodes if node is not lagging]
         bases = [status["last_index"] - status["sizes"]["log_entries"] for status in statuses]
-        first_segments = {*nodes.folder.rglob("wal-00000001.seg")}
+        first_segments = set(nodes.folder.rglob("wal-00000001.seg"))
         return min(bases) > staged_index and len(first_segments) == 1
 
     wait_until(chunks_are_compacted)

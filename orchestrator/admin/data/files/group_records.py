@@ -54,7 +54,7 @@ def with_pending_joined(
 ) -> Iterator[Group | Consumer | list[Pending]]:
     """Yield the records, with consecutive pending entries of one group in a list."""
     for (kind, _), similar in groupby(records, lambda record: (type(record), record.group)):
-        listed: list[Any] = [*similar]
+        listed: list[Any] = list(similar)
         yield from [listed] if kind is Pending else listed
 
 

@@ -51,9 +51,9 @@ def bytes_of(text: Text, name: str = "element") -> bytes:
 def elements_of(part: Part) -> list[Any]:
     """Return the elements of a part for JSON."""
     if part.type in {"list", "set"}:
-        return [*map(text_of, part.members)]
+        return list(map(text_of, part.members))
     names = map(id_text if part.type == "stream" else text_of, part.members)
-    return [*zip(names, map(_WRITERS[part.type], part.values), strict=True)]
+    return list(zip(names, map(_WRITERS[part.type], part.values), strict=True))
 
 
 def example_line(kind: CollectionType) -> str:
@@ -69,7 +69,7 @@ def parse_elements(kind: CollectionType, given: list[Any]) -> tuple[list[bytes],
     except msgspec.ValidationError as error:
         raise ValueError(f"the elements of a {kind} must be like {example}: {error}") from None
     if kind in {"list", "set"}:
-        return [*map(bytes_of, elements)], []
+        return list(map(bytes_of, elements)), []
     parse_member: Callable[[Any], bytes] = parse_id if kind == "stream" else bytes_of
     members = [parse_member(member) for member, _ in elements]
     return members, [_PARSERS[kind](value) for _, value in elements]
@@ -77,7 +77,7 @@ def parse_elements(kind: CollectionType, given: list[Any]) -> tuple[list[bytes],
 
 def parse_id(text: str) -> bytes:
     """Return the ID of an entry of a stream; raise ``ValueError`` if it is invalid."""
-    numbers = [*map(int, found.groups())] if (found := _ID.fullmatch(text)) else [0]
+    numbers = list(map(int, found.groups())) if (found := _ID.fullmatch(text)) else [0]
     if not 0 < max(numbers) < 2**64:
         raise ValueError(f"{text[:50]!r} is no ID of an entry, such as 1700000000000-0")
     return pack_id(*numbers)
@@ -100,7 +100,7 @@ def _parse_score(score: float | str) -> float:
 
 def _write_entry(value: bytes) -> list[Text] | Text:
     fields = fields_of(value)
-    return text_of(value) if fields is None else [*map(text_of, fields)]
+    return text_of(value) if fields is None else list(map(text_of, fields))
 
 
 def _parse_entry(entry: list[Text] | Text) -> bytes:
@@ -108,7 +108,7 @@ def _parse_entry(entry: list[Text] | Text) -> bytes:
         return bytes_of(entry)
     if not entry or len(entry) % 2:
         raise ValueError("an entry of a stream needs fields, each followed by its value")
-    return msgspec.msgpack.encode([*map(bytes_of, entry)])
+    return msgspec.msgpack.encode(list(map(bytes_of, entry)))
 
 
 _WRITERS: Final[dict[str, Callable[[Any], Any]]] = {

@@ -133,11 +133,11 @@ class Part(msgspec.Struct, frozen=True):
         if self.type == "list":
             return [Push(self.members)]
         if self.type == "zset":
-            return [PutScores(self.members, [*self.values])]
+            return [PutScores(self.members, list(self.values))]
         if self.type != "stream":
-            return [Put(self.members, [*self.values])]
+            return [Put(self.members, list(self.values))]
         if self.groups:
-            return [*group_actions(self.groups)]
+            return list(group_actions(self.groups))
         return [*map(_add_entry, self.members, self.values), *self._final_stream_actions()]
 
     def _final_stream_actions(self) -> list[WriteAction]:
@@ -179,7 +179,7 @@ def _group_parts(stream: Part, records: Iterable[GroupRecord]) -> Iterator[Part]
 def spooled(parts: Iterable[Part]) -> Iterator[Part]:
     """Read all parts into a temporary file now, so that an error comes before the first part."""
     stored = _through_file(parts)
-    return chain([*islice(stored, 1)], stored)
+    return chain(list(islice(stored, 1)), stored)
 
 
 def _through_file(parts: Iterable[Part]) -> Iterator[Part]:

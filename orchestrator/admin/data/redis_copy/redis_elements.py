@@ -70,7 +70,7 @@ def part_of(kind: CollectionType, reply: list[Any]) -> Part:
         return Part(kind, len(members), 0, members, values, members[-1] if members else b"")
     if kind in {"list", "set"}:
         return Part(kind, len(reply), 0, reply)
-    values = reply[1::2] if kind == "hash" else [*map(float, reply[1::2])]
+    values = reply[1::2] if kind == "hash" else list(map(float, reply[1::2]))
     return Part(kind, len(values), 0, reply[::2], values)
 
 

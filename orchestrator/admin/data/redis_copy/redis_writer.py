@@ -93,7 +93,7 @@ class RedisWriter:
     def _stage(self, parts: list[tuple[Row, Part]]) -> None:
         """Add parts to their staging keys, and check that these keys have lost no element."""
         self._staged |= {row.key for row, _ in parts}
-        self._send([*chain.from_iterable(starmap(self._staging_commands, parts))])
+        self._send(list(chain.from_iterable(starmap(self._staging_commands, parts))))
         newest = {row.key: part for row, part in parts}
         lengths = self._send(
             [(LENGTH_COMMANDS[part.type], _staging_name(name)) for name, part in newest.items()]
@@ -128,7 +128,7 @@ class RedisWriter:
         """
         name = _staging_name(row.key)
         additions = self._streams.additions if part.type == "stream" else _additions
-        commands = [*additions(name, part)]
+        commands = list(additions(name, part))
         if row.ttl_ms is not None or not self._may_evict_expiring_keys:
             commands.append(("PEXPIRE", name, (row.ttl_ms or 0) + _STAGING_MS))
         return commands

@@ -247,7 +247,7 @@ def _refusal(message: str) -> Refusal:
 
 
 def _version_numbers(version: str) -> list[int]:
-    return [*map(int, re.findall(r"[0-9]+", version))]
+    return list(map(int, re.findall(r"[0-9]+", version)))
 
 
 def as_mapping(reply: list[Any]) -> dict[bytes, Any]:

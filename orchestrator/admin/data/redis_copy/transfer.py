@@ -93,8 +93,8 @@ class Transfer:
             names = shared_destinations.get(destination)
             for read in self._chunks(reader, source):
                 chunk = self._without_conflicts(read, source, names) if names else read
-                kept = {*writer.write(destination, chunk.current_rows())}
-                if keys := [*fingerprinter.completed_by(chunk, kept)]:
+                kept = set(writer.write(destination, chunk.current_rows()))
+                if keys := list(fingerprinter.completed_by(chunk, kept)):
                     self._copied.add(destination, keys)
                     self.keys[source] += len(keys)
                     self.written += sum([not key.was_kept for key in keys])
@@ -202,7 +202,7 @@ class Transfer:
         fingerprinter = Fingerprinter(database)
         read = 0
         for chunk in self._chunks(reader, database):
-            keys = [*fingerprinter.completed_by(chunk)]
+            keys = list(fingerprinter.completed_by(chunk))
             yield keys
             read += len(keys)
             self._report(

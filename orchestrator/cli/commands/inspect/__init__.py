@@ -43,7 +43,7 @@ def _sample_seconds(text: str) -> float:
 
 
 @command(
-    argument("topic", choices=[*_PRINTERS], metavar="TOPIC", help=", ".join(_PRINTERS)),
+    argument("topic", choices=list(_PRINTERS), metavar="TOPIC", help=", ".join(_PRINTERS)),
     argument("prefix", nargs="?", metavar="PREFIX", help="memory: only the keys that begin so"),
     argument(
         "--for",

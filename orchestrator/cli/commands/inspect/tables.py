@@ -119,13 +119,13 @@ def print_slow(console: Console, report: Slow, limit: int) -> None:
             (latest, report.requests),
         ):
             console.say(console.paint(title, "bold"))
-            console.table(head, [*map(_slow_row, requests[:limit])], "lrrllll")
+            console.table(head, list(map(_slow_row, requests[:limit])), "lrrllll")
     else:
         console.say(f"no request has taken {report.threshold_ms} ms or more")
     if report.redis_commands:
         console.say(console.paint("\nRedis commands since the start of the gateways", "bold"))
         head = ["command", "calls", "failed", "rejected", "total", "average"]
-        console.table(head, [*map(_command_row, report.redis_commands[:limit])], "lrrrrr")
+        console.table(head, list(map(_command_row, report.redis_commands[:limit])), "lrrrrr")
     _print_unknown(console, report.unknown)
 
 
@@ -197,7 +197,7 @@ def print_queues(console: Console, report: Queues, limit: int) -> None:
         console.say_problems(report.problems)
     elif report.rows:
         console.say_problems(["workers can't take jobs: the cluster has no leader"])
-    left_out = {*[row for row in report.rows if row.database is not None][limit:]}
+    left_out = set([row for row in report.rows if row.database is not None][limit:])
     if report.rows:
         print_queue_table(console, [row for row in report.rows if row not in left_out])
     elif report.longest is not None and not report.has_more_keys:
@@ -218,7 +218,7 @@ def print_queues(console: Console, report: Queues, limit: int) -> None:
 
 def print_queue_table(console: Console, queues: list[QueueRow]) -> None:
     """Print queues of any type, without the columns that no queue has."""
-    rows = [*map(_queue_cells, queues)]
+    rows = list(map(_queue_cells, queues))
     head = [title for title in rows[0] if any(row[title] != "-" for row in rows)]
     sides = "".join("l" if title in ("type", "queue") else "r" for title in head)
     optional = [title for title in ("oldest", "delayed") if title in head and has_width()]

@@ -262,7 +262,7 @@ def _time(ms: float | None) -> str:
 
 def _sparkline(history: Sequence[float], interval_seconds: float, width: int) -> str:
     """Draw the last rates as bars, with their scale."""
-    shown = [*history][-max(1, min(width - _SCALE_CHARACTERS, HISTORY)) :]
+    shown = list(history)[-max(1, min(width - _SCALE_CHARACTERS, HISTORY)) :]
     highest = max(shown, default=0.0)
     bars = "".join(_BARS[round(rate / (highest or 1) * (len(_BARS) - 1))] for rate in shown)
     return f"ops/s {bars}  0 to {highest:,.0f}, last {len(shown) * interval_seconds:.0f} s"

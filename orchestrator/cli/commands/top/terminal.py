@@ -124,7 +124,7 @@ class Monitor:
         # before the election that it has caused.
         since_ms, self._asked_ms = self._asked_ms, time.monotonic() * 1_000
         view = observe(paths, state, self._prober)
-        self._answering = [*view.statuses]
+        self._answering = list(view.statuses)
         self._gateway = read_status(paths, state)
         health = view.assess(gateway_problem=problem_of(self._gateway))
         self._history.add(since_ms, health)

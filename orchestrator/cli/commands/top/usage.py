@@ -71,7 +71,7 @@ def collect(prober: Prober, answering: Callable[[], Sequence[str]]) -> Usage:
 
 def panels(usage: Usage) -> list[tuple[Panel, ...]]:
     """Return the tables that are not empty, in groups that stand side by side."""
-    queues = None if usage.queues is None else [*map(_queue, usage.queues.rows)]
+    queues = None if usage.queues is None else list(map(_queue, usage.queues.rows))
     groups = [
         (Panel(_QUEUE_HEAD, queues),),
         (

@@ -151,7 +151,7 @@ class FaultInjector:
     def overdue(self, planned: ScheduledStep) -> list[Fault]:
         """Return the faults that were planned to end before a step, but began late."""
         with self._lock:
-            open_faults = [*self._open.values()]
+            open_faults = list(self._open.values())
         return [entry.fault for entry in open_faults if entry.planned_end_ms <= planned.at_ms]
 
     @contextmanager
@@ -214,7 +214,7 @@ class FaultInjector:
                 self._follow()
             except OrchestratorError as error:
                 failures.append(error)
-            for entry in reversed([*self._open.values()]):
+            for entry in reversed(list(self._open.values())):
                 try:
                     self._undo(entry)
                 except OrchestratorError as error:

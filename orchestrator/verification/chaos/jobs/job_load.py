@@ -112,7 +112,7 @@ class JobLoad:
         if not self._clients:
             return JobVerdict()
         history = self.history
-        history.interruptions = [*_interruptions(faults)]
+        history.interruptions = list(_interruptions(faults))
         try:
             self._finish()
         except (RequestError, TimeoutError, subprocess.TimeoutExpired) as error:
@@ -121,7 +121,7 @@ class JobLoad:
             violations = [*self.gateways.stop(), *check_redis_jobs(history)]
             violations += check_large_transactions(self._transactions.history)
             violations += check_consumer_group(self._group.history)
-        violations += sorted({*self._unexpected_errors()})
+        violations += sorted(set(self._unexpected_errors()))
         return JobVerdict(
             len({delivery.name for delivery in history.deliveries}),
             len({name for subscription in history.subscriptions for name in subscription.names}),
@@ -147,7 +147,7 @@ class JobLoad:
         return any(client.has_filled.is_set() for client in self._doing(JobClient.fill))
 
     def _count_added(self) -> int:
-        sent = [*self.history.sent.values()]
+        sent = list(self.history.sent.values())
         return sum(item.is_element and item.outcome == "accepted" for item in sent)
 
     def _doing(self, *steps: _Step) -> list[JobClient]:
@@ -215,7 +215,7 @@ class JobLoad:
 
     def _unexpected_errors(self) -> Iterator[str]:
         for step, client, _ in self._clients:
-            for error in [*client.connection.errors]:
+            for error in list(client.connection.errors):
                 if not error.startswith(_ERRORS.get(step.__name__, ("UNCERTAIN",))):
                     yield f"`{step.__name__}` got the error {error}"
 

@@ -144,7 +144,7 @@ class RedisOperations:
 
 def _decoded(reply: Any) -> Any:
     if isinstance(reply, list):
-        return [*map(_decoded, reply)]
+        return list(map(_decoded, reply))
     return reply.decode(errors="replace") if isinstance(reply, bytes) else reply
 
 

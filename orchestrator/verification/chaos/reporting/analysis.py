@@ -62,7 +62,7 @@ def coverage_of(planned: Sequence[ScheduledStep], faults: Sequence[Fault], run: 
     members or the leader, or else any step but `heal`, which is executed even without a fault.
     """
     doubt = ""
-    for actions in (FAULTS, ADMIN_ACTIONS, {*ACTIONS} - {"heal"}):
+    for actions in (FAULTS, ADMIN_ACTIONS, set(ACTIONS) - {"heal"}):
         first = next((due for due in planned if due.step.action in actions), None)
         if first is None:
             continue

@@ -62,7 +62,7 @@ def describe_end(fault: Fault) -> str:
     parts = [
         f"{join_names(names)} {verbs[len(names) > 1]}" for verbs, names in names_by_verbs.items()
     ]
-    if [*names_by_verbs] != [restored]:
+    if list(names_by_verbs) != [restored]:
         earlier = {name for part in fault.ended_parts for name in part.targets}
         ended = join_names(set(fault.targets) - earlier)
         parts.insert(0, f"the {fault.action} of {ended} has ended")

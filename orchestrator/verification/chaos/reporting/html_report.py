@@ -47,7 +47,7 @@ def write_chaos_report(
         ended_ms=ended_ms,
         operations=operations,
         events=events,
-        faults=[*faults_of_report(results.faults, ended_ms)],
+        faults=list(faults_of_report(results.faults, ended_ms)),
         skipped=skipped_steps(results.faults),
         longest_gap_ms=results.longest_gap_ms,
         gaps=[Gap(from_ms, from_ms + window.ms, window.cause) for from_ms, window in gaps],

@@ -25,7 +25,7 @@ def run_lesson(lesson: Lesson, broken: Rule | None = None) -> Run:
         script.end()
     operations = script.history.operations()
     verified = verify(History(Header(started_ns=0), tuple(operations)))
-    is_equal = len({*script.cluster.digests().values()}) == 1
+    is_equal = len(set(script.cluster.digests().values())) == 1
     judgement = judge(verified, States(is_equal, "their digests are not the same"))
     writes = verified.summary.writes
     return Run(

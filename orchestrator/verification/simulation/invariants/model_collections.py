@@ -37,7 +37,7 @@ class _Draft:
 
     def __init__(self, type_name: str, before: ModelCollection | None) -> None:
         self.type = type_name
-        self.elements = [] if before is None else [*before.elements]
+        self.elements = [] if before is None else list(before.elements)
         self.last_id = None if before is None else before.last_id
         self.dropped: list[bytes] = []
         self.existed = before is not None
@@ -52,7 +52,7 @@ class _Draft:
 
     def positions(self, selection: a.Selection, *, reverse: bool = False) -> list[int]:
         """Return the positions of the selected elements."""
-        ordered = [*range(len(self.elements))][:: -1 if reverse else 1]
+        ordered = list(range(len(self.elements)))[:: -1 if reverse else 1]
         if isinstance(selection, a.Ranks):
             ends = (selection.first, selection.last)
             first, last = (rank + len(ordered) * (rank < 0) for rank in ends)
@@ -76,7 +76,7 @@ class _Draft:
 
     def store(self, member: bytes, value: Any) -> None:
         """Give a member its value."""
-        self.elements = [*(dict(self.elements) | {member: value}).items()]
+        self.elements = list((dict(self.elements) | {member: value}).items())
 
     def matches(self, member: bytes, *, reverse: bool = False) -> list[int]:
         """Return the positions of a member."""
@@ -180,7 +180,7 @@ def _look_up(draft: _Draft, action: a.LookUp) -> Fields:
         found = {member: len(value or b"") for member, value in found.items()}
     elif draft.type == "set":
         found = dict.fromkeys(found, b"")
-    return {"count": len(found.keys() & action.members), name: [*map(found.get, action.members)]}
+    return {"count": len(found.keys() & action.members), name: list(map(found.get, action.members))}
 
 
 def _find(draft: _Draft, action: a.Find) -> Fields:
@@ -251,7 +251,7 @@ def _increment(draft: _Draft, action: a.Increment) -> Fields:
 
 
 def _remove(draft: _Draft, action: a.Remove) -> Fields:
-    return draft.drop([at for member in {*action.members} for at in draft.matches(member)])
+    return draft.drop([at for member in set(action.members) for at in draft.matches(member)])
 
 
 def _remove_range(draft: _Draft, action: a.RemoveRange) -> Fields:

@@ -75,7 +75,7 @@ class StreamDraft:
 
     def shown(self, ids: list[bytes], *, just_ids: bool = False) -> Fields:
         """Return the fields of an outcome with these entries."""
-        values = None if just_ids else [*map(self.entries.get, ids)]
+        values = None if just_ids else list(map(self.entries.get, ids))
         return {"count": len(ids), "members": ids, "values": values}
 
 

@@ -190,9 +190,13 @@ class ModelStore:
             mine, its = self.keys.get(key), held.get(key)
             assert mine == its, f"{where}: under {key!r} {mine}, not {its}"
         unfreed = [key for flush in keyspace.flushed.unfinished for key in flush.keys]
-        assert [*self.flushed] == unfreed, f"{where}: flushed {[*self.flushed]}, not {unfreed}"
+        assert list(self.flushed) == unfreed, (
+            f"{where}: flushed {list(self.flushed)}, not {unfreed}"
+        )
         marks = keyspace.watch_tokens.numbers
-        assert [*self.marks.items()] == [*marks.items()], f"{where}: {self.marks}, not {marks}"
+        assert list(self.marks.items()) == list(marks.items()), (
+            f"{where}: {self.marks}, not {marks}"
+        )
         mine_too, its_too = dict(self._session_states()), dict(_sessions_of(keyspace.sessions))
         assert mine_too == its_too, f"{where}: the sessions {mine_too}, not {its_too}"
 
@@ -382,7 +386,7 @@ class ModelStore:
         if state.ack < seq <= state.ack + WINDOW and seq not in state.done:
             self._outcomes = []
             is_done = self._try(op)
-            self.outcomes[session, seq] = [*self._outcomes] if is_done else []
+            self.outcomes[session, seq] = list(self._outcomes) if is_done else []
             state.done.add(seq)
 
     def _check_condition(self, command: Any) -> None:
@@ -655,7 +659,7 @@ class ModelStore:
 
     def _free_flushed(self) -> None:
         """Free the first keys of the oldest flush."""
-        first = [*self.flushed][: machine.FREED_MAX]
+        first = list(self.flushed)[: machine.FREED_MAX]
         for key in first:
             if self._flush_of[key] == self._flush_of[first[0]]:
                 del self.flushed[key]
@@ -776,7 +780,7 @@ def _sessions_of(sessions: Sessions) -> Iterator[tuple[int, tuple[Any, ...]]]:
     for number in sessions.ids():
         session = sessions.get(number)
         assert session is not None, "it is in the table"
-        done = {*session.replies}
+        done = set(session.replies)
         for run in session.runs:
             done.update(range(run.first_seq, run.last_seq + 1))
         end_ms = max(session.renewed_ms, sessions.floor_ms) + session.ttl_ms

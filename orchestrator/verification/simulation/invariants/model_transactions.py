@@ -106,7 +106,7 @@ class ModelWithTransactions(ModelStore):
             return
         expected = {number: (each.deadline_ms, each.changed) for number, each in self.open.items()}
         found = {
-            number: (each.deadline_ms, {*each.staged})
+            number: (each.deadline_ms, set(each.staged))
             for number, each in store.keyspace.transactions.items()
         }
         assert expected == found, f"the open transactions are {expected}, and {name} has {found}"
@@ -182,7 +182,7 @@ class ModelWithTransactions(ModelStore):
     def _begin(self, command: c.TransactionBegin) -> None:
         transaction = ModelTransaction(self, command)
         readers = sum(not each.locked for each in (transaction, *self.open.values()))
-        is_locked = not {*transaction.locked}.isdisjoint(self._locked)
+        is_locked = not set(transaction.locked).isdisjoint(self._locked)
         if is_locked or readers > READERS_MAX or command.number in self.open:
             raise RefusedError
         self.transactions[command.number] = self.open[command.number] = transaction

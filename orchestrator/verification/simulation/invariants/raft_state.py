@@ -93,7 +93,7 @@ def _check_change(before: Configuration, after: Configuration) -> None:
     entered = not before.is_joint and after.voters_outgoing == before.voters
     left = before.is_joint and not after.is_joint and after.voters == before.voters
     assert same or entered or left, "two configurations in a row share their majorities (§6)"
-    assert not {*after.voters} & {*after.learners}, "nobody is voter and learner at once"
+    assert not set(after.voters) & set(after.learners), "nobody is voter and learner at once"
     assert after.incarnation_mark >= before.incarnation_mark, "incarnations are never given twice"
 
 

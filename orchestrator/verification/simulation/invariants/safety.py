@@ -275,7 +275,7 @@ class Checks:
         if index > state.term_start_index and process.history.voters_index != index:
             process.history.voters_index = index
             for _, before in state.configurations[-2:-1]:
-                for voter in sorted({*newest.voters} - {*before.voters, *before.voters_outgoing}):
+                for voter in sorted(set(newest.voters) - {*before.voters, *before.voters_outgoing}):
                     has_log = self.durable[name_of(voter)].has(state.term_start_index)
                     assert has_log, f"makes {voter} a voter, which lacks entries (§4.2.1)"
 

@@ -22,7 +22,7 @@ def as_model(value: Any) -> Any:
     if not isinstance(value, Collection):
         return value
     roots = (value.root, value.by_score, value.groups)
-    trees: list[list[Any]] = [[*leaves_of(root)] for root in roots]
+    trees: list[list[Any]] = [list(leaves_of(root)) for root in roots]
     items, by_score, of_groups = (
         [i for page in tree for i in pages.items_of(page.data)] for tree in trees
     )
@@ -33,7 +33,7 @@ def as_model(value: Any) -> Any:
     if value.type in {"list", "set"}:
         elements = [(member, None) for member in items[:: value.width]]
     else:
-        elements = [*zip(items[::2], items[1::2], strict=True)]
+        elements = list(zip(items[::2], items[1::2], strict=True))
     if value.type == "zset":
         members = [key[8:] for key in by_score[::2]]
         assert sorted(members) == items[::2], f"the two orders differ: {members}, {items[::2]}"
@@ -51,7 +51,7 @@ def _groups_in(tree: dict[bytes, bytes]) -> tuple[tuple[bytes, ModelGroup], ...]
     """Return the consumer groups in a tree, and check that it has no other keys."""
     stored = _take(tree, records.GROUP)
     groups = tuple((name, _take_group(tree, name, value)) for name, value in stored.items())
-    assert not tree, f"keys belong to no consumer group or no consumer: {[*tree]}"
+    assert not tree, f"keys belong to no consumer group or no consumer: {list(tree)}"
     return groups
 
 
@@ -65,7 +65,7 @@ def _take_group(tree: dict[bytes, bytes], name: bytes, value: bytes) -> ModelGro
     for owner, data in _take(tree, records.CONSUMER + records.with_length(name)).items():
         consumer = records.decode_consumer(data)
         group.consumers[owner] = consumer.seen_ms
-        indexed = [*_take(tree, records.pending_prefix(name, owner))]
+        indexed = list(_take(tree, records.pending_prefix(name, owner)))
         assert indexed == group.ids_of(owner), f"the index of {owner!r} is {indexed} in {group}"
         assert consumer.pending == len(indexed), f"{consumer} has the pending entries {indexed}"
     counts = (len(group.consumers), len(group.pending))
@@ -75,4 +75,4 @@ def _take_group(tree: dict[bytes, bytes], name: bytes, value: bytes) -> ModelGro
 
 def _take(tree: dict[bytes, bytes], prefix: bytes) -> dict[bytes, bytes]:
     """Remove the keys with a prefix, and return them without the prefix."""
-    return {key.removeprefix(prefix): tree.pop(key) for key in [*tree] if key.startswith(prefix)}
+    return {key.removeprefix(prefix): tree.pop(key) for key in list(tree) if key.startswith(prefix)}

@@ -309,7 +309,7 @@ def _force(faults: FaultInjector, process: Process, point: str, random: Random) 
     if process.is_open and effect == "pause":
         faults.pause(random, name)
     elif process.is_open and effect == "isolate":
-        faults.cut(random, isolated([name, *{*faults.cluster.names} - {name}]))
+        faults.cut(random, isolated([name, *set(faults.cluster.names) - {name}]))
     else:
         process.crashes_host = process.is_open and effect == "power"
         raise Killed(point)

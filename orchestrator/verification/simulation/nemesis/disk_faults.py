@@ -41,7 +41,7 @@ def fail_call(faults: FaultInjector, random: Random, name: str) -> None:
     if call == "read" and code == errno.EIO:
         # An unreadable sector is like a damaged one: at most one node has them, and only while no
         # other node has lost data.
-        others_lose = {"lose_state", "corrupt_all_snapshots"} & {*faults.cluster.profile.faults}
+        others_lose = {"lose_state", "corrupt_all_snapshots"} & set(faults.cluster.profile.faults)
         if others_lose or (faults.unreadable or name) != name:
             code = errno.ENOSPC
         else:

@@ -90,7 +90,7 @@ def _settled(faults: FaultInjector) -> Configuration | None:
     present = faults.cluster.checks.configuration
     if present.voters_outgoing or faults.lost & set(present.voters) or faults.await_snapshots():
         return None
-    if not is_quiet(cluster) or not {*map(name_of, present.voters)} <= {*cluster.hosts}:
+    if not is_quiet(cluster) or not set(map(name_of, present.voters)) <= set(cluster.hosts):
         return None
     last = faults.member_call
     if last is not None and not last.done:

@@ -13,7 +13,7 @@ _UNSET |= {"updated": 0, "more": False}
 def check_write(model: ModelStore, request: Fields, reply: Fields) -> None:
     """Check the reply to a write with a sequence number. It may have several operations."""
     expected = model.outcomes[request["session"], request["seq"]]
-    found = [*_outcomes_in(reply)]
+    found = list(_outcomes_in(reply))
     is_same = len(found) == len(expected) and all(map(_has, found, expected))
     assert is_same, f"a reply differs from the log: {expected}, not {reply}: {request}"
 

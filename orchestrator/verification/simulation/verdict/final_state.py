@@ -164,7 +164,7 @@ def check_service(cluster: SimulatedCluster) -> None:
         AssertionError: one was broken.
     """
     profile = cluster.profile
-    if profile.sessions and {"ttl", "incr_ttl"} & {*profile.deeds}:
+    if profile.sessions and {"ttl", "incr_ttl"} & set(profile.deeds):
         _check_expired(cluster)
     _check_weights(cluster)
     if profile.watchers and not profile.is_full:

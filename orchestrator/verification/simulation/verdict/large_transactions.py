@@ -46,7 +46,7 @@ def check_transactions_end(cluster: SimulatedCluster) -> None:
     end_ms = cluster.scheduler.now_ms + 4 * limits.TRANSACTION_MS_MAX
     while model.open and cluster.scheduler.now_ms < end_ms:
         cluster.run_ms(cluster.profile.tick_ms)
-    assert not model.open, f"abandoned transactions stay open: {[*model.open]}"
+    assert not model.open, f"abandoned transactions stay open: {list(model.open)}"
 
 
 def check_attempts(model: ModelWithTransactions, attempts: Iterable[Attempt]) -> None:

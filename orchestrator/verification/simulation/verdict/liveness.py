@@ -44,7 +44,7 @@ def heal_cluster(faults: FaultInjector) -> None:
         keeps = cluster.profile.durability != "memory"
         if cluster.hosts[name].is_running and random.random() < 0.5 and keeps:
             cluster.kill(name)
-        cluster.network.cut(isolated([name, *{*cluster.names} - {name}]))
+        cluster.network.cut(isolated([name, *set(cluster.names) - {name}]))
     for name in cluster.names:
         if name not in left_out:
             _start(faults, name)
@@ -170,7 +170,9 @@ def settle_members(faults: FaultInjector) -> None:
         lambda: is_quiet(cluster) and present() >= set(cluster.checks.configuration.everyone()),
         within_ms=SETTLE_MS,
     )
-    for name in sorted({*cluster.names} - {*map(name_of, cluster.checks.configuration.everyone())}):
+    for name in sorted(
+        set(cluster.names) - set(map(name_of, cluster.checks.configuration.everyone()))
+    ):
         cluster.retire(name)
 
 

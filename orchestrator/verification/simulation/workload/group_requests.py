@@ -121,7 +121,7 @@ class GroupRequests:
         actions: tuple[a.WriteAction, ...] = (
             a.CreateGroup(group, optional(older), optional(count), self._maybe()),
             a.SetGroupId(group, None if self._maybe() else older, optional(count)),
-            a.DestroyGroup(random.choice(sorted({*GROUPS}))),
+            a.DestroyGroup(random.choice(sorted(set(GROUPS)))),
             a.CreateConsumer(group, consumer, idle_ms),
             a.DeleteConsumer(group, consumer, self._limit()),
             a.RestorePending(group, [(each, consumer, idle_ms, count) for each in self._ids()]),

@@ -190,10 +190,10 @@ def check_overload(cluster: SimulatedCluster) -> None:
     profile = cluster.profile
     counts: Counter[str] = Counter()
     clients = range(PERMANENT_CLIENTS + profile.overload_clients)
-    permanent = [*_callers(cluster, clients[:PERMANENT_CLIENTS], counts)]
-    temporary = [
-        *_callers(cluster, clients[PERMANENT_CLIENTS:], counts, profile.overload_timeout_ms)
-    ]
+    permanent = list(_callers(cluster, clients[:PERMANENT_CLIENTS], counts))
+    temporary = list(
+        _callers(cluster, clients[PERMANENT_CLIENTS:], counts, profile.overload_timeout_ms)
+    )
     for caller in permanent:
         caller.start()
     Window(cluster, counts)  # the clients find the leader

@@ -326,7 +326,7 @@ def _group(random: Random, keys: Sequence[str], other: Callable[[], Request], de
     if field == "count":
         compare |= {"end": max(keys) + "~", "cmp": random.choice("=<"), "to": random.randrange(4)}
         compare |= random.choice(({}, {"max_create_rev": random.randrange(200)}))
-    return {"compare": [compare] * random.randrange(2), "do": [*map(_step, steps)]}
+    return {"compare": [compare] * random.randrange(2), "do": list(map(_step, steps))}
 
 
 def _step(request: Request) -> Fields:

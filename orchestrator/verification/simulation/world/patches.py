@@ -83,7 +83,7 @@ def patched(profile: Profile) -> ExitStack:
     """Return a context in which the product is changed as the profile says."""
     stack = ExitStack()
     stack.callback(_decoded.clear)
-    changes = [*_SMALL_LIMITS] if profile.narrow else []
+    changes = list(_SMALL_LIMITS) if profile.narrow else []
     if (scale := Limits().request_bytes // profile.request_bytes) > 1:
         changes += [
             (module, name, getattr(module, name) // scale) for module, name in _WRITE_LIMITS

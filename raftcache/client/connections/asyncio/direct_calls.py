@@ -140,7 +140,7 @@ class AsyncDirectCalls:
     def continue_all(self) -> set[asyncio.Task[None]]:
         """Let tasks continue the calls that are in flight, and return all tasks."""
         self._timer_ms = 0
-        for request_id in [*self._attempts]:
+        for request_id in list(self._attempts):
             self._start_task(request_id)
         return self._tasks
 

@@ -59,7 +59,7 @@ class AsyncSessionManager(SessionManager):
         self._opening = self._renewing = None
         if self.current is not None:
             self._use(self.current)
-        for task in [*self._cleanups]:
+        for task in list(self._cleanups):
             self.start_cleanup(self._cleanups[task])
             del self._cleanups[task]
 

@@ -279,7 +279,7 @@ class BlockingTransport:
 
     def _take_replies(self, call: routing.RoutedCall) -> Fields | None:
         """Return the reply that completes the call, if any."""
-        for request_id, connection in [*self._unanswered.items()]:
+        for request_id, connection in list(self._unanswered.items()):
             outcome, reply = self._take_reply(connection, request_id)
             if outcome is not None and self._settle(call, request_id, outcome):
                 return reply

@@ -46,7 +46,7 @@ class WriteSender:
         routing = Routing(known.endpoints, leader=known.leader, key=known.key)
         self._transport = _Transport(routing, lambda: True)
         self._sessions = BlockingSessionManager(
-            [*known.endpoints], known.key, [], ttl_ms, exactly_once=exactly_once
+            list(known.endpoints), known.key, [], ttl_ms, exactly_once=exactly_once
         )
         self._round_trip = routing.nodes.round_trip
         self._sessions.keepalive.routing.nodes.round_trip = self._round_trip

@@ -41,7 +41,7 @@ class _SharedResolver(Resolver, RenewedAfterFork):
         return now_s()
 
     def _getaddrinfo(self, host: str) -> Sequence[Any]:
-        return [*original("socket", "getaddrinfo")(host, None, type=socket.SOCK_STREAM)]
+        return list(original("socket", "getaddrinfo")(host, None, type=socket.SOCK_STREAM))
 
 
 _resolver = _SharedResolver()

@@ -94,7 +94,7 @@ class EventSubscription(RenewedAfterFork):
             known.get(address) or _Subscriber(self._context.started(), address, self._topics, keys)
             for address in wanted
         ]
-        for subscriber in {*former}.difference(self._subscribers):
+        for subscriber in set(former).difference(self._subscribers):
             subscriber.close()
 
     def wait(self, timeout_ms: int) -> bool:

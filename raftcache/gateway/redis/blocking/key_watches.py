@@ -82,7 +82,7 @@ class KeyWatches:
             while time.monotonic() < review:
                 with contextlib.suppress(RequestError):
                     await self._advance(watch, scope)
-            needed = [*islice(filter(self._is_needed, self._keys_in(scope)), WATCHES_MAX // 2)]
+            needed = list(islice(filter(self._is_needed, self._keys_in(scope)), WATCHES_MAX // 2))
             # If the list is truncated, there are too many keys to watch each separately.
             may_divide = scope.is_prefix and len(needed) + len(self._tasks) <= WATCHES_MAX // 2
             if not needed or may_divide:

@@ -224,7 +224,7 @@ def _with_previews(operations: list[Fields]) -> list[Fields]:
             return operation | {"do": _with_previews(operation["do"])}
         return preview_of(operation) if is_delivery(operation) else operation
 
-    return [*map(previewed, operations)]
+    return list(map(previewed, operations))
 
 
 def _executed(operations: list[Fields], results: Results) -> Iterator[tuple[Fields, Fields]]:

@@ -185,7 +185,7 @@ class Queues:
     def remove(self, waiter: Waiter) -> None:
         """Remove a command that has ended."""
         self._arrived.pop(waiter, None)
-        for key in {*waiter.command.keys}:
+        for key in set(waiter.command.keys):
             for queues in (self._by_key, self._readers):
                 if waiter in queues.get(key, ()):
                     del queues[key][waiter]
@@ -197,7 +197,7 @@ class Queues:
             if not self._sources[command.target]:
                 del self._sources[command.target]
         if isinstance(command, BlockingDelivery):
-            for key in {*command.keys}:
+            for key in set(command.keys):
                 self._remove_consumer(waiter, command, key)
         self.end_turn(waiter)
         self._count_keys(command, -1)
@@ -329,8 +329,8 @@ class Queues:
 
         For example, while ``BLMOVE a b`` waits, the result for ``b`` includes ``a``.
         """
-        reached = [*keys]
-        known = {*reached}
+        reached = list(keys)
+        known = set(reached)
         for key in reached:
             sources = self._sources.get(key, {}).keys() - known
             reached += sources
@@ -368,7 +368,7 @@ class Queues:
                 self._is_due = False
                 changed, self._changed = self._changed, {}
                 try:
-                    await self._examine([*filter(self._is_awaited, changed)])
+                    await self._examine(list(filter(self._is_awaited, changed)))
                 except RequestError:
                     self._changed = changed | self._changed
                     self._is_due = True
@@ -396,12 +396,12 @@ class Queues:
 
     async def _examine(self, changed: list[bytes]) -> None:
         """Read the changed keys and the keys of new commands, and let waiters take their turns."""
-        arrived = [*self._ready_arrivals()]
+        arrived = list(self._ready_arrivals())
         # The watches of a command's keys may report in another order than that of the writes.
         first_waiters = dict.fromkeys(next(iter(self._by_key[key])) for key in changed)
         others = [key for waiter in (*first_waiters, *arrived) for key in waiter.command.keys]
         promised = self._promised.copy()  # The read may or may not show their pops.
-        found = await self._read([*dict.fromkeys([*changed, *others])])
+        found = await self._read(list(dict.fromkeys([*changed, *others])))
         free = {key: (stat.get("length") or 0) - promised[key] for key, stat in found.items()}
         for key in sorted(found, key=lambda key: found[key]["mod_rev"]):
             self._serve_blocked(key, found[key].get("type"), free)

@@ -133,4 +133,4 @@ def _limited(operations: list[Fields], count: int) -> list[Fields]:
         action = operation["action"]
         return operation | {"action": replace(action, limit=min(action.limit or count, count))}
 
-    return [*map(limited, operations)]
+    return list(map(limited, operations))

@@ -99,7 +99,9 @@ class UnacknowledgedPops:
                 has_requeues = not all(self._due.values())
                 # Even without a pause, the other pops of the same commit become due first.
                 await asyncio.sleep(COLLECT_SECONDS if may_wait and has_requeues else 0)
-                ready = [*filter(self._is_ready, self._due)] if self._backend.locks else self._due
+                ready = (
+                    list(filter(self._is_ready, self._due)) if self._backend.locks else self._due
+                )
                 if not ready:
                     await asyncio.sleep(POLL_SECONDS)
                     continue

@@ -134,7 +134,7 @@ async def _changes_too_many_keys(
     existing: int = sum([result["count"] for result in counts])
     if len(created) - existing > room:
         return True
-    return existing > room and await _more_exist_than(room, backend, [*ending], deadline)
+    return existing > room and await _more_exist_than(room, backend, list(ending), deadline)
 
 
 async def _more_exist_than(

@@ -65,7 +65,7 @@ class KeyChunks:
         """
         while chunk := self._next_chunk():
             self.sent_count = len(chunk)
-            operations = [*chain.from_iterable(chunk.values())]
+            operations = list(chain.from_iterable(chunk.values()))
             try:
                 results = await self._backend.execute_large(operations, self._deadline)
             except TooLarge:

@@ -144,7 +144,7 @@ class SplitReads:
         return replies
 
     async def _read_all(self, backend: Backend, deadline: Deadline) -> None:
-        pending = {key: [*reads.values()] for key, reads in self._keys.items()}
+        pending = {key: list(reads.values()) for key, reads in self._keys.items()}
         chunks = KeyChunks(backend, deadline, Reservation(pending), OPERATIONS_MAX)
         size = 0
         while done := await chunks.execute_next():

@@ -191,7 +191,7 @@ class LargeTransaction:
 
     async def _open(self) -> None:
         locks = self._backend.locks
-        fields: Fields = {"databases": [*self._databases], "read_only": not self._writes}
+        fields: Fields = {"databases": list(self._databases), "read_only": not self._writes}
         while True:
             await locks.await_turn(self._databases if self._writes else ())
             self.unix_ms = unix_ms()
@@ -251,7 +251,7 @@ class LargeTransaction:
 
     async def read(self, operations: list[Fields]) -> Results:
         """Return the results of reads. The reply may be truncated after the first key."""
-        reads = [*map(_as_page, operations)]
+        reads = list(map(_as_page, operations))
         results: Results = []
         size = 0
         while rest := reads[len(results) :]:
@@ -366,7 +366,7 @@ def _may_need_division(operation: Fields) -> bool:
     parts = operation.get("do", ())
     if not parts or len(parts) > SMALL_OPERATIONS:
         return bool(parts)
-    inner = [*flattened(parts)]
+    inner = list(flattened(parts))
     if len(inner) == 1 and not has_writes(inner):  # Such as the first page of a scan.
         return False
     is_bulk = any("prefix" in part or "action" in part for part in inner)

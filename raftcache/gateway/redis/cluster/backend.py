@@ -278,7 +278,7 @@ class Backend:
     ) -> None:
         queued_at = monotonic()
         for reservation in earlier:
-            await reservation.wait({*keys_of(operations)}, prefixes_of(operations))
+            await reservation.wait(set(keys_of(operations)), prefixes_of(operations))
             self.quorum.check_after_queueing(deadline, queued_at)
         while locks := self.locks.blocking(operations):
             await locks[0].wait(set(), locks[0].prefixes)

@@ -52,20 +52,20 @@ _NAME: Final = itemgetter("op")
 
 def count_members(operations: list[Fields]) -> int:
     """Count the members that operations name or pop. For speed, there is no loop in Python."""
-    actions = [*filter(None, map(dict.get, operations, repeat("action")))]
+    actions = list(filter(None, map(dict.get, operations, repeat("action"))))
     named = sum(map(len, map(getattr, actions, repeat("members"), repeat(()))))
     popped = sum(map(getattr, actions, repeat("count"), repeat(0)))
     searches = sum(map(SEARCHES.__contains__, map(type, actions)))
-    nested = [*chain.from_iterable(filter(None, map(dict.get, operations, repeat("do"))))]
+    nested = list(chain.from_iterable(filter(None, map(dict.get, operations, repeat("do")))))
     return named + popped + MEMBERS_PER_SEARCH * searches + (count_members(nested) if nested else 0)
 
 
 def count_sharing(commands: Iterable[list[Fields]]) -> int:
     """Return how many leading commands fit within ``MEMBERS_MAX``, but at least one."""
-    parts = [*commands]
-    if count_members([*chain.from_iterable(parts)]) <= MEMBERS_MAX:
+    parts = list(commands)
+    if count_members(list(chain.from_iterable(parts))) <= MEMBERS_MAX:
         return len(parts)
-    return max(1, bisect_right([*accumulate(map(count_members, parts))], MEMBERS_MAX))
+    return max(1, bisect_right(list(accumulate(map(count_members, parts))), MEMBERS_MAX))
 
 
 def request_of(
@@ -89,7 +89,7 @@ def request_of_values(operations: list[Fields]) -> Fields | None:
     Return None for any other list of operations.
     """
     if len(operations) <= BATCH_OPS_MAX and _READS_IN_BATCHES.issuperset(map(_NAME, operations)):
-        return {"keys": [*map(_KEY, operations)]}
+        return {"keys": list(map(_KEY, operations))}
     return None
 
 
@@ -114,7 +114,7 @@ def outcome_after(error: RequestError, op: str, operations: list[Fields]) -> Out
         fields = {"error": error.code, "message": message, "applied": error.applied}
         return [{"ok": False, **fields, **error.extra}]
     if op == "batch" and error.applied == "yes":  # After a failover.
-        return [*map(_in_place_of_result, operations)]
+        return list(map(_in_place_of_result, operations))
     return error
 
 

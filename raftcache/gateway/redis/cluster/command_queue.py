@@ -187,7 +187,7 @@ class CommandQueue(RequestQueue[Entry]):
         """Send nothing more. Cancel and return what is in flight."""
         self._stop_collecting()
         self._waiting.clear()
-        sending = [*self._in_flight]
+        sending = list(self._in_flight)
         self._in_flight.clear()
         for future in sending:
             future.cancel()
@@ -222,7 +222,7 @@ class CommandQueue(RequestQueue[Entry]):
             if fields is not None and not any(map(_NEEDS_REVISIONS, batch)):
                 return "get_many", fields
         elif len(batch) > 1 and may_merge(operations):
-            operations = MergedConsumers([*map(_OPERATIONS, batch)]).operations()
+            operations = MergedConsumers(list(map(_OPERATIONS, batch))).operations()
         return batches.request_of(
             operations, writes=self._writes, may_end_early=self._may_end_early
         )
@@ -294,7 +294,7 @@ class CommandQueue(RequestQueue[Entry]):
         try:
             results = batches.results_of(op, reply)
             if op == "group" and len(batch) > 1 and len(results) < sum(map(_COUNT, batch)):
-                results = MergedConsumers([*map(_OPERATIONS, batch)]).split(results)
+                results = MergedConsumers(list(map(_OPERATIONS, batch))).split(results)
             has_truncated = is_truncated(results)  # It also raises for a result without "ok".
         except Exception as error:  # noqa: BLE001 - the connections must get an answer
             failure = self._sender.failure(error)

@@ -57,7 +57,7 @@ class DatabaseLocks(dict[int, Reservation]):
 
     def blocking(self, operations: list[Fields]) -> list[Reservation]:
         """Return the locks that operations have to wait for."""
-        return covering([*self.values()], operations)
+        return covering(list(self.values()), operations)
 
     def has_key(self, key: bytes) -> bool:
         """Return whether a key is in a locked database."""

@@ -29,7 +29,7 @@ class DeferredWrites(list[Entry]):
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        entries = [*self]
+        entries = list(self)
         self.clear()
         return entries
 

@@ -70,11 +70,11 @@ class MergedConsumers:
         rest = iter(results)
         for positions in self._merges:
             if len(positions) == 1:
-                own[positions[0]] = [*islice(rest, len(self._commands[positions[0]]))]
+                own[positions[0]] = list(islice(rest, len(self._commands[positions[0]])))
             else:
                 parts = _split(self._actions(positions), next(rest))
                 own.update(zip(positions, ([part] for part in parts), strict=True))
-        return [*chain.from_iterable(map(own.__getitem__, range(len(own))))]
+        return list(chain.from_iterable(map(own.__getitem__, range(len(own)))))
 
     def _actions(self, positions: list[int]) -> list[Any]:
         return [self._commands[position][0]["action"] for position in positions]
@@ -109,7 +109,7 @@ def _split(actions: list[Any], result: Fields) -> Iterator[Fields]:
 
 
 def _acknowledgements(actions: list[Any], result: Fields) -> Iterator[Fields]:
-    missing = {*result["numbers"]}
+    missing = set(result["numbers"])
     end = 0
     for action in actions:
         start, end = end, end + len(action.members)

@@ -74,7 +74,7 @@ class Nodes:
         """Ask these nodes from now on."""
         self.count = len(nodes)
         self.majority = self.count // 2 + 1
-        self.endpoints = [*dict.fromkeys([*(node.client for node in nodes), *self._seeds])]
+        self.endpoints = list(dict.fromkeys([*(node.client for node in nodes), *self._seeds]))
         self.job_databases.keep_only(self.endpoints)
 
     async def close(self) -> None:
@@ -132,7 +132,7 @@ class Nodes:
         while not request.has_answer and time.monotonic() + RETRY_SECONDS < deadline:
             await asyncio.sleep(RETRY_SECONDS)
             await self._collect(request, self.endpoints)
-        return [*request.replies.values()] if request.has_answer else None
+        return list(request.replies.values()) if request.has_answer else None
 
     async def _collect(self, request: _Broadcast, endpoints: list[str]) -> None:
         """Ask these endpoints once, and wait until the request has enough replies."""

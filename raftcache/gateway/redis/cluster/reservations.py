@@ -123,5 +123,5 @@ def covering(reservations: list[Reservation], operations: list[Fields]) -> list[
         return []
     if all(operation["op"] in ("mark", "group") for operation in flattened(operations)):
         return []
-    keys, prefixes = {*keys_of(operations)}, prefixes_of(operations)
+    keys, prefixes = set(keys_of(operations)), prefixes_of(operations)
     return [reservation for reservation in reservations if reservation.covers(keys, prefixes)]

@@ -56,7 +56,7 @@ class Statistics:
         self._newest = max(statuses, key=lambda status: status.applied or 0, default=self._newest)
         if statuses:
             told = (status.settings.get("never_evict", ()) for status in statuses)
-            self._never_evicted = set.intersection(*({*job_databases_of(own)} for own in told))
+            self._never_evicted = set.intersection(*(set(job_databases_of(own)) for own in told))
 
     def memory(self, database: int) -> dict[str, object]:
         """Return the section ``Memory``."""

@@ -67,7 +67,7 @@ class Watch:
         """
         fields: Fields = {"from_rev": self.next_rev}
         if notify:
-            fields["notify"] = [*notify]
+            fields["notify"] = list(notify)
         reply = await self._request(fields, timeout_ms)
         return Changes(reply["events"], reply.get("notifications", []), reply["next_rev"])
 

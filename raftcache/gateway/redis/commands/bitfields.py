@@ -80,7 +80,7 @@ def _accesses(arguments: Arguments) -> list[_Access]:
     overflow = b"WRAP"
     rest = iter(arguments)
     for name in map(bytes.upper, rest):
-        own = [*islice(rest, _ARGUMENT_COUNTS.get(name, 0))]
+        own = list(islice(rest, _ARGUMENT_COUNTS.get(name, 0)))
         if len(own) != _ARGUMENT_COUNTS.get(name):
             raise ReplyError(SYNTAX_ERROR)
         if name != b"OVERFLOW":

@@ -16,7 +16,7 @@ UNKNOWN: Final = "unknown"
 """Stands for the commands whose names are not kept."""
 
 _SUBCOMMANDS: Final = {
-    **{name: [*row.subcommands] for name, row in COMMANDS.items() if row.subcommands},
+    **{name: list(row.subcommands) for name, row in COMMANDS.items() if row.subcommands},
     b"MEMORY": [b"USAGE"],
     b"SCRIPT": [b"EXISTS", b"FLUSH", b"HELP", b"KILL", b"LOAD"],
 }

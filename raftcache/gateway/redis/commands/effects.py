@@ -218,7 +218,7 @@ def carried_bytes(arguments: Iterable[bytes]) -> int:
 
 def has_absolute_expiry(operations: Sequence[Fields]) -> bool:
     """Return whether operations set an absolute expiry time. For speed, no loop is in Python."""
-    nested = [*chain.from_iterable(filter(None, map(dict.get, operations, repeat("do"))))]
+    nested = list(chain.from_iterable(filter(None, map(dict.get, operations, repeat("do")))))
     is_set = any(map(dict.get, operations, repeat("unix_ms")))
     return is_set or (bool(nested) and has_absolute_expiry(nested))
 

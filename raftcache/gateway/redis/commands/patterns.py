@@ -22,7 +22,7 @@ class Pattern:
 
     def __init__(self, text: bytes) -> None:
         check_length(text)
-        tokens = [*_TOKEN.finditer(text)]
+        tokens = list(_TOKEN.finditer(text))
         literals = [token["literal"] for token in tokens] + [None]
         self.prefix = b"".join(literals[: literals.index(None)])
         self.is_prefix = [token["star"] for token in tokens[len(self.prefix) :]] == [b"*"]

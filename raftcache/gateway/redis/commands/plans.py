@@ -116,7 +116,7 @@ def transaction(conditions: list[Fields], plans: list[Plan]) -> Plan:
 
 def answers_of(plans: list[Plan], results: Iterator[Fields]) -> list[Reply]:
     """Return the replies of consecutive plans, which take their results from an iterator."""
-    return [plan.answer([*islice(results, len(plan.operations))]) for plan in plans]
+    return [plan.answer(list(islice(results, len(plan.operations)))) for plan in plans]
 
 
 def name_of(arguments: Arguments) -> str:

@@ -27,7 +27,7 @@ async def run(gateway: GatewayState, plan: Plan, deadline: Deadline) -> Reply:
     """Flush the databases of a plan, in one request unless the nodes refuse that."""
     backend = gateway.backend
     if outcomes := gateway.scripts.pending_outcomes:
-        await asyncio.wait([*outcomes], timeout=SCRIPT_SECONDS_MAX)
+        await asyncio.wait(list(outcomes), timeout=SCRIPT_SECONDS_MAX)
     refused = await _flush(backend, plan.operations, deadline)
     send = partial(backend.request, deadline=deadline)
     try:

@@ -42,7 +42,7 @@ def candidates(steps: Iterable[object]) -> list[Plan]:
     for step in steps:
         if not isinstance(step, Plan):
             break
-        operations = [*flattened(step.operations)]
+        operations = list(flattened(step.operations))
         count += len(operations)
         if count > OPERATIONS_MAX or not all("key" in op or "do" in op for op in operations):
             break
@@ -184,4 +184,4 @@ def _up_to_last_write(plans: list[Plan]) -> list[Plan]:
 def _read_keys(plans: list[Plan]) -> list[bytes]:
     operations = (operation for plan in plans for operation in flattened(plan.operations))
     reads = (op for op in operations if returns_string(op) or _copies_of_elements(op))
-    return [*dict.fromkeys(key for op in reads for key in _keys(op))]
+    return list(dict.fromkeys(key for op in reads for key in _keys(op)))

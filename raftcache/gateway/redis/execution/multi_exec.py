@@ -270,12 +270,12 @@ def _selected_prefixes(queue: QueuedSteps, first: Database) -> tuple[bytes, ...]
     prefixes = {first.prefix}
     for command, arguments in (step for step in queue if not isinstance(step, Plan)):
         if command.name == "flushall":
-            return (*PREFIXES,)
+            return tuple(PREFIXES)
         if position := _DATABASE_POSITIONS.get(command.name):
             for number in filter(bytes.isdigit, arguments[position:]):
                 with contextlib.suppress(ReplyError):
                     prefixes.add(numbered(first, number).prefix)
-    return (*prefixes,)
+    return tuple(prefixes)
 
 
 def _steps_of(

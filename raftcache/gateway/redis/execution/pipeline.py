@@ -172,11 +172,11 @@ class Pipeline:
     def _of_lane(self, lane: Lane) -> tuple[list[Plan], list[Fields]]:
         """Return the leading plans that can be batched as ``lane``, and their operations."""
         steps: Any = self.steps
-        if lane in _COMMON_NAMES and {*map(type, steps)} == {Plan}:  # The common case.
-            operations = [*chain.from_iterable(map(_OPERATIONS, steps))]
+        if lane in _COMMON_NAMES and set(map(type, steps)) == {Plan}:  # The common case.
+            operations = list(chain.from_iterable(map(_OPERATIONS, steps)))
             names = _COMMON_NAMES[lane]
             if len(operations) <= BATCH_OPS_MAX and names.issuperset(map(_NAME, operations)):
-                return [*steps], operations
+                return list(steps), operations
         plans: list[Plan] = []
         operations = []
         room = BATCH_OPS_MAX
@@ -191,7 +191,7 @@ class Pipeline:
             operations += own
         if lane is not Lane.READS and len(plans) > 1:
             del plans[count_sharing(map(_OPERATIONS, plans)) :]
-            operations = [*chain.from_iterable(map(_OPERATIONS, plans))]
+            operations = list(chain.from_iterable(map(_OPERATIONS, plans)))
         return plans, operations
 
     async def _send_mixed(self, plans: list[Plan]) -> None:

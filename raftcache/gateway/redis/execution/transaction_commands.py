@@ -58,7 +58,7 @@ async def _watch(client: ClientState, names: list[bytes], *, had_failed: bool) -
     """Get the WATCH tokens of keys. If that fails, a pipelined ``EXEC`` must fail too."""
     session = client.session
     keys = [
-        key for key in {*map(session.database.lookup, names)} if key not in session.watch_tokens
+        key for key in set(map(session.database.lookup, names)) if key not in session.watch_tokens
     ]
     if len(session.watch_tokens) + len(keys) > WATCHED_KEYS_MAX:
         raise ReplyError(f"ERR a connection can watch at most {WATCHED_KEYS_MAX} keys")

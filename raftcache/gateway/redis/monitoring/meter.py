@@ -89,14 +89,14 @@ class Meter:
             self.count_one(replies[0], deadline)
             return
         if count == len(self.begun):
-            calls = [*self.begun]
+            calls = list(self.begun)
             self.begun.clear()
         else:
             calls = [self.begun.popleft() for _ in replies]
         self.answered_at = now = monotonic()
         seconds = now - deadline.started_at
         spellings = [call[0] for call in calls]
-        distinct = spellings[:1] if spellings.count(spellings[0]) == count else {*spellings}
+        distinct = spellings[:1] if spellings.count(spellings[0]) == count else set(spellings)
         if (
             seconds >= self._slow_log.threshold
             or replies[-1] is QUEUED
@@ -158,7 +158,7 @@ class Meter:
         entry.
         """
         scripts = {call[1][1]: call for call in calls if call[0].startswith("eval")}
-        distinct = [*scripts.values()] or [*{call[0]: call for call in calls}.values()]
+        distinct = list(scripts.values()) or list({call[0]: call for call in calls}.values())
         client = self._address, self._labels.get(b"name", b"")
         for name, arguments, result in distinct:
             self._slow_log.add(name, arguments, seconds, client, result)

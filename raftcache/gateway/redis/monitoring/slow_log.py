@@ -112,7 +112,7 @@ def _keys_in(arguments: Arguments) -> Arguments:
 def _shown(arguments: Arguments, key_count: int) -> Arguments:
     """Return the arguments of an entry, which are shortened as in Redis."""
     first = arguments if len(arguments) <= SHOWN_ARGUMENTS else arguments[: SHOWN_ARGUMENTS - 1]
-    shown = [*map(_shortened, first[: _count_harmless(first, key_count)])]
+    shown = list(map(_shortened, first[: _count_harmless(first, key_count)]))
     shown += [REDACTED] * (len(first) - len(shown))
     if len(first) < len(arguments):
         shown.append(b"... (%d more arguments)" % (len(arguments) - len(first)))

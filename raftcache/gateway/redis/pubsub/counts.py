@@ -84,7 +84,7 @@ class SubscriberCounts:
             return
         peer.sequence = update.sequence
         if update.is_first:
-            peer.unlisted = {*peer.counts}
+            peer.unlisted = set(peer.counts)
         for topic, count in update.counts:
             self._set(peer, topic, count)
         if peer.unlisted is None:
@@ -99,7 +99,7 @@ class SubscriberCounts:
         """Stop counting the subscribers of any gateway that is not in ``gateways``."""
         for gateway in self._peers.keys() - gateways:
             peer = self._peers.pop(gateway)
-            for topic in [*peer.counts]:
+            for topic in list(peer.counts):
                 self._set(peer, topic, 0)
 
     def _set(self, peer: _Peer, topic: Topic, count: int) -> None:

@@ -63,7 +63,7 @@ class SubscriberExchange:
 
     def start(self) -> None:
         """Begin the exchange."""
-        self._tasks = [*map(self._nodes.backend.start, (self._follow(), self._send_updates()))]
+        self._tasks = list(map(self._nodes.backend.start, (self._follow(), self._send_updates())))
         self._loop.call_later(self._wait_seconds, self.has_started.set)
 
     async def leave(self) -> None:
@@ -115,7 +115,7 @@ class SubscriberExchange:
                 self._learn(reply)
 
     def _learn(self, reply: Fields) -> None:
-        listed = {*reply["gateways"]} - {self._nodes.gateway_id}
+        listed = set(reply["gateways"]) - {self._nodes.gateway_id}
         if reply["epoch"] != self._epoch:
             self._begin_epoch(reply["epoch"], listed, is_complete=reply["complete"])
         self._peers = listed | self._missing

@@ -57,7 +57,7 @@ class NotificationFlags:
     @property
     def enabled(self) -> set[tuple[str, str]]:
         """The pairs of a kind of channel and a class of events that are published."""
-        return {*product(self.letters & {"K", "E"}, self.letters & {*_OF_KEYS, *_CHANGED})}
+        return set(product(self.letters & {"K", "E"}, self.letters & {*_OF_KEYS, *_CHANGED}))
 
     @cached_property
     def events(self) -> Mapping[SelectedEvent, KeyEvent]:

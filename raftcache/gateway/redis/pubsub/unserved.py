@@ -67,7 +67,7 @@ class UnservedTopics:
         """
         while True:
             self._has_changed.clear()
-            names = [*islice(self._names.values(), UNSERVED_CHANNELS_MAX)]
+            names = list(islice(self._names.values(), UNSERVED_CHANNELS_MAX))
             with contextlib.suppress(RequestError):
                 await self._nodes.ask_leader(SUBSCRIPTIONS_OP, {"unserved": names})
                 if not (names or self._names):

@@ -78,7 +78,7 @@ def _short_commands(data: bytes) -> tuple[list[list[bytes]], int]:
     if commands := _equally_long(lines):
         rest = lines[len(commands) * (2 * len(commands[0]) + 1) :]
         return commands, len(data) - len(b"\r\n".join(rest))
-    headers = [*map(_HEADERS.get, map(len, lines))]
+    headers = list(map(_HEADERS.get, map(len, lines)))
     last = len(lines) - 1  # It is incomplete.
     start = 0
     while (count := _LINES.get(lines[start])) and (end := start + count - 1) <= last:
@@ -102,9 +102,9 @@ def _equally_long(lines: list[bytes]) -> list[list[bytes]]:
         return []
     columns = [lines[first:end:step] for first in range(2, step, 2)]
     for number, column in enumerate(columns):
-        if lines[2 * number + 1 : end : step] != [*map(_HEADERS.get, map(len, column))]:
+        if lines[2 * number + 1 : end : step] != list(map(_HEADERS.get, map(len, column))):
             return []
-    return [*map(list, zip(*columns, strict=True))]
+    return list(map(list, zip(*columns, strict=True)))
 
 
 class Parser:

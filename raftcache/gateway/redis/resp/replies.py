@@ -145,8 +145,8 @@ def encode_all(replies: list[Reply], protocol: int) -> bytes:
 
 def push(*parts: bytes | int | None) -> Encoded:
     """Return a push message, such as a published message or a subscription's confirmation."""
-    resp2 = encode([*parts], 2)
-    return Encoded(resp2, b">" + (encode([*parts], 3) if None in parts else resp2)[1:])
+    resp2 = encode(list(parts), 2)
+    return Encoded(resp2, b">" + (encode(list(parts), 3) if None in parts else resp2)[1:])
 
 
 def encode_in_pieces(reply: list[Any] | dict[Any, Any], protocol: int) -> Iterator[bytes]:
@@ -167,10 +167,10 @@ def encode_in_pieces(reply: list[Any] | dict[Any, Any], protocol: int) -> Iterat
 
 def _head_and_items(reply: list[Any] | dict[Any, Any], protocol: int) -> tuple[bytes, list[Any]]:
     if type(reply) is NestedMap and protocol == 3:
-        return b"%%%d\r\n" % len(reply), [*chain.from_iterable(reply)]
+        return b"%%%d\r\n" % len(reply), list(chain.from_iterable(reply))
     if type(reply) is Pairs:
-        reply = [*chain.from_iterable(reply)] if protocol == 2 else [*map(list, reply)]
-    items = [*chain.from_iterable(reply.items())] if isinstance(reply, dict) else reply
+        reply = list(chain.from_iterable(reply)) if protocol == 2 else list(map(list, reply))
+    items = list(chain.from_iterable(reply.items())) if isinstance(reply, dict) else reply
     if protocol == 2 or type(reply) is list:
         head = b"*%d\r\n" % len(items)
     else:

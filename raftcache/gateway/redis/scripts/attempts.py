@@ -102,7 +102,7 @@ class Attempts:
                 return first, [transaction.outcome.result() for transaction in done]
             is_starving = waits >= WAITS_MAX and monotonic() - began > first.deadline.seconds
             if isinstance(detour, Blocked) and is_starving and refusal is None:
-                detour = Escalated([*databases_of(detour.writes)], writes=True)
+                detour = Escalated(list(databases_of(detour.writes)), writes=True)
             try:
                 if isinstance(detour, Escalated):
                     large = LargeRun(self._backend, self._new_responder, first)

@@ -162,7 +162,7 @@ class Scripts:
         await rights.workers.prepare()
         common = frozenset(keys), rights, deadline, first.caller, conditions
         [outcome] = await self._attempts.outcomes(
-            deadline, lambda: [ScriptTransaction([*steps], *common)]
+            deadline, lambda: [ScriptTransaction(list(steps), *common)]
         )
         if isinstance(outcome, ReplyError):
             raise outcome.detached()
@@ -255,7 +255,7 @@ class Scripts:
                     raise ReplyError("NOTBUSY No scripts in execution right now.")
                 return OK
             case "help", []:
-                return [*map(Status, _HELP)]
+                return list(map(Status, _HELP))
             case (("load" | "exists" | "kill" | "help"), _):
                 raise ReplyError(f"ERR wrong number of arguments for 'script|{name}' command")
             case _:
@@ -265,7 +265,7 @@ class Scripts:
 
 def can_join_script(plan: Plan) -> bool:
     """Return whether a plain command has the same result on a scratch copy as in the cluster."""
-    operations = [*flattened(plan.operations)]
+    operations = list(flattened(plan.operations))
     for operation in operations:
         if any(check["field"] != "exists" for check in operation.get("compare", ())):
             return False
@@ -294,13 +294,13 @@ def _step_of_script(command: ScriptCommand, digest: str, source: bytes) -> Step:
         command.protocol,
         command.arrival_ms,
     )
-    return Step(task, [*map(database.lookup, task.keys)], None, source, command.call_server)
+    return Step(task, list(map(database.lookup, task.keys)), None, source, command.call_server)
 
 
 def _keys_of(command: ScriptCommand) -> list[bytes]:
     """Return the keys of a command that runs like a script. It reports its errors itself."""
     with contextlib.suppress(ReplyError):
-        return [*map(command.database.lookup, command.row.keys_in(command.arguments))]
+        return list(map(command.database.lookup, command.row.keys_in(command.arguments)))
     return []
 
 

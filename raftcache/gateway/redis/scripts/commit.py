@@ -57,7 +57,7 @@ async def commit_group(
 
 def _note_workers(backend: Backend, writers: list[ScriptTransaction], writes: list[Fields]) -> None:
     callers = [caller for writer in writers for caller in writer.deadline.callers]
-    backend.job_writes.note_workers((*dict.fromkeys(callers),), writes)
+    backend.job_writes.note_workers(tuple(dict.fromkeys(callers)), writes)
     scripts = []
     for writer in writers:
         for caller in writer.deadline.callers:

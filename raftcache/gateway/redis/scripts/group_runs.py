@@ -54,7 +54,7 @@ class GroupRun:
         self, group: list[ScriptTransaction], responder: Responder, on_shortened: Callable[[], None]
     ) -> None:
         self._group = group
-        self._members = [*group]
+        self._members = list(group)
         self._responder = responder
         self._on_shortened = on_shortened
         self._position = 0

@@ -131,7 +131,7 @@ class LargeRun:
         steps, rights = self._script.steps, self._script.rights
         run = Run([[]], {}, [], [], [], self._backend.value_bytes, rights.role_writes)
         run.mode = Mode.LOCKED if self._writes else Mode.SNAPSHOT
-        run.databases, run.unix_ms = [*self._databases], transaction.unix_ms
+        run.databases, run.unix_ms = list(self._databases), transaction.unix_ms
         async for some in in_turns(steps):
             run.transactions[0] += [step.task for step in some]
             run.expected += {key: None for step in some for key in step.keys}

@@ -91,7 +91,7 @@ class Predictor:
 
         A key needs the barrier for a limited number of runs, and this call uses up one run.
         """
-        contended = [*self._barrier_runs.keys() & declared] if self._barrier_runs else []
+        contended = list(self._barrier_runs.keys() & declared) if self._barrier_runs else []
         for key in contended:
             self._barrier_runs[key] -= 1
             if not self._barrier_runs[key]:

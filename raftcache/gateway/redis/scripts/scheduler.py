@@ -205,12 +205,12 @@ class Scheduler:
             undeclared = batch.checked or self._predictor.recurring(group[0].keys)
             began = monotonic()
             finished = await self._run(
-                batch, group, responder, [*(declared | dict.fromkeys(undeclared))]
+                batch, group, responder, list(declared | dict.fromkeys(undeclared))
             )
             if finished is None or _drop_abandoned(group):
                 return _Attempt.ABANDONED
             checked = [check["key"] for check in finished.changes.conditions]
-            self._predictor.note_undeclared(group[0].keys, {*checked}.difference(declared))
+            self._predictor.note_undeclared(group[0].keys, set(checked).difference(declared))
             seconds = monotonic() - began
             if barrier.number is not None:
                 self._predictor.barrier_seconds = seconds
@@ -352,7 +352,7 @@ def _deliver(group: list[ScriptTransaction], reports: list[list[Any]], outcome: 
         if outcome is None or isinstance(outcome, ReplyError):
             transaction.set_outcome(outcome)
         else:
-            transaction.set_outcome([*map(Step.reply_to, transaction.steps, own)])
+            transaction.set_outcome(list(map(Step.reply_to, transaction.steps, own)))
 
 
 def _fail(group: list[ScriptTransaction], error: RequestError) -> None:

@@ -76,14 +76,14 @@ def _deliver_again(
     entries = _find_entries(stream, ids)
     if ids or draft.find_consumer(action.consumer) is None:
         draft.see(action.consumer, now_ms)
-    found = records.find_pending(stream, action.group, [*entries])
-    for entry_id, old in with_progress([*found.items()]):
+    found = records.find_pending(stream, action.group, list(entries))
+    for entry_id, old in with_progress(list(found.items())):
         new = Pending(action.consumer, now_ms, min(old.deliveries + 1, INT64_MAX))
         draft.set_pending(entry_id, old, new)
     return draft.finish(), stream.stream_outcome(
         len(ids),
         members=ids,
-        values=[*map(entries.get, ids)],
+        values=list(map(entries.get, ids)),
         cursor=ids[-1] if ids else None,
         remaining=available.length - len(ids),
         work=work,
@@ -155,7 +155,7 @@ def claim(stream: Collection, action: Claim, now_ms: int) -> tuple[Collection, S
             found[entry_id] = _claimed(old, action, now_ms)
             draft.set_pending(entry_id, old, found[entry_id])
             claimed.append(entry_id)
-    values = None if action.just_ids else [*map(_find_entries(stream, claimed).get, claimed)]
+    values = None if action.just_ids else list(map(_find_entries(stream, claimed).get, claimed))
     return draft.finish(), stream.stream_outcome(
         len(claimed) + len(deleted), members=claimed, values=values, deleted=deleted, work=work
     )

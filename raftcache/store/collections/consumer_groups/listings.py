@@ -82,7 +82,7 @@ def list_groups(stream: Collection, action: ListGroups, _now_ms: int, room_bytes
         raise records.MissingError
     ranks = records.with_prefix(stream, GROUP, action.start).narrowed(0, action.limit)
     pages = (
-        _Page(keys, [*_group_rows(stream, keys, values)])
+        _Page(keys, list(_group_rows(stream, keys, values)))
         for keys, values in records.pages_in(ranks)
     )
     return _collect(stream, pages, GROUP, room_bytes)

@@ -137,7 +137,7 @@ def test_server_without_optional_commands_is_read(tmp_path):
         report = check(server.url)
     assert report["keys"] == 15
     unknown = Check.COMMANDS_IN_USE, Check.CALL_SIZES, Check.EVICTION_POLICY
-    assert {*map(str, unknown)} <= {*report["unchecked"]}
+    assert set(map(str, unknown)) <= set(report["unchecked"])
 
 
 @pytest.mark.parametrize("variable", ["REDIS_PASSWORD", "REDISCLI_AUTH"])

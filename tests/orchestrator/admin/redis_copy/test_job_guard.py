@@ -309,7 +309,7 @@ def test_value_near_the_request_limit_is_copied_or_named(shell, source, site, co
     report = shell.document("import", source.url, *TO_JOBS, code=1)
 
     copied = {name.decode() for name in site.strings("KEYS", "*")}
-    assert problems(report) == {"value_too_large": sorted({*names} - copied)}
+    assert problems(report) == {"value_too_large": sorted(set(names) - copied)}
     assert names[-1] in copied
 
 

@@ -34,7 +34,7 @@ def scratch(request, monkeypatch):
 
 
 def subjects_by_code(findings):
-    return {problem.code: [*findings.subjects(problem)] for problem in findings.problems}
+    return {problem.code: list(findings.subjects(problem)) for problem in findings.problems}
 
 
 @pytest.mark.sampled

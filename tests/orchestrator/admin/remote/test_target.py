@@ -86,7 +86,7 @@ def test_warning_names_the_cluster_used_if_the_variable_names_another(
     assert "cluster.yaml, not that of RAFTCACHE_ENDPOINTS" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("verb", sorted({*ENTRIES} - WITH_ENDPOINTS))
+@pytest.mark.parametrize("verb", sorted(set(ENTRIES) - WITH_ENDPOINTS))
 def test_other_commands_say_that_they_are_for_this_host(verb: str) -> None:
     options = argparse.Namespace(endpoints=(OTHER,), file=None, state=None)
 

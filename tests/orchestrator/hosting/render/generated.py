@@ -46,7 +46,7 @@ def kubernetes_commands(files):
 
 def pod_command(name, namespace, service, container):
     values = {"POD_NAME": name, "NAMESPACE": namespace}
-    assert [each["name"] for each in container["env"]] == [*values]
+    assert [each["name"] for each in container["env"]] == list(values)
     arguments = [
         re.sub(r"\$\((\w+)\)", lambda found: values[found[1]], argument)
         for argument in container["args"]

@@ -63,7 +63,7 @@ class Kubelet:
 
     def volume(self, name):
         """Return the folder that is /data in a pod."""
-        return self._folder / [*self._addresses.values()][int(name.removeprefix("demo-"))]
+        return self._folder / list(self._addresses.values())[int(name.removeprefix("demo-"))]
 
     def init_log(self, name):
         """Return the file with the output of a gateway's init container."""
@@ -124,7 +124,7 @@ class Kubelet:
             return True
         if name not in self._init_containers:
             (container,) = pod["spec"]["initContainers"]
-            addresses = [*self._addresses.values()][: len(self.pods())]
+            addresses = list(self._addresses.values())[: len(self.pods())]
             self._init_containers[name] = start_init_container(
                 container,
                 addresses,

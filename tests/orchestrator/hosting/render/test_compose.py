@@ -46,7 +46,7 @@ def test_each_node_has_a_volume_and_a_port_of_this_host():
         ["127.0.0.1:9002:9000"],
     ]
     assert [each["volumes"][1] for each in nodes.values()] == ["n1:/data", "n2:/data"]
-    assert [*found["volumes"]] == ["keys", "n1", "n2"]
+    assert list(found["volumes"]) == ["keys", "n1", "n2"]
 
 
 @pytest.mark.processes
@@ -60,7 +60,7 @@ def test_the_keys_are_created_at_the_first_start_only(programs, tmp_path):
         return {path.name: path.read_bytes() for path in tmp_path.iterdir()}
 
     first = created()
-    assert {"trusted.json", "node-n1.json", "node-n2.json", "client-admin.json"} <= {*first}
+    assert {"trusted.json", "node-n1.json", "node-n2.json", "client-admin.json"} <= set(first)
     assert created() == first
 
 

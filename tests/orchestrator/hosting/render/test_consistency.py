@@ -158,7 +158,7 @@ def test_a_service_has_its_data_in_its_state_directory_and_no_privileges():
         "CapabilityBoundingSet": "",
         "ProtectSystem": "strict",
     }.items() <= unit.items()
-    assert {"AF_UNIX", "AF_INET", "AF_INET6"} <= {*unit["RestrictAddressFamilies"].split()}
+    assert {"AF_UNIX", "AF_INET", "AF_INET6"} <= set(unit["RestrictAddressFamilies"].split())
 
 
 def test_names_may_be_as_long_as_a_node_allows():

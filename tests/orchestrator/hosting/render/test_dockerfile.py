@@ -41,7 +41,7 @@ def test_the_package_can_be_built_from_what_is_copied(tmp_path):
         capture_output=True,
     )
 
-    assert [*(tmp_path / "source/dist").glob(f"raftcache-{__version__}-*.whl")]
+    assert list((tmp_path / "source/dist").glob(f"raftcache-{__version__}-*.whl"))
     assert f"raftcache:{__version__} ." in TEXT
 
 

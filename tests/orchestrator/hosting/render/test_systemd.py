@@ -38,7 +38,7 @@ def test_systemd_accepts_the_unit(tmp_path):
 def test_hosts_differ_in_their_address_only():
     files = rendered("hosts: [n1.example, n2.example]")
 
-    assert [*files] == ["raftcache.service", "n1.example.env", "n2.example.env"]
+    assert list(files) == ["raftcache.service", "n1.example.env", "n2.example.env"]
     assert assignments(files["n1.example.env"]) == ["RAFTCACHE_NODE_ADVERTISE=n1.example:7400"]
     assert assignments(files["n2.example.env"]) == ["RAFTCACHE_NODE_ADVERTISE=n2.example:7400"]
 

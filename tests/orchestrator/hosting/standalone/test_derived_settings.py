@@ -79,7 +79,7 @@ def test_localhost_listens_on_loopback_only():
 def test_a_gateway_needs_tls_and_tokens_unless_it_serves_http_on_loopback(listen, flags):
     given = {"listen": listen} | {flag: PROTECTION[flag] for flag in flags}
 
-    if len(flags) == 3 or (listen.startswith("127.") and {*flags} <= {"tokens"}):
+    if len(flags) == 3 or (listen.startswith("127.") and set(flags) <= {"tokens"}):
         settings = gateway(given)
         assert (settings.tls is not None, settings.tokens_file) == (
             len(flags) == 3,
@@ -95,6 +95,4 @@ def test_the_commands_of_a_gateway_use_its_credential():
     settings = gateway({"key": "client.json"})
 
     assert settings.key == str(Path.cwd() / "client.json")
-    assert settings.node_routes.command[-4:] == [
-        *("--endpoints", "tcp://n1.example:7400", "--key", settings.key)
-    ]
+    assert settings.node_routes.command[-4:] == ["--endpoints", "tcp://n1.example:7400", "--key", settings.key]

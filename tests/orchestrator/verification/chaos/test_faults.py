@@ -73,7 +73,7 @@ def await_links(cluster, *, cuts=frozenset(), others=()):
     def is_reported():
         view = cluster.status()
         found = (view.links.cuts, describe_faults(view.links))
-        return len(view.statuses) == len(view.running) and found == (cuts, [*others])
+        return len(view.statuses) == len(view.running) and found == (cuts, list(others))
 
     wait_until(is_reported, "the nodes report these faults")
 

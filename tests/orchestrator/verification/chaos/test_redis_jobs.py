@@ -89,7 +89,7 @@ def test_each_message_is_accounted_for(confirmed_s, received, why):
     }
     sent |= {"u": Sent(False, True, 0), "s": Sent(True, True, 0)}
     sent["r"] = Sent(False, True, 0, outcome="refused")
-    subscriptions = [Subscription(confirmed_s, [*names]) for names in received]
+    subscriptions = [Subscription(confirmed_s, list(names)) for names in received]
 
     assert kinds_in(JobHistory(sent, subscriptions=subscriptions)) == {why} - {None}
 

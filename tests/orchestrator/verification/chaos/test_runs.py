@@ -84,7 +84,9 @@ def test_run_passes_its_checks_and_saves_all_artifacts(run) -> None:
         for one in document["unavailable"]
         if one["begin_s"] < pause["undone_s"] and (one["end_s"] or math.inf) > pause["at_s"]
     ]
-    assert {stop["number"], pause["number"]} <= {*max(during, key=lambda one: one["ms"])["faults"]}
+    assert {stop["number"], pause["number"]} <= set(
+        max(during, key=lambda one: one["ms"])["faults"]
+    )
     assert max(one["ms"] for one in during) >= 1_000
     assert len(document["elections"]) >= 2
     assert {"fault_set", "fault_cleared", "fault", "undone", "role", "vote_granted"} <= {

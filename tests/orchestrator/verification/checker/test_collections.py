@@ -41,12 +41,12 @@ def test_model_gives_the_replies_of_redis_and_no_others(tmp_path):
                 connection.send_command(name, type_name, *arguments)
                 reply = connection.read_response()
 
-                assert not [*next_states(state, words, ["wrong"])]
+                assert not list(next_states(state, words, ["wrong"]))
                 [state] = next_states(state, words, reply)
                 used.add(name)
         connection.disconnect()
 
-    assert used == {*COMMANDS}
+    assert used == set(COMMANDS)
 
 
 @pytest.mark.parametrize(
@@ -92,8 +92,8 @@ def drawn_history(chance, type_name, length, unknown_share):
         words = draw_command(chance, type_name, f"v{number}")
         times = (10 * number - chance.randrange(30), 10 * number + chance.randrange(30))
         is_unknown = chance.random() < unknown_share
-        elements = [*state[1]] if type_name == "list" else dict(state[1])
-        arguments = [chance.choice([*elements] or [None])] if words == ("spop",) else words[1:]
+        elements = list(state[1]) if type_name == "list" else dict(state[1])
+        arguments = [chance.choice(list(elements) or [None])] if words == ("spop",) else words[1:]
         reply = COMMANDS[words[0]].run(elements, *arguments)
         if not is_unknown or chance.random() < 0.5:
             [state] = next_states(state, words, reply)

@@ -141,7 +141,7 @@ def test_list_names_five_lessons_and_their_rules(capsys):
     listed = json.loads(capsys.readouterr().out)
 
     assert len(listed["lessons"]) == 5
-    assert [one["name"] for one in listed["rules"]] == [*DAMAGE]
+    assert [one["name"] for one in listed["rules"]] == list(DAMAGE)
     assert all(name in text for name in (*BY_NAME, *BY_RULE))
 
 

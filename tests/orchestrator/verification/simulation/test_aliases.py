@@ -23,11 +23,11 @@ NAMES = {
 
 @pytest.mark.parametrize("field", ALIASES)
 def test_each_alias_stands_for_one_existing_name(field):
-    aliases = {*ALIASES[field].values()}
+    aliases = set(ALIASES[field].values())
 
-    assert {*ALIASES[field]} <= {*NAMES[field]}
+    assert set(ALIASES[field]) <= set(NAMES[field])
     assert len(aliases) == len(ALIASES[field])
-    assert not aliases & {*NAMES[field]}
+    assert not aliases & set(NAMES[field])
 
 
 @pytest.mark.parametrize(("name", "alias"), ALIASES["profile"].items())
@@ -37,9 +37,9 @@ def test_the_alias_of_a_profile_draws_the_same_settings(name, alias):
 
 @pytest.mark.parametrize("field", ["faults", "points", "mix", "deeds"])
 def test_aliases_in_a_field_are_replaced_by_names(field):
-    profile = RunOptions(changes={field: [*ALIASES[field].values()]}).world(1)
+    profile = RunOptions(changes={field: list(ALIASES[field].values())}).world(1)
 
-    assert getattr(profile, field) == (*ALIASES[field],)
+    assert getattr(profile, field) == tuple(ALIASES[field])
 
 
 @pytest.mark.slow
@@ -55,6 +55,6 @@ def test_json_has_the_released_names(profile, fault, point, capsys, tmp_path, mo
 
     document = json.loads(capsys.readouterr().out)
     assert document["profile"]["faults"] == ["mute"]
-    assert document["profile"]["points"] == [*document["points"]] == ["between two replies"]
+    assert document["profile"]["points"] == list(document["points"]) == ["between two replies"]
     assert document["faults"]["mute"] == len(document["strikes"]) > 0
     assert {kind for _, kind in document["strikes"]} == {"mute"}

@@ -119,7 +119,7 @@ def test_profiles_draw_no_faults_beyond_their_durability() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", sorted({*PROFILES} - TESTED_ELSEWHERE))
+@pytest.mark.parametrize("name", sorted(set(PROFILES) - TESTED_ELSEWHERE))
 def test_invariants_hold_in_each_profile(name: str) -> None:
     outcome = run_and_check(2, RunOptions(profile=name, changes={"events": 1_000}))
 

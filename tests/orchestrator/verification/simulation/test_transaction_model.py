@@ -93,7 +93,7 @@ def compare(model, store):
 
 @pytest.mark.parametrize("name", LOGS)
 def test_store_agrees_with_the_model_after_a_snapshot_at_any_entry(name):
-    entries = [*entries_of(LOGS[name])]
+    entries = list(entries_of(LOGS[name]))
     for index in range(1, len(entries)):
         model, store = ModelWithTransactions(), installed_snapshot(entries, index)
         for entry in entries[:index]:

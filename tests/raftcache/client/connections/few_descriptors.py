@@ -55,7 +55,7 @@ def check(endpoint, kind, moment, free, inherited):
         client.set("k", "v", timeout=BOUND_S)
     taken = take_descriptors(free)
     if moment == "later" and loop:
-        for connection in [*client._transport.connections.values()]:
+        for connection in list(client._transport.connections.values()):
             connection.close()
     if moment == "threads":
         threads = [threading.Thread(target=scarcely, args=(client,)) for _ in range(4)]

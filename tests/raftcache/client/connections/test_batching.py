@@ -241,7 +241,7 @@ def test_a_batch_is_divided_if_the_nodes_take_smaller_requests_only(store):
 
     store.refuse = refuse
 
-    assert sorted(together(store, main)) == [*range(101, 201)]
+    assert sorted(together(store, main)) == list(range(101, 201))
     assert sum(count > 30 for count in sizes(store)) == 3  # 100 and twice 50, but not again
 
 
@@ -262,7 +262,7 @@ def test_a_batch_of_appends_that_is_divided_does_not_make_later_batches_smaller(
     with FakeNode(script) as node:
         ask(node, what=main, coalesce=True)
 
-    assert [*filter(None, counts)] == [100, 50, 25, 25, 50, 25, 25, 100]
+    assert list(filter(None, counts)) == [100, 50, 25, 25, 50, 25, 25, 100]
 
 
 def test_close_fails_pending_calls(store):

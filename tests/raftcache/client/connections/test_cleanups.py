@@ -19,7 +19,7 @@ def abandon(client, *operations):
 def batches(store):
     """Return the keys of each batch, without repetitions of a request."""
     sent = [request["ops"] for request in store.requests if request["op"] == "batch"]
-    return [*{ops[0]["seq"]: [one["key"] for one in ops] for ops in sent}.values()]
+    return list({ops[0]["seq"]: [one["key"] for one in ops] for ops in sent}.values())
 
 
 def test_deletions_that_wait_are_sent_in_one_batch():
@@ -73,7 +73,7 @@ def test_failed_deletion_is_repeated_and_delays_no_other():
         )
         for key in "abc":
             abandon(client, Delete("mark", if_value=key), Delete(key))
-        wait_until(lambda: [*store.values] == [b"b"])
+        wait_until(lambda: list(store.values) == [b"b"])
         refused.clear()
         wait_until(lambda: not store.values)
 

@@ -288,7 +288,7 @@ def test_handler_may_use_the_client_at_any_line(store, waiter):
         for interruption in interruptions(handler=handler):
             with interruption:
                 counts.append(client.incr("n"))
-        assert sorted(counts) == [*range(1, 2 * interruption.number + 2)]
+        assert sorted(counts) == list(range(1, 2 * interruption.number + 2))
         assert client._session.numbers.free == WINDOW
         assert open_sockets(client) == 2
 

@@ -63,4 +63,4 @@ def test_direct_calls_equal_the_general_path(monkeypatch, results, sender, exact
     monkeypatch.setattr(sender, "send", lambda _self, spec, *_: declined.append(spec.op))
 
     assert outcome() == direct
-    assert {*declined} >= {"get", "set", "incr", "delete"}
+    assert set(declined) >= {"get", "set", "incr", "delete"}

@@ -378,7 +378,7 @@ def test_failing_listener_does_not_affect_other_listeners(client, caplog):
 
 def threads() -> set[threading.Thread]:
     """Return the threads. A count would also change when a thread of an earlier test ends."""
-    return {*threading.enumerate()}
+    return set(threading.enumerate())
 
 
 def test_the_thread_that_keeps_a_session_ends_with_the_client(store):

@@ -141,7 +141,7 @@ def test_commands_reach_a_node_that_has_moved_while_another_name_is_slow(node, n
         assert not prober.statuses(endpoints, 0.1)
 
         names.addresses["node.invalid"] = ["127.0.0.1"]
-        assert [*wait_until(lambda: prober.statuses(endpoints, 0.2), "a status")] == ["n1"]
+        assert list(wait_until(lambda: prober.statuses(endpoints, 0.2), "a status")) == ["n1"]
 
 
 def test_events_come_from_a_node_that_has_moved_while_another_name_is_slow(names):
@@ -157,7 +157,7 @@ def test_events_come_from_a_node_that_has_moved_while_another_name_is_slow(names
         def receive():
             subscription.connect(endpoints)
             publisher.send_multipart([b"raft", msgspec.msgpack.encode({"kind": "vote"})])
-            return subscription.wait(20) and [*subscription.receive(1)]
+            return subscription.wait(20) and list(subscription.receive(1))
 
         wait_until(lambda: receive() or subscription._subscribers[1].connector.address, "a lookup")
         names.addresses["node.invalid"] = ["127.0.0.1"]

@@ -115,7 +115,7 @@ CALLS = {
     | {"watch": async_watch, "lock": async_lock, "semaphore": async_semaphore}
     | {"cached": async_cached, "acquire": async_acquire},
 }
-CALLS["sync"]["items"] = lambda client: [*client.items("k")]
+CALLS["sync"]["items"] = lambda client: list(client.items("k"))
 
 
 def usable_check(client, store):
@@ -126,7 +126,7 @@ def usable_check(client, store):
 
     def check(place=""):
         assert client.get("k") == b"v"
-        client.until(lambda: [*store.bound] == [mine.fence.key], f"no key left {place}")
+        client.until(lambda: list(store.bound) == [mine.fence.key], f"no key left {place}")
         client.until(lambda: numbers.ack == numbers.last, f"all writes are settled {place}")
         assert not mine.lost
 
@@ -223,7 +223,7 @@ def test_exception_at_any_line_of_a_background_release_leaves_no_key(store, node
     async def abandon(held):
         made.inner._release_later(held)
         with interruption:
-            await asyncio.wait([*client._sessions._cleanups])
+            await asyncio.wait(list(client._sessions._cleanups))
 
     with connected("async", node, session_ttl=600) as client:
         check = usable_check(without_log(client), store)
@@ -400,7 +400,7 @@ def test_signals_at_random_moments_leave_the_client_usable(store, node):
         with connected("sync", node, session_ttl=600) as client:
             check = usable_check(client, store)
             for _ in range(200):
-                call = chance.choice([*CALLS["sync"].values()])
+                call = chance.choice(list(CALLS["sync"].values()))
                 with suppress(Ctrl):
                     signal.setitimer(signal.ITIMER_REAL, chance.uniform(1e-5, 5e-3))
                     call(client.inner)

@@ -25,7 +25,7 @@ def near_cache(client, prefix, **options):
 
 
 def held_prefixes(node):
-    return {request["prefix"] for request in [*node.requests] if request.get("wait_ms")}
+    return {request["prefix"] for request in list(node.requests) if request.get("wait_ms")}
 
 
 @pytest.mark.slow
@@ -77,7 +77,7 @@ def test_caches_of_many_functions_share_a_watch_and_a_proof(client, writer, node
     client.until(
         lambda: (
             [near.get(key).decode() for key, near in caches.items()] == keys
-            and any(len(one.get("ops", ())) == len(keys) for one in [*node.requests])
+            and any(len(one.get("ops", ())) == len(keys) for one in list(node.requests))
             and b"shop/cached/" in held_prefixes(node)
         )
     )

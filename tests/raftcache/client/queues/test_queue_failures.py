@@ -315,7 +315,7 @@ def test_idle_worker_that_is_cancelled_just_before_its_client_is_closed_ends_as_
     async def main():
         async with AsyncClient(node.endpoint, timeout=BOUND_S) as cache:
             task = asyncio.create_task(cache.queue("mail").get())
-            await async_wait_until(lambda: any(one.get("wait_ms") for one in [*node.requests]))
+            await async_wait_until(lambda: any(one.get("wait_ms") for one in list(node.requests)))
             task.cancel()
         await asyncio.wait([task])
         return task.cancelled()

@@ -60,7 +60,7 @@ def test_jobs_are_taken_in_order_and_leave_only_the_counter(start):
     worker = start()
     ids = [worker.queue.put({"to": "ada"}), *worker.queue.put_many(range(11))]
 
-    assert ids == [*range(1, 13)]
+    assert ids == list(range(1, 13))
     assert worker.queue.stats() == QueueStats(waiting=12, claimed=0, failed=0)
     assert worker.drain() == [{"to": "ada"}, *range(11)]
     assert worker.cache.count() == 1
@@ -71,7 +71,7 @@ def test_put_many_takes_more_jobs_and_bytes_than_one_request(start):
     worker = start(codec="bytes")
     values = [b"x" * 2**20] * 5 + [b""] * 1_001
 
-    assert worker.queue.put_many(iter(values)) == [*range(1, 1_007)]
+    assert worker.queue.put_many(iter(values)) == list(range(1, 1_007))
     assert [worker.get().value for _ in range(6)] == values[:6]
     assert worker.queue.stats() == QueueStats(1_000, 6, 0)
 
@@ -293,7 +293,7 @@ def test_concurrent_workers_take_each_job_once_and_in_order(node):
 
     taken = asyncio.run(main())
 
-    assert sorted(itertools.chain(*taken)) == [*range(40)]
+    assert sorted(itertools.chain(*taken)) == list(range(40))
     assert all(values == sorted(values) for values in taken)
 
 

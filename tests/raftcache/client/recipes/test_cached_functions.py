@@ -31,13 +31,13 @@ def test_a_result_is_computed_once_and_an_exception_each_time(client, store, res
 def test_invalidate_deletes_only_the_result_for_its_arguments(client):
     prices = {"tea": 1, "milk": 2}
     price = client.cached(prices.get)
-    assert [*map(price, prices)] == [1, 2]
+    assert list(map(price, prices)) == [1, 2]
     prices.update(tea=3, milk=4)
 
     price.invalidate("tea")
     price.invalidate("unknown")
 
-    assert [*map(price, prices)] == [3, 2]
+    assert list(map(price, prices)) == [3, 2]
 
 
 def test_failure_of_invalidate_is_raised(client, store):

@@ -296,7 +296,7 @@ def test_no_requests_are_sent_during_a_known_outage(store):
     cache = caching()
     worker, found = claimed(store, cache)
     cache._outage.begin()
-    asked = [*store.requests]
+    asked = list(store.requests)
 
     worker.begin_again(lambda: cache.end(found, b"k", b"5")).run()
     assert worker.begin_again(lambda: cache.look_up(b"other", [])).run() == Found(None)

@@ -23,7 +23,7 @@ def _frequent_renewals(monkeypatch):
 
 def checks(node):
     """Return the number of keys in each request that has checked some."""
-    batches = [request["ops"] for request in [*node.requests] if request["op"] == "batch"]
+    batches = [request["ops"] for request in list(node.requests) if request["op"] == "batch"]
     return [len(ops) for ops in batches if ops[0]["op"] == "range"]
 
 
@@ -101,7 +101,7 @@ def test_waiter_joins_again_if_its_key_is_deleted_during_the_delay(store):
     [key] = store.bound
     store.delete(key)
 
-    assert [actor.run().fence.key] == [*store.bound] != [key]
+    assert [actor.run().fence.key] == list(store.bound) != [key]
 
 
 @pytest.mark.parametrize(("kind", "variant"), [("sync", "plain")])

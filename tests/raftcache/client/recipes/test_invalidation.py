@@ -264,7 +264,7 @@ def test_invalidate_spares_calls_whose_names_begin_alike(define):
 
     price.invalidate("a")
 
-    assert [*map(price, names)] == [len(names), *range(1, len(names))]
+    assert list(map(price, names)) == [len(names), *range(1, len(names))]
 
 
 def test_computation_of_another_version_is_not_stored_after_invalidate(define, cache):

@@ -33,11 +33,11 @@ def silent(_node: FakeNode, _request: Request) -> bool:
 
 def asked(store: MemoryStore) -> int:
     """Return the number of requests of cached functions, without the probes of an outage."""
-    return sum(b"cached/" in request.get("key", b"") for request in [*store.requests])
+    return sum(b"cached/" in request.get("key", b"") for request in list(store.requests))
 
 
 def claims(store: MemoryStore) -> list[bytes]:
-    return [key for key in [*store.values] if key.endswith(b"!")]
+    return [key for key in list(store.values) if key.endswith(b"!")]
 
 
 def test_an_outage_is_noticed_once_and_ends_by_itself(client, kind, store):

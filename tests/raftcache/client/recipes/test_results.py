@@ -342,6 +342,6 @@ def test_models_identify_a_call_by_their_types_and_values():
 
     keys = [key(anything, model) for model in models()]
 
-    assert len({*keys}) == len(keys)
+    assert len(set(keys)) == len(keys)
     assert keys == [key(anything, model) for model in models()]
     assert b"secret" not in key(anything, pydantic.SecretStr("secret"))

@@ -80,7 +80,7 @@ def test_waiting_callers_run_at_the_same_time_if_no_result_is_stored(kind, size,
 
     outcomes = with_threads() if kind == "sync" else asyncio.run(with_tasks())
 
-    assert [*map(type, outcomes)] == [bytes if size else ConnectionError] * CALLERS
+    assert list(map(type, outcomes)) == [bytes if size else ConnectionError] * CALLERS
 
 
 def test_one_waiting_task_takes_over_from_a_cancelled_one(node):
@@ -166,7 +166,7 @@ def test_deadline_of_one_waiter_leaves_the_computation_to_the_others(computation
     [claim] = other.keys()
 
     assert computation.use(wait=0.05) == 2
-    assert [*other.keys()] == [claim]
+    assert list(other.keys()) == [claim]
 
     computation.may_end.set()
     assert [future.result(BOUND_S) for future in futures] == [1, 1]
@@ -215,7 +215,7 @@ def test_all_semaphore_waiters_acquire_with_any_codec(kind, node, other):
                     return held.fence
 
             with ThreadPoolExecutor(CALLERS + 2) as pool:
-                return [*pool.map(hold, range(CALLERS + 2))]
+                return list(pool.map(hold, range(CALLERS + 2)))
 
     async def with_tasks():
         async with AsyncClient(node.endpoint, **OPTIONS) as client:
@@ -230,7 +230,7 @@ def test_all_semaphore_waiters_acquire_with_any_codec(kind, node, other):
 
     fences = with_threads() if kind == "sync" else asyncio.run(with_tasks())
 
-    assert len({*fences}) == CALLERS + 2
+    assert len(set(fences)) == CALLERS + 2
     assert other.count() == 0
 
 
@@ -247,7 +247,7 @@ def test_waiting_caller_keeps_one_watch_and_closes_it(other, monkeypatch):
         return 7
 
     with ThreadPoolExecutor(2) as pool:
-        assert [*pool.map(lambda _: report(), range(2))] == [7, 7]
+        assert list(pool.map(lambda _: report(), range(2))) == [7, 7]
 
     assert [repr(one).endswith("closed>") for one in watches] == [True]
 

@@ -29,7 +29,7 @@ ALLOWED = {"time.sleep", "queue.Empty", "queue.SimpleQueue", "asyncio.wait_for"}
 
 
 def uses_of_other_clocks(source):
-    nodes = [*ast.walk(ast.parse(source))]
+    nodes = list(ast.walk(ast.parse(source)))
     names = {ast.unparse(node) for node in nodes if isinstance(node, ast.Attribute)}
     for node in nodes:
         if isinstance(node, ast.ImportFrom) and not node.level:

@@ -31,7 +31,7 @@ def write(store: MemoryStore, key: bytes, value: bytes) -> None:
 
 def rewriting(store: MemoryStore, times: int, *values: bytes) -> None:
     """Write the key as another program, before each of the next ``times`` conditional writes."""
-    left = [*range(times)]
+    left = list(range(times))
 
     def strike(request: Request) -> None:
         if request["op"] in {"set", "txn"} and left:

@@ -68,7 +68,7 @@ def test_threads_without_a_lock_get_distinct_numbers_and_settle_them_all():
     finally:
         sys.setswitchinterval(interval)
 
-    assert sorted(taken) == [*range(1, 30_001)]
+    assert sorted(taken) == list(range(1, 30_001))
     assert (numbers.ack, numbers._settled) == (30_000, {})
 
 

@@ -34,7 +34,7 @@ def test_a_new_file_is_private_and_has_another_token_for_each_role(tmp_path):
     roles = {name: TokenFile(str(path)).role_of(token) for name, token in tokens.items()}
     assert roles == {b"read": Role.READ, b"write": Role.WRITE, b"admin": Role.ADMIN}
     assert {len(token) for token in tokens.values()} == {32}
-    assert (path.stat().st_mode & 0o777, [*tmp_path.iterdir()]) == (0o600, [path])
+    assert (path.stat().st_mode & 0o777, list(tmp_path.iterdir())) == (0o600, [path])
     assert (create_tokens(path), path.read_bytes()) == (False, text)
 
 

@@ -112,4 +112,4 @@ def test_the_description_has_the_fence_of_every_route(running):
         and "412" in about["responses"]
     }
 
-    assert described == {*FENCED}
+    assert described == set(FENCED)

@@ -38,7 +38,7 @@ def test_every_route_is_described_with_its_errors(document):
     operations = [one for path in paths.values() for one in path.values()]
 
     assert {"/api/v1/key/{key}", "/api/v1/watch", "/openapi.json", "/metrics"} <= set(paths)
-    assert [*paths["/api/v1/key/{key}"]] == ["get", "put", "delete"]
+    assert list(paths["/api/v1/key/{key}"]) == ["get", "put", "delete"]
     assert paths["/api/v1/node"]["post"]["security"] == [{"token": []}]
     assert all({"400", "403", "503"} <= set(one["responses"]) for one in operations)
     names = [one["operationId"] for one in operations]

@@ -249,7 +249,7 @@ def test_a_client_that_does_not_read_gets_all_events_later(running):
         events = watch(wire)
         for _ in range(100):
             running.ask("PUT", f"{KEY}large", b"x" * VALUE_BYTES)
-        assert [row[0] for row in rows(events, 100)] == [*range(1, 101)]
+        assert [row[0] for row in rows(events, 100)] == list(range(1, 101))
 
 
 @pytest.mark.slow

@@ -247,4 +247,4 @@ def test_many_connections_are_served_at_a_time(gateway):
                 assert wire.ask("GET", path).body == b"%d" % number
 
     with ThreadPoolExecutor(20) as pool:
-        [*pool.map(ask, range(20))]
+        list(pool.map(ask, range(20)))

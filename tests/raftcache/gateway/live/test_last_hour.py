@@ -32,7 +32,7 @@ def replies(at_ms, leader="n1", term=1):
             "leader": {"id": leader},
             "term": term,
             "caught_up": True,
-            "voters": [*NAMES],
+            "voters": list(NAMES),
             "pid": os.getpid(),
             "uptime_ms": at_ms,
             "sizes": {"bytes": 10, "bytes_max": 40},

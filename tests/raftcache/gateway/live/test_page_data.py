@@ -95,7 +95,7 @@ def test_pages_have_every_entry_once(running, cache, monkeypatch, rows):
     found = [(bytes_of(one["name"]), one.get("count")) for one in entries(running)]
 
     names = [b"\n", b"..", b"f", b"f/", b"f0", b"g:", b"\xff/", b"\xff\xff"]
-    assert found == [*zip(names, [None, None, None, 8, None, 2, 1, None], strict=True)]
+    assert found == list(zip(names, [None, None, None, 8, None, 2, 1, None], strict=True))
 
 
 def test_a_list_has_all_keys_but_reads_only_some_large_values(running, cache):
@@ -147,7 +147,7 @@ def test_a_folder_is_deleted_in_parts_and_nothing_else(running, cache, monkeypat
 
     assert parts == [{"deleted": 2, "more": True}, {"deleted": 3, "more": False}]
     assert running.ask("DELETE", "/api/v1/browser/folder").status == 400
-    assert [*cache.keys()] == [b"a", b"a0"]
+    assert list(cache.keys()) == [b"a", b"a0"]
 
 
 def test_locks_are_listed_with_their_clients_in_order_of_arrival(running, cache):
@@ -196,7 +196,7 @@ def test_each_session_writes_keys_of_its_own_which_end_with_it(running, cache):
 
     read = post(running, "read", session=first["session"])
     assert (read["is_open"], read["cluster_id"]) == (False, first["cluster_id"])
-    assert [*cache.keys()] == [f"{second['prefix']}01".encode()]
+    assert list(cache.keys()) == [f"{second['prefix']}01".encode()]
 
 
 @pytest.mark.usefixtures("patient_sessions")
@@ -224,7 +224,7 @@ def test_a_session_has_the_name_of_the_gateway_if_the_nodes_accept_it(is_upgrade
     with FakeNode(opens) as node, Running([node.endpoint], timeout_ms=20_000) as running:
         post(running, "open")
 
-    assert {*names} == {client_name() if is_upgraded else None}
+    assert set(names) == {client_name() if is_upgraded else None}
 
 
 @pytest.mark.parametrize(

@@ -166,7 +166,7 @@ def test_each_command_takes_its_number_of_nodes(tmp_path, monkeypatch, is_remote
             counts = {verb: tuple(n for n in range(3) if is_run(verb, n)) for verb in NODE_COUNTS}
 
     allowed = {"transfer", "remove"} if is_remote else NODE_COUNTS.keys()
-    assert {*listed} == allowed
+    assert set(listed) == allowed
     assert counts == {verb: one if verb in allowed else () for verb, one in NODE_COUNTS.items()}
     assert ["remove", "--by-name", "n3,n1"] in commands
     assert ["transfer"] in commands

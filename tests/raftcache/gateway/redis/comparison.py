@@ -108,7 +108,7 @@ class Connection:
         return self.ask_all([command])[0]
 
     def ask_all(self, commands):
-        return [*map(self._comparable, commands, self.wire.ask_all(commands))]
+        return list(map(self._comparable, commands, self.wire.ask_all(commands)))
 
     def _comparable(self, command, data):
         reply = parsed(io.BytesIO(data))

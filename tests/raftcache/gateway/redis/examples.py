@@ -84,8 +84,8 @@ def arguments_of(words, shape):
         "bits": [8 * (shape.item_bytes - 1)],
         "fields": numbers,
         "ids": [f"1-{number}" for number in numbers],
-        "pairs": [*chain(*enumerate(items))],
-        "new-keys-and-items": [*chain(*zip(new_keys, items, strict=True))],
+        "pairs": list(chain(*enumerate(items))),
+        "new-keys-and-items": list(chain(*zip(new_keys, items, strict=True))),
     }
     return tuple(str(part).encode() for word in words for part in meanings.get(word, [word]))
 

@@ -79,7 +79,7 @@ def shapes() -> list[Shape]:
             Shape(limit // VALUE_BYTES + excess, VALUE_BYTES - 200) for limit in SIZES.values()
         ]
         found += [Shape(1, VALUE_BYTES + excess), Shape(name_bytes=NAME_BYTES + excess)]
-    return [*dict.fromkeys(found)]
+    return list(dict.fromkeys(found))
 
 
 def copy_with_small_limits(folder):

@@ -96,7 +96,7 @@ def data_of(wire):
     [[_, *names]] = ask_all(wire, [["KEYS", "*"]])
     keys = sorted(name.split(b"\r\n")[1] for name in names)
     types = zip(keys, wire.ask_all([["TYPE", key] for key in keys]), strict=True)
-    reads = sorted({(*READS[kind](key, third),) for key, kind in types for third in range(3)})
+    reads = sorted({tuple(READS[kind](key, third)) for key, kind in types for third in range(3)})
     replies = zip(reads, ask_all(wire, reads), strict=True)
     return {read: normalized(reply, [read[0].encode()]) for read, reply in replies}
 

@@ -69,8 +69,8 @@ def test_redis_py(url):
             pipeline.set(name, number, ex=1_000)
 
         assert pipeline.execute() == [True] * len(ITEMS)
-        assert client.mget(ITEMS) == [*map(str, ITEMS.values())]
-        assert {*client.scan_iter("item:*", 5_000)} == ITEMS.keys()
+        assert client.mget(ITEMS) == list(map(str, ITEMS.values()))
+        assert set(client.scan_iter("item:*", 5_000)) == ITEMS.keys()
         digest = client.script_load("return redis.call('ttl', KEYS[1])")
         assert all(client.evalsha(digest, 1, LAST) > 0 for _ in range(2))
         assert client.delete(*ITEMS) == len(ITEMS)
@@ -100,8 +100,8 @@ def test_django_redis(url, monkeypatch):
 def test_flask_caching(url):
     cache = Cache(Flask(__name__), config={"CACHE_TYPE": "RedisCache", "CACHE_REDIS_URL": url})
 
-    assert cache.set_many(ITEMS, 1_000) == [*ITEMS]
-    assert cache.get_many(*ITEMS) == [*ITEMS.values()]
+    assert cache.set_many(ITEMS, 1_000) == list(ITEMS)
+    assert cache.get_many(*ITEMS) == list(ITEMS.values())
     assert cache.clear()
 
 

@@ -14,7 +14,7 @@ from .random_collections import FORMS_BY_TYPE, RandomCollections
 pytestmark = pytest.mark.slow
 
 MIXES = {name: {"types": [name]} for name in FORMS_BY_TYPE} | {
-    "all": {"types": [*FORMS_BY_TYPE], "others": 0.5},
+    "all": {"types": list(FORMS_BY_TYPE), "others": 0.5},
     "groups": {"types": ["stream"], "others": 0.0},  # No string replaces a stream with its groups.
 }
 WAYS = {"singly": (400, 1, 0.0), "pipelines": (40, 30, 0.0), "scripts": (60, 6, 0.6)}

@@ -33,7 +33,7 @@ def test_deep_trees_get_the_replies_of_redis_across_restarts(
     monkeypatch.setattr(pages, "PAGE_ITEMS_MAX", items)
     monkeypatch.setattr(tree, "CHILDREN_MAX", children)
     program = ["-c", SMALL_NODE.format(items, children)]
-    commands = RandomCollections(f"{seed} {items}", [*FORMS_BY_TYPE], others=0.02, scripted=0.2)
+    commands = RandomCollections(f"{seed} {items}", list(FORMS_BY_TYPE), others=0.02, scripted=0.2)
 
     def start():
         nodes["n1"].start(program)

@@ -150,7 +150,7 @@ def test_django_redis(gateway, repeat, monkeypatch):
         with cache.lock("lock", timeout=1_000):
             cache.set(f"user:{n}", n, 1_000)
         assert 0 < cache.ttl(f"user:{n}") <= 1_000
-        assert cache.keys("user:*") == [*cache.iter_keys("user:*")] == [f"user:{n}"]
+        assert cache.keys("user:*") == list(cache.iter_keys("user:*")) == [f"user:{n}"]
         assert cache.delete_pattern("user:*") == 1
 
     defaults = conf.UserSettingsHolder(conf.global_settings)

@@ -174,7 +174,7 @@ def test_eval_displaces_no_loaded_script(node, connect, monkeypatch):
     first.script_load(SCRIPT)
     first.eval(SCRIPT, 0)
 
-    assert [first.eval(f"return {number}", 0) for number in range(30)] == [*range(30)]
+    assert [first.eval(f"return {number}", 0) for number in range(30)] == list(range(30))
 
     assert node.ask("redis_script", name=DIGEST)["value"] == SCRIPT.encode()
     assert [client.evalsha(DIGEST, 0) for client in (first, connect([node.endpoint]))] == [7, 7]

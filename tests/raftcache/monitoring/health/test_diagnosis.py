@@ -76,7 +76,7 @@ def test_every_combination_of_three_nodes(kinds):
     found = salvage_of(cluster)
     absent = dict.fromkeys(NAMES, "stopped")
 
-    first = last = start(cluster, sorted({*NAMES} - {*named("down")}), absent)
+    first = last = start(cluster, sorted(set(NAMES) - set(named("down"))), absent)
     if named("down") and first.leader:
         cluster.start(*named("down"))
         cluster.elect()

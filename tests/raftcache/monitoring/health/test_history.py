@@ -65,7 +65,7 @@ def test_nodes_that_are_killed_together_share_a_line():
 
 
 def test_a_partition_that_reaches_the_nodes_one_by_one_is_one_line():
-    steps = [{pair for pair in SPLIT if {*pair} & {*names(count)}} for count in range(6)]
+    steps = [{pair for pair in SPLIT if set(pair) & set(names(count))} for count in range(6)]
 
     lines = texts(*[judged(5, "n3", cuts) for cuts in steps], step_ms=SETTLE_MS - 1)
 

@@ -21,7 +21,7 @@ def test_a_minority_of_a_healthy_cluster_may_fail(count):
 
     assert (health.verdict, health.may_fail) == ("ok", (count - 1) // 2)
     assert [node.id for node in health.nodes] == names(count)
-    assert [(one.nodes, one.has_quorum) for one in health.groups] == [((*names(count),), True)]
+    assert [(one.nodes, one.has_quorum) for one in health.groups] == [(tuple(names(count)), True)]
 
 
 def test_names_are_ordered_by_their_numbers():
@@ -160,7 +160,7 @@ def can_elect(alive, cuts, quorum):
 @pytest.mark.parametrize("count", [3, 4, 5, 7])
 def test_any_nodes_of_the_stated_number_may_fail_whatever_is_cut(count):
     rng, everyone, quorum = random.Random(count), names(count), count // 2 + 1
-    pairs = [*itertools.permutations(everyone, 2)]
+    pairs = list(itertools.permutations(everyone, 2))
     for _ in range(150):
         cuts = set(rng.sample(pairs, rng.randrange(2 * count)))
         health = judged(count, "n1", cuts)

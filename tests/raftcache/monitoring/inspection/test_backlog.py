@@ -108,7 +108,7 @@ def test_lengths_follow_every_change_while_the_keys_are_counted(seed, monkeypatc
             checks += 1
             stats = {key: store(op="stat", key=key) for key in names if key.startswith(prefixes)}
             expected = {key: stat["length"] for key, stat in stats.items() if stat.get("length")}
-            found = [*backlog.longest(100)]
+            found = list(backlog.longest(100))
             assert {b"redis/%d/%b" % (it.database, it.key): it.length for it in found} == expected
             assert sum(totals.elements for totals in backlog.totals()) == sum(expected.values())
     assert checks > 50

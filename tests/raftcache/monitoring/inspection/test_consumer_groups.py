@@ -145,7 +145,7 @@ def test_the_index_of_streams_follows_every_change(seed, monkeypatch):
 
         page = consumer_groups.GroupReport(store.machine, store.now_ms).page(b"", b"")
         assert [b"redis/1/" + group.key for group in page["items"]] == with_groups(keyspace.get)
-        assert [*keyspace.table.streams.ordered] == with_groups(keyspace.table.get)
+        assert list(keyspace.table.streams.ordered) == with_groups(keyspace.table.get)
 
 
 def test_metrics_keep_the_longest_unserved_groups_and_their_names_as_text():

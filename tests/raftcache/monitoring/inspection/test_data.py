@@ -51,7 +51,7 @@ def test_memory_adds_up_to_what_the_quota_counts(eviction):
         == cluster.process(leader).server.store.keyspace.table.pinned_bytes
     )
     by_prefix = {folder.prefix: folder for folder in report.folders}
-    assert [*by_prefix] == [b"a/", b"c/", b"b:"]
+    assert list(by_prefix) == [b"a/", b"c/", b"b:"]
     assert report.total.expiring_bytes == by_prefix[b"b:"].size_bytes
     assert report.total.bound_bytes == by_prefix[b"c/"].size_bytes
     assert (report.largest[0].key, report.direct.keys) == (b"a/1", 1)

@@ -254,7 +254,7 @@ def test_sessions_have_their_locks_and_bound_keys():
     assert (waiter.client, waiter.age_ms) == (None, None)
     assert waiter.locks == [Place("lock", b"x", b"app:", 2)]
     assert (holder.client, holder.locks[0].position, holder.bound_count) == ("web:7", 1, 21)
-    assert holder.bound_keys == [*bound][:10]
+    assert holder.bound_keys == list(bound)[:10]
 
 
 @pytest.mark.parametrize("name", ["", "x" * 81, "a\n", "\x1b[2J", "ü"])

@@ -113,8 +113,8 @@ def test_served_keys_displace_only_the_keys_of_their_database():
     for number in range(KEYS_MAX + 1):
         times.record(b"redis/1/%d" % number, 10 + number)
 
-    assert [*map(times.time_of, (CELERY, b"redis/1/0", b"redis/1/1"))] == [1, None, 11]
-    assert [*map(times.known_since, (CELERY, b"redis/1/0"))] == [0, 10]
+    assert list(map(times.time_of, (CELERY, b"redis/1/0", b"redis/1/1"))) == [1, None, 11]
+    assert list(map(times.known_since, (CELERY, b"redis/1/0"))) == [0, 10]
 
 
 def test_only_queues_have_the_metric_of_the_alert():

@@ -69,7 +69,7 @@ def test_vote_is_explained_with_the_recorded_logs(log, end) -> None:
 
 @pytest.mark.parametrize("missing", [4, 5], ids=["candidate", "voter"])
 def test_vote_gets_no_reason_if_a_log_is_not_recorded(missing) -> None:
-    events = [*FAILOVER]
+    events = list(FAILOVER)
     events[missing] = {name: one for name, one in events[missing].items() if "log" not in name}
 
     assert explain(settled(*events))[2:] == ["n2 voted for n3"]

@@ -61,7 +61,7 @@ def test_on_one_host_the_offsets_are_zero():
             clocks.observe(GATEWAY, now, name, now + delay, now)
             clocks.observe(name, now + delay, GATEWAY, now + 9 * delay, now)
 
-    assert {*clocks.offsets(now).values()} == {0.0}
+    assert set(clocks.offsets(now).values()) == {0.0}
 
 
 @pytest.mark.parametrize("change", [-3e9, 3e9])

@@ -156,7 +156,7 @@ def test_additional_nodes_never_create_a_cluster():
         network.start(name, ["a", "b", "c"])
     network.run(1_000)
 
-    assert {node.found.cluster_id for node in extra} == {*network.created}
+    assert {node.found.cluster_id for node in extra} == set(network.created)
     assert len(network.created) == 1
 
 
@@ -257,4 +257,4 @@ def test_restarts_and_losses_never_make_two_clusters(seed):
     network.run(5_000)
 
     assert len(network.created) == 1
-    assert {member.cluster_id for member in network.members.values()} == {*network.created}
+    assert {member.cluster_id for member in network.members.values()} == set(network.created)

@@ -37,7 +37,7 @@ def test_only_the_node_that_creates_the_cluster_restores_a_snapshot(
     monkeypatch, durability, restore, results, expected
 ):
     """``results`` has the answer of each run of the loop. None: the members are gone."""
-    left, take_claim = [*results], Mock(return_value=("claim", 7))
+    left, take_claim = list(results), Mock(return_value=("claim", 7))
     for name, fake in {
         "take_claim": take_claim,
         "read_export": Mock(),

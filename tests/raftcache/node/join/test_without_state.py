@@ -122,7 +122,7 @@ def test_all_other_nodes_are_asked_once_per_interval(make):
 
     asked = [node.tick(ms) for ms in (0, ASK_MS - 1, ASK_MS)]
 
-    assert [{*one} for one in asked] == [{peer("b"), peer("c")}, set(), {peer("b"), peer("c")}]
+    assert [set(one) for one in asked] == [{peer("b"), peer("c")}, set(), {peer("b"), peer("c")}]
     request = asked[0][peer("b")]
     assert (request.node_id, request.claim) == ("a", "claim a")
     assert (request.peer_endpoint, request.client_endpoint) == (peer("a"), client("a"))
@@ -194,7 +194,7 @@ def test_a_joining_node_also_asks_the_members_of_the_newest_configuration():
     node.hear(answer("wait", configuration=configuration_of("ade"), index=9))
     node.hear(answer("wait", configuration=configuration_of("afg"), index=8))
 
-    assert {*node.tick(0)} == {peer("b"), peer("d"), peer("e")}
+    assert set(node.tick(0)) == {peer("b"), peer("d"), peer("e")}
 
 
 def test_the_reason_for_waiting_is_published_once_and_stays_in_the_status():
@@ -255,7 +255,7 @@ def test_voters_are_reported_lost_once_the_others_are_no_majority(voters, fatal)
     known = replace(configuration_of(f"{names}z"), voters=configuration_of(names).voters)
 
     assert lost_voters(known, {*names[: fatal - 1], "z", "stranger"}) == []
-    assert lost_voters(known, {*names[:fatal], "z"}) == [*names[:fatal]]
+    assert lost_voters(known, {*names[:fatal], "z"}) == list(names[:fatal])
 
 
 @pytest.mark.parametrize(

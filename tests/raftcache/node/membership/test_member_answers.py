@@ -232,7 +232,7 @@ def test_second_process_of_a_running_member_is_rejected_as_a_copy():
     verdicts = repeat(cluster, leader, request(follower, 1), for_ms=2 * SILENCE_MS)
 
     assert verdicts[: SILENCE_MS // 100] == [None] * (SILENCE_MS // 100)
-    assert (verdicts[-1], {*verdicts}) == ("copy", {None, "copy"})
+    assert (verdicts[-1], set(verdicts)) == ("copy", {None, "copy"})
     assert configuration(cluster, leader) == before
     assert cluster.process(leader).endpoints[f"{follower}#1"] != PEER
 

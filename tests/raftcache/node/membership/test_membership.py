@@ -114,7 +114,7 @@ def test_a_member_is_replaced_in_one_joint_change() -> None:
     assert [one["id"] for one in reply["members"] if one["leaves"]] == [former]
     cluster.start(successor.node_id)
 
-    left = sorted({*cluster.names} - {former})
+    left = sorted(set(cluster.names) - {former})
     assert [one.partition("#")[0] for one in settle(cluster)] == left
     cluster.run_until(lambda: cluster.ask(former, "status")["role"] == "removed")
 
@@ -239,7 +239,7 @@ def test_a_new_leader_does_not_count_a_voter_that_has_not_answered_it() -> None:
     cluster.kill(dead)
     cluster.run_until(lambda: cluster.leader() in others)
     leader = cluster.leader()
-    [alive] = {*others} - {leader}
+    [alive] = set(others) - {leader}
 
     reply = administer(cluster, leader, "member_remove", id=alive)
 

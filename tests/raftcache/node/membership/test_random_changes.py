@@ -134,4 +134,4 @@ def is_whole(cluster: SimulatedCluster) -> bool:
         return False
     configuration = cluster.process(leader).server.raft.state.configuration
     running = {process.server.server_id for process in cluster.running}
-    return not configuration.is_joint and {*configuration.voters} <= running
+    return not configuration.is_joint and set(configuration.voters) <= running

@@ -85,7 +85,7 @@ def test_steps_that_enlarge_nearly_all_keys_of_a_full_cache(policy):
     assert_level(work_of_steps(store, sets(b"redis/15/", range(KEYS), 50)))
     step(store, "commit")
     assert store.keyspace.data_bytes <= store.server.limits.cache_bytes
-    assert [*store.values.values()].count(bytes(50)) == KEYS
+    assert list(store.values.values()).count(bytes(50)) == KEYS
 
 
 @pytest.mark.slow

@@ -136,11 +136,11 @@ def title_of(case):
 
 
 def test_every_operation_has_a_worst_case():
-    assert {case.op for case in worst_cases(FEW)} == {*OPERATIONS}
+    assert {case.op for case in worst_cases(FEW)} == set(OPERATIONS)
 
 
 def test_every_operation_of_batches_is_repeated_in_each_kind_of_them():
-    titles = [*map(title_of, worst_cases(FEW))]
+    titles = list(map(title_of, worst_cases(FEW)))
 
     for name in [name for name, row in OPERATIONS.items() if row.in_batch]:
         assert any(one.startswith(f"{name}:") and "group on many keys" in one for one in titles)

@@ -52,7 +52,7 @@ def test_eviction_examines_no_protected_keys(policy, kind, count, monkeypatch):
     summarize, evictor = usage.evictable.summarize, Evictor(node, usage)
 
     def counting(keys):
-        examined.append([*keys])
+        examined.append(list(keys))
         return summarize(examined[-1])
 
     monkeypatch.setattr(usage.evictable, "summarize", counting)
@@ -98,7 +98,7 @@ def test_index_follows_every_change_while_it_is_built_and_afterwards(policy, mon
             expected = [
                 key for _, _, key in evictable.summarize(store.keyspace.keys_after(None, 1_000))
             ]
-            assert [*chain(*evictable.lists()[0])] == expected
+            assert list(chain(*evictable.lists()[0])) == expected
         else:
             assert step < 50
 

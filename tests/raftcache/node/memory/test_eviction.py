@@ -173,7 +173,7 @@ def test_keys_that_stop_expiring_after_they_were_sampled_are_not_evicted(
     eviction: Eviction,
 ) -> None:
     cluster, leader, _ = full(eviction)
-    sampled = [*cluster.process(leader).server.maintenance.usage.candidates]
+    sampled = list(cluster.process(leader).server.maintenance.usage.candidates)
     assert sampled
     for key in sampled:
         assert cluster.ask(leader, "expire", key=key, ttl_ms=None)["found"]

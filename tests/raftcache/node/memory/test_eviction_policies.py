@@ -34,7 +34,7 @@ def exact_lru_misses(trace):
 
 
 def zipf(count, seed=1):
-    weights = [*accumulate(rank**-0.9 for rank in range(1, 3_001))]
+    weights = list(accumulate(rank**-0.9 for rank in range(1, 3_001)))
     return Random(seed).choices(range(3_000), cum_weights=weights, k=count)
 
 
@@ -47,14 +47,14 @@ def recent(count):
 TRACES = {
     "skewed": (zipf(15_000), 0.9),
     "scans": ([n if i % 3_000 < 2_000 else 10_000 + i for i, n in enumerate(zipf(15_000))], 0.95),
-    "loop": ([*range(KEYS * 3 // 2)] * 30, 0.5),
+    "loop": (list(range(KEYS * 3 // 2)) * 30, 0.5),
     "shifting": ([n + i // 5_000 * 10_000 for i, n in enumerate(zipf(15_000))], 0.98),
     "recent": (recent(15_000), 1.03),
 }
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", thinned([*TRACES]))
+@pytest.mark.parametrize("name", thinned(list(TRACES)))
 def test_lfu_adapts_to_the_traffic(name):
     trace, share_of_lru = TRACES[name]
 
@@ -88,7 +88,7 @@ def test_a_new_leader_begins_no_worse_than_lru_and_soon_recovers():
 @pytest.mark.slow
 def test_lfu_keeps_keys_that_were_read_often_during_a_long_scan():
     local, hot = cache(), range(30)
-    misses(local, [*hot] * 10)
+    misses(local, list(hot) * 10)
 
     misses(local, range(1_000, 1_000 + 10 * KEYS))
 

@@ -66,7 +66,7 @@ def test_other_keys_are_evicted_for_the_staged_data(database):
         store.set(b"redis/%d/old%d" % (database, n), VALUE, ttl_ms=600_000)
 
     assert transact(store, [[put(n)] for n in range(6)])["ok"]
-    assert {put(n)["key"] for n in range(6)} < {*store.values}
+    assert {put(n)["key"] for n in range(6)} < set(store.values)
 
 
 def delete(number):

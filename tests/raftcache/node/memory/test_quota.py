@@ -188,7 +188,7 @@ def test_the_bytes_that_appends_and_copies_rewrite_are_limited_per_request_and_e
 
     entries = [log.entry(index).data for index in range(before + 1, log.last_index + 1)]
     counts = [sum(may_rewrite([one]) for one in decode_commands(data)) for data in entries]
-    assert [*filter(None, counts)] == [2, 2, 1]
+    assert list(filter(None, counts)) == [2, 2, 1]
 
 
 def test_writes_keep_their_order_while_sessions_are_renewed_at_once() -> None:

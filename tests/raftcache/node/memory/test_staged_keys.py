@@ -60,7 +60,7 @@ def test_totals_follow_every_change_and_agree_with_those_of_a_new_leader(policy,
         staged = evictable.staged_by(0)
         sizes = {key: size for _, size, key in evictable.summarize([*keys, b"other"])}
         others = sorted(sizes.keys() - staged.transaction.staged)
-        assert [*staged.unstaged] == others
+        assert list(staged.unstaged) == others
         assert staged.size_bytes == sum(sizes.values()) - sum(map(sizes.get, others))
         inherited = StagedKeys(staged.transaction, evictable.summarize)
         inherited.update()

@@ -121,10 +121,10 @@ def test_requests_whose_entries_are_in_the_log_are_counted_exactly(seed: int) ->
             table.add(index, ProposedGroup(list(slots), term, size))
             model[index] = (term, size, slots)
         elif do < 0.75 and model:
-            applied, term = random.choice([*model]), random.randint(1, 2)
+            applied, term = random.choice(list(model)), random.randint(1, 2)
             group = table.take(applied, term)
             if model[applied][0] == term:
-                assert [*map(id, group.slots)] == [*map(id, model.pop(applied)[2])]
+                assert list(map(id, group.slots)) == list(map(id, model.pop(applied)[2]))
             else:
                 assert group is None
         elif do < 0.98:

@@ -62,7 +62,7 @@ def test_a_watch_ends_exactly_at_its_deadline() -> None:
     cluster, leader, _ = ready()
     call = start_watch(cluster, leader, key=b"a", wait_ms=40_000)
     holder = watches_of(cluster, leader)
-    [(deadline_ms, _)] = [*holder._deadlines]
+    [(deadline_ms, _)] = list(holder._deadlines)
 
     holder.expire(deadline_ms - 1)
     assert len(holder) == 1

@@ -98,7 +98,7 @@ def run(cluster, waiting, until):
     """
 
     def advance():
-        for operation in [*waiting]:
+        for operation in list(waiting):
             while operation in waiting and waiting[operation]():
                 waiting[operation] = next(operation, None)
                 if waiting[operation] is None:

@@ -85,8 +85,8 @@ class Model:
     def on_lookup(self, action, _):
         if action.wanted == "ranks":
             ranks = {pair[0]: rank for rank, pair in enumerate(self.ordered())}
-            return {"numbers": [*map(ranks.get, action.members)]}
-        found = [*map(dict(self.pairs).get, action.members)]
+            return {"numbers": list(map(ranks.get, action.members))}
+        found = list(map(dict(self.pairs).get, action.members))
         return {"scores" if self.kind == "zset" else "values": found}
 
     def on_find(self, action, _):
@@ -335,7 +335,7 @@ def test_a_change_shares_all_other_pages_and_a_growing_end_fills_its_pages(left)
     before = built("list", *[a.Push([b"x" * 16], left)] * 2560)
     after, _ = execute("list", before, a.Replace(1000, b"y"))
 
-    old, new = ([*pages_of(value)[0]] for value in (before, after))
+    old, new = (list(pages_of(value)[0]) for value in (before, after))
     assert [page.count for page in old] == [256] * 10
     assert sum(page is not other for page, other in zip(old, new, strict=True)) == 1
 
@@ -352,7 +352,7 @@ def test_descending_members_do_not_get_a_page_each():
         "set", *[a.Put([b"%06d" % number]) for number in [*range(128), *range(999, 128, -1)]]
     )
 
-    assert len([*pages_of(value)[0]]) < 25
+    assert len(list(pages_of(value)[0])) < 25
 
 
 def test_a_large_element_has_a_page_of_its_own():

@@ -34,4 +34,4 @@ def expect(expected: list[str], actual: Iterable[str]) -> None:
 
     The test allows for jobs that the worker has taken or the sender has added meanwhile.
     """
-    append("found", json.dumps({"expected": expected, "actual": [*actual]}))
+    append("found", json.dumps({"expected": expected, "actual": list(actual)}))

@@ -48,7 +48,7 @@ def fetch_and_forget_results() -> None:
     result = {"status": "SUCCESS", "result": PADDING, "traceback": None, "children": []}
     keys = {backend.get_key_for_task(task_id): task_id for task_id in ids}
     redis.mset({key: json.dumps(result | {"task_id": keys[key]}) for key in keys})
-    results = app.GroupResult(str(uuid4()), [*map(app.AsyncResult, ids)])
+    results = app.GroupResult(str(uuid4()), list(map(app.AsyncResult, ids)))
     with timed("save and restore of a group"):
         results.save()
         assert app.GroupResult.restore(results.id) == results

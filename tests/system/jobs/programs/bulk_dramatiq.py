@@ -26,7 +26,7 @@ def store_messages(key: str, names: list[str]) -> dict[str, str]:
 
 def expect_queued(by_id: dict[str, str]) -> None:
     ids = map(bytes.decode, redis.lrange(KEY, 0, -1))
-    expect([*by_id.values()], [by_id[message_id] for message_id in ids if message_id in by_id])
+    expect(list(by_id.values()), [by_id[message_id] for message_id in ids if message_id in by_id])
 
 
 def run_maintenance() -> None:

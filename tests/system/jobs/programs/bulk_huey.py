@@ -52,7 +52,7 @@ def fetch_and_clean_up_results() -> None:
     with timed("all_results"):
         assert huey.all_results().items() >= results.items()
     with timed("peek_many"):
-        assert storage.peek_many([*results]) == results
+        assert storage.peek_many(list(results)) == results
     with timed("flush"):
         huey.flush()
     assert results.keys().isdisjoint(huey.all_results())

@@ -15,7 +15,7 @@ def expect_queued(jobs: list[Job]) -> None:
     names = {job.id: job.args[0] for job in jobs}
     with timed("get_job_ids"):
         ids = queue.get_job_ids()
-    expect([*names.values()], [names[job_id] for job_id in ids if job_id in names])
+    expect(list(names.values()), [names[job_id] for job_id in ids if job_id in names])
 
 
 def add_fetch_and_empty() -> None:

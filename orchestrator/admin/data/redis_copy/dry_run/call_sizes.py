@@ -72,7 +72,7 @@ def check_call_sizes(
         commands = int(min(_batched_commands(statistics), by_time) / calls)
         if commands < container.slow_from:
             continue
-        if container.job_systems & {*job_systems} and total_us / calls < _JOB_SCRIPT_US_MAX:
+        if container.job_systems & set(job_systems) and total_us / calls < _JOB_SCRIPT_US_MAX:
             findings.could_not_check(
                 f"the commands per {container.noun}, because the statistics do not separate the "
                 f"{container.noun}s of the job system from pipelines"

@@ -44,7 +44,7 @@ class EvictionCheck:
         self._survey = survey
         self._findings = findings
         self._amounts = survey.count_kinds()
-        self._job_databases = {*job_databases_of(settings.never_evict)}
+        self._job_databases = set(job_databases_of(settings.never_evict))
         self._mixed = {database for database in survey.job_systems if self._has_cache(database)}
         self._new_job_databases = survey.job_systems.keys() - self._job_databases
         if policy is None or policy.scope is not Scope.NONE:

@@ -114,7 +114,7 @@ class _Source:
         between = Members(next(iter(candidates)), next(reversed(candidates)))
         if self._read(Count(between))["count"] <= _MEMBERS_PER_LOOKUP * len(candidates):
             return _joined(self.chunks(Slice(between), _LARGEST_CHUNK))
-        return _joined(map(self._look_up, _within_limit([*candidates])))
+        return _joined(map(self._look_up, _within_limit(list(candidates))))
 
     def _look_up(self, members: list[bytes]) -> Scored:
         result = self._read(LookUp(members))
@@ -209,7 +209,7 @@ def _store(execute: Execute, key: bytes, kind: CollectionType, result: Scored) -
     execute(Plan([{"op": "delete", "key": key}], ok))
     for chunk in _within_limit(sorted(result)):
         action = (
-            Put(chunk) if kind == "set" else PutScores(chunk, [*map(result.__getitem__, chunk)])
+            Put(chunk) if kind == "set" else PutScores(chunk, list(map(result.__getitem__, chunk)))
         )
         execute(writing(key, kind, action, count))
     return len(result)
@@ -258,7 +258,7 @@ def _options(arguments: Arguments, allowed: Sequence[bytes], sources: list[_Sour
     rest = iter(arguments)
     for option in map(bytes.upper, rest):
         value_count = {b"WITHSCORES": 0, b"WEIGHTS": len(sources)}.get(option, 1)
-        values = [*islice(rest, value_count)]
+        values = list(islice(rest, value_count))
         if option not in allowed or len(values) < value_count:
             raise ReplyError(SYNTAX_ERROR)
         if option == b"WITHSCORES":

@@ -63,7 +63,7 @@ def slice_of(
     for option in map(bytes.upper, rest):
         if option == b"WITHSCORES" and not stores:
             with_scores = True
-        elif option == b"LIMIT" and len(numbers := [*islice(rest, 2)]) == 2:
+        elif option == b"LIMIT" and len(numbers := list(islice(rest, 2))) == 2:
             offset, limit = map(integer, numbers)
         elif option == b"REV" and reverse is None:
             reverse = True

@@ -49,7 +49,7 @@ def scan(kind: CollectionType, database: Database, arguments: Arguments) -> Plan
         end = len(names) if is_whole else count
         following = cursors.add(_between(*names[end - 1 : end + 1]), cursor) if names[end:] else 0
         found = compress(_elements(page), map(pattern.matches, names[:end]))
-        return [b"%d" % following, [*chain.from_iterable(found)]]
+        return [b"%d" % following, list(chain.from_iterable(found))]
 
     selection = Members(start, prefix_end(pattern.prefix), high_open=True)
     plan = reading(key, kind, Slice(selection, limit=count + 1), reply)
@@ -80,7 +80,7 @@ def _elements(results: Results) -> list[tuple[bytes, ...]]:
         columns.append(values)
     if scores := results[0].get("scores"):
         columns.append([b"%.17g" % score for score in scores])
-    return [*zip(*columns, strict=True)]
+    return list(zip(*columns, strict=True))
 
 
 def scan_row(name: str, kind: CollectionType) -> Command:

@@ -46,7 +46,7 @@ def zadd(database: Database, arguments: Arguments, options: tuple[bytes, ...] = 
 
     With the option ``INCR``, it is ``ZINCRBY key increment member``.
     """
-    given = [*takewhile(_ADD_OPTIONS.__contains__, map(bytes.upper, arguments[2:]))]
+    given = list(takewhile(_ADD_OPTIONS.__contains__, map(bytes.upper, arguments[2:])))
     items = arguments[2 + len(given) :]
     if not items or len(items) % 2:
         raise ReplyError(SYNTAX_ERROR)
@@ -57,7 +57,7 @@ def zadd(database: Database, arguments: Arguments, options: tuple[bytes, ...] = 
         only = next((_ONLY[option] for option in chosen & _ONLY.keys()), None)
         change = next((_CHANGE[option] for option in chosen & _CHANGE.keys()), None)
         reply = _new_score if b"INCR" in chosen else _changed if b"CH" in chosen else count
-    scores = [*map(score, items[::2])]
+    scores = list(map(score, items[::2]))
     action = PutScores(checked(database, items[1::2]), scores, only, change, b"INCR" in chosen)
     return writing(database.key(arguments[1]), "zset", action, reply)
 
@@ -144,7 +144,7 @@ def zpop(database: Database, arguments: Arguments, *, last: bool = False) -> Pla
 
 
 def _member_and_score(results: Results) -> Reply:
-    return [*chain.from_iterable(pairs(results))]
+    return list(chain.from_iterable(pairs(results)))
 
 
 def zmpop(database: Database, arguments: Arguments) -> Plan:
@@ -155,7 +155,7 @@ def zmpop(database: Database, arguments: Arguments) -> Plan:
 
 def name_and_pairs(name: bytes, results: Results) -> Reply:
     """Reply as ``ZMPOP`` does, whose pairs are arrays in both protocols."""
-    return [name, [*map(list, pairs(results))]]
+    return [name, list(map(list, pairs(results)))]
 
 
 def _range_row(name: str, parser: RangeParser | None, *, reverse: bool | None) -> Command:

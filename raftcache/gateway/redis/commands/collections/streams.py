@@ -93,7 +93,7 @@ def xdel(database: Database, arguments: Arguments) -> Plan:
     """``XDEL key id [id ...]``."""
     key = database.lookup(arguments[1])
     try:
-        return writing(key, "stream", Remove([*map(entry_id, arguments[2:])]), count)
+        return writing(key, "stream", Remove(list(map(entry_id, arguments[2:]))), count)
     except ReplyError as error:
         return error_if_found(key, "stream", error, 0)
 
@@ -145,7 +145,7 @@ def _blocking_read(database: Database, arguments: Arguments) -> BlockingRead | N
     if timeout_ms is None:
         return None
     try:
-        starts = [*map(read_start, ids)]
+        starts = list(map(read_start, ids))
     except ReplyError:
         return None
 
@@ -156,7 +156,7 @@ def _blocking_read(database: Database, arguments: Arguments) -> BlockingRead | N
         ]
 
     first = _reading_after(database, names, starts, limit)
-    return BlockingRead([*map(database.lookup, names)], timeout_ms / 1_000, first, plans_after)
+    return BlockingRead(list(map(database.lookup, names)), timeout_ms / 1_000, first, plans_after)
 
 
 def _reading_after(

@@ -76,7 +76,9 @@ def _options(words: Arguments) -> dict[str, Any]:
 
 
 def _claimed(action: Claim | AutoClaim, result: Fields) -> list[Reply]:
-    return [*map(shown_id, result.get("members") or ())] if action.just_ids else entries_in(result)
+    return (
+        list(map(shown_id, result.get("members") or ())) if action.just_ids else entries_in(result)
+    )
 
 
 def xautoclaim(database: Database, arguments: Arguments) -> Plan:
@@ -98,7 +100,7 @@ def xautoclaim(database: Database, arguments: Arguments) -> Plan:
 
     def reply(results: Results) -> Reply:
         result = results[0]
-        deleted = [*map(shown_id, result.get("deleted") or ())]
+        deleted = list(map(shown_id, result.get("deleted") or ()))
         return [shown_id(result["cursor"] or FIRST_ID), _claimed(action, result), deleted]
 
     key = database.lookup(arguments[1])

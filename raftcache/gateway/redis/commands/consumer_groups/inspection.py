@@ -181,7 +181,11 @@ def _full_stream(results: Results) -> Reply:
         for row in starmap(GroupRow, listed["rows"])
     }
     _add_details(groups, [detail for detail in details["rows"] if detail[1] in groups])
-    return {**_counters(described), b"entries": entries_in(entries), b"groups": [*groups.values()]}
+    return {
+        **_counters(described),
+        b"entries": entries_in(entries),
+        b"groups": list(groups.values()),
+    }
 
 
 def _add_details(groups: dict[bytes, dict[bytes, Any]], details: list[Any]) -> None:

@@ -118,7 +118,7 @@ def client_(client: ClientState, arguments: Arguments) -> Reply:
         case [b"KILL", *_]:
             return _kill(client, arguments[2:])
         case [b"LIST", *_]:
-            return _describe(_listed([*client.gateway.clients.values()], arguments[2:]))
+            return _describe(_listed(list(client.gateway.clients.values()), arguments[2:]))
         case _:
             raise ReplyError(SYNTAX_ERROR)
 
@@ -136,7 +136,7 @@ def _listed(clients: list[ClientState], options: Arguments) -> list[ClientState]
             raise ReplyError(f"ERR Unknown client type '{shown(options[1])}'")
         case [b"id", _, *_]:
             try:
-                wanted = {*map(integer, options[1:])}
+                wanted = set(map(integer, options[1:]))
             except ReplyError:
                 raise ReplyError("ERR Invalid client ID") from None
             return [one for one in clients if one.id in wanted]

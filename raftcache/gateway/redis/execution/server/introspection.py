@@ -9,7 +9,7 @@ from raftcache.gateway.redis.resp.replies import Members, Reply, ReplyError, Sta
 
 def describe(_client: ClientState, arguments: Arguments) -> Reply:
     """``COMMAND [COUNT | LIST | DOCS | GETKEYS | INFO]``."""
-    names = [name.upper() for name in arguments[2:]] or [*COMMANDS]
+    names = [name.upper() for name in arguments[2:]] or list(COMMANDS)
     match arguments[1].upper() if len(arguments) > 1 else b"INFO":
         case b"COUNT":
             return len(COMMANDS)

@@ -21,7 +21,7 @@ def slowlog(client: ClientState, arguments: Arguments) -> Reply:
     log = client.gateway.slow_log
     match arguments[1].upper():
         case b"GET":
-            return [*map(_reply_of, log.entries()[: _count_in(arguments[2:])])]
+            return list(map(_reply_of, log.entries()[: _count_in(arguments[2:])]))
         case b"LEN":
             return len(log.entries())
         case b"RESET":
@@ -29,7 +29,7 @@ def slowlog(client: ClientState, arguments: Arguments) -> Reply:
             log.clear()
             return OK
         case _:
-            return [*map(Status, _HELP)]
+            return list(map(Status, _HELP))
 
 
 def _count_in(options: Arguments) -> int | None:

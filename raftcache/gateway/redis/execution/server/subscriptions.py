@@ -81,7 +81,7 @@ def unsubscribe(client: ClientState, arguments: Arguments, *, is_pattern: bool) 
     subscriber = client.subscriber
     kind = arguments[0].lower()
     confirmations = []
-    for name in arguments[1:] or [*subscriber.names(is_pattern=is_pattern)]:
+    for name in arguments[1:] or list(subscriber.names(is_pattern=is_pattern)):
         client.gateway.channels.unsubscribe(subscriber, name, is_pattern=is_pattern)
         confirmations.append(push(kind, name, subscriber.count))
     return _confirm(client, confirmations or [push(kind, None, subscriber.count)])
@@ -113,9 +113,9 @@ def pubsub(client: ClientState, arguments: Arguments) -> Reply:
             counts = [(name, channels.by_channel.get(name, 0)) for name in names]
             return [part for pair in counts for part in pair]
         case [b"CHANNELS"]:
-            return [*channels.by_channel]
+            return list(channels.by_channel)
         case [b"CHANNELS", pattern]:
-            return [*filter(Pattern(pattern).matches, channels.by_channel)]
+            return list(filter(Pattern(pattern).matches, channels.by_channel))
         case _:
             raise wrong_arity([b"pubsub|channels"])
 

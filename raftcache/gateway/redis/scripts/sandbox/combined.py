@@ -65,7 +65,7 @@ class _Series:
             return first | {"action": replace(action, count=self.element_count)}
         actions = [write["action"] for write in self.writes]
         items = {
-            name: [*chain.from_iterable(getattr(each, name) for each in actions)]
+            name: list(chain.from_iterable(getattr(each, name) for each in actions))
             for name in _ITEMS[type(action)]
         }
         return first | {"action": replace(action, **items)}

@@ -208,7 +208,7 @@ class Fetched:
 
     def _fetch_found(self, op: str, key: bytes) -> None:
         """Fetch the findings of reconnaissance from this read on, as far as the allowance goes."""
-        reads = [*self.found]
+        reads = list(self.found)
         for start in range(reads.index((op, key)), len(reads), FETCH_KEYS):
             if operations := self._operations_of(reads[start : start + FETCH_KEYS]):
                 self._fetch(operations)
@@ -238,7 +238,7 @@ class Fetched:
 
     def _pages_with(self, key: bytes) -> list[Fields]:
         """Return the reads for the pages of a key, and of other keys that are collections."""
-        return [*map(pages_of, dict.fromkeys([key, *islice(self._lacking_pages, FETCH_KEYS)]))]
+        return list(map(pages_of, dict.fromkeys([key, *islice(self._lacking_pages, FETCH_KEYS)])))
 
     def _is_skipped(self, key: bytes) -> bool:
         """Return whether a key listing shows that a key is missing, and cache that result."""

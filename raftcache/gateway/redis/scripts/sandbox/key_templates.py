@@ -151,11 +151,11 @@ class KeyTemplates:
         return [strings[source] for strings in calls if source in strings]
 
     def _templates_of(self, reads: list[KeyRead]) -> set[_Template]:
-        return {*islice(self._possible_templates(reads), _TEMPLATES_MAX)}
+        return set(islice(self._possible_templates(reads), _TEMPLATES_MAX))
 
     def _possible_templates(self, reads: list[KeyRead]) -> Iterator[_Template]:
         assert self._call is not None, "a script is running"
-        strings: list[tuple[Position | QueueEnd, bytes]] = [*self._popped.items()]
+        strings: list[tuple[Position | QueueEnd, bytes]] = list(self._popped.items())
         strings += _strings_by_position(self._call).items()
         for op, key in reads:
             for source, string in strings:
@@ -175,7 +175,7 @@ def _recurring_with(digest: str, templates: set[_Template]) -> list[_Template]:
         for script, known in _RECENT_CALLS
         if script == digest and not templates.isdisjoint(known)
     )
-    calls = [*islice(similar, _COMPARED_CALLS)]
+    calls = list(islice(similar, _COMPARED_CALLS))
     counts = Counter(chain.from_iterable(calls))
     return [template for template, count in counts.items() if count >= min(2, len(calls))]
 

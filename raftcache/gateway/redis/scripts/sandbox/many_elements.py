@@ -31,7 +31,7 @@ class _LocalTransaction:
             return {"ok": False, "error": TooLarge.code, "message": error.text}  # Try fewer.
 
     async def execute_all(self, operations: list[Fields]) -> Results:
-        return [*map(self.execute, operations)]
+        return list(map(self.execute, operations))
 
 
 def execute_in_chunks(execute: Callable[[Fields], Fields], operation: Fields) -> Fields:

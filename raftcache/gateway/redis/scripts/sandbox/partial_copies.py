@@ -187,7 +187,7 @@ class PartialCopies:
         """Read pages of a collection, and prefetch the pages that will probably be needed next."""
         revision = original.revision
         if self._fetched.is_offline:
-            raise NotFetchedError(LackingPages(revision.key, revision.mod_rev, (*wanted,)))
+            raise NotFetchedError(LackingPages(revision.key, revision.mod_rev, tuple(wanted)))
         if revision in self._found and self._fetched_bytes < BULK_BYTES:
             actions = self._take_found(revision, wanted)
         else:
@@ -242,7 +242,7 @@ class PartialCopies:
         """Return the missing pages for the members that the next calls of the script will use."""
         if wanted.key is None or self._fetched_bytes >= AHEAD_BYTES:
             return []
-        members = {*self._templates.members_like(wanted.key)} - {wanted.key}
+        members = set(self._templates.members_like(wanted.key)) - {wanted.key}
         return missing_pages(collection.numbered_trees[wanted.tree], sorted(members))
 
 
@@ -275,7 +275,7 @@ def _first_gaps(collection: Collection, count: int) -> Iterator[Wanted]:
 def _fitting(wanted: list[Wanted], request_bytes: int) -> list[Wanted]:
     """Return as many of the leading wanted pages as one request can ask for."""
     sizes = accumulate(map(_encoded_bytes, wanted[:ELEMENTS_MAX]))
-    return wanted[: max(1, bisect([*sizes], request_bytes))]
+    return wanted[: max(1, bisect(list(sizes), request_bytes))]
 
 
 def _encoded_bytes(pages: Wanted) -> int:

@@ -164,7 +164,7 @@ class Neighbours:
         """
         if (page := self._page_with(key)) is None:
             return []
-        later = [*page.keys_in(key, page.span.end)]
+        later = list(page.keys_in(key, page.span.end))
         equally_long = [other for other in later if len(other) == len(key)]
         count = min(max(AHEAD_KEYS, used_keys), FETCH_KEYS)
         return later[:NEXT_KEYS] + equally_long[:count]

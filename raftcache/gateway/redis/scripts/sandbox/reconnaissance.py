@@ -118,7 +118,7 @@ class Reconnaissance:
             self._child = _Child(fork, self._guesses, self._position)
             self._fetched.is_offline = True
             return
-        findings = [*map(_decode_finding, fork.reports())]
+        findings = list(map(_decode_finding, fork.reports()))
         self._found_positions = [position for position, _ in findings]
         self._scratch.expect([lacking for _, lacking in findings])
 

@@ -15,7 +15,7 @@ def as_in_lua(reply: Reply, protocol: int) -> Any:
     if reply is None:
         return False if protocol == 2 else None
     if type(reply) is dict and protocol == 2:
-        reply = [*chain.from_iterable(reply.items())]
+        reply = list(chain.from_iterable(reply.items()))
     if type(reply) is list:
         return [item if type(item) is bytes else as_in_lua(item, protocol) for item in reply]
     return _parse(io.BytesIO(encode(reply, protocol)))

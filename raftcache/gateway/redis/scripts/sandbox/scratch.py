@@ -148,14 +148,14 @@ class Scratch:
         if name == "delete_range":
             raise LimitError("ERR a database can't be flushed by a script, or in its transaction")
         if name == "range":
-            return [*map(self._range, operations)]
+            return list(map(self._range, operations))
         operations = [counted_from(self._copy.time_ms, operation) for operation in operations]
         uses = first_uses(operations)
         self._prepare(operations, uses)
         record_of = self._copy.records.get
-        before = [*map(record_of, uses)] if name == "collection" else None
+        before = list(map(record_of, uses)) if name == "collection" else None
         self._reset_limits()
-        results = [*map(self._execute_any_size, operations)]
+        results = list(map(self._execute_any_size, operations))
         if members := results[0].get("members"):
             self._note_members(operations[0], members)
         if before is not None and all(map(is_, before, map(record_of, uses))):
@@ -220,7 +220,7 @@ class Scratch:
 
     def databases(self) -> list[int]:
         """Return the databases that operations have asked for."""
-        return [*databases_named([*self._used, *self._listed_prefixes])]
+        return list(databases_named([*self._used, *self._listed_prefixes]))
 
     def changes(self) -> Changes:
         """Return what has to be committed.
@@ -230,7 +230,7 @@ class Scratch:
         """
         if not self.listings.revisions.keys().isdisjoint(self._absent):
             raise OutdatedError
-        final = merged([*self._combined], self._string_of, self._absent)
+        final = merged(list(self._combined), self._string_of, self._absent)
         if not self._is_large:
             final = with_absolute_expiries_last(final, self._unix_ms_of)
         revisions = (
@@ -240,7 +240,7 @@ class Scratch:
 
     def _prepare(self, operations: list[Fields], uses: dict[bytes, str]) -> None:
         """Fetch what operations need and the copy lacks."""
-        new = [*filterfalse(self._used.__contains__, uses)]
+        new = list(filterfalse(self._used.__contains__, uses))
         if self.fetched.is_offline:
             self._check_fetched(new, uses)
         for key in new:
@@ -265,7 +265,7 @@ class Scratch:
             if op is not None and not self.fetched.is_fetched(op, key):
                 reads.append((op, key))
         if reads:
-            raise NotFetchedError(LackingKeys((*reads,)))
+            raise NotFetchedError(LackingKeys(tuple(reads)))
 
     def _check_database(self, key: bytes) -> None:
         if key.startswith(self._foreign_prefixes):

@@ -65,7 +65,7 @@ class StoreCommands:
             return _WITH_ONLY_A_KEY[name](operation["key"])
         if name == "group":
             compares = map(_compare, operation.get("compare", ()))
-            return Group((*compares,), (*map(self.build, operation["do"]),))
+            return Group(tuple(compares), tuple(map(self.build, operation["do"])))
         try:
             return self._builder.build(msgspec.convert(operation, _DECODERS[name].type))
         except msgspec.ValidationError as error:

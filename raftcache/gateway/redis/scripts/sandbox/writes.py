@@ -144,7 +144,7 @@ def _final_writes(key: bytes, value: bytes, writes: list[Fields], *, is_new: boo
             deadline = None
     final = {"op": "set", "key": key, "value": value}
     if not has_new_value:
-        return [*writes]
+        return list(writes)
     if deadline is None:
         return [final | lifetime]
     deadline = {name: item for name, item in deadline.items() if name != "if_ttl"}

@@ -54,7 +54,7 @@ def apply_suggestion(url, *options):
         r"(.*)  # (.*)((?:\n(?!.*(?:  # |:$)).*)*)", "\n".join(suggestion), re.MULTILINE
     ):
         text, place = edit[1] + edit[3], edit[2]
-        numbers = [*map(int, re.findall(r"\d+", place))]
+        numbers = list(map(int, re.findall(r"\d+", place)))
         if place == "add this section":
             lines.append(text)
         elif place == "replaces the whole file":

@@ -45,7 +45,7 @@ def test_the_lines_can_be_applied_and_leave_nothing_to_change(source, text):
     assert "nothing needs to change" in output
     assert "\neverything that was checked would work" in output
     after = read_spec(file).spec
-    assert {*before.never_evict} < {*after.never_evict}
+    assert set(before.never_evict) < set(after.never_evict)
     assert (after.nodes, after.gateway_host) == (before.nodes, before.gateway_host)
 
 

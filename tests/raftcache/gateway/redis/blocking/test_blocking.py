@@ -260,7 +260,7 @@ def test_waiting_writes_nothing(endpoints, monkeypatch):
     intercept_requests(monkeypatch, record)
     with gateway, gateway.wire() as wire:
         texts = [re.sub(r"\b([abc])\b", r"no-\1", text).replace(" 0", " 0.01") for text in COMMANDS]
-        assert {*run(wire, "; ".join(texts))} == {NULL}
+        assert set(run(wire, "; ".join(texts))) == {NULL}
     assert requests
     assert not [request.fields for request in requests if request.writes]
 
@@ -523,7 +523,7 @@ def test_a_failover_neither_loses_nor_repeats_an_element(tmp_path, fault):
                 getattr(leader, fault)()
 
         received = [waiter.read() for waiter in waiters for _ in range(20)]
-        assert {*received} == {command("a", number) for number in range(len(received))}
+        assert set(received) == {command("a", number) for number in range(len(received))}
         assert pusher.ask("EXISTS", "a") == b":0\r\n"
 
 

@@ -232,7 +232,7 @@ def test_lengths_expire_and_their_number_is_limited(monkeypatch):
     monkeypatch.setattr(busy_keys, "FRESH_SECONDS", 0)
     keys.note({"key": b"2"}, result)
 
-    assert [*map(keys.length_of, (b"0", b"1", b"2"))] == [0, 5, 0]
+    assert list(map(keys.length_of, (b"0", b"1", b"2"))) == [0, 5, 0]
 
 
 def test_idle_workers_time_out_while_many_pops_wait_for_a_lock(monkeypatch):

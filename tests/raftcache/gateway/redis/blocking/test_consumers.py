@@ -19,7 +19,7 @@ def block(cluster, options="STREAMS s >", group="g"):
     queues = cluster.gateway._gateway._redis._state.waiters._queues
 
     def blocked():
-        return sum(waiter.is_blocked for waiter in [*queues._by_key.get(b"redis/0/s", ())])
+        return sum(waiter.is_blocked for waiter in list(queues._by_key.get(b"redis/0/s", ())))
 
     wire, before = cluster.connect(), blocked()
     send(wire, f"XREADGROUP GROUP {group} c{before} BLOCK 0 {options}")

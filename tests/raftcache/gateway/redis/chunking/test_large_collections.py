@@ -106,8 +106,8 @@ def test_many_random_fields_are_read_in_chunks(r, count):
     found = r.hrandfield("hash", count)
 
     assert len(found) == (-count if count < 0 else min(count, MANY))
-    assert {*found} <= {*NAMES}
-    assert (len({*found}) == len(found)) == (count > 0)
+    assert set(found) <= set(NAMES)
+    assert (len(set(found)) == len(found)) == (count > 0)
 
 
 def test_large_elements_work_beyond_the_size_of_a_request_and_a_reply(r):
@@ -115,9 +115,9 @@ def test_large_elements_work_beyond_the_size_of_a_request_and_a_reply(r):
 
     with r.pipeline(transaction=False) as pipeline:
         pipeline.hgetall("hash").llen("list").lrange("list", 1, -1).rpush("list", "last")
-        replies = pipeline.hmget("hash", [*LARGE]).hscan("hash", count=len(LARGE)).execute()
+        replies = pipeline.hmget("hash", list(LARGE)).hscan("hash", count=len(LARGE)).execute()
 
-    values = [*LARGE.values()]
+    values = list(LARGE.values())
     assert replies == [LARGE, len(LARGE), values[1:], len(LARGE) + 1, values, (0, LARGE)]
     assert r.lpop("list", len(LARGE)) == values
 
@@ -144,7 +144,7 @@ def test_a_large_read_begins_again_if_the_leader_has_lost_its_tree(r, requests):
     r.rpush("list", *LARGE.values())
     fail_at(requests, 4, Compacted("the tree is gone"))
 
-    assert r.lrange("list", 0, -1) == [*LARGE.values()]
+    assert r.lrange("list", 0, -1) == list(LARGE.values())
 
 
 def test_a_reply_has_a_maximum_size(r, monkeypatch):
@@ -167,7 +167,7 @@ def test_an_interrupted_write_changes_nothing(wire, requests, position):
 
 @pytest.mark.parametrize(
     ("elements", "read"),
-    [(NAMES, ("LPOP", "k", MANY)), ([*LARGE.values()], ("LRANGE", "k", 0, -1))],
+    [(NAMES, ("LPOP", "k", MANY)), (list(LARGE.values()), ("LRANGE", "k", 0, -1))],
     ids=["many", "large"],
 )
 def test_a_transaction_deletes_a_list_only_if_it_can_return_it(r, monkeypatch, elements, read):
@@ -276,4 +276,4 @@ def test_a_list_that_exceeds_one_reply_drains_in_a_pipeline(r):
 
     drained = r.pipeline(transaction=False).set("a", 1).lrange("k", 0, -1).delete("k").execute()
 
-    assert drained == [True, [*LARGE.values()], 1]
+    assert drained == [True, list(LARGE.values()), 1]

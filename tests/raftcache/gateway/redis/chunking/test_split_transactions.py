@@ -307,7 +307,7 @@ LATER = {
 @pytest.mark.parametrize("is_atomic", [False, True])
 @pytest.mark.parametrize(
     ("earlier", "later"),
-    [*((name, "set") for name in IN_PARTS), *(("transaction", name) for name in [*LATER][1:])],
+    [*((name, "set") for name in IN_PARTS), *(("transaction", name) for name in list(LATER)[1:])],
 )
 def test_an_abandoned_write_overwrites_no_later_write(
     splitting, batch, monkeypatch, earlier, later, is_atomic
@@ -344,7 +344,7 @@ def test_a_key_that_a_later_write_waits_for_is_in_the_next_part():
         reservation = Reservation(dict.fromkeys([b"a", b"b", b"c"]))
         waiting = asyncio.create_task(reservation.wait({b"c", b"d"}, ()))
         await asyncio.sleep(0)
-        order = [*reservation.next_keys()]
+        order = list(reservation.next_keys())
         reservation.release([b"c"])
         await waiting
         return order

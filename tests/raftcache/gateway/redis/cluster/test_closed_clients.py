@@ -31,7 +31,7 @@ LARGE_REMOVALS = [
 def connection_of(cluster, wire):
     connections = cluster.gateway._gateway._redis._connections
     address = wire.socket.getsockname()
-    [own] = [each for each in [*connections] if each.client.address == address]
+    [own] = [each for each in list(connections) if each.client.address == address]
     return own
 
 

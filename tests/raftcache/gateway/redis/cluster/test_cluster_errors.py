@@ -28,7 +28,7 @@ def count_until(wire, seen, stop):
 def test_a_failover_is_a_delay_and_without_a_majority_commands_fail():
     with TemporaryCluster(3, shape=PATIENT, signals=False) as cluster:
         cluster.up()
-        endpoints = [*cluster.endpoints.values()]
+        endpoints = list(cluster.endpoints.values())
         seen, stop = [], threading.Event()
         with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
             assert wire.ask("SET", "n", 0) == OK
@@ -56,7 +56,7 @@ def test_a_full_cache_refuses_writes_but_allows_reads_and_deletions():
     value = bytes(500_000)
     with TemporaryCluster(1, shape=shape, signals=False) as cluster:
         cluster.up()
-        with RedisGateway([*cluster.endpoints.values()]) as gateway, gateway.wire() as wire:
+        with RedisGateway(list(cluster.endpoints.values())) as gateway, gateway.wire() as wire:
             replies = wire.ask_all([["SET", number, value] for number in range(10)])
             full = b"-OOM command not allowed when used memory > 'maxmemory'.\r\n"
             assert replies == [OK] * 8 + [full] * 2

@@ -39,7 +39,7 @@ def test_reader_does_not_wait_for_a_pop_that_waits_for_the_lock(cluster):
 
     assert cluster.connect().ask("LLEN", "q") == b":1\r\n"
 
-    assert "'stat'" not in repr([*filter(mentions("q"), cluster.node.requests)])
+    assert "'stat'" not in repr(list(filter(mentions("q"), cluster.node.requests)))
     unlock(cluster)
     assert cluster.wire.read() == popped(b"q")
 

@@ -67,7 +67,7 @@ def fill(connect, write):
                 write(client)
 
     with ThreadPoolExecutor(4) as pool:
-        [*pool.map(until_refused, range(4))]
+        list(pool.map(until_refused, range(4)))
 
 
 @pytest.mark.parametrize("producer", PRODUCERS)

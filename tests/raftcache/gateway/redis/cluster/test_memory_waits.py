@@ -279,7 +279,7 @@ def test_a_job_from_a_job_at_another_gateway_waits(cluster, wire, sender, earlie
     cluster.recover()
 
     assert wire.read() == ONE
-    assert {*kinds(cluster)} == {kind}
+    assert set(kinds(cluster)) == {kind}
 
 
 def test_a_worker_is_recognized_by_a_long_transaction(cluster, wire):

@@ -58,7 +58,7 @@ def test_a_pipeline_keeps_its_order(node, gateway):
     with gateway.wire() as wire:
         replies = wire.ask_all([["LPOP", "list"], ["INCR", "n"]] * COUNT)
 
-    assert replies[::2] == [*map(bulk, range(COUNT))]
+    assert replies[::2] == list(map(bulk, range(COUNT)))
     assert replies[1::2] == [b":%d\r\n" % (number + 1) for number in range(COUNT)]
     assert len({request["seq"] for request in node.requests if "seq" in request}) < COUNT
 
@@ -74,7 +74,7 @@ def test_each_connection_gets_its_element(node, gateway, in_multi):
             wire.send(b"".join(command(*arguments) for arguments in words))
         replies = [[wire.read() for _ in words][-1].removeprefix(b"*1\r\n") for wire in wires]
 
-    assert sorted(replies) == [*map(bulk, range(COUNT))]
+    assert sorted(replies) == list(map(bulk, range(COUNT)))
 
 
 def test_a_refused_request_is_repeated_with_a_new_number(node, gateway):

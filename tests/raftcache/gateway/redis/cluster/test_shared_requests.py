@@ -101,7 +101,7 @@ def test_reads_are_retried_if_the_reply_had_no_room(cluster, is_pipeline):
         replies = [wire.read() for wire in send_together(cluster, "GET")]
 
     assert replies == [b"$1\r\n%d\r\n" % value for value in (1, 2, 3)]
-    assert {*keys_of(cluster.node.requests)} == {"abc", "bc", "c"}
+    assert set(keys_of(cluster.node.requests)) == {"abc", "bc", "c"}
 
 
 def test_writes_are_not_retried_if_the_reply_had_no_room(cluster):
@@ -129,7 +129,7 @@ def test_the_time_in_the_queue_counts_for_each_command_alone(cluster, name, repl
     cluster.recover()
 
     assert wires["c"].read() == reply
-    assert {*keys_of(cluster.node.requests)} == {"b", "c"}
+    assert set(keys_of(cluster.node.requests)) == {"b", "c"}
 
 
 def mset(prefix, count):
@@ -164,7 +164,7 @@ def test_bulk_calls_and_other_writes_leave_each_other_sequence_numbers(
         cluster.node.deliver_late()
 
         assert all(read(*expected)[-1].endswith(OK) for expected in reply_counts.items())
-        chunks = [*filter(is_chunk, cluster.writes)]
+        chunks = list(filter(is_chunk, cluster.writes))
 
     sent = [name[0] for request in chunks for name in names_in(request)]
     assert max(request["seq"] - request.get("ack", 0) for request in chunks) <= WINDOW // 2

@@ -71,7 +71,7 @@ def test_the_docs_list_exactly_the_commands_of_the_gateway():
 
     listed = [name.encode() for name in re.findall(r"`([A-Z_]+)`", rows)]
 
-    assert sorted(listed) == sorted({*COMMANDS} - only_errors)
+    assert sorted(listed) == sorted(set(COMMANDS) - only_errors)
 
 
 def test_arities_and_key_positions_are_those_of_redis(real_redis):
@@ -131,7 +131,7 @@ def test_commands_work_with_more_keys_than_fit_into_a_request(r):
     assert r.mset(values)
     assert r.mget(["missing", *values]) == [None, *values.values()]
     assert r.exists(*values) == r.dbsize() == len(values)
-    assert r.keys("key:*") == [*values]
+    assert r.keys("key:*") == list(values)
     assert r.delete(*values, "missing") == len(values)
     assert r.dbsize() == 0
 
@@ -143,9 +143,9 @@ def test_a_read_in_parts_does_not_examine_all_keys_for_each_part(r, monkeypatch)
     monkeypatch.setattr(
         backend,
         "has_writes",
-        lambda some: examined.append(len([*flattened(some)])) or has_writes(some),
+        lambda some: examined.append(len(list(flattened(some)))) or has_writes(some),
     )
-    keys = [*numbered(GROUP_OPS_MAX + 1)]
+    keys = list(numbered(GROUP_OPS_MAX + 1))
 
     assert r.mget(keys) == [None] * len(keys)
     assert len(keys) <= sum(examined) <= 3 * len(keys)
@@ -157,7 +157,7 @@ def test_mset_and_mget_exceed_the_size_of_a_request_and_a_reply(r, monkeypatch):
     values = {b"%d" % number: bytes([number]) * MIB for number in range(7)}
 
     assert r.mset(values)
-    assert r.mget(values) == [*values.values()]
+    assert r.mget(values) == list(values.values())
     assert r.touch(*values) == len(values)
     for module in (key_reads, large_transactions):
         monkeypatch.setattr(module, "TRANSACTION_REPLY_BYTES_MAX", 2 * MIB)
@@ -180,13 +180,13 @@ def test_only_two_commands_at_a_time_collect_values_from_several_replies(r, monk
         monkeypatch.setattr(module, "check_reply_size", record)
 
     with ThreadPoolExecutor(6) as pool:
-        assert [*pool.map(lambda _: len(r.mget(range(9))), range(6))] == [9] * 6
+        assert list(pool.map(lambda _: len(r.mget(range(9))), range(6))) == [9] * 6
     assert max(counts) <= 2
 
 
 @pytest.mark.slow
 def test_mset_of_many_keys_is_atomic_for_readers(r):
-    names = [*numbered(1_500)]
+    names = list(numbered(1_500))
 
     def write():
         for version in range(8):
@@ -214,7 +214,7 @@ def test_msetnx_is_atomic_up_to_its_limit_and_refused_beyond(r, monkeypatch):
 @pytest.mark.slow
 def test_keys_and_flushdb_of_a_large_database_work_inside_a_transaction(r, native, monkeypatch):
     native.set_many(numbered(10_001, b"redis/0/"))
-    names = [*numbered(10_001, b"")]
+    names = list(numbered(10_001, b""))
 
     assert r.pipeline().keys().execute() == [names]
     assert r.pipeline().keys().incr("n").execute() == [names, 1]
@@ -261,7 +261,7 @@ def test_transactions_with_watch_lose_no_update(r):
         pipeline.set("n", number + 1)
 
     with ThreadPoolExecutor(4) as pool:
-        [*pool.map(lambda _: r.transaction(add_one, "n"), range(60))]
+        list(pool.map(lambda _: r.transaction(add_one, "n"), range(60)))
 
     assert r.get("n") == b"60"
 
@@ -302,7 +302,7 @@ def test_a_cursor_can_be_used_again(r):
     r.mset(numbered(30))
     cursor, _ = r.scan(0)
 
-    assert r.scan(cursor)[1] == r.scan(cursor)[1] == [*numbered(20)][10:]
+    assert r.scan(cursor)[1] == r.scan(cursor)[1] == list(numbered(20))[10:]
 
 
 def test_randomkey_reaches_all_parts_of_a_database(r):
@@ -360,7 +360,7 @@ def test_many_appends_may_rewrite_more_than_one_request(r, transaction):
     for _ in range(70):
         pipeline.append("a", "x")
 
-    assert pipeline.execute() == [*range(MIB - 69, MIB + 1)]
+    assert pipeline.execute() == list(range(MIB - 69, MIB + 1))
 
 
 def test_a_write_whose_saved_result_was_dropped_says_that_it_was_applied(wire, monkeypatch):
@@ -448,4 +448,4 @@ def test_keys_of_a_large_database_handles_errors_between_parts(r, native, fail):
     compacted, aborted = errors.Compacted("compacted"), errors.Conflict("aborted")
     for outcomes in ([None, compacted], [None, compacted, None, aborted]):
         fail(outcomes)
-        assert r.keys() == [*numbered(10_001, b"")]
+        assert r.keys() == list(numbered(10_001, b""))

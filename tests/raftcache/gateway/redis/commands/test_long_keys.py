@@ -36,7 +36,7 @@ def test_a_key_of_2_kib_works(r):
 
     assert (r.set(key, 1, ex=60), r.incr(key), r.copy(key, other)) == (True, 2, True)
     assert r.eval("return redis.call('incr', KEYS[1])", 1, other) == 3
-    assert r.keys() == [*r.scan_iter(count=1)] == [key, other]
+    assert r.keys() == list(r.scan_iter(count=1)) == [key, other]
     assert r.mget(key, other) == [b"2", b"3"]
 
 

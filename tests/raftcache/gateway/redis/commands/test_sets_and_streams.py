@@ -43,7 +43,7 @@ def test_random_members_come_with_their_scores(r):
         lines = wire.ask("ZRANDMEMBER", "zset", -200, "WITHSCORES").split()
 
     assert len(lines[2::4]) == 200
-    assert [*map(int, lines[2::4])] == [*map(int, lines[4::4])]
+    assert list(map(int, lines[2::4])) == list(map(int, lines[4::4]))
 
 
 @pytest.mark.slow

@@ -51,11 +51,11 @@ def test_redis_py_connects_with_a_url(secured, certificate, protocol, user):
 
 
 def test_without_a_token_every_command_is_refused(secured):
-    names = {*COMMANDS} - {b"AUTH", b"HELLO", b"QUIT", b"RESET"}
+    names = set(COMMANDS) - {b"AUTH", b"HELLO", b"QUIT", b"RESET"}
     with secured.wire() as wire:
         assert wire.ask("AUTH", "wrong").startswith(b"-WRONGPASS")
         assert wire.ask("HELLO", 3).startswith(b"-NOAUTH")
-        assert {*wire.ask_all([(name, "a", "1") for name in names])} == {NO_TOKEN}
+        assert set(wire.ask_all([(name, "a", "1") for name in names])) == {NO_TOKEN}
         assert wire.ask_all([("AUTH", TOKENS["admin"]), ("SET", "a", bytes(99_999))]) == [OK, OK]
         assert wire.ask_all([("RESET",), ("GET", "a")]) == [b"+RESET\r\n", NO_TOKEN]
 

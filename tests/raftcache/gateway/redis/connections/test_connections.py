@@ -168,7 +168,7 @@ def test_each_connection_sees_its_pipeline_take_effect_in_order(gateway):
     expected += [b"$3\r\n600\r\n", b"+PONG\r\n", b"$3\r\n600\r\n"]
     expected += [b"-ERR wrong number of arguments for 'get' command\r\n"]
     with ThreadPoolExecutor(8) as pool:
-        assert [*pool.map(run, [f"order{number}" for number in range(8)])] == [expected * 3] * 8
+        assert list(pool.map(run, [f"order{number}" for number in range(8)])) == [expected * 3] * 8
 
 
 @pytest.mark.slow

@@ -94,7 +94,7 @@ def test_several_clients_can_send_64_mib_before_they_read_as_much(connect):
         return replies.count(LARGE), replies.count(OK)
 
     with ThreadPoolExecutor(2) as pool:
-        assert [*pool.map(run, "ab")] == [(64, 65)] * 2
+        assert list(pool.map(run, "ab")) == [(64, 65)] * 2
 
 
 @pytest.mark.slow
@@ -111,7 +111,7 @@ def test_a_longer_pipeline_gets_an_error_for_each_command_that_was_not_executed(
         done = int(other.ask("GET", "echoes").split()[1])
     executed = next(number for number, reply in enumerate(replies) if reply.startswith(b"-"))
     assert executed // 2 == done
-    [error] = {*replies[executed:]}
+    [error] = set(replies[executed:])
     assert error.startswith(b"-ERR the command was not executed, because more than 2 MiB")
 
 

@@ -159,7 +159,7 @@ def test_large_collections_are_read_between_writes(wire):
 
     replies = wire.ask_all([["INCR", "n"], ["LRANGE", "a", 0, -1]] * 7 + [["DEL", "a"]])
 
-    assert {*replies[1::2]} == {b"*3\r\n" + b"$%d\r\n%b\r\n" % (MIB, element) * 3}
+    assert set(replies[1::2]) == {b"*3\r\n" + b"$%d\r\n%b\r\n" % (MIB, element) * 3}
 
 
 @pytest.mark.parametrize("words", [["PING"], ["INFO"], ["SCAN", 0]], ids=lambda words: words[0])

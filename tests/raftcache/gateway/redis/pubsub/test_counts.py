@@ -61,7 +61,7 @@ def test_a_single_gateway_sends_nothing_until_another_gateway_starts(cluster, st
     # These channel names do not fit into one update.
     names = [b"%01000d" % number for number in range(200)]
     cluster.wire.ask("SUBSCRIBE", *names)
-    assert not any(map(is_update, [*cluster.node.requests]))
+    assert not any(map(is_update, list(cluster.node.requests)))
 
     assert start_gateway().ask("PUBSUB", "CHANNELS").startswith(b"*200\r\n")
 

@@ -45,7 +45,7 @@ def random_steps(random):
 @pytest.mark.slow
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_random_flags_and_writes_match_redis(gateway, endpoints, real_redis, pattern):
-    steps = [*random_steps(Random(pattern))]
+    steps = list(random_steps(Random(pattern)))
 
     def observe(writer_port, subscriber_port):
         with Wire(writer_port) as writer, Wire(subscriber_port) as subscriber:

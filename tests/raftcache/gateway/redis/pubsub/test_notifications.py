@@ -103,7 +103,7 @@ def test_native_writes_count_only_within_a_database(gateway, endpoints):
 @pytest.mark.slow
 def test_a_subscription_gets_exactly_the_changes_between_its_commands(gateway, endpoints, wire):
     with RedisGateway(endpoints) as other, subscribe(other.wire(), "news") as subscriber:
-        for database in [*range(16)] * 2:
+        for database in list(range(16)) * 2:
             channel = b"__keyevent@%d__:set" % database
             run(wire, f"SELECT {database}; SET before 1")
             subscriber.ask("SUBSCRIBE", channel)
@@ -121,7 +121,7 @@ def test_a_general_pattern_neither_gets_nor_requests_notifications(cluster):
     cluster.forget_requests()
     cluster.wire.ask("SET", "a", 2)
     assert received(general) == []
-    assert "notify" not in [*filter(is_watch, cluster.node.requests)][-1]
+    assert "notify" not in list(filter(is_watch, cluster.node.requests))[-1]
 
 
 @pytest.mark.slow
@@ -243,7 +243,7 @@ def test_notifications_arrive_once_and_in_order_through_a_failover(tmp_path, fau
             assert read(writer, 2) == [b":1\r\n", OK]
 
         expected = [event(name, key) for key in range(60) for name in ("changed", "set")]
-        assert [*map(received, subscribers)] == [expected, expected]
+        assert list(map(received, subscribers)) == [expected, expected]
         assert writer.ask("CONFIG", "GET", "notify*").endswith(b"\r\n$sE\r\n")
 
 

@@ -109,7 +109,7 @@ def test_commands_that_wait_in_many_chunks_keep_their_order():
     for start in range(0, len(data), 777):
         parser.feed(data[start : start + 777])
     assert parser.buffered_bytes == len(data)
-    assert [*iter(parser.next_command, None)] == commands
+    assert list(iter(parser.next_command, None)) == commands
 
 
 @pytest.mark.parametrize("cut", [1, 1_000, 100_000])

@@ -61,7 +61,7 @@ def random_script(choose):
 
 @pytest.mark.parametrize("seed", range(scaled(2)))
 def test_random_commands_in_scripts_get_the_replies_of_redis(gateway, real_redis, seed):
-    commands = RandomCollections(f"{seed}", scripted=0.6, types=[*FORMS_BY_TYPE], others=0.3)
+    commands = RandomCollections(f"{seed}", scripted=0.6, types=list(FORMS_BY_TYPE), others=0.3)
     with Comparison(gateway.redis_port, real_redis, 2 + seed % 2, commands) as comparison:
         comparison.run(40, pipeline=20)
         comparison.end_transactions()
@@ -168,7 +168,7 @@ def test_a_commit_returns_no_elements_and_has_only_changes(cluster):
 
 @pytest.mark.parametrize("count", [-2, -1, 0, 1, 2])
 def test_lrem_in_a_script_changes_a_long_list_as_in_redis(wire, real_redis, count):
-    elements = [*range(SIZE)]
+    elements = list(range(SIZE))
     elements[5] = elements[1_500] = elements[-5] = "thrice"
     texts = [f"LREM a {count} {element}" for element in (1_000, "thrice", "none", 0, SIZE - 1)]
     sent = [["FLUSHALL"], ["RPUSH", "a", *elements]]
@@ -183,7 +183,7 @@ def test_the_nodes_do_not_repeat_the_search_of_lrem(cluster):
 
     cluster.wire.ask("EVAL", CALL_ALL, 0, "LREM a 0 none", "LREM a 1 m1500")
 
-    commit = [*filter(names_in, cluster.writes)][-1]
+    commit = list(filter(names_in, cluster.writes))[-1]
     [action] = [write["action"] for write in operations_in(commit)]
     assert msgspec.convert(action, RemoveRange) == RemoveRange(Ranks(1_500, 1_500))
 

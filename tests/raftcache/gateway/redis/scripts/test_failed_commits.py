@@ -117,7 +117,9 @@ def test_a_commit_that_is_confirmed_at_the_timeout_is_not_denied(cluster):
 def test_a_refused_script_does_not_fail_the_rest_of_its_pipeline(cluster, code):
     cluster.refuse(writes_bad, code)
 
-    first, refused, last = cluster.wire.ask_all([*map(script, ["INCR a", "SET b bad", "INCR c"])])
+    first, refused, last = cluster.wire.ask_all(
+        list(map(script, ["INCR a", "SET b bad", "INCR c"]))
+    )
 
     assert (first, refused[:1], last, cluster.names) == (ONE, b"-", ONE, ["a", "c"])
 
@@ -129,7 +131,7 @@ def test_a_long_key_that_an_earlier_release_refuses_does_not_fail_the_others_of_
     )
 
     first, refused, last = cluster.wire.ask_all(
-        [*map(script, ["INCR a", f"SET {key} 1", "INCR b"])]
+        list(map(script, ["INCR a", f"SET {key} 1", "INCR b"]))
     )
 
     assert (first, refused[:1], last, cluster.names) == (ONE, b"-", ONE, ["a", "b"])

@@ -22,7 +22,7 @@ def _nothing_learned(monkeypatch):
 
 
 def call_with(*arguments):
-    return Script("digest", 0, [], [*arguments], is_read_only=False)
+    return Script("digest", 0, [], list(arguments), is_read_only=False)
 
 
 def requests_of(cluster, script, ids):
@@ -34,7 +34,7 @@ def requests_of(cluster, script, ids):
         return cluster.store.ask("group", do=request.operations)["results"]
 
     def evaluate(_source, task, calls, _seconds):
-        script(lambda *arguments: calls.call([*arguments]), *task.arguments)
+        script(lambda *arguments: calls.call(list(arguments)), *task.arguments)
 
     declared, details = [PREFIX + b"queue"], Details(pages=True)
     reads = reads_of(declared, details)

@@ -172,7 +172,7 @@ def test_only_the_scripts_that_write_to_a_locked_database_wait(cluster, database
     writer, reader = cluster.connect(database), cluster.connect(database)
     unlock = lock(cluster, database)
     writer.send(command(*script("INCR a")) * 2)
-    wait_until(lambda: any(map(is_step("locks"), [*cluster.node.requests])))
+    wait_until(lambda: any(map(is_step("locks"), list(cluster.node.requests))))
 
     assert reader.ask(*script("GET a")) == array(b"$-1")
     assert reader.ask("EVAL", LONG + "return 1", 1, "lock") == b":1\r\n"
@@ -213,7 +213,7 @@ def test_a_script_whose_client_left_during_a_lock_is_not_applied(cluster):
     abandoned = cluster.connect()
     unlock = lock(cluster, 0)
     abandoned.send(command(*script("SET a old")))
-    wait_until(lambda: any(map(is_step("locks"), [*cluster.node.requests])))
+    wait_until(lambda: any(map(is_step("locks"), list(cluster.node.requests))))
     # When this script returns, the first script is already waiting for the lock.
     cluster.wire.ask(*script("GET a"))
     abandoned.socket.shutdown(socket.SHUT_WR)
@@ -242,7 +242,7 @@ def test_a_script_runs_again_if_its_transaction_is_aborted(cluster):
     cluster.delay(is_step("commit"))
     cluster.wire.send(command("EVAL", LONG + INCREMENT, 0))
     cluster.await_delayed()
-    number = [*filter(is_step("begin"), cluster.writes)][-1]["transaction"]
+    number = list(filter(is_step("begin"), cluster.writes))[-1]["transaction"]
     cluster.store.ask("redis_transaction", step="abort", transaction=number)
     cluster.store.set(b"redis/0/a", b"10")
 

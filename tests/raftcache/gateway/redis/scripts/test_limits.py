@@ -141,7 +141,7 @@ def test_scripts_with_other_rights_run_in_other_processes(endpoints, tmp_path, m
         script = [name, f"{first_line}return '{role} {name}'", 0]
         assert wire.ask(*script).startswith(b"$")
         assert wire.ask_all([["MULTI"], script, ["EXEC"]])[2].startswith(b"*1\r\n$")
-        [pid] = {*used}
+        [pid] = set(used)
         return pid
 
     monkeypatch.setattr(workers.Worker, "call", record)
@@ -464,14 +464,14 @@ def test_other_connections_work_while_a_script_loops_and_can_kill_it(gateway, wi
 
 
 def test_processes_start_with_the_first_script_and_end_with_the_gateway(endpoints, held):
-    others = {*interpreters()}
+    others = set(interpreters())
     # The stop waits for the timeout of the script.
     with RedisGateway(endpoints, timeout_ms=4_000) as gateway, gateway.wire() as wire:
         wire.ask("GET", "a")
-        assert {*interpreters()} <= others
+        assert set(interpreters()) <= others
         wire.send(command("EVAL", WAITING, 0))
         wait_until(lambda: held)
-        [process] = {*interpreters()} - others
+        [process] = set(interpreters()) - others
         assert process.rlimit(psutil.RLIMIT_NOFILE) == (0, 0)
 
     assert not process.is_running()

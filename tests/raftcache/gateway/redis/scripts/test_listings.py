@@ -49,7 +49,7 @@ def before_commit(endpoints, monkeypatch):
 
     async def interfere(request):
         if pending and request.writes:
-            fields = {"do": [*pending]}
+            fields = {"do": list(pending)}
             pending.clear()
             async with AsyncClient(endpoints) as other:
                 await raw.request(other, "group", fields, raw.Kind.MUTATION, BOUND_S)

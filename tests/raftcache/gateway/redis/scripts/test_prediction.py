@@ -68,7 +68,7 @@ def test_undeclared_keys_that_recur_are_fetched_with_the_declared_ones_while_the
         cluster.forget_requests()
         cluster.wire.ask(*script(*texts))
         first = next(filter(mentions("lock"), cluster.node.requests))
-        return "".join({*names_in(first)} - {"lock"})
+        return "".join(set(names_in(first)) - {"lock"})
 
     assert [fetched_first("INCR a", f"INCR {name}") for name in "xxyyz"] == ["", "", "", "a", "a"]
     for _ in range(prediction.SCORE_MAX):

@@ -158,7 +158,7 @@ def test_scattered_elements_need_few_round_trips(cluster, real_redis, reads, cas
 
 
 def test_ascending_numbered_keys_are_fetched_in_growing_blocks(cluster, reads):
-    names = [*map(str, range(10_000, 13_000))]
+    names = list(map(str, range(10_000, 13_000)))
     cluster.wire.ask("MSET", *(part for name in names for part in (f"s:{name}", name)))
 
     assert cluster.wire.ask(*loop(GET, names, before=LONG)) == command(*names)

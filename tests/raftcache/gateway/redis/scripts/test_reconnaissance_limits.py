@@ -37,7 +37,7 @@ class Process:
             scripts[int(task.digest)](lambda text: calls.call(text.encode().split()))
 
         sources = dict.fromkeys(map(str, range(len(scripts))), b"")
-        tasks = [[Script(digest, 0, [], [*arguments], is_read_only=False)] for digest in sources]
+        tasks = [[Script(digest, 0, [], list(arguments), is_read_only=False)] for digest in sources]
         run = Run(tasks, sources, [], [], [], 1 << 20, may_write=True)
         run.mode, run.databases = Mode.SNAPSHOT, [0]
         self.progress[Progress.LIMIT] = len(scripts)

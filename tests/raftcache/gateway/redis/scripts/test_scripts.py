@@ -203,7 +203,7 @@ def test_50_connections_on_one_key_of_a_rate_limiter_never_conflict(cluster):
     counts = count_on([cluster.connect() for _ in range(50)], ["EVAL", LIMITER, 1, "a", 9_000], 10)
 
     results = [reply["results"][0] for reply in replies]
-    assert counts == [*range(1, 501)]
+    assert counts == list(range(1, 501))
     assert {result.get("succeeded", result["ok"]) for result in results} == {True}
     assert 0 < int(cluster.wire.ask("TTL", "a")[1:]) <= 9_000
 
@@ -216,7 +216,7 @@ def test_scripts_of_two_gateways_count_each_call_once(gateway, wire, declared, c
         wires = [one.wire() for one in (gateway, second) for _ in range(connections)]
         counts = count_on(wires, ["EVAL", script, *declared], 6)
 
-    assert counts == [*range(1, 12 * connections + 1)]
+    assert counts == list(range(1, 12 * connections + 1))
     assert int(wire.ask("GET", "a").split()[1]) == len(counts)
 
 

@@ -101,7 +101,7 @@ def test_pipelines_of_several_connections_share_a_key_and_keep_their_order(gatew
             counts.append([int(one.read()[1:]) for _ in range(100)])
 
     assert counts == [sorted(own) for own in counts]
-    assert sorted(n for own in counts for n in own) == [*range(1, 401)]
+    assert sorted(n for own in counts for n in own) == list(range(1, 401))
 
 
 def test_mget_in_a_pipeline_shares_requests(wire, requests):
