@@ -2,7 +2,7 @@
 
 import re
 
-from raftcache.common.sizes import format_size as format_size  # noqa: PLC0414 - exported
+from raftcache.common.text.sizes import format_size as format_size  # noqa: PLC0414 - exported
 
 from .display import shorten
 

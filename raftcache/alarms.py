@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import Final, Self
 
-from .common.program import PROGRAM
+from .common.text.program import PROGRAM
 
 CACHE_IS_FULL: Final = "the cache is full"
 CACHE_IS_ALMOST_FULL: Final = "the cache is almost full"

@@ -177,7 +177,7 @@ def test_messages_take_the_name_of_the_command_from_one_constant() -> None:
     assert found == {
         "orchestrator/cli/commands/completion.py",
         "orchestrator/cli/dispatch.py",
-    }, "insert raftcache.common.program.PROGRAM: an installed package has another name"
+    }, "insert raftcache.common.text.program.PROGRAM: an installed package has another name"
 
 
 MARK = re.compile(r"Compatibility with (\S+): \S")

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from raftcache.common.job_keys import JOBS, encode_state, job_key
+from raftcache.common.formats.job_keys import JOBS, encode_state, job_key
 from raftcache.limits import (
     BATCH_OPS_MAX,
     GROUP_OPS_MAX,

@@ -18,7 +18,7 @@ from orchestrator.cli.registry import AUDIENCES, GROUPS, WITH_ENDPOINTS
 from orchestrator.hosting.config import FILE_NAME
 from orchestrator.hosting.config.example import example
 from orchestrator.hosting.config.schema import schema
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from .api_reference import api
 

@@ -18,7 +18,7 @@ from typing import Self
 import msgspec
 from msgspec.structs import replace
 
-from raftcache.common.names import CLIENTS, natural_key
+from raftcache.common.text.names import CLIENTS, natural_key
 from raftcache.monitoring.health.links import Pair
 from raftcache.protocol.fault_rules import DELAY_MS_MAX, FaultRule
 

@@ -13,8 +13,8 @@ from typing import Any
 
 import msgspec
 
-from raftcache.common.names import CLIENTS, in_order
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.names import CLIENTS, in_order
+from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.health.links import Pair
 from raftcache.monitoring.health.links import describe_rule as describe_fields
 from raftcache.protocol.fault_rules import FaultRule

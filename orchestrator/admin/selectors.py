@@ -7,8 +7,8 @@ from collections.abc import Iterable
 
 import msgspec
 
-from raftcache.common.names import join_names
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.names import join_names
+from raftcache.common.text.program import PROGRAM
 
 from ..errors import NoQuorum, UsageError
 

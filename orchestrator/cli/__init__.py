@@ -14,7 +14,7 @@ from contextlib import nullcontext, suppress
 from types import FrameType
 from typing import TYPE_CHECKING
 
-from raftcache.common.imports import permanent_imports
+from raftcache.common.process.imports import permanent_imports
 
 from ..errors import EXIT_BROKEN_PIPE, EXIT_INTERRUPTED, EXIT_OUTPUT_FAILED
 from .blocking_output import OutputFailed, make_output_blocking

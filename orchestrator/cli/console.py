@@ -10,7 +10,7 @@ import sys
 from collections.abc import Sequence
 from typing import Any
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 SCHEMA = 1
 

@@ -5,7 +5,7 @@ import re
 from contextlib import closing
 
 from raftcache.client import Fence
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.limits import INT64_MAX, KEY_BYTES_MAX
 
 from ..admin.data.client import OneShotClient

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ..documentation import find_page
 from .registry import AUDIENCES, EVERYDAY, GROUPS, LISTED, WITH_ENDPOINTS

@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.settings import LIVE_SETTINGS
 from raftcache.status import Status
 

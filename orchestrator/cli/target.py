@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from raftcache.client.client_key import KEY_VARIABLE
 from raftcache.client.discovery import ENDPOINTS_VARIABLE
-from raftcache.common.environment import read_variable
-from raftcache.common.program import PROGRAM
+from raftcache.common.process.environment import read_variable
+from raftcache.common.text.program import PROGRAM
 
 from ..display import shell_word
 from ..errors import OrchestratorError, UsageError

@@ -1,4 +1,4 @@
-"""The folder with all credentials of a cluster. :mod:`raftcache.common.key_files` describes them.
+"""The folder with all credentials of a cluster. :mod:`raftcache.common.formats.key_files` describes them.
 
 Replacing a key takes several steps, because files reach the hosts one after the other. Both keys
 are valid between the first step and the last.
@@ -10,7 +10,7 @@ from typing import Final, Literal, TypeAlias
 import zmq
 from msgspec.structs import replace
 
-from raftcache.common.key_files import (
+from raftcache.common.formats.key_files import (
     FORMAT,
     TRUSTED_FILE,
     ClientKeys,
@@ -25,7 +25,7 @@ from raftcache.common.key_files import (
     read_node_keys,
     read_trusted,
 )
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.errors import KeyFileError
 from raftcache.protocol.join import is_node_name
 

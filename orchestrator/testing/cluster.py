@@ -16,7 +16,7 @@ from typing import Any, Self, TypeVar, Unpack, overload
 
 from raftcache.client import Client, RequestError
 from raftcache.client.client_base import BytesOptions, CodecOptions
-from raftcache.common.redis_databases import job_databases_of
+from raftcache.common.formats.redis_databases import job_databases_of
 from raftcache.monitoring.health.diagnosis import Obstacle
 
 from ..admin.observe.failover import Failover

@@ -9,8 +9,8 @@ from typing import Final
 
 import zmq
 
-from raftcache.common.environment import read_variable
-from raftcache.common.key_files import ClientKeys, encrypt, read_client_keys
+from raftcache.common.formats.key_files import ClientKeys, encrypt, read_client_keys
+from raftcache.common.process.environment import read_variable
 from raftcache.errors import KeyFileError
 
 KEY_VARIABLE: Final = "RAFTCACHE_KEY"

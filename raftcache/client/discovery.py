@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftcache.common.environment import read_variable
+from raftcache.common.process.environment import read_variable
 
 ENDPOINTS_VARIABLE: Final = "RAFTCACHE_ENDPOINTS"
 _PORT: Final = 7400

@@ -10,7 +10,7 @@ import sys
 import threading
 from typing import Any, Final, TypeVar
 
-from raftcache.common.environment import read_variable
+from raftcache.common.process.environment import read_variable
 
 from .client_base import ClientBase, Folder
 from .discovery import ENDPOINTS_VARIABLE, NoLocalCluster, local_arguments

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
-from raftcache.common.program import PROGRAM
-from raftcache.common.redis_databases import job_databases_of, never_evict_line
+from raftcache.common.formats.redis_databases import job_databases_of, never_evict_line
+from raftcache.common.text.program import PROGRAM
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.status import Status, UnprotectedJobs
 

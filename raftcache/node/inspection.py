@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftcache.common.inspect_replies import (
+from raftcache.common.formats.inspect_replies import (
     LOCK_KEY,
     BoundKey,
     FailureReason,
@@ -27,7 +27,7 @@ from raftcache.common.inspect_replies import (
     folder_of,
     queue_name,
 )
-from raftcache.common.job_keys import (
+from raftcache.common.formats.job_keys import (
     CLAIMS,
     DATA,
     ERRORS,
@@ -37,7 +37,7 @@ from raftcache.common.job_keys import (
     parse_key,
     prefix_of_queue,
 )
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.operations import PINNED_SUFFIX
 from raftcache.settings import Limits
 from raftcache.store.machine import StateMachine

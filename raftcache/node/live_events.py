@@ -7,7 +7,7 @@ subscribers, a tick costs one check, and nothing is sampled.
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from raftcache.common.names import in_order, name_of
+from raftcache.common.text.names import in_order, name_of
 from raftcache.raft.state import RaftState
 
 from .admin import rules_in_force

@@ -8,7 +8,7 @@ from collections import defaultdict
 from itertools import islice
 from typing import Final
 
-from raftcache.common.inspect_replies import LOCK_KEY, LOCK_KINDS, LockHolder
+from raftcache.common.formats.inspect_replies import LOCK_KEY, LOCK_KINDS, LockHolder
 from raftcache.store.model.records import SET, Change, Span, prefix_end
 from raftcache.store.state.keyspace import Keyspace
 

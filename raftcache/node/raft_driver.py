@@ -11,7 +11,7 @@ A vote, an acknowledgement and the leader's own part in a majority count only wh
 from collections import deque
 from collections.abc import Sequence
 
-from raftcache.common.progress import REPORTED_BYTES, report_progress
+from raftcache.common.process.progress import REPORTED_BYTES, report_progress
 from raftcache.raft.core import PersistMark, Ready
 from raftcache.raft.lease import vote_delay_us
 from raftcache.raft.log import data_bytes_of

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, NamedTuple
 
-from raftcache.common.key_files import ClientRole
+from raftcache.common.formats.key_files import ClientRole
 from raftcache.errors import MalformedFrames
 from raftcache.metrics import Histogram
 from raftcache.operations import ADMIN_OPS, SUBSCRIPTIONS_OP

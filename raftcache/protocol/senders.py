@@ -2,7 +2,7 @@
 
 import msgspec
 
-from raftcache.common.key_files import ClientRole
+from raftcache.common.formats.key_files import ClientRole
 from raftcache.errors import MalformedFrames
 from raftcache.raft.types import ServerId
 

@@ -18,7 +18,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 from msgspec import Raw, inspect
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 
 from .fields import operations_of
 from .refusals import FieldError, shown

@@ -4,7 +4,7 @@ import os
 import signal
 import sys
 
-from raftcache.common.imports import permanent_imports
+from raftcache.common.process.imports import permanent_imports
 
 if __name__ == "__main__":
     # Until the node has handlers of its own, a signal ends it at once: its directory is always

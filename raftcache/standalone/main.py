@@ -13,8 +13,8 @@ from typing import Any, Final, TextIO
 
 import msgspec
 
-from raftcache.common.logs import set_up_logging
-from raftcache.common.parent_watch import ParentWatch
+from raftcache.common.process.logs import set_up_logging
+from raftcache.common.system.parent_watch import ParentWatch
 from raftcache.errors import RaftCacheError
 from raftcache.node.main import EXIT_REFUSED, run_node
 from raftcache.node.settings_file import settings_of

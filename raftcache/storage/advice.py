@@ -4,7 +4,7 @@ import os
 from contextlib import suppress
 from typing import Final
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.errors import CorruptRecord, WrongDirectory
 
 STANDALONE: Final = "state"

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.errors import DirectoryLocked, DiskFailed, StateLost, StorageError, WrongDirectory
 from raftcache.raft.types import HardState
 from raftcache.settings import DEFAULTS, Durability

@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.errors import StorageError
 from raftcache.raft.types import Index
 

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from raftcache.checksum import crc32
-from raftcache.common.rdb_files import explain_rdb, is_rdb
+from raftcache.common.formats.rdb_files import explain_rdb, is_rdb
 from raftcache.errors import CorruptRecord
 from raftcache.raft.configuration import Configuration
 from raftcache.raft.types import Index, Term

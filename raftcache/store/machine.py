@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from itertools import takewhile
 from typing import Any, Final
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.errors import RaftCacheError
 from raftcache.operations import PINNED_SUFFIX
 

@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from raftcache.common.names import name_of
+from raftcache.common.text.names import name_of
 from raftcache.errors import MalformedFrames
 from raftcache.protocol.fault_rules import CLIENTS, FRAME_ITEMS, PROBE, FaultRule
 from raftcache.protocol.join import JoinAnswer, decode_join_frame, is_join_frame

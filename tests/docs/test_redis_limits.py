@@ -7,8 +7,8 @@ import msgspec
 import pytest
 
 from raftcache import limits as protocol
-from raftcache.common import redis_state
-from raftcache.common.tcp_keepalive import SILENCE_SECONDS
+from raftcache.common.formats import redis_state
+from raftcache.common.system.tcp_keepalive import SILENCE_SECONDS
 from raftcache.gateway.file_limit import OWN_FILE_DESCRIPTORS
 from raftcache.gateway.redis import limits
 from raftcache.gateway.redis.commands.databases import PREFIXES

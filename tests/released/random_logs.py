@@ -9,7 +9,7 @@ from functools import cache
 from msgspec import inspect
 from msgspec.structs import replace
 
-from raftcache.common import job_keys
+from raftcache.common.formats import job_keys
 from raftcache.store.collections import actions as a
 from raftcache.store.collections.execute import check
 from raftcache.store.collections.outcome import RefusedActionError

@@ -8,7 +8,7 @@ import pytest
 
 from raftcache.client import Client, OverQuota
 from raftcache.client.recipes import QueueStats
-from raftcache.common.job_keys import JOBS, job_key
+from raftcache.common.formats.job_keys import JOBS, job_key
 from tests.support.memory_node import MemoryNode
 from tests.support.shell import Shell
 from tests.support.waiting import BOUND_S

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, Self
 
 import msgspec
 
-from raftcache.common.redis_state import RedisState
+from raftcache.common.formats.redis_state import RedisState
 from raftcache.gateway.app import Gateway
 from raftcache.gateway.settings import NodeAddress, Settings
 from raftcache.protocol.refusals import Refused

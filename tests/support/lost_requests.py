@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from raftcache.client.requests.recipe_keys import JOB_COUNTER
-from raftcache.common.job_keys import DUE, parse_state
+from raftcache.common.formats.job_keys import DUE, parse_state
 from raftcache.errors import DefiniteError, RequestError
 from raftcache.operations import HELD_PREFIX
 from raftcache.store.collections.actions import Ranks, Slice

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from raftcache.client.requests import specs
-from raftcache.common.redis_databases import job_databases_of
+from raftcache.common.formats.redis_databases import job_databases_of
 from raftcache.errors import Unsupported
 from raftcache.operations import REDIS_PREFIXES
 

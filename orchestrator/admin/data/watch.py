@@ -13,7 +13,7 @@ from typing import Any
 
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.client.watch import HOLD_MS, Cursor
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.errors import Compacted, RequestError
 
 from ...errors import CheckFailed, OrchestratorError, UsageError

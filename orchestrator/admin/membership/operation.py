@@ -10,7 +10,7 @@ from contextlib import closing
 from functools import cached_property
 from typing import NamedTuple
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ...errors import CheckFailed, NoSuchNode, TryAgain, UsageError
 from ..access import ClusterAccess

@@ -12,7 +12,7 @@ import msgspec
 
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.specs import RequestSpec, ask
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.errors import RequestError
 
 from ...errors import NoQuorum, Unfinished, UsageError

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ...errors import NoQuorum, OrchestratorError, TryAgain, UsageError
 from ..access import ClusterAccess

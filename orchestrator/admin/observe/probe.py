@@ -14,8 +14,8 @@ import msgspec
 import zmq
 
 from raftcache.client.connections.shared.connector import Connector
-from raftcache.common.key_files import ClientKeys, encrypt
-from raftcache.common.tcp_keepalive import SILENCE_SECONDS, limit_silence
+from raftcache.common.formats.key_files import ClientKeys, encrypt
+from raftcache.common.system.tcp_keepalive import SILENCE_SECONDS, limit_silence
 from raftcache.protocol.fault_rules import PROBE
 
 Reply = dict[str, Any]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.health.diagnosis import Diagnosis, Obstacle
 from raftcache.monitoring.health.model import Health
 from raftcache.monitoring.health.observations import (

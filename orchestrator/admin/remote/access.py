@@ -5,7 +5,7 @@ from contextlib import closing
 from typing import Any
 
 from raftcache.client.client_key import ClientKey
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.errors import KeyFileError
 from raftcache.monitoring.health.observations import OTHER_CLUSTER, UNREACHABLE
 from raftcache.monitoring.narration.event_times import EventTimes

@@ -14,7 +14,7 @@ from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.shared.connection import Connection
 from raftcache.client.connections.shared.wrong_ports import identify
 from raftcache.client.requests.response_times import ROUND_TRIPS
-from raftcache.common.names import in_order
+from raftcache.common.text.names import in_order
 from raftcache.protocol.replies import WRONG_PORT
 from raftcache.status import Status, statuses_of
 

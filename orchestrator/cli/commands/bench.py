@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from raftcache.client.discovery import ENDPOINTS_VARIABLE as ENDPOINTS
-from raftcache.common.environment import read_variable
+from raftcache.common.process.environment import read_variable
 
 from ...display import counted
 from ...errors import UsageError

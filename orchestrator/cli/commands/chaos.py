@@ -3,7 +3,7 @@
 import secrets
 from pathlib import Path
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ...display import counted
 from ...documentation import find_page

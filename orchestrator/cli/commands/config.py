@@ -6,7 +6,7 @@ from typing import Literal
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ...display import counted, shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, BadConfiguration, NoCluster

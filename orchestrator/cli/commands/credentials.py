@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ...errors import UsageError
 from ...hosting.credentials import CLUSTER, CredentialFolder

@@ -12,7 +12,7 @@ from typing import Any
 from raftcache.client import Copy, Incr, Item, Record
 from raftcache.client.requests.steps import REQUESTS
 from raftcache.client.watch import Cursor
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.limits import TTL_MS_MAX
 from raftcache.operations import REDIS_PREFIXES
 

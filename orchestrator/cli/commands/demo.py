@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ...display import from_here
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, BadConfiguration, UsageError

@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from raftcache.common.environment import read_variable
+from raftcache.common.process.environment import read_variable
 
 from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError

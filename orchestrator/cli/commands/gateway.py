@@ -4,7 +4,7 @@ import os
 import sys
 from pathlib import Path
 
-from raftcache.common.logs import set_up_logging
+from raftcache.common.process.logs import set_up_logging
 
 from ...errors import BadConfiguration
 from ...extra import require_extra

@@ -13,8 +13,8 @@ from types import FrameType
 from raftcache.client import Client, Forbidden, RequestError, TooLarge
 from raftcache.client.client_key import KEY_VARIABLE
 from raftcache.client.recipes import Held, Lock
-from raftcache.common.environment import read_variable
-from raftcache.common.program import PROGRAM
+from raftcache.common.process.environment import read_variable
+from raftcache.common.text.program import PROGRAM
 from raftcache.status import Status
 
 from ...admin.cluster import ClusterInfo

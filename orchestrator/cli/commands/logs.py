@@ -3,8 +3,8 @@
 import time
 from typing import Any
 
-from raftcache.common.incidents import SUPERVISOR
-from raftcache.common.program import PROGRAM
+from raftcache.common.formats.incidents import SUPERVISOR
+from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.narration.elections import Elections, explain
 from raftcache.monitoring.narration.sentences import narrate
 

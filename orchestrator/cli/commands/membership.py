@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from raftcache.common.names import natural_key
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.names import natural_key
+from raftcache.common.text.program import PROGRAM
 
 from ...admin.addresses import is_ip_address, parse_address, parse_endpoint, shown
 from ...admin.membership.change import Outcome

@@ -3,7 +3,7 @@
 import re
 import shlex
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.health.links import describe_cuts, describe_groups
 from raftcache.protocol.fault_rules import BANDWIDTH_MAX, DELAY_MS_MAX, FaultRule, kind_named
 

@@ -3,7 +3,7 @@
 import os
 from typing import Any
 
-from raftcache.common.environment import read_variable
+from raftcache.common.process.environment import read_variable
 
 from ...hosting.standalone.launch import become_node
 from ...hosting.standalone.options import flags, read_options, variable_of

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.health.diagnosis import Obstacle
 
 from ...admin.access import current_view

@@ -8,9 +8,9 @@ from textwrap import wrap
 
 from raftcache.client.locks.lease_queue import Queue
 from raftcache.client.queues.job_steps import FailedRecord
-from raftcache.common.inspect_replies import GroupInfo, QueueInfo
-from raftcache.common.job_systems.queues import priority_lists_of
-from raftcache.common.program import PROGRAM
+from raftcache.common.formats.inspect_replies import GroupInfo, QueueInfo
+from raftcache.common.text.program import PROGRAM
+from raftcache.job_systems.queues import priority_lists_of
 from raftcache.limits import INT64_MAX
 from raftcache.monitoring.inspection import topics
 from raftcache.monitoring.inspection.queue_table import QueueRow, rows_of

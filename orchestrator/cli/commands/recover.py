@@ -1,7 +1,7 @@
 """`recover`: rebuilds a cluster whose majority is damaged."""
 
-from raftcache.common.names import join_names
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.names import join_names
+from raftcache.common.text.program import PROGRAM
 from raftcache.storage.salvage import Findings, Salvage
 
 from ...display import counted, from_here

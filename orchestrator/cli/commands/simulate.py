@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ...display import counted, from_here
 from ...documentation import find_page

@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ...display import counted
 from ...errors import UsageError

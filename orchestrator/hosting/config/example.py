@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 _TEXT: Final = f"""\
 # `{PROGRAM} up` starts it. More settings: docs/reference/configuration.md

@@ -6,7 +6,7 @@ import PyYAML.
 
 from typing import Annotated, Literal
 
-from raftcache.common import names
+from raftcache.common.text import names
 from raftcache.settings import SECTIONS as SHARED_SECTIONS
 from raftcache.settings import Setting, SharedSettings
 

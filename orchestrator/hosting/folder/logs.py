@@ -7,8 +7,8 @@ from collections import deque
 from collections.abc import Iterator
 from pathlib import Path
 
-from raftcache.common.incidents import CrashParser, Incident, stamp_of
-from raftcache.common.log_tail import LogTail, rotated_files
+from raftcache.common.formats.incidents import CrashParser, Incident, stamp_of
+from raftcache.common.process.log_tail import LogTail, rotated_files
 
 from .paths import Paths
 

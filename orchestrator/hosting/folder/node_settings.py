@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.settings import SECTIONS, SETTINGS_FORMAT, to_sections
 
 from ...admin.cluster import NodeRecord

@@ -13,7 +13,7 @@ from contextlib import closing
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.health.diagnosis import Obstacle
 from raftcache.monitoring.health.links import cuts_between, reachable_peers
 from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients

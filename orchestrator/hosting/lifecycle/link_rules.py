@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ...admin.faults import FaultList, LinkFault
 from ...admin.links import links_from_rules, parse_rules, rules_for

@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 import msgspec
 
 from raftcache.alarms import snapshot_lost
-from raftcache.common.incidents import DIVERGED_DATA, ends_with_damage
-from raftcache.common.program import PROGRAM
+from raftcache.common.formats.incidents import DIVERGED_DATA, ends_with_damage
+from raftcache.common.text.program import PROGRAM
 from raftcache.errors import RaftCacheError
 from raftcache.monitoring.health.diagnosis import Diagnosis, without_any_data
 from raftcache.monitoring.health.observations import DAMAGED, SILENT, Observation

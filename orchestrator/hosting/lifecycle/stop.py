@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ...errors import NoCluster
 from ..folder.data_folders import delete_all

@@ -8,7 +8,7 @@ cluster.
 import shutil
 from collections.abc import Callable
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ...errors import BadConfiguration, UsageError
 from ..config.spec import Spec

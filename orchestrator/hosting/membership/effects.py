@@ -3,7 +3,7 @@
 import shutil
 from contextlib import closing
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.status import Status
 
 from ...admin.cluster import UP

@@ -11,8 +11,8 @@ removed nodes end.
 import time
 from collections.abc import Sequence
 
-from raftcache.common.names import join_names
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.names import join_names
+from raftcache.common.text.program import PROGRAM
 
 from ...admin.cluster import PLANNED, Members, MembershipChange, NodeRecord
 from ...admin.membership.change import ChangeExecutor, Outcome

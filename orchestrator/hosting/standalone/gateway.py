@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from raftcache.common.environment import read_variable
-from raftcache.common.key_files import is_loopback
+from raftcache.common.formats.key_files import is_loopback
+from raftcache.common.process.environment import read_variable
 from raftcache.errors import RaftCacheError
 from raftcache.gateway.http.listener import split_address
 from raftcache.gateway.settings import SETTINGS_FORMAT, Address, NodeRoutes, Settings, Tls

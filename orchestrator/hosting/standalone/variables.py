@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Mapping
 from difflib import get_close_matches
 from typing import Final
 
-from raftcache.common.environment import read_variable
+from raftcache.common.process.environment import read_variable
 
 from ...errors import BadConfiguration
 

@@ -6,7 +6,7 @@ from contextlib import AbstractContextManager, contextmanager
 import msgspec
 
 from raftcache.client import Client, Delete
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ...errors import NoQuorum
 from ...hosting.cluster import Cluster

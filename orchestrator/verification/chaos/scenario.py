@@ -6,7 +6,7 @@ from pathlib import Path
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.protocol.fault_rules import FaultRule
 
 from ...errors import BadConfiguration, UsageError

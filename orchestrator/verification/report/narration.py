@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from raftcache.common.names import in_order
+from raftcache.common.text.names import in_order
 from raftcache.monitoring.narration.elections import Election, Elections, explain
 
 from ...display import counted

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from raftcache.common.names import in_order
+from raftcache.common.text.names import in_order
 from raftcache.monitoring.health.model import NodeHealth
 from raftcache.monitoring.health.tracker import timeline
 

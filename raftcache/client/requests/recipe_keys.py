@@ -3,7 +3,7 @@
 import re
 from typing import Any, Final
 
-from raftcache.common.job_keys import COUNTER, prefix_of_queue
+from raftcache.common.formats.job_keys import COUNTER, prefix_of_queue
 from raftcache.operations import PINNED_SUFFIX
 
 from .value_codecs import Codec

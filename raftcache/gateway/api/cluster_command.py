@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.gateway.http.responses import HttpError
 
 SECONDS_MAX = 120.0

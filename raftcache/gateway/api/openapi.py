@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.gateway.access.roles import Role
 from raftcache.gateway.http.call import RouteCall
 from raftcache.gateway.http.responses import ErrorDocument, words_of

@@ -24,7 +24,7 @@ from prometheus_client.core import (
 from prometheus_client.registry import Collector
 
 from raftcache.alarms import Alarm
-from raftcache.common.inspect_replies import GroupInfo
+from raftcache.common.formats.inspect_replies import GroupInfo
 from raftcache.metrics import BOUNDS_SECONDS, CommandCounts, Durations, counter_descriptions
 from raftcache.monitoring.health.observations import Observation, alarms_of, state_of
 from raftcache.monitoring.inspection.queue_table import has_runnable_jobs, printable_name

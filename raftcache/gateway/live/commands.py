@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.gateway.http.call import RouteCall
 from raftcache.gateway.http.responses import HttpError
 

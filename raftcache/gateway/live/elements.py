@@ -6,7 +6,7 @@ import msgspec
 from msgspec import Meta
 
 from raftcache.client import raw
-from raftcache.common.stream_entries import fields_of, id_text
+from raftcache.common.formats.stream_entries import fields_of, id_text
 from raftcache.gateway.api.context import Context
 from raftcache.gateway.http.call import RouteCall
 from raftcache.gateway.http.json_text import Text, text_of

@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Meta
 
 from raftcache.client import Item, Page, raw
-from raftcache.common.inspect_replies import folder_of
+from raftcache.common.formats.inspect_replies import folder_of
 from raftcache.gateway.api.context import Context
 from raftcache.gateway.api.fences import FenceQuery
 from raftcache.gateway.http.call import RouteCall

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from raftcache.alarms import Alarm, code_of, memory_problem_of, sentence_of
-from raftcache.common.incidents import (
+from raftcache.common.formats.incidents import (
     SUPERVISOR,
     CrashParser,
     Incident,
@@ -23,8 +23,8 @@ from raftcache.common.incidents import (
     parse_alarm,
     present_stamp,
 )
-from raftcache.common.log_tail import WHOLE_FILE, LogTail, rotated_files
-from raftcache.common.names import GATEWAY, in_order, join_names
+from raftcache.common.process.log_tail import WHOLE_FILE, LogTail, rotated_files
+from raftcache.common.text.names import GATEWAY, in_order, join_names
 from raftcache.gateway.api.context import Context
 from raftcache.monitoring.health.history import Line
 from raftcache.monitoring.health.observations import Observation, alarms_of, state_of

@@ -9,7 +9,7 @@ from msgspec import Meta
 
 from raftcache.client import raw
 from raftcache.client.raw import JobStore
-from raftcache.common.inspect_replies import queue_name
+from raftcache.common.formats.inspect_replies import queue_name
 from raftcache.gateway.api.context import Context
 from raftcache.gateway.api.fences import FenceQuery
 from raftcache.gateway.http.call import RouteCall

@@ -12,7 +12,7 @@ import msgspec
 
 from raftcache.client import Item
 from raftcache.client.raw import ask_node
-from raftcache.common.inspect_replies import LOCK_KEY, LOCK_KINDS, LockHolder, recipe_name
+from raftcache.common.formats.inspect_replies import LOCK_KEY, LOCK_KINDS, LockHolder, recipe_name
 from raftcache.errors import RequestError
 from raftcache.gateway.api.context import Context
 from raftcache.gateway.http.call import RouteCall

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from raftcache.common.incidents import (
+from raftcache.common.formats.incidents import (
     STAMP_LENGTH,
     SUPERVISOR,
     CrashParser,
@@ -12,8 +12,8 @@ from raftcache.common.incidents import (
     keeps_crashing,
     monotonic_ms,
 )
-from raftcache.common.log_tail import LogTail
-from raftcache.common.names import GATEWAY
+from raftcache.common.process.log_tail import LogTail
+from raftcache.common.text.names import GATEWAY
 from raftcache.gateway.settings import NodeAddress
 from raftcache.monitoring.health.observations import CRASHING, DAMAGED
 

@@ -10,7 +10,7 @@ import msgspec
 from aiohttp.web import Response
 from msgspec.structs import replace
 
-from raftcache.common.names import in_order
+from raftcache.common.text.names import in_order
 from raftcache.gateway.http import responses
 from raftcache.gateway.http.call import RouteCall
 from raftcache.gateway.http.responses import HttpError

@@ -4,7 +4,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import Final
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.gateway.access.roles import Role
 from raftcache.gateway.api.fences import FenceQuery
 from raftcache.gateway.api.routes import EVENTS, OK, Content, Route

@@ -6,7 +6,7 @@ are not limits, and stand beside their code.
 
 from typing import Final
 
-from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
 from raftcache.limits import GROUP_OPS_MAX, KEY_BYTES_MAX
 
 KIB: Final = 1024

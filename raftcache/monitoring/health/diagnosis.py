@@ -11,8 +11,8 @@ from itertools import chain, combinations
 from typing import Final, NamedTuple
 
 from raftcache.alarms import Alarm, follower_with_lost_entries
-from raftcache.common.names import in_order, join_names, natural_key
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.names import in_order, join_names, natural_key
+from raftcache.common.text.program import PROGRAM
 
 from .links import Pair, cuts_of, is_cut, links_of, reachable_peers
 from .observations import (

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftcache.alarms import code_of, memory_problem_of, sentence_of
-from raftcache.common.names import in_order, join_names
+from raftcache.common.text.names import in_order, join_names
 
 from .links import Pair, cuts_of, describe_cuts, partition_of
 from .model import Health, Link, NodeHealth

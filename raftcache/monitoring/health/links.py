@@ -5,7 +5,7 @@ from collections.abc import Set as AbstractSet
 from itertools import combinations, permutations
 from typing import Any, TypeAlias
 
-from raftcache.common.names import CLIENTS
+from raftcache.common.text.names import CLIENTS
 
 from .model import Link
 from .observations import Observation

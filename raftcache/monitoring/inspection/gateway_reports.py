@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from raftcache.common.inspect_replies import (
+from raftcache.common.formats.inspect_replies import (
     REPORT_SECONDS,
     CommandTotals,
     GatewayReport,

@@ -5,8 +5,8 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from raftcache.common.inspect_replies import GroupInfo, JobQueue, QueueInfo
-from raftcache.common.job_systems.queues import needs_workers
+from raftcache.common.formats.inspect_replies import GroupInfo, JobQueue, QueueInfo
+from raftcache.job_systems.queues import needs_workers
 from raftcache.status import CollectionLength
 
 STALLED_MS: Final = 10_000

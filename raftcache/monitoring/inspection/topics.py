@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from raftcache.client.requests.steps import Pause
-from raftcache.common.inspect_replies import (
+from raftcache.common.formats.inspect_replies import (
     LOCK_KEY,
     SLOW_MS,
     CommandTotals,

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from raftcache.common.names import in_order, join_names
+from raftcache.common.text.names import in_order, join_names
 
 _BEFORE_WINNER_MS_MAX: Final = 2_000
 """A node that lost its leader this long before the winner was cut off: no election began then."""

@@ -4,7 +4,7 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from raftcache.common.names import join_names
+from raftcache.common.text.names import join_names
 
 Event: TypeAlias = dict[str, Any]
 """``t_ms`` (CLOCK_MONOTONIC), ``node``, ``term``, ``kind``, and the fields of that kind."""

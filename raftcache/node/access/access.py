@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import zmq
 
-from raftcache.common.key_files import (
+from raftcache.common.formats.key_files import (
     TRUSTED_FILE,
     NodeKeys,
     Trusted,

@@ -1,6 +1,6 @@
 """What the roles of clients allow."""
 
-from raftcache.common.key_files import ClientRole
+from raftcache.common.formats.key_files import ClientRole
 from raftcache.operations import OPERATIONS
 from raftcache.protocol.requests import Request
 

@@ -5,14 +5,9 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from raftcache.common.inspect_replies import QueueInfo
-from raftcache.common.job_keys import JOBS, job_key
-from raftcache.common.job_systems.queues import (
-    POLLED_SUFFIXES,
-    marker_of,
-    needs_workers,
-    queue_of_waiter,
-)
+from raftcache.common.formats.inspect_replies import QueueInfo
+from raftcache.common.formats.job_keys import JOBS, job_key
+from raftcache.job_systems.queues import POLLED_SUFFIXES, marker_of, needs_workers, queue_of_waiter
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.status import CollectionLength
 from raftcache.store.machine import StateMachine

@@ -11,7 +11,7 @@ from collections.abc import Container, Iterable, Iterator
 from itertools import islice
 from typing import Any, Final
 
-from raftcache.common.job_systems.names import (
+from raftcache.job_systems.names import (
     CACHE_TYPES,
     MARKERS,
     JobNames,

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Any, Final
 
-from raftcache.common.inspect_replies import GroupInfo
+from raftcache.common.formats.inspect_replies import GroupInfo
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.store.collections.consumer_groups.listings import group_rows
 from raftcache.store.collections.consumer_groups.rows import GroupRow

@@ -5,9 +5,9 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from raftcache.common.job_systems.in_use import libraries_with_generic_key, name_of
-from raftcache.common.job_systems.libraries import KeyPattern, Library
-from raftcache.common.job_systems.queues import IsInUse
+from raftcache.job_systems.in_use import libraries_with_generic_key, name_of
+from raftcache.job_systems.libraries import KeyPattern, Library
+from raftcache.job_systems.queues import IsInUse
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.store.model.records import Span, prefix_end
 from raftcache.store.state.keyspace import Keyspace

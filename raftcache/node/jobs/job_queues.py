@@ -8,10 +8,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftcache.common.inspect_replies import JobQueue
-from raftcache.common.job_systems.layouts import LibraryQueue, library_queue_of
-from raftcache.common.job_systems.libraries import JobState, StateKey
-from raftcache.common.job_systems.queues import is_bookkeeping, marker_of, priority_lists_of
+from raftcache.common.formats.inspect_replies import JobQueue
+from raftcache.job_systems.layouts import LibraryQueue, library_queue_of
+from raftcache.job_systems.libraries import JobState, StateKey
+from raftcache.job_systems.queues import is_bookkeeping, marker_of, priority_lists_of
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.status import CollectionLength
 from raftcache.store.collections.pages import items_of

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final, NamedTuple, TypeAlias
 
-from raftcache.common.job_systems.queues import REPORTED_BYTES_MAX, limit_report
+from raftcache.job_systems.queues import REPORTED_BYTES_MAX, limit_report
 from raftcache.operations import ConnectedCount, WaitingCount
 
 VALID_MS: Final = 5_000

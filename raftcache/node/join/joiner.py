@@ -8,7 +8,7 @@ the reason why it waits. It never creates a cluster.
 from random import Random
 
 from raftcache.alarms import data_is_gone, sentence_of
-from raftcache.common.names import in_order, name_of
+from raftcache.common.text.names import in_order, name_of
 from raftcache.node.membership.peers import (
     CALLERS_MAX,
     lost_voters,

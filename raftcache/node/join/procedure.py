@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from raftcache.common.parent_watch import ParentWatch
+from raftcache.common.system.parent_watch import ParentWatch
 from raftcache.node.interfaces import OpenedState
 from raftcache.node.monitoring.events import EventBridge
 from raftcache.node.settings_file import DiscoverySettings, Settings, node_info, tick_ms_of

@@ -2,7 +2,7 @@
 
 A leader sends heartbeats, and a follower responses, so that the one is not replaced and does not
 step down. They are sent only when the work of the turn reports progress
-(``raftcache.common.progress``): a node that hangs is silent. No input is read meanwhile, so
+(``raftcache.common.process.progress``): a node that hangs is silent. No input is read meanwhile, so
 nothing sees half an entry.
 """
 

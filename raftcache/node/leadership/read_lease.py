@@ -8,7 +8,7 @@ from hashlib import blake2b
 from secrets import token_hex
 from typing import NamedTuple
 
-from raftcache.common.names import name_of
+from raftcache.common.text.names import name_of
 from raftcache.node.context import NodeContext
 from raftcache.raft import lease
 from raftcache.raft.types import ServerId

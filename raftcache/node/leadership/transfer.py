@@ -6,7 +6,7 @@ node accepts proposals again. In the second case nothing has changed, unless the
 campaign: that message may be lost or late, so the outcome is unknown.
 """
 
-from raftcache.common.names import name_of
+from raftcache.common.text.names import name_of
 from raftcache.node.context import NodeContext
 from raftcache.node.messages.pending import Pending
 from raftcache.node.messages.replies import UNKNOWN

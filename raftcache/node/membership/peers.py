@@ -21,7 +21,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from raftcache.alarms import data_is_gone, removed
-from raftcache.common.names import in_order
+from raftcache.common.text.names import in_order
 from raftcache.errors import MalformedFrames, WrongDirectory
 from raftcache.node.context import NodeContext
 from raftcache.node.messages.outbox import Outgoing

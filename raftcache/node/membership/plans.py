@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.protocol.join import JoinRequest, is_endpoint, is_node_name
 from raftcache.raft.configuration import Configuration, Member, server_id_of
 from raftcache.raft.types import ServerId

@@ -18,7 +18,7 @@ from sys import byteorder
 from typing import Final
 
 from raftcache.checksum import crc32
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.store.model.records import KeySummary
 
 EPOCHS: Final = 16

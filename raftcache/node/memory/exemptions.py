@@ -8,9 +8,9 @@ reserve (``quota``), and a failed job may get back the state that it had before 
 from collections.abc import Iterator
 from typing import Any, Final
 
-from raftcache.common.job_keys import DATA, JOBS, job_key, parse_key, parse_state
-from raftcache.common.progress import with_progress
-from raftcache.common.redis_databases import NOTIFICATION_FLAGS_KEY
+from raftcache.common.formats.job_keys import DATA, JOBS, job_key, parse_key, parse_state
+from raftcache.common.formats.redis_databases import NOTIFICATION_FLAGS_KEY
+from raftcache.common.process.progress import with_progress
 from raftcache.store.apply.context import REWRITTEN_BYTES_MAX
 from raftcache.store.collections.actions import DELIVERIES
 from raftcache.store.machine import StateMachine

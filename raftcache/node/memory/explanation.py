@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from raftcache.alarms import CACHE_IS_FULL
-from raftcache.common.sizes import format_size
+from raftcache.common.text.sizes import format_size
 from raftcache.operations import PINNED_SUFFIX
 from raftcache.settings import JOB_SHARE_SETTING, Limits
 from raftcache.store.state.keyspace import Keyspace

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from raftcache.common.redis_databases import RESERVES_PREFIX
+from raftcache.common.formats.redis_databases import RESERVES_PREFIX
 from raftcache.node.context import NodeContext
 from raftcache.operations import PINNED_SUFFIX, JobWrite
 from raftcache.raft.types import Term

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.limits import INT64_MIN
 from raftcache.store.collections.actions import ELEMENTS_MAX, AutoClaim, Put
 from raftcache.store.collections.consumer_groups import costs

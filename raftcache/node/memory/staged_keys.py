@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import filterfalse, islice
 from typing import Final
 
-from raftcache.common.progress import report_progress
+from raftcache.common.process.progress import report_progress
 from raftcache.store.model.records import KeySummary
 from raftcache.store.state.containers import OrderedKeys
 from raftcache.store.state.open_transactions import OpenTransaction

@@ -13,9 +13,9 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from raftcache.common.inspect_replies import SLOW_MS, KeyCount, Sample, SlowRequest
-from raftcache.common.job_keys import prefix_of_queue
-from raftcache.common.progress import with_progress
+from raftcache.common.formats.inspect_replies import SLOW_MS, KeyCount, Sample, SlowRequest
+from raftcache.common.formats.job_keys import prefix_of_queue
+from raftcache.common.process.progress import with_progress
 from raftcache.operations import BACKGROUND_OPS, OPERATIONS
 from raftcache.store.collections.execute import result_bytes, stored_items
 from raftcache.store.model.commands import (

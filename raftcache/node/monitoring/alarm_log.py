@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from raftcache.alarms import code_of
-from raftcache.common.incidents import alarm_text
+from raftcache.common.formats.incidents import alarm_text
 
 ALARM_CHECK_MS: Final = 500
 """How often a node checks its alarms while nobody asks for its status."""

@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
-from raftcache.common.names import name_of
+from raftcache.common.text.names import name_of
 from raftcache.raft.types import Index, ServerId, Term, TraceEvent, format_event
 
 EventSink: TypeAlias = Callable[[str, dict[str, Any]], None]

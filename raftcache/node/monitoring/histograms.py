@@ -10,7 +10,7 @@ from copy import copy
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from raftcache.common.inspect_replies import SLOW_MS
+from raftcache.common.formats.inspect_replies import SLOW_MS
 from raftcache.metrics import Histogram
 from raftcache.operations import BACKGROUND_OPS, OPERATIONS
 from raftcache.raft.messages import AppendEntries, AppendEntriesResponse, Message

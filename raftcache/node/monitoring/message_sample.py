@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from raftcache.common.names import name_of
+from raftcache.common.text.names import name_of
 from raftcache.raft.messages import (
     AppendEntries,
     AppendEntriesResponse,

@@ -8,7 +8,7 @@ follower has the snapshot. Errors are retried after a pause.
 from dataclasses import dataclass
 from functools import partial
 
-from raftcache.common.names import name_of
+from raftcache.common.text.names import name_of
 from raftcache.errors import RaftCacheError
 from raftcache.node.context import NodeContext
 from raftcache.node.messages.outbox import Outgoing

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.store.collections.values import Collection, replaced_bytes
 from raftcache.store.model.records import (
     DELETE,

@@ -9,7 +9,7 @@ simply retry the same request.
 from dataclasses import replace
 from typing import Any, Final
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.store.model.commands import (
     KEY_COMPARES,

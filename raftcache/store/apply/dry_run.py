@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.store.model.commands import (
     Batch,
     Group,

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.store.model.commands import (
     ON_COLLECTIONS,
     Batch,

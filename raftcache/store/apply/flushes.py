@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import filterfalse, islice
 from typing import Final
 
-from raftcache.common.job_keys import COUNTER, parse_key
-from raftcache.common.lock_keys import DELAY_FOLDER, is_delay_key
-from raftcache.common.progress import report_progress, with_progress
+from raftcache.common.formats.job_keys import COUNTER, parse_key
+from raftcache.common.formats.lock_keys import DELAY_FOLDER, is_delay_key
+from raftcache.common.process.progress import report_progress, with_progress
 from raftcache.operations import PINNED_SUFFIX
 from raftcache.store.model.commands import Flush
 from raftcache.store.model.records import Record, Span

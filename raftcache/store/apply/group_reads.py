@@ -8,7 +8,7 @@ against the state before the group.
 from collections.abc import Sequence
 from typing import Any, Final
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.store.collections.execute import execute, result_bytes
 from raftcache.store.collections.outcome import RESULT_BYTES_MAX, RefusedActionError
 from raftcache.store.collections.reads import ITEM_BYTES

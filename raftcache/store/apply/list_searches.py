@@ -7,7 +7,7 @@ full size that its list has before the group starts.
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.store.collections.actions import Find
 from raftcache.store.collections.pages import PAGE_ITEMS_MAX
 from raftcache.store.collections.work import SEARCHES

@@ -11,8 +11,8 @@ from typing import Final
 
 import msgspec
 
-from raftcache.common.progress import report_progress
-from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
+from raftcache.common.process.progress import report_progress
 from raftcache.store.model.records import DELETE, MESSAGE_BATCH, SET, Change, Record, Value
 from raftcache.store.state.keyspace import Keyspace
 

@@ -7,7 +7,7 @@ deleted such a key would hide its expiry from the subscribers of keyspace notifi
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.store.model.commands import CompareRange, TransactionChunk
 from raftcache.store.model.records import EXPIRE

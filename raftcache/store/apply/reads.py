@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from operator import attrgetter
 from typing import Any, Final
 
-from raftcache.common.progress import report_progress
+from raftcache.common.process.progress import report_progress
 from raftcache.store.model.commands import (
     Get,
     GetMany,

@@ -5,7 +5,7 @@ Unlike the changes of a ``txn``, each change keeps a revision of its own. After 
 records, the history and the events of watches are the same as if nothing had been staged.
 """
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.store.model.records import DELETE, SET, Change, Record, Value, summarized
 from raftcache.store.state.history import type_flag
 from raftcache.store.state.keyspace import Keyspace

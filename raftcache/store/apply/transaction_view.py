@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from heapq import merge
 
-from raftcache.common.progress import with_progress
-from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
+from raftcache.common.process.progress import with_progress
 from raftcache.limits import TRANSACTION_KEYS_MAX
 from raftcache.operations import HELD_PREFIX
 from raftcache.store.collections.values import Collection

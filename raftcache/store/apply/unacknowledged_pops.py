@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from raftcache.common.progress import report_progress, with_progress
+from raftcache.common.process.progress import report_progress, with_progress
 from raftcache.operations import HELD_PREFIX
 from raftcache.store.collections.actions import (
     CollectionType,

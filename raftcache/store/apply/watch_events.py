@@ -14,7 +14,7 @@ from heapq import nlargest
 from itertools import groupby
 from typing import Final
 
-from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
 from raftcache.store.model.records import (
     LARGE_VALUE_BYTES,
     MESSAGE_BATCH,

@@ -7,7 +7,7 @@ time stamp of the log entry.
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from raftcache.common.progress import report_progress
+from raftcache.common.process.progress import report_progress
 from raftcache.limits import INT64_MAX, INT64_MIN
 from raftcache.operations import PINNED_SUFFIX
 from raftcache.store import long_double

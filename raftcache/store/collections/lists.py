@@ -5,7 +5,7 @@ from itertools import islice
 from sys import maxsize
 from typing import Final
 
-from raftcache.common.progress import report_progress
+from raftcache.common.process.progress import report_progress
 
 from .actions import Find, Insert, Push, RemoveEqual, Replace, Trim
 from .outcome import Outcome

@@ -12,7 +12,7 @@ from typing import ClassVar, Final, Literal, TypeAlias
 import msgspec
 
 from raftcache.checksum import crc32
-from raftcache.common.progress import report_progress
+from raftcache.common.process.progress import report_progress
 
 Width: TypeAlias = Literal[1, 2]
 """The number of items for each element."""

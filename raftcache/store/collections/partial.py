@@ -10,7 +10,7 @@ from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 from itertools import accumulate, chain, zip_longest
 
-from raftcache.common.progress import report_progress
+from raftcache.common.process.progress import report_progress
 
 from .actions import ReadPages, Wanted
 from .outcome import Leaf, Outcome, StreamOutcome

@@ -4,7 +4,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, TypeAlias
 
-from raftcache.common.progress import report_progress, with_progress
+from raftcache.common.process.progress import report_progress, with_progress
 
 from . import splices
 from .actions import Wanted

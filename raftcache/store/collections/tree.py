@@ -14,7 +14,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from raftcache.common.progress import report_progress, with_progress
+from raftcache.common.process.progress import report_progress, with_progress
 
 from .actions import Wanted
 from .pages import Gap, Page, Width, items_of, pages_with

@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from raftcache.common.progress import ITEMS_PER_REPORT, report_progress, with_progress
+from raftcache.common.process.progress import ITEMS_PER_REPORT, report_progress, with_progress
 from raftcache.store.collections.actions import CollectionType
 from raftcache.store.collections.pages import Page, page_from
 from raftcache.store.collections.tree import Branch, leaf_at_rank

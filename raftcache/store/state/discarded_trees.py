@@ -5,7 +5,7 @@ Freeing a gigabyte of pages at once takes more than a tenth of a second.
 
 from typing import Final
 
-from raftcache.common.progress import report_progress
+from raftcache.common.process.progress import report_progress
 from raftcache.store.collections.tree import Branch, Node
 from raftcache.store.collections.values import Collection
 

@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from raftcache.common.progress import report_progress
+from raftcache.common.process.progress import report_progress
 from raftcache.store.collections.actions import COLLECTION_TYPES
 from raftcache.store.model.records import (
     SET,

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Sized
 from dataclasses import dataclass, field
 from typing import Final
 
-from raftcache.common.progress import report_progress
+from raftcache.common.process.progress import report_progress
 from raftcache.limits import TRANSACTION_IDLE_MS, TRANSACTION_MS_MAX
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.store.collections.values import Collection

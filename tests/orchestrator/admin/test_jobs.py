@@ -18,7 +18,7 @@ from orchestrator.progress import ProgressNotes
 from raftcache.client import Client
 from raftcache.client.recipes import QueueStats
 from raftcache.client.requests import specs
-from raftcache.common.job_keys import DATA, ERRORS, JOBS, encode_state, job_key, parse_state
+from raftcache.common.formats.job_keys import DATA, ERRORS, JOBS, encode_state, job_key, parse_state
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S
 

@@ -9,7 +9,7 @@ from orchestrator.admin.data.client import OneShotClient
 from orchestrator.admin.data.queues import QueueAdmin
 from raftcache.client import Client, OverQuota
 from raftcache.client.recipes import QueueStats
-from raftcache.common.job_keys import DATA, JOBS, encode_state, job_key
+from raftcache.common.formats.job_keys import DATA, JOBS, encode_state, job_key
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S
 

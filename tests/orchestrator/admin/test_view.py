@@ -11,7 +11,7 @@ from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.processes.process import Sample
 from orchestrator.hosting.supervision.supervisor import Child
-from raftcache.common.key_files import Trusted, TrustedClient
+from raftcache.common.formats.key_files import Trusted, TrustedClient
 from tests.support.views import FixedStatuses, node, view_of
 
 

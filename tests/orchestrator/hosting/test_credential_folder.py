@@ -10,7 +10,7 @@ import pytest
 from orchestrator.cli import main
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.credentials import CredentialFolder
-from raftcache.common.key_files import read_client_keys, read_node_keys, read_trusted
+from raftcache.common.formats.key_files import read_client_keys, read_node_keys, read_trusted
 from raftcache.errors import KeyFileError
 
 Captured = pytest.CaptureFixture[str]

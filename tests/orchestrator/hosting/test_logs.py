@@ -3,7 +3,7 @@
 import pytest
 
 from orchestrator.hosting.folder.logs import last_lines
-from raftcache.common.log_tail import LogTail
+from raftcache.common.process.log_tail import LogTail
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 3, 4])

@@ -10,7 +10,7 @@ from orchestrator.hosting.config.table import settings_as_text
 from orchestrator.hosting.render.commands import gateway_arguments, node_arguments
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from orchestrator.hosting.standalone.options import read_options
-from raftcache.common.redis_databases import job_databases_of
+from raftcache.common.formats.redis_databases import job_databases_of
 from raftcache.settings import to_sections
 
 

@@ -2,14 +2,10 @@
 
 import pytest
 
-from raftcache.common.job_systems.in_use import NAMESPACES_MAX, LibrariesInUse
-from raftcache.common.job_systems.names import job_system_of
-from raftcache.common.job_systems.queues import (
-    REPORTED_BYTES_MAX,
-    limit_report,
-    needs_workers,
-)
-from raftcache.common.redis_databases import never_evict_line
+from raftcache.common.formats.redis_databases import never_evict_line
+from raftcache.job_systems.in_use import NAMESPACES_MAX, LibrariesInUse
+from raftcache.job_systems.names import job_system_of
+from raftcache.job_systems.queues import REPORTED_BYTES_MAX, limit_report, needs_workers
 from raftcache.operations import REDIS_ENTRIES_MAX
 from tests.support.job_keys import CACHE_KEYS, JOB_KEYS
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from raftcache.common import redis_state
-from raftcache.common.redis_state import RedisState
+from raftcache.common.formats import redis_state
+from raftcache.common.formats.redis_state import RedisState
 
 
 @pytest.mark.parametrize(("limit", "value"), [("SCRIPTS_MAX", 2), ("BYTES_MAX", 16)])

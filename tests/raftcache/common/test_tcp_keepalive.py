@@ -8,7 +8,7 @@ import pytest
 import zmq
 
 from raftcache.client.connections.shared.event_subscription import EventSubscription
-from raftcache.common.tcp_keepalive import SILENCE_SECONDS
+from raftcache.common.system.tcp_keepalive import SILENCE_SECONDS
 from raftcache.gateway.http.listener import listen
 from raftcache.transport.peer_sockets import PeerSockets
 from tests.support.nowhere import NOWHERE

@@ -8,7 +8,7 @@ import pytest
 import zmq
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from raftcache.common.parent_watch import ParentWatch
+from raftcache.common.system.parent_watch import ParentWatch
 from raftcache.metrics import Counters
 from raftcache.node import loop as loops
 from raftcache.node.file_worker import Worker

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.world.calls import routing_id
-from raftcache.common.key_files import ClientRole
+from raftcache.common.formats.key_files import ClientRole
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET
 from raftcache.protocol.schema import OPERATION_WIRES, REQUEST_WIRES
 from raftcache.protocol.senders import AuthenticatedClient

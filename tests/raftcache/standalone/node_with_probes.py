@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from raftcache.common.parent_watch import ParentWatch
+from raftcache.common.system.parent_watch import ParentWatch
 from raftcache.node.main import main
 from raftcache.standalone.probe_server import ProbeServer
 

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
 from raftcache.operations import PINNED_SUFFIX
 from raftcache.store.apply import transaction_commit
 from raftcache.store.collections.actions import Push

@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from raftcache.common.progress import listen_to_progress
+from raftcache.common.process.progress import listen_to_progress
 from raftcache.protocol.refusals import Refused
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
 from raftcache.store.apply import watch_events
 from raftcache.store.apply.watch_events import EventFeed
 from raftcache.store.model.records import DELETE, EVICT, EXPIRE, Span

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from raftcache.common.job_keys import CLAIMS, DATA, JOBS, encode_state, job_key
+from raftcache.common.formats.job_keys import CLAIMS, DATA, JOBS, encode_state, job_key
 from raftcache.store import machine
 from raftcache.store.apply import flushes
 from raftcache.store.machine import StateMachine

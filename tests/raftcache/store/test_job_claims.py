@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from orchestrator.verification.simulation.invariants.model_store import ModelStore
-from raftcache.common.job_keys import (
+from raftcache.common.formats.job_keys import (
     CLAIMS,
     DATA,
     ERRORS,

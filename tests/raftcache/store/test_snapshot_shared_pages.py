@@ -5,7 +5,7 @@ from functools import partial
 import msgspec
 import pytest
 
-from raftcache.common.progress import ITEMS_PER_REPORT, listen_to_progress
+from raftcache.common.process.progress import ITEMS_PER_REPORT, listen_to_progress
 from raftcache.store.apply import flushes
 from raftcache.store.collections import pages
 from raftcache.store.collections.actions import COLLECTION_TYPES, AddEntry, Put

@@ -4,7 +4,7 @@ from itertools import pairwise
 
 import pytest
 
-from raftcache.common.progress import listen_to_progress
+from raftcache.common.process.progress import listen_to_progress
 from raftcache.limits import TRANSACTION_IDLE_MS
 from raftcache.store.model.commands import EvictByPolicy
 from raftcache.store.state.open_transactions import FREED_ITEMS

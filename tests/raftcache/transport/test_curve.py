@@ -12,7 +12,7 @@ import pytest
 import zmq
 
 from orchestrator.hosting.credentials import CredentialFolder
-from raftcache.common.key_files import (
+from raftcache.common.formats.key_files import (
     encrypt,
     read_client_keys,
     read_node_keys,

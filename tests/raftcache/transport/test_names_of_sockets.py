@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 import zmq
 
-from raftcache.common.parent_watch import ParentWatch
+from raftcache.common.system.parent_watch import ParentWatch
 from raftcache.node import main
 from raftcache.transport import socket_options
 from raftcache.transport.client_socket import ClientSocket

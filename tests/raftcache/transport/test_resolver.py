@@ -31,7 +31,7 @@ class NameServer:
 def names(monkeypatch):
     server = NameServer()
     monkeypatch.setattr("socket.getaddrinfo", server.getaddrinfo)
-    monkeypatch.setattr("raftcache.common.address_family.REFRESH_SECONDS", 0.0)
+    monkeypatch.setattr("raftcache.common.network.address_family.REFRESH_SECONDS", 0.0)
     yield server
     server.answers.set()
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 from raftcache import Client
-from raftcache.common.job_keys import JOBS
+from raftcache.common.formats.job_keys import JOBS
 from raftcache.gateway.live.jobs import CHANGED_AT_ONCE, ROWS
 from raftcache.node.inspection import REASONS_SHOWN
 from tests.support.job_keys import push_job

@@ -23,7 +23,7 @@ from raftcache.client import (
     RequestError,
     Unreachable,
 )
-from raftcache.common.key_files import encrypt, read_client_keys
+from raftcache.common.formats.key_files import encrypt, read_client_keys
 from raftcache.transport.authenticated_connections import UNAUTHENTICATED_MAX
 from tests.support.pages import programs
 from tests.support.paths import ROOT

@@ -4,7 +4,7 @@ import os
 import sys
 
 from orchestrator.cli import main
-from raftcache.common import tcp_keepalive
+from raftcache.common.system import tcp_keepalive
 from raftcache.standalone.main import main as run_node
 
 SECONDS = 5

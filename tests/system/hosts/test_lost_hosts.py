@@ -12,8 +12,8 @@ import zmq
 from orchestrator.admin.observe.probe import Prober
 from raftcache.client import RequestError
 from raftcache.client.connections.shared.event_subscription import EventSubscription
-from raftcache.common import tcp_keepalive
-from raftcache.common.key_files import read_client_keys
+from raftcache.common.formats.key_files import read_client_keys
+from raftcache.common.system import tcp_keepalive
 from raftcache.gateway import app
 from raftcache.gateway.http.listener import listen
 from raftcache.transport.client_socket import ClientSocket

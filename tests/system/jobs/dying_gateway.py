@@ -4,7 +4,7 @@ import signal
 import sys
 
 from raftcache.client.connections.asyncio.connection import AsyncConnection
-from raftcache.common.parent_watch import ParentWatch
+from raftcache.common.system.parent_watch import ParentWatch
 from raftcache.gateway.main import main
 
 FATAL = b"the fatal value"

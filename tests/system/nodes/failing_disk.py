@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from raftcache.common.parent_watch import ParentWatch
+from raftcache.common.system.parent_watch import ParentWatch
 from raftcache.storage.files import OsFiles
 
 

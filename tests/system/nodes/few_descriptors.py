@@ -3,7 +3,7 @@
 import resource
 import sys
 
-from raftcache.common.parent_watch import ParentWatch
+from raftcache.common.system.parent_watch import ParentWatch
 
 if __name__ == "__main__":
     parent = ParentWatch()

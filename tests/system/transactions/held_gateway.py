@@ -15,7 +15,7 @@ from pathlib import Path
 
 from raftcache.client.connections.asyncio.connection import AsyncConnection
 from raftcache.client.requests import wire_format
-from raftcache.common.parent_watch import ParentWatch
+from raftcache.common.system.parent_watch import ParentWatch
 from raftcache.gateway.main import main
 from raftcache.gateway.redis.chunking.large_transactions import LargeTransaction
 

@@ -7,7 +7,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from raftcache.common.stream_entries import fields_of, id_text
+from raftcache.common.formats.stream_entries import fields_of, id_text
 from raftcache.store.collections.actions import CollectionType
 from raftcache.store.collections.streams import pack_id
 from raftcache.store.collections.values import NO_ID

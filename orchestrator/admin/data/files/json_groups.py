@@ -5,7 +5,7 @@ from typing import Any, Final, assert_never
 
 import msgspec
 
-from raftcache.common.stream_entries import id_text
+from raftcache.common.formats.stream_entries import id_text
 from raftcache.store.collections.actions import NAME_BYTES_MAX, Natural64
 
 from .group_records import Consumer, Group, GroupRecord, Pending

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from hashlib import sha256
 from typing import Final
 
-from raftcache.common.redis_databases import RECEIPTS_PREFIX
+from raftcache.common.formats.redis_databases import RECEIPTS_PREFIX
 from raftcache.operations import PINNED_SUFFIX
 
 from .server import RedisServer

@@ -7,7 +7,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from raftcache.common.stream_entries import id_text
+from raftcache.common.formats.stream_entries import id_text
 from raftcache.store.collections.actions import CollectionType
 
 from ..files.json_elements import parse_id

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import Any, ClassVar, Final, NamedTuple
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ....errors import EXIT_UNAVAILABLE, CheckFailed, OrchestratorError, UsageError
 from ....extra import MissingPackage

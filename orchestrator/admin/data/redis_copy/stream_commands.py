@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from itertools import groupby
 from operator import attrgetter
 
-from raftcache.common.stream_entries import fields_of, id_text
+from raftcache.common.formats.stream_entries import fields_of, id_text
 
 from ..files.group_records import Consumer, Group, Pending, with_pending_joined
 from ..files.parts import Part

@@ -8,7 +8,7 @@ from typing import Any
 
 from raftcache import errors
 from raftcache.client.requests.steps import Pause, run_steps
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.limits import KEY_BYTES_MAX, SAMPLE_MS_MAX
 from raftcache.monitoring.inspection import topics
 from raftcache.monitoring.inspection.steps import (

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
 
-from raftcache.common.inspect_replies import (
+from raftcache.common.formats.inspect_replies import (
     CommandTotals,
     KeyCount,
     KeySize,
@@ -15,7 +15,7 @@ from raftcache.common.inspect_replies import (
     SlowRequest,
     Usage,
 )
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.inspection.queue_table import QueueRow, in_largest_unit
 from raftcache.monitoring.inspection.topics import Clients, ClientSession, Hot, Memory, Queues, Slow
 

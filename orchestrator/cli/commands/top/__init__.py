@@ -2,7 +2,7 @@
 
 import sys
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 from ....errors import UsageError
 from ...command import CommandCall, command

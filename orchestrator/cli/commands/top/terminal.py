@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from functools import partial
 
-from raftcache.common.incidents import monotonic_ms
+from raftcache.common.formats.incidents import monotonic_ms
 from raftcache.monitoring.health.history import History
 from raftcache.monitoring.health.load import Load, LoadMeter
 from raftcache.monitoring.health.model import Health

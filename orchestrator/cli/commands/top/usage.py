@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from raftcache.common.inspect_replies import KeyCount
+from raftcache.common.formats.inspect_replies import KeyCount
 from raftcache.monitoring.inspection import topics
 from raftcache.monitoring.inspection.queue_table import QueueRow
 

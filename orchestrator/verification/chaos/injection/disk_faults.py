@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 
-from raftcache.common.names import join_names
+from raftcache.common.text.names import join_names
 from raftcache.errors import StorageError
 from raftcache.monitoring.health.links import is_cut
 from raftcache.monitoring.health.observations import state_of

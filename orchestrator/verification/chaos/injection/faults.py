@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from raftcache.common.names import in_order
+from raftcache.common.text.names import in_order
 from raftcache.monitoring.health.links import Pair
 
 from ....admin.cluster import PAUSED, UP

@@ -3,7 +3,7 @@
 import random
 from collections.abc import Collection, Sequence
 
-from raftcache.common.names import in_order, join_names
+from raftcache.common.text.names import in_order, join_names
 from raftcache.monitoring.health.links import Pair, reachable_peers
 
 from ....admin.faults import LinkFault

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import closing
 
-from raftcache.common.names import join_names
+from raftcache.common.text.names import join_names
 from raftcache.monitoring.health.links import is_cut
 
 from ....admin.cluster import UP, endpoints

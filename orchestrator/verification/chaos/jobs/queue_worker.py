@@ -17,7 +17,7 @@ import msgspec
 
 from raftcache.client import AsyncClient, Client, Incr, OverQuota, RequestError
 from raftcache.client.recipes import AsyncJob, AsyncWorkQueue, Job, WorkQueue
-from raftcache.common.parent_watch import ParentWatch
+from raftcache.common.system.parent_watch import ParentWatch
 
 from ...checker.work_queue import Attempt
 

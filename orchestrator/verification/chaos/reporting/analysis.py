@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 
 from raftcache.client import Client, RequestError
-from raftcache.common.names import join_names
+from raftcache.common.text.names import join_names
 
 from ....display import counted
 from ....progress import polling

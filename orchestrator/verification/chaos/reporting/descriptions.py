@@ -1,6 +1,6 @@
 """Describes the steps of a run, and their ends, in words."""
 
-from raftcache.common.names import join_names
+from raftcache.common.text.names import join_names
 
 from ....admin.cluster import PAUSED, UP
 from ....display import shorten

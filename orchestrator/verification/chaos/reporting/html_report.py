@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from raftcache.common.names import CLIENTS
+from raftcache.common.text.names import CLIENTS
 
 from ...checker.history import Operation, read_history
 from ...report.report import Fault, Gap, Run, write_report

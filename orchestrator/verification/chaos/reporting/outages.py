@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.common.names import join_names
+from raftcache.common.text.names import join_names
 from raftcache.monitoring.health.tracker import timeline
 from raftcache.monitoring.narration.elections import Election
 

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from operator import itemgetter
 from typing import Any
 
-from raftcache.common.names import join_names
+from raftcache.common.text.names import join_names
 from raftcache.monitoring.narration.elections import Election
 
 from ....display import counted, from_here

@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.common.program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.narration.elections import Election
 
 from ....display import counted, shell_word

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.common.names import name_of
+from raftcache.common.text.names import name_of
 from raftcache.monitoring.health.model import NodeHealth
 from raftcache.monitoring.health.tracker import timeline
 from raftcache.raft.messages import Message

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 from raftcache import limits
-from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
 from raftcache.operations import HELD_PREFIX, REDIS_PREFIXES
 from raftcache.raft.types import Entry, EntryKind
 from raftcache.store.apply import transaction_commit

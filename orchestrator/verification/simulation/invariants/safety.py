@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.common.names import name_of
+from raftcache.common.text.names import name_of
 from raftcache.raft.configuration import (
     Configuration,
     decode_configuration,

@@ -8,7 +8,7 @@ from functools import partial
 from random import Random
 from typing import Any
 
-from raftcache.common.names import name_of
+from raftcache.common.text.names import name_of
 from raftcache.raft.configuration import Configuration
 
 from ..cluster import is_quiet, new_host, wipe

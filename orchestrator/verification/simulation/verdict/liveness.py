@@ -8,7 +8,7 @@ running member must report the true leader, and be ready.
 
 from random import Random
 
-from raftcache.common.names import name_of
+from raftcache.common.text.names import name_of
 from raftcache.status import Leader
 
 from ..cluster import SimulatedCluster, is_quiet

@@ -3,7 +3,7 @@
 from random import Random
 from typing import Final
 
-from raftcache.common.job_keys import CLAIMS, DATA, JOBS, encode_state, job_key
+from raftcache.common.formats.job_keys import CLAIMS, DATA, JOBS, encode_state, job_key
 
 from ...generator import Fields, Request
 

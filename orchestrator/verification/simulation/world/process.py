@@ -12,7 +12,7 @@ from functools import partial
 from random import Random
 from typing import Any, NamedTuple, Protocol
 
-from raftcache.common.progress import listen_to_progress
+from raftcache.common.process.progress import listen_to_progress
 from raftcache.errors import DiskFailed, StateLost
 from raftcache.node.interfaces import Effects, NodeInfo, OpenedState
 from raftcache.node.join.joiner import Joiner, draw_claim

@@ -21,8 +21,8 @@ from zmq.backend import zmq_poll
 from raftcache.client.client_key import KEY_VARIABLE, ClientKey
 from raftcache.client.forks import generation
 from raftcache.client.requests.clock import now_ms
-from raftcache.common.monitors import open_monitor
-from raftcache.common.tcp_keepalive import limit_silence
+from raftcache.common.network.monitors import open_monitor
+from raftcache.common.system.tcp_keepalive import limit_silence
 from raftcache.limits import CLIENT_HANDSHAKE_MS
 
 from . import descriptors, wrong_ports

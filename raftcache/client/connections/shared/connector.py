@@ -8,7 +8,7 @@ import zmq
 
 from raftcache.client.forks import RenewedAfterFork
 from raftcache.client.requests.clock import now_ms, now_s
-from raftcache.common.address_family import Resolver, needs_ipv6
+from raftcache.common.network.address_family import Resolver, needs_ipv6
 
 from .threads import original, start
 

@@ -9,9 +9,9 @@ import zmq
 
 from raftcache.client.forks import RenewedAfterFork
 from raftcache.client.requests.clock import now_s
-from raftcache.common.key_files import ClientKeys, encrypt, read_client_keys
-from raftcache.common.monitors import open_monitor
-from raftcache.common.tcp_keepalive import limit_silence
+from raftcache.common.formats.key_files import ClientKeys, encrypt, read_client_keys
+from raftcache.common.network.monitors import open_monitor
+from raftcache.common.system.tcp_keepalive import limit_silence
 from raftcache.errors import KeyFileError
 
 from .connection import MONITOR_EVENT

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from raftcache.client.raw import Fields
-from raftcache.common.job_systems.queues import REPORTED_BYTES_MAX, has_replies
 from raftcache.gateway.redis.commands.effects import flattened
+from raftcache.job_systems.queues import REPORTED_BYTES_MAX, has_replies
 from raftcache.operations import REDIS_ENTRIES_MAX, ConnectedCount
 from raftcache.store.collections import actions
 

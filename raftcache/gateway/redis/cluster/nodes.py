@@ -10,7 +10,7 @@ from typing import Final
 
 from raftcache.client import AsyncClient, raw
 from raftcache.client.raw import Fields, Kind, ask_node
-from raftcache.common.redis_state import RedisState
+from raftcache.common.formats.redis_state import RedisState
 from raftcache.errors import Forbidden, RequestError, Unreachable
 from raftcache.gateway.redis.commands.job_databases import JobDatabases
 from raftcache.gateway.redis.resp.replies import ReplyError, unavailable

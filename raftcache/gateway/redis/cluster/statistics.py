@@ -3,7 +3,7 @@
 from typing import Final
 
 from raftcache.client.raw import Kind, request
-from raftcache.common.redis_databases import job_databases_of
+from raftcache.common.formats.redis_databases import job_databases_of
 from raftcache.errors import RequestError
 from raftcache.gateway.redis.commands.databases import PREFIXES
 from raftcache.gateway.redis.commands.error_replies import reply_of

@@ -7,8 +7,8 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from raftcache.common.job_systems.queues import limit_report
 from raftcache.errors import Unsupported
+from raftcache.job_systems.queues import limit_report
 from raftcache.operations import ConnectedCount, WaitingCount
 
 from .nodes import Nodes

@@ -3,7 +3,7 @@
 import secrets
 from typing import Final
 
-from raftcache.common.redis_state import RedisState
+from raftcache.common.formats.redis_state import RedisState
 from raftcache.gateway.redis.resp.replies import ReplyError
 from raftcache.limits import KEY_BYTES_MAX
 

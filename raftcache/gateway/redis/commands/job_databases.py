@@ -5,7 +5,7 @@ Each node reports its own setting, so the job databases are known even without a
 
 from collections.abc import Collection, Iterable
 
-from raftcache.common.redis_databases import job_databases_of
+from raftcache.common.formats.redis_databases import job_databases_of
 from raftcache.operations import REDIS_PREFIXES
 
 

@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from raftcache.common.inspect_replies import (
+from raftcache.common.formats.inspect_replies import (
     REPORT_SECONDS,
     CommandTotals,
     GatewayReport,

@@ -8,7 +8,7 @@ from itertools import chain
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from raftcache.common.inspect_replies import SLOW_MS
+from raftcache.common.formats.inspect_replies import SLOW_MS
 from raftcache.gateway.redis.commands.plans import Arguments
 from raftcache.gateway.redis.commands.redaction import REDACTED, SHOWN_BYTES, mentions_credential
 from raftcache.gateway.redis.commands.table import COMMANDS

@@ -7,7 +7,7 @@ from itertools import product
 from typing import Final
 
 from raftcache.client.raw import Kind, request
-from raftcache.common.redis_databases import NOTIFICATION_FLAGS_KEY
+from raftcache.common.formats.redis_databases import NOTIFICATION_FLAGS_KEY
 from raftcache.gateway.redis.cluster.backend import Backend
 from raftcache.operations import KeyEvent, SelectedEvent
 

@@ -3,7 +3,7 @@
 from typing import Final
 
 from raftcache.client.raw import Fields
-from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
 from raftcache.errors import InternalError
 from raftcache.gateway.redis.commands.databases import MISSING_KEY, PREFIXES, end_of
 from raftcache.gateway.redis.commands.effects import keys_of

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from raftcache.client.raw import Fields
-from raftcache.common.redis_state import pages_of
+from raftcache.common.formats.redis_state import pages_of
 from raftcache.errors import Forbidden, RequestError, TooLarge
 from raftcache.gateway.redis.cluster.nodes import Nodes
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.limits import INT64_MAX
 from raftcache.store.collections.actions import AddEntry, Remove, SetLastId, WriteAction
 from raftcache.store.collections.outcome import Outcome

@@ -5,7 +5,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.limits import INT64_MAX
 from raftcache.store.collections.actions import (
     ELEMENTS_MAX,

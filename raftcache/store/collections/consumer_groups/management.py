@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from raftcache.common.progress import with_progress
+from raftcache.common.process.progress import with_progress
 from raftcache.store.collections.actions import (
     CreateConsumer,
     CreateGroup,

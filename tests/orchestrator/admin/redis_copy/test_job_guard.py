@@ -6,7 +6,7 @@ from orchestrator.admin.data.client import OneShotClient
 from orchestrator.admin.data.redis_copy.job_guard import JobGuard
 from orchestrator.errors import TryAgain
 from raftcache.client import Client
-from raftcache.common.redis_databases import RECEIPTS_PREFIX
+from raftcache.common.formats.redis_databases import RECEIPTS_PREFIX
 from tests.support.shell import cluster_in, run_here
 from tests.support.waiting import BOUND_S, wait_until
 

@@ -64,7 +64,12 @@ def test_data_is_read_and_written(run) -> None:
     assert run("expire", "greeting", "1h")[0] == 0
     assert 3_590 < float(run("ttl", "greeting")[1]) <= 3_600
     assert run("keys", "--values")[1] == "greeting  hello\nhits  3\n"
-    assert run("watch", "greeting", "--from-rev", rev, "-n", "1")[1].split() == [rev, "set", "greeting", "hello"]
+    assert run("watch", "greeting", "--from-rev", rev, "-n", "1")[1].split() == [
+        rev,
+        "set",
+        "greeting",
+        "hello",
+    ]
     assert run("lock", "job", "--", "sh", "-c", "exit 3")[0] == 3
     assert run("append", "greeting", "!")[:2] == (0, "6\n")
     assert run("copy", "greeting", "hits", "--if-absent")[0] == 1

@@ -6,7 +6,7 @@ import pytest
 
 from orchestrator.cli.commands.top.screen import KEYS, Screen
 from orchestrator.cli.commands.top.usage import Usage
-from raftcache.common.inspect_replies import KeyCount, QueueInfo, QueueName
+from raftcache.common.formats.inspect_replies import KeyCount, QueueInfo, QueueName
 from raftcache.monitoring.health.links import cuts_between
 from raftcache.monitoring.health.load import Load, LoadStats
 from raftcache.monitoring.inspection.topics import Clients, ClientSession, Hot, Place, Queues

@@ -14,7 +14,7 @@ from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from orchestrator.hosting.supervision.gateway import STOP_SECONDS_MAX
 from raftcache import sizing
-from raftcache.common import redis_state
+from raftcache.common.formats import redis_state
 from raftcache.gateway.redis.limits import CONNECTIONS_BYTES_MAX, RUNNING_BYTES_MAX
 from raftcache.gateway.settings import Address, Tls
 from tests.support.fake_node import FakeNode

@@ -95,4 +95,9 @@ def test_the_commands_of_a_gateway_use_its_credential():
     settings = gateway({"key": "client.json"})
 
     assert settings.key == str(Path.cwd() / "client.json")
-    assert settings.node_routes.command[-4:] == ["--endpoints", "tcp://n1.example:7400", "--key", settings.key]
+    assert settings.node_routes.command[-4:] == [
+        "--endpoints",
+        "tcp://n1.example:7400",
+        "--key",
+        settings.key,
+    ]

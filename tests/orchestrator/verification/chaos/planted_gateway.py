@@ -4,7 +4,7 @@ import itertools
 import os
 import sys
 
-from raftcache.common.parent_watch import ParentWatch
+from raftcache.common.system.parent_watch import ParentWatch
 from raftcache.gateway.main import main
 from raftcache.gateway.redis.blocking.unacknowledged import UnacknowledgedPops
 from raftcache.gateway.redis.pubsub.channels import Channels

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.common.parent_watch import ParentWatch
+from raftcache.common.system.parent_watch import ParentWatch
 from raftcache.node.main import main
 from raftcache.store import machine
 from raftcache.store.model.commands import Get, Set, SetExpiring, SetWithOptions

@@ -13,7 +13,7 @@ from orchestrator.verification.checker.history import (
     read_operations,
 )
 from orchestrator.verification.checker.linearizability import Verdict
-from raftcache.common.job_keys import CLAIMS, DATA, ERRORS, JOBS, encode_state, job_key
+from raftcache.common.formats.job_keys import CLAIMS, DATA, ERRORS, JOBS, encode_state, job_key
 
 from .builders import MS, op
 

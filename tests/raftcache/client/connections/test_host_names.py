@@ -13,7 +13,7 @@ from orchestrator.admin.observe.probe import Prober
 from raftcache.client import Client, Unreachable
 from raftcache.client.connections.shared import connector
 from raftcache.client.connections.shared.event_subscription import EventSubscription
-from raftcache.common import address_family
+from raftcache.common.network import address_family
 from tests.raftcache.client.forking import in_child
 from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, found, leader_at

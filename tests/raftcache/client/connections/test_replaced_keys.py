@@ -11,7 +11,7 @@ from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.blocking.transport import BlockingTransport
 from raftcache.client.connections.shared import wrong_ports
 from raftcache.client.connections.shared.connection import Connection
-from raftcache.common.key_files import read_node_keys
+from raftcache.common.formats.key_files import read_node_keys
 from tests.support.waiting import wait_until
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from raftcache.common.malloc import find_malloc_trim
+from raftcache.common.system.malloc import find_malloc_trim
 from raftcache.gateway.access import tls
 from raftcache.gateway.access.tls import Certificate, TlsListener
 from raftcache.gateway.settings import Settings, SettingsError, Tls

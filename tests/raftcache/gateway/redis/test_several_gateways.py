@@ -9,7 +9,7 @@ import redis
 
 from raftcache import Client
 from raftcache.client.requests.routing import RoutedCall
-from raftcache.common import redis_state
+from raftcache.common.formats import redis_state
 from raftcache.gateway.redis.cluster import nodes as asking
 from raftcache.gateway.redis.scripts import cache as sources
 from raftcache.gateway.redis.scripts import state_exchange

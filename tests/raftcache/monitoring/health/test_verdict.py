@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from raftcache.common.names import in_order
+from raftcache.common.text.names import in_order
 from raftcache.monitoring.health.links import cuts_between
 from raftcache.monitoring.health.verdict import UNHEARD_MS
 

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from raftcache.common.job_keys import CLAIMS, DATA, JOBS, encode_state, job_key
+from raftcache.common.formats.job_keys import CLAIMS, DATA, JOBS, encode_state, job_key
 from raftcache.gateway.api.prometheus import NAMED_COLLECTIONS, exposition
 from raftcache.monitoring.inspection import topics
 from raftcache.node import inspection as pages

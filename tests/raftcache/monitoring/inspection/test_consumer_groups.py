@@ -5,7 +5,7 @@ from random import Random
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from raftcache.common.inspect_replies import GroupInfo
+from raftcache.common.formats.inspect_replies import GroupInfo
 from raftcache.gateway.api.prometheus import NAMED_GROUPS, exposition
 from raftcache.monitoring.inspection import topics
 from raftcache.node.jobs import consumer_groups

@@ -5,8 +5,8 @@ import itertools
 import msgspec
 import pytest
 
-from raftcache.common.inspect_replies import FailureReason
-from raftcache.common.job_keys import COUNTER, DATA, ERRORS, JOBS, encode_state, job_key
+from raftcache.common.formats.inspect_replies import FailureReason
+from raftcache.common.formats.job_keys import COUNTER, DATA, ERRORS, JOBS, encode_state, job_key
 from raftcache.errors import Unreachable, Unsupported
 from raftcache.monitoring.inspection import topics
 from raftcache.monitoring.inspection.steps import as_json

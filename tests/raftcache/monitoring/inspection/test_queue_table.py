@@ -2,8 +2,8 @@
 
 import pytest
 
-from raftcache.common.inspect_replies import GroupInfo, JobQueue, QueueInfo
-from raftcache.common.job_keys import COUNTER, DATA, JOBS, encode_state, job_key
+from raftcache.common.formats.inspect_replies import GroupInfo, JobQueue, QueueInfo
+from raftcache.common.formats.job_keys import COUNTER, DATA, JOBS, encode_state, job_key
 from raftcache.monitoring.inspection.queue_table import STALLED_MS, problems_in, rows_of
 from raftcache.status import CollectionLength
 

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from raftcache.common.inspect_replies import SLOW_MS, KeyCount, QueueName
-from raftcache.common.job_keys import COUNTER, DATA, JOBS, encode_state, job_key
+from raftcache.common.formats.inspect_replies import SLOW_MS, KeyCount, QueueName
+from raftcache.common.formats.job_keys import COUNTER, DATA, JOBS, encode_state, job_key
 from raftcache.monitoring.inspection import topics
 from raftcache.monitoring.inspection.topics import Place
 from raftcache.node.messages import request_log

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from raftcache.common.names import join_names
+from raftcache.common.text.names import join_names
 from raftcache.monitoring.narration.sentences import Rules, narrate
 
 

@@ -12,7 +12,12 @@ from msgspec.structs import replace
 
 from orchestrator.files import format_json
 from orchestrator.hosting.credentials import CredentialFolder, new_pair
-from raftcache.common.key_files import TRUSTED_FILE, TrustedClient, read_node_keys, read_trusted
+from raftcache.common.formats.key_files import (
+    TRUSTED_FILE,
+    TrustedClient,
+    read_node_keys,
+    read_trusted,
+)
 from raftcache.errors import KeyFileError
 from raftcache.node.access import access
 from raftcache.node.access.access import Access

@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.run import RunOptions, run_seed
-from raftcache.common.progress import (
+from raftcache.common.process.progress import (
     ITEMS_PER_REPORT,
     REPORTED_BYTES,
     listen_to_progress,

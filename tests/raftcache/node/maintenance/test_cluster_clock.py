@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM
-from raftcache.common.job_keys import JOBS, encode_state, job_key
+from raftcache.common.formats.job_keys import JOBS, encode_state, job_key
 from raftcache.node.maintenance.cluster_clock import ClusterTime
 from raftcache.store.machine import EXPIRED_MAX
 from tests.support.effort import thinned

@@ -6,7 +6,7 @@ import pytest
 
 from orchestrator.hosting.supervision.supervisor import NEVER_RESTARTED
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from raftcache.common.parent_watch import ParentWatch
+from raftcache.common.system.parent_watch import ParentWatch
 from raftcache.node import main
 from raftcache.node.maintenance.state_check import GRID
 from raftcache.node.settings_file import Settings

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from raftcache.common.redis_databases import RESERVES_PREFIX
+from raftcache.common.formats.redis_databases import RESERVES_PREFIX
 from raftcache.node.memory.job_reserve import cache_reserve_bytes
 from raftcache.node.memory.memory_alarms import WAITING_MS
 from raftcache.node.scheduler import CHECK_MS

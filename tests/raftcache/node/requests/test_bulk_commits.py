@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
 from raftcache.node.requests import watch_histories
 from raftcache.store.apply import transaction_commit
 from tests.support.simulated_nodes import configure, ready, sizes

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
 from raftcache.node.requests import notifications
 from raftcache.store.apply import transaction_commit
 from raftcache.store.state import flushed_keys, history

@@ -8,7 +8,7 @@ that fit into the time of the calls. The estimate is the smaller of these bounds
 from collections.abc import Collection
 from typing import Final, NamedTuple
 
-from raftcache.common.job_systems.libraries import LIBRARIES
+from raftcache.job_systems.libraries import LIBRARIES
 
 from ..findings import Findings
 from ..optional_commands import Check

@@ -6,8 +6,8 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from raftcache.common.job_systems.names import seems_to_be_cache
-from raftcache.common.redis_databases import job_databases_of
+from raftcache.common.formats.redis_databases import job_databases_of
+from raftcache.job_systems.names import seems_to_be_cache
 from raftcache.limits import NEVER_EVICT_PATTERN, NEVER_EVICT_PREFIXES_MAX
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.settings import LimitSettings

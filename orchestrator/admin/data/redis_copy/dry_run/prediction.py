@@ -2,7 +2,7 @@
 
 from typing import Generic, NamedTuple
 
-from raftcache.common.redis_databases import job_databases_of
+from raftcache.common.formats.redis_databases import job_databases_of
 
 from ..findings import Findings
 from ..server import RedisServer

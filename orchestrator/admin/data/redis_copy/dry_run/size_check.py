@@ -4,7 +4,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftcache.common.redis_databases import job_databases_of
+from raftcache.common.formats.redis_databases import job_databases_of
 from raftcache.settings import MIB, LimitSettings
 
 from .....units import format_size

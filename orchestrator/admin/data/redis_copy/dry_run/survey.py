@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from raftcache.common.job_systems.names import CACHE_TYPES, JobNames
+from raftcache.job_systems.names import CACHE_TYPES, JobNames
 from raftcache.operations import PINNED_SUFFIX, REDIS_PREFIXES
 from raftcache.settings import LimitSettings
 from raftcache.sizing import DEADLINE_BYTES, RECORD_BYTES

@@ -5,8 +5,8 @@ from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Final
 
-from raftcache.common.inspect_replies import SLOW_MS
-from raftcache.common.redis_databases import NOTIFICATION_FLAGS_KEY
+from raftcache.common.formats.inspect_replies import SLOW_MS
+from raftcache.common.formats.redis_databases import NOTIFICATION_FLAGS_KEY
 from raftcache.errors import Forbidden, RequestError
 from raftcache.gateway.access.roles import Role
 from raftcache.gateway.redis.commands.error_replies import reply_of

@@ -20,7 +20,7 @@ from typing import Final
 import msgspec
 
 from raftcache.client.raw import Fields
-from raftcache.common.redis_databases import CHANNELS_PREFIX
+from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
 from raftcache.gateway.redis.commands.databases import PREFIXES, unix_ms
 from raftcache.gateway.redis.commands.effects import (
     counted_from,

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from raftcache.common.job_systems.queues import REPORTED_BYTES_MAX
 from raftcache.gateway.redis.cluster.connected_workers import ConnectedWorkers, Source
 from raftcache.gateway.redis.cluster.deadline import Caller
+from raftcache.job_systems.queues import REPORTED_BYTES_MAX
 from raftcache.operations import REDIS_ENTRIES_MAX
 from raftcache.store.collections.actions import Pop, Push
 from tests.support.fake_node import FakeNode, refusal

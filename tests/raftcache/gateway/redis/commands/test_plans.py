@@ -3,7 +3,7 @@
 import pytest
 
 from raftcache import errors
-from raftcache.common.redis_state import CURSORS_MAX
+from raftcache.common.formats.redis_state import CURSORS_MAX
 from raftcache.gateway.redis.commands import databases
 from raftcache.gateway.redis.commands.command import Execution
 from raftcache.gateway.redis.commands.cursors import Cursors

@@ -7,7 +7,7 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
-from raftcache.common import tcp_keepalive
+from raftcache.common.system import tcp_keepalive
 from raftcache.gateway.redis.connections import connection
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.certificates import make_certificate, trusting

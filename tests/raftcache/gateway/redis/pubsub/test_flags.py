@@ -6,7 +6,7 @@ from random import Random
 import pytest
 from msgspec.structs import force_setattr
 
-from raftcache.common.redis_databases import NOTIFICATION_FLAGS_KEY
+from raftcache.common.formats.redis_databases import NOTIFICATION_FLAGS_KEY
 from raftcache.gateway.redis.execution.server import configuration
 from raftcache.gateway.redis.pubsub.flags import VALID_FLAGS
 from tests.support.notifications import event, is_watch, received, subscribe

@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Final
 
-_IS_INSTALLED: Final = (Path(__file__).parents[2] / "raftcache_orchestrator").is_dir()
+_IS_INSTALLED: Final = (Path(__file__).parents[3] / "raftcache_orchestrator").is_dir()
 
 PROGRAM: Final = "raftcache" if _IS_INSTALLED else "bin/cluster"
 """Insert this name when building a message.

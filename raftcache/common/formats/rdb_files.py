@@ -5,7 +5,7 @@ import shlex
 from pathlib import Path
 from typing import Final
 
-from .program import PROGRAM
+from raftcache.common.text.program import PROGRAM
 
 RDB_HEAD_BYTES: Final = 9
 

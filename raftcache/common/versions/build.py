@@ -9,7 +9,7 @@ from typing import Final
 
 from raftcache.version import __version__
 
-PACKAGE: Final = Path(__file__).resolve().parents[1]
+PACKAGE: Final = Path(__file__).resolve().parents[2]
 _SUFFIXES: Final = (".py", ".lua", ".js", ".css", ".html", ".svg")
 """The file types in the checksum. Bytecode and editor backups are excluded."""
 

@@ -9,8 +9,8 @@ import time
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
-from .log_tail import READ_BYTES_MAX, LogTail
-from .names import GATEWAY
+from raftcache.common.process.log_tail import READ_BYTES_MAX, LogTail
+from raftcache.common.text.names import GATEWAY
 
 SUPERVISOR: Final = "supervisord"
 STAMP_LENGTH: Final = len("2026-01-31 23:59:59,999")

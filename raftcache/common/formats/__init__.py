@@ -1,0 +1,1 @@
+"""The formats of keys, files and replies that several programs read."""

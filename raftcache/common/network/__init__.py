@@ -1,0 +1,1 @@
+"""Resolves addresses, and observes the connections of ZeroMQ sockets."""

@@ -1,0 +1,1 @@
+"""The environment, imports, log file and progress reports of a process."""

@@ -1,0 +1,1 @@
+"""Formats names and sizes for messages."""

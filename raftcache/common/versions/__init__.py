@@ -1,0 +1,1 @@
+"""Identifies builds, and the releases that can be upgraded."""
