@@ -13,8 +13,8 @@ from os.path import commonprefix
 from typing import Final, NamedTuple
 
 from raftcache.errors import Compacted, RequestError
-from raftcache.gateway.redis.cluster.backend import Backend
-from raftcache.gateway.redis.cluster.watches import Watch
+from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.watches import Watch
 
 WATCHES_MAX: Final = 32
 REVIEW_SECONDS: Final = 1.0

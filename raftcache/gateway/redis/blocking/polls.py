@@ -13,11 +13,11 @@ from msgspec.structs import replace
 
 from raftcache.client.raw import Fields
 from raftcache.errors import RequestError, TooLarge
+from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.chunking.element_writes import small_pop_count
 from raftcache.gateway.redis.chunking.key_reads import read_in_parts
 from raftcache.gateway.redis.chunking.large_transactions import fits_one_request
-from raftcache.gateway.redis.cluster.backend import Backend
-from raftcache.gateway.redis.cluster.deadline import Deadline
 from raftcache.gateway.redis.commands.consumer_groups.plans import operation_on
 from raftcache.gateway.redis.commands.effects import flattened, takes_new_entries
 from raftcache.gateway.redis.commands.error_replies import reply_of

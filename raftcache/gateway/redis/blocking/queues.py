@@ -26,10 +26,10 @@ import msgspec
 
 from raftcache.client.raw import Fields, error_of
 from raftcache.errors import RequestError
+from raftcache.gateway.redis.backend.backend import OPERATIONS_MAX, Backend
+from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.watches import RETRY_SECONDS
 from raftcache.gateway.redis.chunking.key_reads import read_in_parts
-from raftcache.gateway.redis.cluster.backend import OPERATIONS_MAX, Backend
-from raftcache.gateway.redis.cluster.deadline import Deadline
-from raftcache.gateway.redis.cluster.watches import RETRY_SECONDS
 from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS
 from raftcache.gateway.redis.commands.waits import Blocking, BlockingDelivery, BlockingPop
 from raftcache.operations import REDIS_PREFIXES, WaitingCount

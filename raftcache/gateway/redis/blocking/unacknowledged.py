@@ -13,8 +13,8 @@ from typing import Final
 
 from raftcache.client.raw import Fields
 from raftcache.errors import RequestError
-from raftcache.gateway.redis.cluster.backend import Backend
-from raftcache.gateway.redis.cluster.database_locks import POLL_SECONDS, LockedError
+from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.database_locks import POLL_SECONDS, LockedError
 from raftcache.operations import HELD_PREFIX
 
 COLLECT_SECONDS: Final = 0.005

@@ -5,8 +5,8 @@ from typing import Final
 
 from raftcache.client.raw import Fields
 from raftcache.errors import Forbidden, NoSpace, TooLarge, Unsupported
-from raftcache.gateway.redis.cluster.backend import Backend
-from raftcache.gateway.redis.cluster.deadline import Caller, Deadline
+from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.deadline import Caller, Deadline
 from raftcache.gateway.redis.commands.databases import PREFIXES
 from raftcache.gateway.redis.commands.effects import (
     created_keys,

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 
 from raftcache.client.raw import Fields
 from raftcache.errors import Compacted, Overloaded, TooLarge
-from raftcache.gateway.redis.cluster.backend import Backend
-from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.commands.collections.plans import seed
 from raftcache.gateway.redis.commands.effects import is_truncated
 from raftcache.gateway.redis.commands.error_replies import check_reply_size

@@ -10,9 +10,9 @@ from typing import Final
 
 from raftcache.client.raw import Fields
 from raftcache.errors import TooLarge
-from raftcache.gateway.redis.cluster.backend import Backend
-from raftcache.gateway.redis.cluster.deadline import Deadline
-from raftcache.gateway.redis.cluster.reservations import Reservation
+from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.reservations import Reservation
 from raftcache.gateway.redis.commands.effects import (
     SMALL_OPERATIONS,
     bytes_of,

@@ -12,8 +12,8 @@ from functools import partial
 
 from raftcache.client.raw import Fields, error_of
 from raftcache.errors import Compacted, Conflict
-from raftcache.gateway.redis.cluster.backend import Backend
-from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.commands.databases import Database
 from raftcache.gateway.redis.commands.error_replies import check_reply_size
 from raftcache.gateway.redis.commands.listing import names_in

@@ -10,9 +10,9 @@ import msgspec
 
 from raftcache.client.raw import Fields
 from raftcache.errors import TooLarge
-from raftcache.gateway.redis.cluster.backend import OPERATIONS_MAX, Backend
-from raftcache.gateway.redis.cluster.deadline import Deadline
-from raftcache.gateway.redis.cluster.reservations import Reservation
+from raftcache.gateway.redis.backend.backend import OPERATIONS_MAX, Backend
+from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.reservations import Reservation
 from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS, is_truncated
 from raftcache.gateway.redis.commands.error_replies import check_reply_size
 from raftcache.gateway.redis.commands.plans import Plan, Results

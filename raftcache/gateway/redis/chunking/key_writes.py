@@ -12,9 +12,9 @@ from typing import Any, Final
 
 from raftcache.client.raw import Fields
 from raftcache.errors import OutcomeUnknown, OverQuota, RequestError, TooLarge
-from raftcache.gateway.redis.cluster.backend import OPERATIONS_MAX, Backend
-from raftcache.gateway.redis.cluster.deadline import Deadline
-from raftcache.gateway.redis.cluster.reservations import Reservation
+from raftcache.gateway.redis.backend.backend import OPERATIONS_MAX, Backend
+from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.reservations import Reservation
 from raftcache.gateway.redis.commands.effects import bytes_of, keys_of, only_sets
 from raftcache.gateway.redis.commands.error_replies import partly_done, reply_of
 from raftcache.gateway.redis.commands.plans import Plan, Results

@@ -28,9 +28,9 @@ from raftcache.errors import (
     Unreachable,
     Unsupported,
 )
-from raftcache.gateway.redis.cluster.backend import TRANSACTION_OP, Backend
-from raftcache.gateway.redis.cluster.database_locks import POLL_SECONDS
-from raftcache.gateway.redis.cluster.deadline import Caller, Deadline
+from raftcache.gateway.redis.backend.backend import TRANSACTION_OP, Backend
+from raftcache.gateway.redis.backend.database_locks import POLL_SECONDS
+from raftcache.gateway.redis.backend.deadline import Caller, Deadline
 from raftcache.gateway.redis.commands.databases import PREFIXES, unix_ms
 from raftcache.gateway.redis.commands.effects import (
     SMALL_OPERATIONS,

@@ -10,6 +10,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftcache.errors import RequestError
+from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.blocking.polls import is_poll
 from raftcache.gateway.redis.chunking import (
     element_reads,
@@ -19,8 +21,6 @@ from raftcache.gateway.redis.chunking import (
     key_reads,
     key_writes,
 )
-from raftcache.gateway.redis.cluster.backend import Backend
-from raftcache.gateway.redis.cluster.deadline import Deadline
 from raftcache.gateway.redis.commands.command import Execution
 from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS
 from raftcache.gateway.redis.commands.error_replies import reply_of

@@ -7,8 +7,8 @@ from typing import Final
 from raftcache.client import raw
 from raftcache.client.raw import Fields
 from raftcache.errors import RequestError, Unsupported
-from raftcache.gateway.redis.cluster.backend import Backend
-from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.commands.error_replies import partly_done
 from raftcache.gateway.redis.commands.plans import Plan
 from raftcache.gateway.redis.resp.replies import OK, Reply

@@ -13,10 +13,10 @@ import msgspec
 
 from raftcache.client.raw import Fields, error_of
 from raftcache.errors import RequestError, Unreachable
-from raftcache.gateway.redis.cluster.backend import OPERATIONS_MAX, Backend
-from raftcache.gateway.redis.cluster.batches import PARTIAL_REFUSALS, Outcome, count_sharing
-from raftcache.gateway.redis.cluster.command_queue import BYTES_MAX, Lane
-from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.backend.backend import OPERATIONS_MAX, Backend
+from raftcache.gateway.redis.backend.batches import PARTIAL_REFUSALS, Outcome, count_sharing
+from raftcache.gateway.redis.backend.command_queue import BYTES_MAX, Lane
+from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.commands.effects import flattened, is_pop, returns_string
 from raftcache.gateway.redis.commands.plans import Plan
 from raftcache.gateway.redis.limits import SHARED_COMMIT_READ_BYTES_MAX

@@ -7,13 +7,13 @@ from itertools import chain
 from typing import Any, Final
 
 from raftcache.errors import OverQuota, RequestError, TooLarge
+from raftcache.gateway.redis.backend.backend import REQUEST_BYTES_MIN
+from raftcache.gateway.redis.backend.reservations import Reservation
 from raftcache.gateway.redis.chunking import atomic
 from raftcache.gateway.redis.chunking.key_reads import SplitReads
 from raftcache.gateway.redis.chunking.key_writes import SPLIT_CAUSES, SplitTransaction
 from raftcache.gateway.redis.chunking.large_transactions import fits_one_request
 from raftcache.gateway.redis.chunking.turns import ITEMS_PER_TURN, in_turns
-from raftcache.gateway.redis.cluster.backend import REQUEST_BYTES_MIN
-from raftcache.gateway.redis.cluster.reservations import Reservation
 from raftcache.gateway.redis.commands.databases import PREFIXES, Database
 from raftcache.gateway.redis.commands.effects import (
     SMALL_OPERATIONS,

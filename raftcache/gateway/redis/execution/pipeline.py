@@ -16,16 +16,16 @@ import msgspec
 
 from raftcache.client.raw import Fields
 from raftcache.errors import RequestError, TooLarge, Unreachable
-from raftcache.gateway.redis.chunking.turns import encode_in_turns
-from raftcache.gateway.redis.cluster.backend import COMMON_LANES, OPERATIONS_MAX, lane_of
-from raftcache.gateway.redis.cluster.batches import (
+from raftcache.gateway.redis.backend.backend import COMMON_LANES, OPERATIONS_MAX, lane_of
+from raftcache.gateway.redis.backend.batches import (
     PARTIAL_REFUSALS,
     Outcome,
     count_executed,
     count_sharing,
 )
-from raftcache.gateway.redis.cluster.command_queue import Lane
-from raftcache.gateway.redis.cluster.deadline import Callers, Deadline
+from raftcache.gateway.redis.backend.command_queue import Lane
+from raftcache.gateway.redis.backend.deadline import Callers, Deadline
+from raftcache.gateway.redis.chunking.turns import encode_in_turns
 from raftcache.gateway.redis.commands.effects import is_truncated, needs_large_transaction
 from raftcache.gateway.redis.commands.error_replies import reply_of
 from raftcache.gateway.redis.commands.plans import Plan

@@ -6,13 +6,13 @@ from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 from raftcache.gateway.access.roles import Role
+from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.nodes import Nodes
+from raftcache.gateway.redis.backend.sentinel_monitor import SentinelMonitor
+from raftcache.gateway.redis.backend.shared_cursors import SharedCursors
+from raftcache.gateway.redis.backend.statistics import Statistics
 from raftcache.gateway.redis.blocking.waiters import Waiters
-from raftcache.gateway.redis.cluster.backend import Backend
-from raftcache.gateway.redis.cluster.deadline import Deadline
-from raftcache.gateway.redis.cluster.nodes import Nodes
-from raftcache.gateway.redis.cluster.sentinel_monitor import SentinelMonitor
-from raftcache.gateway.redis.cluster.shared_cursors import SharedCursors
-from raftcache.gateway.redis.cluster.statistics import Statistics
 from raftcache.gateway.redis.commands.databases import Database
 from raftcache.gateway.redis.links import Link
 from raftcache.gateway.redis.monitoring.command_stats import CommandStats

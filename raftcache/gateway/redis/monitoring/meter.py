@@ -9,7 +9,7 @@ from collections import deque
 from time import monotonic
 from typing import Final
 
-from raftcache.gateway.redis.cluster.deadline import Deadline
+from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.commands.call_counts import (
     KNOWN_NAMES,
     SIMPLE_NAMES,

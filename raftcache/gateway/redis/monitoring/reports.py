@@ -15,7 +15,7 @@ from raftcache.common.formats.inspect_replies import (
     SlowRequest,
 )
 from raftcache.errors import RequestError
-from raftcache.gateway.redis.cluster.nodes import Nodes
+from raftcache.gateway.redis.backend.nodes import Nodes
 from raftcache.metrics import CommandCounts
 
 from .command_stats import CommandStats

@@ -16,8 +16,8 @@ import msgspec
 
 from raftcache.client.raw import Fields
 from raftcache.errors import BadRequest, RequestError, Unsupported
-from raftcache.gateway.redis.cluster.nodes import Nodes
-from raftcache.gateway.redis.cluster.watches import POLL_TIMEOUT_MS
+from raftcache.gateway.redis.backend.nodes import Nodes
+from raftcache.gateway.redis.backend.watches import POLL_TIMEOUT_MS
 from raftcache.gateway.redis.limits import PATTERN_BYTES_MAX
 from raftcache.operations import SUBSCRIPTIONS_OP
 

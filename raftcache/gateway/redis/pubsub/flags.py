@@ -8,7 +8,7 @@ from typing import Final
 
 from raftcache.client.raw import Kind, request
 from raftcache.common.formats.redis_databases import NOTIFICATION_FLAGS_KEY
-from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.operations import KeyEvent, SelectedEvent
 
 SETTING: Final = "notify-keyspace-events"

@@ -11,7 +11,7 @@ from itertools import islice
 from typing import Final
 
 from raftcache.errors import RequestError
-from raftcache.gateway.redis.cluster.nodes import Nodes
+from raftcache.gateway.redis.backend.nodes import Nodes
 from raftcache.monitoring.subscription_warnings import unserved_warning
 from raftcache.operations import SUBSCRIPTIONS_OP, UNSERVED_CHANNELS_MAX, UNSERVED_LENGTH_MAX
 

@@ -1,7 +1,7 @@
 """Compatibility with 0.5.0: its nodes can't select the events of one type of collection."""
 
 from raftcache.errors import BadRequest
-from raftcache.gateway.redis.cluster.watches import Changes, Watch
+from raftcache.gateway.redis.backend.watches import Changes, Watch
 from raftcache.operations import DatabaseEvent, SelectedEvent
 
 

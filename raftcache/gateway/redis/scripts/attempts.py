@@ -14,10 +14,10 @@ from time import monotonic
 from typing import Final, TypeAlias
 
 from raftcache.errors import RequestError
+from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.shared_cursors import SharedCursors
 from raftcache.gateway.redis.chunking.atomic import NO_TRANSACTIONS
-from raftcache.gateway.redis.cluster.backend import Backend
-from raftcache.gateway.redis.cluster.deadline import Deadline
-from raftcache.gateway.redis.cluster.shared_cursors import SharedCursors
 from raftcache.gateway.redis.commands.databases import DatabaseContext
 from raftcache.gateway.redis.commands.effects import databases_of
 from raftcache.gateway.redis.commands.error_replies import is_unavailable, reply_of

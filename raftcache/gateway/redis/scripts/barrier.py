@@ -10,7 +10,7 @@ from typing import Final
 
 from raftcache.client.raw import Fields
 from raftcache.errors import RequestError
-from raftcache.gateway.redis.cluster.backend import Backend
+from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.commands.effects import databases_named
 from raftcache.limits import HOLD_MS_MAX, SESSION_NUMBER_MAX
 

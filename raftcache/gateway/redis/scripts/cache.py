@@ -10,8 +10,8 @@ import time
 from typing import Final
 
 from raftcache.client.raw import Fields
-from raftcache.gateway.redis.cluster.deadline import Deadline
-from raftcache.gateway.redis.cluster.nodes import Nodes, SharedRefresh
+from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.nodes import Nodes, SharedRefresh
 from raftcache.gateway.redis.commands.databases import unix_ms
 from raftcache.limits import SESSION_NUMBER_MAX
 

@@ -7,8 +7,8 @@ from typing import Final
 
 from raftcache.client.raw import Fields
 from raftcache.gateway.access.roles import Role
+from raftcache.gateway.redis.backend.deadline import Caller, Deadline
 from raftcache.gateway.redis.chunking.turns import in_turns
-from raftcache.gateway.redis.cluster.deadline import Caller, Deadline
 from raftcache.gateway.redis.commands.command import Command, Execution
 from raftcache.gateway.redis.commands.databases import Database
 from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS, first_uses, flattened

@@ -4,9 +4,9 @@ from typing import Final
 
 from raftcache.client.raw import Fields, error_of
 from raftcache.errors import Conflict, TooLarge
+from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.chunking.large_transactions import fits_one_request
-from raftcache.gateway.redis.cluster.backend import Backend
-from raftcache.gateway.redis.cluster.deadline import Deadline
 from raftcache.gateway.redis.commands.plans import Plan, guarded, ok
 from raftcache.gateway.redis.resp.replies import OK, Reply, Status
 

@@ -12,10 +12,10 @@ from typing import TypeAlias
 
 from raftcache.client.raw import Fields, error_of
 from raftcache.errors import InternalError
+from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.chunking import large_transactions
 from raftcache.gateway.redis.chunking.large_transactions import LargeTransaction
 from raftcache.gateway.redis.chunking.turns import in_turns
-from raftcache.gateway.redis.cluster.backend import Backend
 from raftcache.gateway.redis.commands.effects import databases_of
 from raftcache.gateway.redis.resp.replies import Reply
 

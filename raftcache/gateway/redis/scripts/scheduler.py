@@ -34,10 +34,10 @@ from typing import Any, Final
 
 from raftcache.client.raw import Fields
 from raftcache.errors import InternalError, RequestError, TooLarge
-from raftcache.gateway.redis.cluster.backend import Backend
-from raftcache.gateway.redis.cluster.batches import PARTIAL_REFUSALS
-from raftcache.gateway.redis.cluster.command_queue import BUSY_CONNECTIONS, BatchingDelay
-from raftcache.gateway.redis.cluster.database_locks import MustWaitError
+from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.batches import PARTIAL_REFUSALS
+from raftcache.gateway.redis.backend.command_queue import BUSY_CONNECTIONS, BatchingDelay
+from raftcache.gateway.redis.backend.database_locks import MustWaitError
 from raftcache.gateway.redis.commands.effects import databases_of
 from raftcache.gateway.redis.limits import SCRIPTS_PER_COMMIT_MAX
 from raftcache.gateway.redis.resp.replies import Reply, ReplyError

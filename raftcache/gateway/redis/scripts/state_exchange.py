@@ -13,7 +13,7 @@ from typing import Final
 from raftcache.client.raw import Fields
 from raftcache.common.formats.redis_state import pages_of
 from raftcache.errors import Forbidden, RequestError, TooLarge
-from raftcache.gateway.redis.cluster.nodes import Nodes
+from raftcache.gateway.redis.backend.nodes import Nodes
 
 from .sandbox import digest_of
 

@@ -10,7 +10,7 @@ import redis
 from raftcache import Client
 from raftcache.client.requests.routing import RoutedCall
 from raftcache.common.formats import redis_state
-from raftcache.gateway.redis.cluster import nodes as asking
+from raftcache.gateway.redis.backend import nodes as asking
 from raftcache.gateway.redis.scripts import cache as sources
 from raftcache.gateway.redis.scripts import state_exchange
 from tests.support.fake_node import FakeNode, refusal

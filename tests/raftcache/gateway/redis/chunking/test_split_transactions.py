@@ -7,8 +7,8 @@ import threading
 import pytest
 
 from raftcache import errors
+from raftcache.gateway.redis.backend.reservations import Reservation
 from raftcache.gateway.redis.chunking import atomic, key_writes, large_transactions
-from raftcache.gateway.redis.cluster.reservations import Reservation
 from raftcache.gateway.redis.connections import connection, delayed_replies
 from raftcache.gateway.redis.execution import executor, multi_exec, running_memory, session
 from raftcache.limits import GROUP_OPS_MAX

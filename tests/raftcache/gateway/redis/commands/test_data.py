@@ -9,6 +9,7 @@ import redis
 
 from raftcache import Client, errors
 from raftcache.client.requests.wire_format import check_result_kept
+from raftcache.gateway.redis.backend import backend
 from raftcache.gateway.redis.chunking import (
     atomic,
     element_reads,
@@ -16,7 +17,6 @@ from raftcache.gateway.redis.chunking import (
     key_writes,
     large_transactions,
 )
-from raftcache.gateway.redis.cluster import backend
 from raftcache.gateway.redis.commands.effects import flattened
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.execution import session

@@ -6,7 +6,7 @@ import random
 import pytest
 
 from raftcache import errors
-from raftcache.gateway.redis.cluster.quorum import Quorum
+from raftcache.gateway.redis.backend.quorum import Quorum
 from raftcache.gateway.redis.connections import connection
 from raftcache.gateway.redis.execution import mixed, pipeline
 from tests.support.redis_cluster import (

@@ -7,7 +7,7 @@ import socket
 import msgspec
 import pytest
 
-from raftcache.gateway.redis.cluster.database_locks import MustWaitError
+from raftcache.gateway.redis.backend.database_locks import MustWaitError
 from raftcache.gateway.redis.scripts import attempts, scheduler
 from raftcache.gateway.redis.scripts.messages import SMALL_CALLS
 from raftcache.gateway.redis.scripts.sandbox.budget import SMALL_KEYS

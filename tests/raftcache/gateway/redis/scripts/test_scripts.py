@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from raftcache.gateway.redis.cluster.statistics import Statistics
+from raftcache.gateway.redis.backend.statistics import Statistics
 from raftcache.gateway.redis.resp.replies import unavailable
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_cluster import is_hold, is_write, send

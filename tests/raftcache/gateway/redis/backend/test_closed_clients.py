@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from raftcache.gateway.redis import server
-from raftcache.gateway.redis.cluster import backend, command_queue
+from raftcache.gateway.redis.backend import backend, command_queue
 from raftcache.gateway.redis.connections import connection
 from raftcache.gateway.redis.execution import multi_exec
 from tests.support.redis_cluster import JOBS, mentions, read, run, send

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from raftcache.gateway.redis.cluster.deadline import EXTENSIONS_MAX, Caller, Deadline
+from raftcache.gateway.redis.backend.deadline import EXTENSIONS_MAX, Caller, Deadline
 
 
 def test_each_chunk_and_each_outage_renews_the_extensions():

@@ -2,8 +2,8 @@
 
 import pytest
 
-from raftcache.gateway.redis.cluster import batches
-from raftcache.gateway.redis.cluster.backend import LARGE_GROUPS_MAX
+from raftcache.gateway.redis.backend import batches
+from raftcache.gateway.redis.backend.backend import LARGE_GROUPS_MAX
 from tests.support.redis_cluster import OK, is_write, mentions, names_in, run, send
 from tests.support.waiting import wait_until
 

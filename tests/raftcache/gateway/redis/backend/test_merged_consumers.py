@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from raftcache.gateway.redis.cluster.merged_consumers import MergedConsumers
+from raftcache.gateway.redis.backend.merged_consumers import MergedConsumers
 from raftcache.store.collections import actions as a
 from raftcache.store.collections.streams import pack_id
 from tests.raftcache.store.elements import Store, read, write

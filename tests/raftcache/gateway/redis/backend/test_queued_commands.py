@@ -7,8 +7,8 @@ from unittest.mock import Mock
 import pytest
 
 from raftcache.errors import Unreachable
-from raftcache.gateway.redis.cluster.deadline import Deadline
-from raftcache.gateway.redis.cluster.quorum import Quorum
+from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.quorum import Quorum
 
 
 def test_a_command_of_a_job_database_keeps_waiting_until_its_client_leaves():

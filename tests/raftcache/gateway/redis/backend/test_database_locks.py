@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from raftcache.gateway.redis.backend import backend, database_locks
 from raftcache.gateway.redis.blocking import waiters
-from raftcache.gateway.redis.cluster import backend, database_locks
 from raftcache.limits import TRANSACTION_MS_MAX
 from raftcache.operations import HELD_PREFIX
 from raftcache.store.apply import transaction_commit

@@ -3,8 +3,8 @@
 import pytest
 
 from raftcache.client.requests.sessions import WINDOW
+from raftcache.gateway.redis.backend.command_queue import READS_IN_FLIGHT
 from raftcache.gateway.redis.chunking import atomic
-from raftcache.gateway.redis.cluster.command_queue import READS_IN_FLIGHT
 from raftcache.limits import BATCH_OPS_MAX, GROUP_OPS_MAX
 from tests.support.fake_node import refusal
 from tests.support.redis_cluster import (

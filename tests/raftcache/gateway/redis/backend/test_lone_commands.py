@@ -5,7 +5,7 @@ Such a command has the same ordering and the same errors as batched commands.
 
 import pytest
 
-from raftcache.gateway.redis.cluster.command_queue import CommandQueue
+from raftcache.gateway.redis.backend.command_queue import CommandQueue
 from raftcache.gateway.redis.connections import connection
 from raftcache.gateway.redis.execution.pipeline import Pipeline
 from tests.support.memory_node import MemoryNode
