@@ -12,7 +12,7 @@ from raftcache.common.system.tcp_keepalive import SILENCE_SECONDS
 from raftcache.gateway.file_limit import OWN_FILE_DESCRIPTORS
 from raftcache.gateway.redis import limits
 from raftcache.gateway.redis.commands.databases import PREFIXES
-from raftcache.gateway.redis.scripts.sandbox import budget
+from raftcache.gateway.redis.scripts.sandbox.scratch import budget
 from raftcache.gateway.settings import HTTP_CONNECTIONS_MAX, Settings
 from raftcache.store.apply.context import StoreLimits
 from raftcache.store.collections.actions import ELEMENTS_MAX, NAME_BYTES_MAX

@@ -50,7 +50,7 @@ _THRESHOLDS = {
     ("gateway/redis/chunking/key_chunks.py", "_SMALL_VALUE_BYTES"): 100,
     ("gateway/redis/chunking/large_operations.py", "KEYS_PER_CHUNK"): 15,
     ("gateway/redis/backend/database_locks.py", "POLL_SECONDS"): 0.001,
-    ("gateway/redis/scripts/sandbox/read_ahead.py", "LISTED_KEYS_MAX"): 16,
+    ("gateway/redis/scripts/sandbox/prefetch/read_ahead.py", "LISTED_KEYS_MAX"): 16,
     ("gateway/redis/scripts/messages.py", "FETCH_KEYS"): 5,
 }
 """Constants that are changed to fit the small limits, or only to make the tests faster."""

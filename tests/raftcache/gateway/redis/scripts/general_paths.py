@@ -2,14 +2,9 @@
 
 import math
 
-from raftcache.gateway.redis.scripts.sandbox import (
-    combined,
-    key_templates,
-    partial_copies,
-    read_ahead,
-    reconnaissance,
-    scratch,
-)
+from raftcache.gateway.redis.scripts.sandbox.prefetch import key_templates, read_ahead
+from raftcache.gateway.redis.scripts.sandbox.reconnaissance import reconnaissance
+from raftcache.gateway.redis.scripts.sandbox.scratch import combined, partial_copies, scratch
 
 
 def nothing(*_):

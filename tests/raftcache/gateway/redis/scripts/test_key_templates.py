@@ -6,8 +6,9 @@ from collections import deque
 import pytest
 
 from raftcache.gateway.redis.scripts.messages import Details, Mode, Run, Script, reads_of
-from raftcache.gateway.redis.scripts.sandbox import key_templates, runs
-from raftcache.gateway.redis.scripts.sandbox.key_templates import KeyTemplates
+from raftcache.gateway.redis.scripts.sandbox import runs
+from raftcache.gateway.redis.scripts.sandbox.prefetch import key_templates
+from raftcache.gateway.redis.scripts.sandbox.prefetch.key_templates import KeyTemplates
 from raftcache.limits import KEY_BYTES_MAX
 
 pytestmark = pytest.mark.slow

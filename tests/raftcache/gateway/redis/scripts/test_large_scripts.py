@@ -10,7 +10,7 @@ import pytest
 from raftcache.gateway.redis.backend.database_locks import MustWaitError
 from raftcache.gateway.redis.scripts import attempts, scheduler
 from raftcache.gateway.redis.scripts.messages import SMALL_CALLS
-from raftcache.gateway.redis.scripts.sandbox.budget import SMALL_KEYS
+from raftcache.gateway.redis.scripts.sandbox.scratch.budget import SMALL_KEYS
 from raftcache.limits import GROUP_OPS_MAX
 from raftcache.store.collections.actions import ELEMENTS_MAX
 from tests.support.redis_cluster import JOBS, OK, has_reply, is_write, mentions, run

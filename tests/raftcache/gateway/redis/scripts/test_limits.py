@@ -10,7 +10,7 @@ import pytest
 from lupa.lua51 import LuaRuntime
 
 from raftcache.gateway.redis.scripts import messages, sandbox, workers
-from raftcache.gateway.redis.scripts.sandbox.values import to_lua
+from raftcache.gateway.redis.scripts.sandbox.lua.values import to_lua
 from raftcache.gateway.redis.scripts.steps import Responder
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.redis_gateway import RedisGateway, command

@@ -10,9 +10,9 @@ from raftcache import AsyncClient
 from raftcache.client import raw
 from raftcache.gateway.redis.scripts import barrier, scheduler
 from raftcache.gateway.redis.scripts.messages import Run
-from raftcache.gateway.redis.scripts.sandbox.budget import Budget
-from raftcache.gateway.redis.scripts.sandbox.fetched import OutdatedError
-from raftcache.gateway.redis.scripts.sandbox.scratch import Scratch
+from raftcache.gateway.redis.scripts.sandbox.prefetch.fetched import OutdatedError
+from raftcache.gateway.redis.scripts.sandbox.scratch.budget import Budget
+from raftcache.gateway.redis.scripts.sandbox.scratch.scratch import Scratch
 from raftcache.limits import GROUP_OPS_MAX, HOLD_MS_MAX
 from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
 from tests.support.waiting import BOUND_S

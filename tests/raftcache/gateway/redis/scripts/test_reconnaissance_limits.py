@@ -7,8 +7,13 @@ import os
 import pytest
 
 from raftcache.gateway.redis.scripts.messages import Finished, Mode, Progress, Run, Script
-from raftcache.gateway.redis.scripts.sandbox import fetched, forks, read_ahead, reconnaissance, runs
-from raftcache.gateway.redis.scripts.sandbox.reconnaissance import MISS_DISTANCE_MAX, MISSES_MIN
+from raftcache.gateway.redis.scripts.sandbox import runs
+from raftcache.gateway.redis.scripts.sandbox.prefetch import fetched, read_ahead
+from raftcache.gateway.redis.scripts.sandbox.reconnaissance import forks, reconnaissance
+from raftcache.gateway.redis.scripts.sandbox.reconnaissance.reconnaissance import (
+    MISS_DISTANCE_MAX,
+    MISSES_MIN,
+)
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
 

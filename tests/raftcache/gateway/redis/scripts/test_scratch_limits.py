@@ -11,7 +11,8 @@ import msgspec
 import pytest
 
 from raftcache.gateway.redis.scripts import commands, group_runs, messages
-from raftcache.gateway.redis.scripts.sandbox import budget, runs, scratch
+from raftcache.gateway.redis.scripts.sandbox import runs
+from raftcache.gateway.redis.scripts.sandbox.scratch import budget, scratch
 from raftcache.gateway.redis.scripts.workers import Workers
 from tests.support.redis_cluster import (
     Cluster,

@@ -32,6 +32,16 @@ from raftcache.gateway.redis.commands.plans import Results, condition
 from raftcache.gateway.redis.limits import SCRIPT_DATA_BYTES_MAX
 from raftcache.gateway.redis.resp.replies import LimitError
 from raftcache.gateway.redis.scripts.messages import FETCH_KEYS, Changes, Run
+from raftcache.gateway.redis.scripts.sandbox.prefetch.fetched import (
+    Fetched,
+    Lacking,
+    LackingKeys,
+    LackingPages,
+    NotFetchedError,
+    OutdatedError,
+)
+from raftcache.gateway.redis.scripts.sandbox.prefetch.key_templates import KeyTemplates, QueueEnd
+from raftcache.gateway.redis.scripts.sandbox.prefetch.listings import Bounds, Listings, Reader
 from raftcache.limits import COMPARED_KEYS_MAX, GROUP_OPS_MAX
 from raftcache.operations import WRITE_OPS
 from raftcache.protocol.replies import result_fields
@@ -61,9 +71,6 @@ from raftcache.store.model.results import Failure
 
 from .budget import Budget, EscalationError, FullError
 from .combined import CombinedWrites
-from .fetched import Fetched, Lacking, LackingKeys, LackingPages, NotFetchedError, OutdatedError
-from .key_templates import KeyTemplates, QueueEnd
-from .listings import Bounds, Listings, Reader
 from .many_elements import execute_in_chunks
 from .partial_copies import PartialCopies, collection_in, members_at_end
 from .store_commands import StoreCommands

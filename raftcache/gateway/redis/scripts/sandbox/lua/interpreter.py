@@ -21,10 +21,11 @@ from raftcache.gateway.redis.limits import (
 )
 from raftcache.gateway.redis.resp.replies import OK, LimitError
 from raftcache.gateway.redis.scripts.messages import Script
+from raftcache.gateway.redis.scripts.sandbox import EXIT_FAILED_CALL, EXIT_NO_MEMORY, digest_of
+from raftcache.gateway.redis.scripts.sandbox.calls import Calls
+from raftcache.gateway.redis.scripts.sandbox.replies import as_in_lua
 
-from . import EXIT_FAILED_CALL, EXIT_NO_MEMORY, cmsgpack, digest_of, structs
-from .calls import Calls
-from .replies import as_in_lua
+from . import cmsgpack, structs
 from .values import ReplyBuilder, ScriptError, to_lua
 
 ALLOCATED_BYTES: Final = 3 * SCRIPT_MEMORY_BYTES + (16 << 20)

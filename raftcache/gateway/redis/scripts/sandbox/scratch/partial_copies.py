@@ -17,6 +17,16 @@ from raftcache.client.raw import Fields
 from raftcache.gateway.redis.commands.consumer_groups.plans import NEEDS_UPGRADE, operation_on
 from raftcache.gateway.redis.resp.replies import LimitError
 from raftcache.gateway.redis.scripts.messages import FETCH_KEYS
+from raftcache.gateway.redis.scripts.sandbox.prefetch.fetched import (
+    Fetched,
+    LackingPages,
+    NotFetchedError,
+    OutdatedError,
+    size_of,
+)
+from raftcache.gateway.redis.scripts.sandbox.prefetch.key_templates import KeyTemplates
+from raftcache.gateway.redis.scripts.sandbox.prefetch.listings import Reader
+from raftcache.gateway.redis.scripts.sandbox.prefetch.read_ahead import AHEAD_KEYS
 from raftcache.store.apply import elements, writes
 from raftcache.store.apply.context import ExecutionContext, Handler, StagedChanges
 from raftcache.store.collections.actions import (
@@ -39,11 +49,6 @@ from raftcache.store.collections.tree import GapError, leaves_of
 from raftcache.store.collections.values import Collection
 from raftcache.store.model.commands import CollectionMove, CollectionPop, Copy
 from raftcache.store.model.results import CopyResult
-
-from .fetched import Fetched, LackingPages, NotFetchedError, OutdatedError, size_of
-from .key_templates import KeyTemplates
-from .listings import Reader
-from .read_ahead import AHEAD_KEYS
 
 AHEAD_PAGES_MAX: Final = 16
 AHEAD_BYTES: Final = 4 << 20

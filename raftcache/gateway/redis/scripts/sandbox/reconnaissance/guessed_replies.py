@@ -9,8 +9,7 @@ from typing import Final
 
 from raftcache.gateway.redis.commands.plans import Arguments
 from raftcache.gateway.redis.resp.replies import Reply
-
-from .replies import string_bytes
+from raftcache.gateway.redis.scripts.sandbox.replies import string_bytes
 
 _REPLIES_MAX: Final = 32
 _REPLY_BYTES_MAX: Final = 256 << 10

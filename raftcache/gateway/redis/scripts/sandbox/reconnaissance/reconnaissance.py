@@ -18,11 +18,11 @@ import msgspec
 from raftcache.client.raw import Fields
 from raftcache.gateway.redis.commands.plans import Arguments
 from raftcache.gateway.redis.resp.replies import Reply
+from raftcache.gateway.redis.scripts.sandbox.prefetch.fetched import Lacking, NotFetchedError
+from raftcache.gateway.redis.scripts.sandbox.scratch.scratch import Scratch
 
-from .fetched import Lacking, NotFetchedError
 from .forks import Fork
 from .guessed_replies import GuessedReplies
-from .scratch import Scratch
 
 MISSES_MIN: Final = 8
 """This many misses in a row cost about as much as a fork, and start a reconnaissance run.

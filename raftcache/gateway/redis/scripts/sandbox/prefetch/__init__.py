@@ -1,0 +1,1 @@
+"""Fetches the keys that scripts read, and predicts the keys that they will read next."""
