@@ -12,7 +12,7 @@ Result = TypeVar("Result")
 
 
 def in_rounds(
-    measure: Callable[list(Case), Result],
+    measure: Callable[[*Case], Result],
     cases: Sequence[tuple[*Case]],
     rounds: int,
     *,

@@ -1,4 +1,6 @@
-"""The folder with all credentials of a cluster. :mod:`raftcache.common.formats.key_files` describes them.
+"""The folder with all credentials of a cluster.
+
+:mod:`raftcache.common.formats.key_files` describes the files.
 
 Replacing a key takes several steps, because files reach the hosts one after the other. Both keys
 are valid between the first step and the last.

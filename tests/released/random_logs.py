@@ -9,12 +9,16 @@ from functools import cache
 from msgspec import inspect
 from msgspec.structs import replace
 
-from raftcache.common.formats import job_keys
 from raftcache.store.collections import actions as a
 from raftcache.store.collections.execute import check
 from raftcache.store.collections.outcome import RefusedActionError
 from raftcache.store.collections.streams import pack_id
 from raftcache.store.model import commands as c
+
+try:
+    from raftcache.common.formats import job_keys
+except ImportError:  # The place of the module in 0.4.0 and 0.5.0.
+    from raftcache.common import job_keys
 
 QUEUE = b"queue/q/"
 HELD_KEYS = [b"redis/held/1", b"redis/held/2"]

@@ -11,13 +11,13 @@ GATEWAY_RETRY_BUGS = (
     bug(
         "retries a transaction of a job database after any error",
         "a write is applied at most once",
-        in_gateway("cluster.backend:Backend._retry", "has_writes(entry.operations)", "False"),
+        in_gateway("backend.backend:Backend._retry", "has_writes(entry.operations)", "False"),
     ),
     bug(
         "retries a large transaction as if it were a read",
         "a write is applied at most once",
         in_gateway(
-            "cluster.backend:Backend.request",
+            "backend.backend:Backend.request",
             "self.quorum.retry(attempt, deadline, writes=writes)",
             "self.quorum.retry(attempt, deadline)",
         ),
@@ -31,55 +31,55 @@ GATEWAY_RETRY_BUGS = (
         "splits and resends a shared request after any error",
         "a write is applied at most once",
         in_gateway(
-            "cluster.command_queue:CommandQueue._recover", "PARTIAL_REFUSALS", "RequestError"
+            "backend.command_queue:CommandQueue._recover", "PARTIAL_REFUSALS", "RequestError"
         ),
     ),
     bug(
         "retries a write whose result had no room in the reply",
         "a write is applied at most once",
-        in_gateway("cluster.command_queue:CommandQueue._must_retry", "not self._writes", "True"),
+        in_gateway("backend.command_queue:CommandQueue._must_retry", "not self._writes", "True"),
     ),
     bug(
         "gives up a sent write of a job database at its deadline",
         "a command in a job database waits through an outage",
-        in_gateway("cluster.backend:Backend._send_once", "extend", "None"),
+        in_gateway("backend.backend:Backend._send_once", "extend", "None"),
     ),
     bug(
         "sends a lone write of a job database on the path that cannot wait",
         "a command in a job database waits through an outage",
         in_gateway(
-            "cluster.backend:Backend.send_now", "partial(self.quorum.extend, deadline)", "None"
+            "backend.backend:Backend.send_now", "partial(self.quorum.extend, deadline)", "None"
         ),
     ),
     bug(
         "retries a failing write for ever although the cluster answers",
         "other writes wait behind a write, so it must end",
-        in_gateway("cluster.deadline:Deadline.extend", "self.extensions <= EXTENSIONS_MAX", "True"),
+        in_gateway("backend.deadline:Deadline.extend", "self.extensions <= EXTENSIONS_MAX", "True"),
     ),
     bug(
         "sends new writes of a job database during an outage",
         "an unsent write of a client that has left is dropped",
         in_gateway(
-            "cluster.backend:Backend._attempt", "self.quorum.defers(entry.deadline)", "False"
+            "backend.backend:Backend._attempt", "self.quorum.defers(entry.deadline)", "False"
         ),
     ),
     bug(
         "sends a large transaction of a job database during an outage",
         "an unsent write of a client that has left is dropped",
-        in_gateway("cluster.backend:Backend.request", "self.quorum.defers(deadline)", "False"),
+        in_gateway("backend.backend:Backend.request", "self.quorum.defers(deadline)", "False"),
     ),
     bug(
         "retries the commands of a client that has left during an outage",
         "an unsent write of a client that has left is dropped",
         in_gateway(
-            "cluster.deadline:Deadline.extend", "self.waits_through_outage", "bool(self.callers)"
+            "backend.deadline:Deadline.extend", "self.waits_through_outage", "bool(self.callers)"
         ),
     ),
     bug(
         "sends a queued write of a client that has given up",
         "an unsent write of a client that has left is dropped",
         in_gateway(
-            "cluster.command_queue:CommandQueue._drops",
+            "backend.command_queue:CommandQueue._drops",
             "entry.deadline.waits_through_outage",
             "True",
         ),

@@ -58,14 +58,16 @@ GATEWAY_TRANSACTION_BUGS = (
         "fetches what reconnaissance finds in other databases",
         "a large transaction reads only its databases",
         in_gateway(
-            "scripts.sandbox.scratch:Scratch._check_fetched", "self._check_database(key)", "pass"
+            "scripts.sandbox.scratch.scratch:Scratch._check_fetched",
+            "self._check_database(key)",
+            "pass",
         ),
     ),
     bug(
         "repeats useless reconnaissance runs at the same rate",
         "wrong guesses cost at most a constant factor",
         in_gateway(
-            "scripts.sandbox.reconnaissance:Reconnaissance._run_ahead",
+            "scripts.sandbox.reconnaissance.reconnaissance:Reconnaissance._run_ahead",
             "self._was_in_vain()",
             "False",
         ),

@@ -7,7 +7,7 @@ GATEWAY_WORKER_BUGS = (
         "refuses a worker's write when the reserve is used up",
         "a write of a worker never gets `OOM`",
         in_gateway(
-            "cluster.job_writes:JobWrites.on_refused", "_is_of_worker(caller, writes)", "False"
+            "backend.job_writes:JobWrites.on_refused", "_is_of_worker(caller, writes)", "False"
         ),
     ),
     bug(
@@ -19,7 +19,7 @@ GATEWAY_WORKER_BUGS = (
         "trusts the sender that a payload names",
         "the text of a payload alone never grants the reserve",
         in_gateway(
-            "cluster.job_writes:JobWrites._names_worker",
+            "backend.job_writes:JobWrites._names_worker",
             "self._worker_ids.is_named_in(write.key)",
             "b'parent_id' in write.key.element",
         ),
@@ -28,7 +28,7 @@ GATEWAY_WORKER_BUGS = (
         "takes a client that waits for a reply for a worker",
         "producers are refused first",
         in_gateway(
-            "cluster.job_writes:JobWrites.note_blocking_pop",
+            "backend.job_writes:JobWrites.note_blocking_pop",
             "not all(map(self._has_replies, keys))",
             "True",
         ),
@@ -36,7 +36,7 @@ GATEWAY_WORKER_BUGS = (
     bug(
         "forgets the due jobs that a scheduler has taken",
         "a write of a worker never gets `OOM`",
-        in_gateway("cluster.job_writes:JobWrites.note_script_reply", "encode(reply, 2)", "b''"),
+        in_gateway("backend.job_writes:JobWrites.note_script_reply", "encode(reply, 2)", "b''"),
     ),
     bug(
         "grants workers another reserve after each restart",
@@ -46,6 +46,6 @@ GATEWAY_WORKER_BUGS = (
     bug(
         "keeps the keys of a waiting write reserved",
         "a waiting worker does not keep others from freeing memory",
-        in_gateway("cluster.reservations:Reservation.covers", "self._is_suspended", "False"),
+        in_gateway("backend.reservations:Reservation.covers", "self._is_suspended", "False"),
     ),
 )

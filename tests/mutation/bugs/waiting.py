@@ -23,7 +23,7 @@ WAITING_BUGS = (
     bug(
         "moves an absolute expiry time by the wait for a lock",
         "an absolute expiry time stays absolute",
-        in_gateway("cluster.backend:Backend._send_once", "_counted_from_now(fields)", "fields"),
+        in_gateway("backend.backend:Backend._send_once", "_counted_from_now(fields)", "fields"),
     ),
     bug(
         "locks the database for a long transaction whose scripts only read",

@@ -109,7 +109,7 @@ def test_every_call_has_a_key_of_its_own():
 
     keys = [cache.key_of(args, kwargs) for args, kwargs in calls]
 
-    assert len(set(keys)) == len(calls)
+    assert len({*keys}) == len(calls)
     assert max(map(len, keys)) < 1_000
     assert not [one for one in keys if one.endswith(b"!")], "such keys are claims"
     assert keys == [caching(anything).key_of(args, kwargs) for args, kwargs in calls]
@@ -118,7 +118,7 @@ def test_every_call_has_a_key_of_its_own():
 def test_cache_key_ignores_set_and_keyword_order():
     words = [f"word-{number}" for number in range(50)]
 
-    assert key(anything, set(words)) == key(anything, set(words[::-1]))
+    assert key(anything, {*words}) == key(anything, {*words[::-1]})
     assert key(two, a=1, b=2) == key(two, b=2, a=1)
 
 
@@ -301,7 +301,7 @@ def test_threads_give_an_object_the_same_name(monkeypatch):
     monkeypatch.setattr("raftcache.client.recipes.call_names.secrets.token_hex", slow_draw)
     function = make([1])
     with ThreadPoolExecutor(2) as threads:
-        found = list(threads.map(lambda _: key(function, 1), range(2)))
+        found = [*threads.map(lambda _: key(function, 1), range(2))]
 
     assert found[0] == found[1]
 
