@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.released.releases import RELEASES, VERSIONS
+from tests.released.releases import RELEASES
 from tests.support.paths import MACHINE_TRACES, ROOT
 
 FUNCTION_LINES_MAX = 70
@@ -191,7 +191,7 @@ def shipped_sources() -> Iterator[tuple[str, str]]:
 
 
 def test_every_mark_of_compatibility_names_a_release() -> None:
-    names = {VERSIONS.get(release, release) for release in RELEASES}
+    names = set(RELEASES)
     lines = [
         (name, line.strip())
         for name, source in shipped_sources()

@@ -1,7 +1,7 @@
-"""Record what a release promises: ``python -m tests.released.record COMMIT``.
+"""Record what a release promises: ``python -m tests.released.record VERSION``.
 
 Copy this folder and tests/support into a checkout of the release, and run it there. Copy the folder
-COMMIT that it writes back, and add the commit to ``releases.RELEASES``.
+VERSION that it writes back, and add the release to ``releases.COMMITS``.
 """
 
 import contextlib

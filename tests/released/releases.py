@@ -14,17 +14,19 @@ from typing import Any
 import pytest
 
 HERE = Path(__file__).parent
-RELEASES = ["f8340bf", "855975b", "e65ea89", "bffc3938", "a5b116db", "4d0cbda4", "b23180ae"]
-"""Oldest first."""
-VERSIONS = {
-    "e65ea89": "0.1.0",
-    "bffc3938": "0.2.0",
-    "a5b116db": "0.3.0",
-    "4d0cbda4": "0.4.0",
-    "b23180ae": "0.5.0",
+COMMITS = {
+    "0.1.0a1": "f8340bf",
+    "0.1.0a2": "855975b",
+    "0.1.0": "e65ea89",
+    "0.2.0": "bffc3938",
+    "0.3.0": "a5b116db",
+    "0.4.0": "4d0cbda4",
+    "0.5.0": "b23180ae",
 }
-"""The numbers of the releases that have one."""
-SUPPORTED_RELEASES = RELEASES[RELEASES.index("a5b116db") :]
+"""The commit of each release. The two previews of 0.1.0 report their version as 0.1.0."""
+RELEASES = list(COMMITS)
+"""Oldest first."""
+SUPPORTED_RELEASES = RELEASES[RELEASES.index("0.3.0") :]
 """The releases whose running nodes work with the current code."""
 UNSUPPORTED_RELEASES = [release for release in RELEASES if release not in SUPPORTED_RELEASES]
 PACKAGES = ("raftcache", "orchestrator")
@@ -74,13 +76,13 @@ def check_out(release: str, folder: Path) -> None:
 
 def _write_source(release: str, folder: Path) -> None:
     packed = subprocess.run(
-        ["git", "archive", release, *PACKAGES],
+        ["git", "archive", COMMITS[release], *PACKAGES],
         cwd=HERE.parents[1],
         capture_output=True,
         check=False,
     )
     if packed.returncode:
-        pytest.skip(f"commit {release} is missing: run `git fetch --unshallow` in a clone")
+        pytest.skip(f"release {release} is missing: run `git fetch --unshallow` in a clone")
     with tarfile.open(fileobj=io.BytesIO(packed.stdout)) as archive:
         _extract(archive, folder)
 

@@ -38,7 +38,7 @@ ORDER = Order({"tea": {1}, "café": [2]})
 CALLS = "price(1), price(1, 1), price(tax=2, item=1), price(ORDER), stock('a#'), price('other')"
 
 
-@pytest.mark.parametrize("release", ["e65ea89", "bffc3938"])
+@pytest.mark.parametrize("release", ["0.1.0", "0.2.0"])
 def test_invalidate_deletes_the_results_of_a_released_client(tmp_path, monkeypatch, release):
     check_out(release, tmp_path)
     (tmp_path / "shop.py").write_text(SHOP)

@@ -20,7 +20,7 @@ from .situations import succeed
 
 pytestmark = pytest.mark.processes
 
-RELEASE = "bffc3938"
+RELEASE = "0.2.0"
 YAML = "base_port: auto\ngateway: {http: auto, redis: auto}\n"
 OLD_CLIENT = """
 import sys
@@ -122,7 +122,7 @@ def check_groups_are_refused(wire):
         assert (b"upgrade" in refusal, exists) == (True, b":0\r\n"), refusal
 
 
-@pytest.mark.parametrize("old_source", ["4d0cbda4"], indirect=True)
+@pytest.mark.parametrize("old_source", ["0.4.0"], indirect=True)
 def test_a_stream_gets_consumer_groups_when_the_last_node_is_upgraded(shell):
     state = shell.remembered()
     endpoints = [node["client"] for node in state["nodes"]]

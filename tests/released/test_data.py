@@ -38,7 +38,7 @@ from .stored_data import (
 )
 
 WITH_QUEUE = releases_with("redis.json")
-WITH_DELAYS = RELEASES[RELEASES.index("bffc3938") :]
+WITH_DELAYS = RELEASES[RELEASES.index("0.2.0") :]
 """Their exports also leave out the attempt of a job that is claimed."""
 
 
@@ -164,7 +164,7 @@ def test_a_backup_of_a_released_snapshot_has_all_its_keys(release, tmp_path):
 
 
 def test_a_transaction_that_is_open_in_a_snapshot_can_be_committed(tmp_path):
-    snapshot = decompress("4d0cbda4", "kept.snapshot", tmp_path)
+    snapshot = decompress("0.4.0", "kept.snapshot", tmp_path)
     with closing(SnapshotReader(OS_FILES, str(snapshot), None)) as reader:
         keyspace = load_keyspace(reader, lambda *_: None)
     commit = encode_commands([TransactionCommit(OPEN_TRANSACTION)], keyspace.time_ms)

@@ -18,9 +18,9 @@ from tests.raftcache.store.snapshots import restored, slices_of
 from .logs import FILE_NAME, apply, limits_of, machine_with, random_log, read_logs
 from .releases import HERE, RELEASES
 
-RECORDED_RELEASES = RELEASES[RELEASES.index("4d0cbda4") :]
+RECORDED_RELEASES = RELEASES[RELEASES.index("0.4.0") :]
 PARTS = 10
-MISAPPLIED_ENTRIES = {("b23180ae", 20): 77, ("b23180ae", 21): 21}
+MISAPPLIED_ENTRIES = {("0.5.0", 20): 77, ("0.5.0", 21): 21}
 """In these logs, 0.5.0 aborted one more transaction than 0.4.0 does at an entry of version 8.
 
 No store can agree with both releases. The release that introduced a version defines its rules.

@@ -17,7 +17,7 @@ from .releases import check_out
 
 pytestmark = pytest.mark.processes
 
-RELEASE = "4d0cbda4"
+RELEASE = "0.4.0"
 OLD_NODE = """
 import runpy, shutil, sys
 import msgspec
@@ -63,7 +63,7 @@ def test_an_older_node_closes_only_subscribers_of_notifications(tmp_path, caplog
 
 def test_flags_work_with_a_node_of_0_5_0_and_survive_its_upgrade(tmp_path):
     with Nodes(tmp_path, 1) as nodes, ExitStack() as stack:
-        start_old_node(nodes, "b23180ae", tmp_path / "old")
+        start_old_node(nodes, "0.5.0", tmp_path / "old")
         gateway = stack.enter_context(RedisGateway(nodes.endpoints))
         writer, subscriber = [stack.enter_context(gateway.wire()) for _ in range(2)]
         wait_until(lambda: writer.ask("HSET", "a", "f", 1) == b":1\r\n")

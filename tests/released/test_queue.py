@@ -42,7 +42,7 @@ with Client(sys.argv[1], codec="str", timeout=60) as cache:
 
 
 def test_released_worker_counts_the_same_and_leaves_no_keys(tmp_path):
-    check_out("e65ea89", tmp_path)
+    check_out("0.1.0", tmp_path)
     with MemoryNode() as node, Client(node.endpoint, codec="str", timeout=BOUND_S) as cache:
         mail = cache.queue("mail", retry_delay=3_600)
         mail.put_many(["discarded", "retried", "failed once"])

@@ -119,7 +119,7 @@ def test_released_nodes_get_the_rules_of_overlapping_faults(shell):
     assert cluster.status().faults == {}
 
 
-@pytest.mark.parametrize("release", ["a5b116db"])
+@pytest.mark.parametrize("release", ["0.3.0"])
 @pytest.mark.parametrize("yaml", [WITH_REDIS], ids=["redis"])
 def test_a_gateway_that_needs_its_installed_files_is_replaced_before_the_nodes(shell, monkeypatch):
     gateways, replies = [shell.pids()["gateway"]], []
@@ -138,7 +138,7 @@ def test_a_gateway_that_needs_its_installed_files_is_replaced_before_the_nodes(s
     assert shell.status("ok")["differences"] == []
 
 
-@pytest.mark.parametrize("release", ["a5b116db"])
+@pytest.mark.parametrize("release", ["0.3.0"])
 @pytest.mark.parametrize("yaml", [YAML + JOB_DATABASE], ids=["jobs"])
 def test_a_redis_port_that_opens_after_the_update_runs_scripts_on_the_old_nodes(shell, yaml):
     settings = yaml.replace("http: auto", "http: auto, redis: auto")
@@ -179,7 +179,7 @@ def test_unsupported_nodes_get_the_upgrade_path_and_a_full_restart_upgrades_them
     assert shell("get", "greeting")[1] == "hello\n"
 
 
-@pytest.mark.parametrize("release", ["f8340bf"])
+@pytest.mark.parametrize("release", ["0.1.0a1"])
 def test_a_client_names_the_upgrade_path_instead_of_returning_incomplete_results(shell):
     with Client.local(shell.folder, timeout=BOUND_S) as cache:
         for call in (

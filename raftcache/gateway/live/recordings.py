@@ -52,7 +52,7 @@ def judge(events: Sequence[Event]) -> list[Event]:
     }
     if len(names) > NODES_MAX:
         raise ValueError(f"they name more than {NODES_MAX} nodes")
-    if members:  # saved by the page of 855975b
+    if members:  # saved by the page of 0.1.0a2
         tracker = HealthTracker()
         return [derived for event in events for derived in tracker.add(event)]
     narrator = Narrator()

@@ -71,7 +71,7 @@ def test_only_the_restored_snapshot_is_no_reason_for_an_alarm(hosts, tmp_path):
     assert not complains(joined, monday, "--join", host.address)
 
 
-@pytest.mark.parametrize("release", ["855975b", "e65ea89", "bffc3938"])
+@pytest.mark.parametrize("release", ["0.1.0a2", "0.1.0", "0.2.0"])
 def test_folders_of_earlier_releases_are_judged_by_their_data(hosts, tmp_path, release):
     check_out(release, tmp_path / "source")
     in_release = ("env", "-C", str(tmp_path / "source"))

@@ -212,7 +212,7 @@ def test_the_edit_of_the_settings_fails_if_the_folder_has_another_name(tmp_path,
 class TestGoingBack:
     @pytest.fixture
     def source(self, tmp_path):
-        check_out("bffc3938", tmp_path / "release")
+        check_out("0.2.0", tmp_path / "release")
         return tmp_path / "release"
 
     @pytest.mark.parametrize("site", [SystemdHost], indirect=True)

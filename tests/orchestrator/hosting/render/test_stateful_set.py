@@ -35,7 +35,7 @@ NEXT = "raftcache:next"
 MANUAL = ROOT / "docs/operate/deployment.md"
 THREE = {"demo-0", "demo-1", "demo-2"}
 ROLLING_UPDATE = Path(__file__).with_name("rolling_update.yaml").read_text()
-"""What the release 855975b renders for ``PATIENT``: Kubernetes replaces the pods by itself."""
+"""What the release 0.1.0a2 renders for ``PATIENT``: Kubernetes replaces the pods by itself."""
 STORAGE = re.compile(r"storage: \d+Gi")
 
 
@@ -302,7 +302,7 @@ def test_gateways_start_with_the_first_apply_and_survive_scaling_in_both_directi
 
 
 def test_an_upgrade_of_a_released_file_replaces_the_gateways_last(demo, tmp_path):
-    released = rendered_by_release("4d0cbda4", GATEWAYS, tmp_path)
+    released = rendered_by_release("0.4.0", GATEWAYS, tmp_path)
     demo.kubelet.sources["raftcache:0.4.0"] = tmp_path
     demo.apply(released)
     demo.wait_for(3)
@@ -415,10 +415,10 @@ def test_going_back_restores_the_data_and_replaces_the_nodes_and_the_gateways(de
     folder = demo.kubelet.volume("demo-0").parent
     old = folder / "old"
     old.mkdir()
-    (old / "raftcache.yaml").write_text(rendered_by_release("b23180ae", GATEWAYS, old))
+    (old / "raftcache.yaml").write_text(rendered_by_release("0.5.0", GATEWAYS, old))
     demo.kubelet.sources["raftcache:0.5.0"] = old
     (folder / "restore.yaml").write_text(dict(files(MANUAL))["restore.yaml"])
-    saved = lzma.decompress((ROOT / "tests/released/b23180ae/kept.snapshot.xz").read_bytes())
+    saved = lzma.decompress((ROOT / "tests/released/0.5.0/kept.snapshot.xz").read_bytes())
     (folder / "backup.snapshot").write_bytes(saved)
     _, copying, *_ = steps("deployment.md", "Recover in Kubernetes")
     [going_back] = steps("upgrade.md", "Go back in Kubernetes")
