@@ -1,6 +1,6 @@
 """The memory reserve that lets workers drain the job databases after a limit is reached.
 
-The gateway classifies each write (``gateway.redis.cluster.job_writes``), and ``USABLE_PERCENT``
+The gateway classifies each write (``gateway.redis.jobs.job_writes``), and ``USABLE_PERCENT``
 says how much of the reserve each kind of write may use. Producers are refused first and workers
 last, so a write with a lower priority can't use up the memory that workers need.
 """

@@ -7,7 +7,7 @@ GATEWAY_WORKER_BUGS = (
         "refuses a worker's write when the reserve is used up",
         "a write of a worker never gets `OOM`",
         in_gateway(
-            "backend.job_writes:JobWrites.on_refused", "_is_of_worker(caller, writes)", "False"
+            "jobs.job_writes:JobWrites.on_refused", "_is_of_worker(caller.worker, writes)", "False"
         ),
     ),
     bug(
@@ -19,7 +19,7 @@ GATEWAY_WORKER_BUGS = (
         "trusts the sender that a payload names",
         "the text of a payload alone never grants the reserve",
         in_gateway(
-            "backend.job_writes:JobWrites._names_worker",
+            "jobs.job_writes:JobWrites.kind_of",
             "self._worker_ids.is_named_in(write.key)",
             "b'parent_id' in write.key.element",
         ),
@@ -28,7 +28,7 @@ GATEWAY_WORKER_BUGS = (
         "takes a client that waits for a reply for a worker",
         "producers are refused first",
         in_gateway(
-            "backend.job_writes:JobWrites.note_blocking_pop",
+            "jobs.job_writes:JobWrites.note_blocking_pop",
             "not all(map(self._has_replies, keys))",
             "True",
         ),
@@ -36,7 +36,7 @@ GATEWAY_WORKER_BUGS = (
     bug(
         "forgets the due jobs that a scheduler has taken",
         "a write of a worker never gets `OOM`",
-        in_gateway("backend.job_writes:JobWrites.note_script_reply", "encode(reply, 2)", "b''"),
+        in_gateway("jobs.job_writes:JobWrites.note_script_reply", "encode(reply, 2)", "b''"),
     ),
     bug(
         "grants workers another reserve after each restart",

@@ -41,6 +41,7 @@ from raftcache.gateway.redis.commands.effects import (
     uses_request_budget,
     work_of,
 )
+from raftcache.gateway.redis.jobs.job_writes import JobWrites
 from raftcache.gateway.redis.limits import LARGE_READS_MAX
 from raftcache.limits import BATCH_OPS_MAX, GROUP_OPS_MAX
 
@@ -49,7 +50,6 @@ from .command_queue import LEFT_MS, BatchingDelay, CommandQueue, Entry, Lane
 from .database_locks import DatabaseLocks, LockedError, MustWaitError
 from .deadline import Deadline
 from .deferred_writes import DeferredWrites
-from .job_writes import JobWrites
 from .quorum import Quorum
 from .reservations import Reservation, Reservations
 
@@ -423,13 +423,16 @@ class Backend:
                 if not (job_operations and self.note_job_reserve(error)):
                     raise
                 if "job_write" in fields:
-                    raise self.job_writes.on_refused(deadline, job_operations, error) from None
+                    raise self.job_writes.on_refused(
+                        callers, job_operations, error, is_divisible=deadline.is_divisible
+                    ) from None
             except RequestError as error:
                 self.quorum.report(error)
                 raise
             else:
                 if job_operations and "job_write" in fields:
-                    self.job_writes.on_accepted(callers)
+                    for caller in callers:
+                        caller.worker.on_accepted()
                 return reply
         raise self.quorum.report_not_sent()
 
@@ -486,7 +489,7 @@ class Backend:
         """
         if deadline.is_shared:  # Other scripts queue behind this commit, so the script retries.
             return False
-        deadline.callers[0].lacks_memory = False
+        deadline.callers[0].worker.on_refusal_handled()
         if deadline.holds_up_others:  # A pop on a busy key. It reads its keys, and then waits.
             return False
         if not deadline.waits_for_memory:

@@ -4,46 +4,15 @@ A command in a cache database fails when its deadline passes. A command in a job
 through an outage instead, for as long as its client stays connected (``quorum``).
 """
 
-import asyncio
 from collections.abc import Sequence
 from time import monotonic
-from typing import Final, TypeAlias
+from typing import Final
+
+from raftcache.gateway.redis.jobs.callers import Caller, Callers
 
 EXTENSIONS_MAX: Final = 2
 """How many times a command that waits through outages may extend its deadline while the cluster
 has a quorum."""
-
-
-class Caller:
-    """The client of a connection."""
-
-    def __init__(self) -> None:
-        self.departure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.has_given_up = False
-        """Whether the client has stopped waiting for replies. It may then write on another
-        connection."""
-        self.is_worker = False
-        """Whether the client has ever taken a job, or waited for a job (``job_writes``)."""
-        self.removed_from: bytes | None = None
-        """The sorted set from which the client has removed a job that it may still requeue."""
-        self.removed_jobs = 0
-        """How many of the jobs that it has removed it may still requeue."""
-        self.refused_since: float | None = None
-        """Since when the client's current write has been waiting for memory."""
-        self.lacks_memory = False
-        """Whether the client's next retry waits for memory, and not for a quorum."""
-
-    def leave(self, *, awaits_replies: bool = False) -> None:
-        """Record that the client has stopped sending, or that the gateway is shutting down.
-
-        ``awaits_replies`` means that the client still reads, so its delayed writes may be applied.
-        """
-        self.has_given_up = self.has_given_up or not awaits_replies
-        if not self.departure.done():
-            self.departure.set_result(None)
-
-
-Callers: TypeAlias = tuple[Caller, ...]
 
 
 class Deadline:

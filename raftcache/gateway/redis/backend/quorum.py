@@ -153,7 +153,7 @@ class Quorum:
 
     async def _await_recovery(self, deadline: Deadline, *, timed_out: bool) -> bool:
         """Wait for a quorum, or until the clients disconnect. Return whether to continue."""
-        if deadline.callers and deadline.callers[0].lacks_memory:
+        if deadline.callers and deadline.callers[0].worker.lacks_memory:
             return await self._await_memory(deadline)
         began = monotonic()
         if self._recovering is None:

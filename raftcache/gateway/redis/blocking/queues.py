@@ -69,7 +69,7 @@ class Waiter:
     @property
     def waits_for_memory(self) -> bool:
         """Whether the command's write was refused for lack of memory, and is being retried."""
-        return any(caller.refused_since is not None for caller in self.deadline.callers)
+        return any(caller.worker.refused_since is not None for caller in self.deadline.callers)
 
 
 _Filter: TypeAlias = Callable[[Waiter], bool]

@@ -13,12 +13,13 @@ from msgspec.structs import replace
 from raftcache.client.raw import Fields
 from raftcache.errors import Overloaded, OverQuota, TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.deadline import Caller, Deadline
+from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.chunking import atomic
 from raftcache.gateway.redis.chunking.soft_limits import REDUCED_REPLY_BYTES, soft_limit_for
 from raftcache.gateway.redis.commands.effects import flattened, takes_new_entries
 from raftcache.gateway.redis.commands.error_replies import ReplySizeError
 from raftcache.gateway.redis.commands.plans import Results
+from raftcache.gateway.redis.jobs.callers import Caller
 from raftcache.store.collections.actions import AutoClaim, Deliver
 
 from .busy_keys import BusyKeys

@@ -6,7 +6,7 @@ from typing import Final
 from raftcache.client.raw import Fields
 from raftcache.errors import Forbidden, NoSpace, TooLarge, Unsupported
 from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.deadline import Caller, Deadline
+from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.commands.databases import PREFIXES
 from raftcache.gateway.redis.commands.effects import (
     created_keys,
@@ -22,6 +22,7 @@ from raftcache.gateway.redis.commands.effects import (
 )
 from raftcache.gateway.redis.commands.listing import key_count
 from raftcache.gateway.redis.commands.plans import Results
+from raftcache.gateway.redis.jobs.callers import Caller
 from raftcache.gateway.redis.limits import ELEMENT_REPLY_BYTES_MAX
 from raftcache.limits import TRANSACTION_KEYS_MAX
 

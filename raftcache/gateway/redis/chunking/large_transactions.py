@@ -30,7 +30,7 @@ from raftcache.errors import (
 )
 from raftcache.gateway.redis.backend.backend import TRANSACTION_OP, Backend
 from raftcache.gateway.redis.backend.database_locks import POLL_SECONDS
-from raftcache.gateway.redis.backend.deadline import Caller, Deadline
+from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.commands.databases import PREFIXES, unix_ms
 from raftcache.gateway.redis.commands.effects import (
     SMALL_OPERATIONS,
@@ -43,6 +43,7 @@ from raftcache.gateway.redis.commands.effects import (
     work_of,
 )
 from raftcache.gateway.redis.commands.plans import Results
+from raftcache.gateway.redis.jobs.callers import Caller
 from raftcache.gateway.redis.limits import MIB, TRANSACTION_REPLY_BYTES_MAX
 from raftcache.limits import (
     BATCH_OPS_MAX,

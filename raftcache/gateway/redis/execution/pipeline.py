@@ -24,11 +24,12 @@ from raftcache.gateway.redis.backend.batches import (
     count_sharing,
 )
 from raftcache.gateway.redis.backend.command_queue import Lane
-from raftcache.gateway.redis.backend.deadline import Callers, Deadline
+from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.chunking.turns import encode_in_turns
 from raftcache.gateway.redis.commands.effects import is_truncated, needs_large_transaction
 from raftcache.gateway.redis.commands.error_replies import reply_of
 from raftcache.gateway.redis.commands.plans import Plan
+from raftcache.gateway.redis.jobs.callers import Callers
 from raftcache.gateway.redis.limits import COMPUTED_PER_COMMIT_MAX, SCRIPTS_PER_COMMIT_MAX
 from raftcache.gateway.redis.resp.replies import QUEUED, Reply, ReplyError
 from raftcache.gateway.redis.scripts.commands import ScriptCommand, can_join_script

@@ -7,12 +7,13 @@ from typing import Final
 
 from raftcache.client.raw import Fields
 from raftcache.gateway.access.roles import Role
-from raftcache.gateway.redis.backend.deadline import Caller, Deadline
+from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.chunking.turns import in_turns
 from raftcache.gateway.redis.commands.command import Command, Execution
 from raftcache.gateway.redis.commands.databases import Database
 from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS, first_uses, flattened
 from raftcache.gateway.redis.commands.plans import Arguments, Plan, constant, integer
+from raftcache.gateway.redis.jobs.callers import Caller
 from raftcache.gateway.redis.resp.replies import (
     NULL_ARRAY,
     OK,

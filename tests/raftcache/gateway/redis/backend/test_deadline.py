@@ -2,7 +2,8 @@
 
 import asyncio
 
-from raftcache.gateway.redis.backend.deadline import EXTENSIONS_MAX, Caller, Deadline
+from raftcache.gateway.redis.backend.deadline import EXTENSIONS_MAX, Deadline
+from raftcache.gateway.redis.jobs.callers import Caller
 
 
 def test_each_chunk_and_each_outage_renews_the_extensions():

@@ -12,7 +12,7 @@ after any refusal. A worker's write is never refused: when the reserve is used u
 from collections.abc import Callable, Iterable
 from operator import attrgetter
 from time import monotonic
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from raftcache.client.raw import Fields
 from raftcache.errors import Overloaded, OverQuota, RequestError
@@ -32,9 +32,8 @@ from raftcache.job_systems.workers import (
 from raftcache.operations import JobWrite
 from raftcache.store.collections import actions
 
-from .batches import Outcome
+from .callers import Caller, Callers, WorkerState
 from .connected_workers import TAKING_ACTIONS, ConnectedWorkers
-from .deadline import Caller, Callers, Deadline
 
 YIELD_SECONDS: Final = 2.0
 """How long a worker that moves a job into a schedule leaves most of the reserve to the scheduler.
@@ -43,7 +42,7 @@ The scheduler must be able to move due jobs back. Otherwise, both would wait for
 """
 REFUSED_WRITES_MAX: Final = 1_000
 
-_IS_WORKER: Final = attrgetter("is_worker")
+_IS_WORKER: Final = attrgetter("worker.is_recognized")
 _QUEUE_TYPES: Final = ("list", "zset")
 _REMOVALS: Final = (actions.Pop, actions.Remove, actions.RemoveEqual, actions.RemoveRange)
 _OF_CONSUMERS: Final = actions.DELIVERIES | {actions.Acknowledge, actions.CreateConsumer}
@@ -51,6 +50,7 @@ _PUSHES: Final = (actions.Push, actions.Insert)
 _STRING_WRITES: Final = ("set", "incr")
 _ELEMENT_BYTES: Final = 8_192
 """How much of each end of an element is examined."""
+_Deliver: TypeAlias = Callable[[list[Fields] | RequestError], None]
 
 
 class _Write(NamedTuple):
@@ -70,20 +70,18 @@ class JobWrites:
         self._refused: dict[int, Caller] = {}
         """The callers whose writes have waited for memory most recently, by the write's hash."""
 
-    def observe(
-        self, caller: Caller, operations: list[Fields], deliver: Callable[[Outcome], None]
-    ) -> Callable[[Outcome], None]:
+    def observe(self, caller: Caller, operations: list[Fields], deliver: _Deliver) -> _Deliver:
         """Like :meth:`note_workers`. Return a replacement for ``deliver`` that sees the outcome."""
-        removed_earlier = caller.removed_from
+        removed_earlier = caller.worker.removed_from
         self.note_workers((caller,), operations)
-        if caller.removed_from is None or caller.is_worker:
+        if caller.worker.removed_from is None or caller.worker.is_recognized:
             return deliver
 
-        def note_and_deliver(outcome: Outcome) -> None:
+        def note_and_deliver(outcome: list[Fields] | RequestError) -> None:
             if isinstance(outcome, list) and _has_effect(outcome):
                 self.count_requeued_jobs(caller, operations, outcome)
             else:
-                caller.removed_from = removed_earlier
+                caller.worker.expect_requeue(removed_earlier)
             deliver(outcome)
 
         return note_and_deliver
@@ -112,52 +110,53 @@ class JobWrites:
         if has_removal:
             _note_removals(callers, self._writes_of(operations))
         if shows_worker and len(set(callers)) == 1:
-            callers[0].is_worker = True
-        self._has_seen_worker = self._has_seen_worker or callers[0].is_worker
+            callers[0].worker.recognize()
+        self._has_seen_worker = self._has_seen_worker or callers[0].worker.is_recognized
 
     def note_script(self, caller: Caller, arguments: list[bytes]) -> None:
-        """Record that a script names a worker. Its writes may not, if they change nothing."""
-        caller.is_worker = caller.is_worker or self._worker_ids.is_among(arguments)
+        """Recognize a worker by its ID in a script's arguments. The writes may lack the ID."""
+        if not caller.worker.is_recognized and self._worker_ids.is_among(arguments):
+            caller.worker.recognize()
 
     def note_script_reply(self, caller: Caller, key: bytes, reply: Reply) -> None:
         """Recognize a scheduler by the first key of its script, even if no job was due.
 
-        It shares a pool of connections with the workers, and may use any connection for due jobs.
+        The scheduler shares a pool with the workers, and may push due jobs on any connection.
         """
         if SCHEDULES.includes(KeyWrite(key, "zset", b"")):
-            caller.is_worker = True
+            caller.worker.recognize()
             self._worker_ids.learn_due_jobs(encode(reply, 2))
 
     def note_blocking_pop(self, callers: Callers, keys: Iterable[bytes]) -> None:
-        """Record that the callers wait for the elements of these keys."""
+        """Recognize callers that wait for these keys, unless the keys hold only replies."""
         for caller in callers:
-            caller.is_worker = caller.is_worker or not all(map(self._has_replies, keys))
+            if not caller.worker.is_recognized and not all(map(self._has_replies, keys)):
+                caller.worker.recognize()
 
     def count_requeued_jobs(
         self, caller: Caller, operations: list[Fields], results: list[Fields]
     ) -> None:
         """After a write, record whether a scheduler has added as many jobs as it has removed."""
-        if caller.removed_from is None or caller.is_worker:
+        if caller.worker.removed_from is None or caller.worker.is_recognized:
             return
         writes = self._writes_of(operations)
         added = sum(map(_added_jobs, writes))
         if _job_removals(writes):
-            caller.removed_jobs += 0 if added else _total_count(results)
+            caller.worker.on_jobs_removed(0 if added else _total_count(results))
         elif added:
-            caller.removed_jobs = max(0, caller.removed_jobs - added)
-            if not caller.removed_jobs:
-                caller.removed_from = None
+            caller.worker.on_jobs_requeued(added)
 
     def kind_of(self, callers: Callers, operations: list[Fields]) -> JobWrite:
-        """Return the kind of a write, after :meth:`note_workers` has seen it."""
+        """Return the kind of a write, which :meth:`note_workers` must have examined before."""
         if len(set(callers)) > 1:
             return "merged"
-        caller, writes = callers[0], self._writes_of(operations)
-        if not caller.is_worker:
-            self._note_reconnect(caller, writes)
-            caller.is_worker = caller.is_worker or any(map(self._names_worker, writes))
-        if _is_of_worker(caller, writes):
-            return "delayed_job" if _yields_to_scheduler(caller, writes) else "worker"
+        worker, writes = callers[0].worker, self._writes_of(operations)
+        if not worker.is_recognized:
+            self._note_reconnect(worker, writes)
+            if any(self._worker_ids.is_named_in(write.key) for write in writes):
+                worker.recognize()
+        if _is_of_worker(worker, writes):
+            return "delayed_job" if _yields_to_scheduler(worker, writes) else "worker"
         if self._has_seen_worker and _may_be_follow_up(writes):
             return "delayed_job"  # At the limit, all workers could wait for each other.
         if any(isinstance(write.action, _PUSHES) for write in writes):
@@ -176,30 +175,22 @@ class JobWrites:
         return self.kind_of(callers, sample)
 
     def on_refused(
-        self, deadline: Deadline, operations: list[Fields], error: OverQuota
+        self, callers: Callers, operations: list[Fields], error: OverQuota, *, is_divisible: bool
     ) -> RequestError:
         """Return the error for a write that the nodes have refused because memory is full.
 
         For a single command of a worker, the result is ``Overloaded``, which causes a retry.
         Several commands are split first, because an early command may free memory for the rest.
         """
-        self._learn_from_refusal(deadline.callers, operations, error)
-        caller, writes = deadline.callers[0], self._writes_of(operations)
-        if deadline.is_divisible or not (
-            _is_of_worker(caller, writes) or _may_be_follow_up(writes)
-        ):
+        self._learn_from_refusal(callers, operations, error)
+        caller, writes = callers[0], self._writes_of(operations)
+        if is_divisible or not (_is_of_worker(caller.worker, writes) or _may_be_follow_up(writes)):
             return error
-        caller.lacks_memory = True
-        caller.refused_since = caller.refused_since or monotonic()
+        caller.worker.on_refused()
         self._refused[_hash_of(writes)] = caller
         if len(self._refused) > REFUSED_WRITES_MAX:
             del self._refused[next(iter(self._refused))]
         return Overloaded(str(error), applied="no")
-
-    def on_accepted(self, callers: Callers) -> None:
-        """Record that the writes of these callers no longer wait for memory."""
-        for caller in callers:
-            caller.refused_since = None
 
     def _learn_from_key(self, operation: Fields, key_type: str) -> None:
         """Record the library that a write identifies, and the ID of a job that it takes."""
@@ -219,13 +210,11 @@ class JobWrites:
         if library_keys and len(set(callers)) == 1:
             self.note_workers(callers, operations)
 
-    def _note_reconnect(self, caller: Caller, writes: list[_Write]) -> None:
+    def _note_reconnect(self, worker: WorkerState, writes: list[_Write]) -> None:
         """Recognize a worker that has timed out, and sends its write again on a new connection."""
         earlier = self._refused.get(_hash_of(writes))
-        if earlier and earlier.refused_since is not None and earlier.departure.done():
-            caller.is_worker, caller.removed_from = earlier.is_worker, earlier.removed_from
-            caller.removed_jobs = earlier.removed_jobs
-            earlier.refused_since = None
+        if earlier and earlier.worker.refused_since is not None and earlier.departure.done():
+            worker.take_over(earlier.worker)
 
     def _writes_of(self, operations: list[Fields]) -> list[_Write]:
         return [
@@ -242,27 +231,24 @@ class JobWrites:
     def _has_replies(self, key: bytes) -> bool:
         return _holds_no_jobs(KeyWrite(name_of(key), "list", b"", self._libraries.at(key)))
 
-    def _names_worker(self, write: _Write) -> bool:
-        return self._worker_ids.is_named_in(write.key)
-
 
 def _note_removals(callers: Callers, writes: list[_Write]) -> None:
     removals = _job_removals(writes)
     is_alone = len(set(callers)) == 1
     if is_alone and any(map(_pops, removals)):
-        callers[0].is_worker = True
+        callers[0].worker.recognize()
     may_include_producer = not is_alone and any(map(_adds_job, writes))
     for removal in removals:
         if removal.key.type == "zset" and not may_include_producer:
             for caller in callers:
-                caller.removed_from = removal.key.name
+                caller.worker.expect_requeue(removal.key.name)
 
 
-def _is_of_worker(caller: Caller, writes: list[_Write]) -> bool:
-    if caller.is_worker or _job_removals(writes):
+def _is_of_worker(worker: WorkerState, writes: list[_Write]) -> bool:
+    if worker.is_recognized or _job_removals(writes):
         return True
     # A client that adds to the key from which it has removed is replacing its own job.
-    if caller.removed_from is not None and caller.removed_from not in _keys_with_new_jobs(writes):
+    if worker.removed_from is not None and worker.removed_from not in _keys_with_new_jobs(writes):
         return True
     stored = [write.key for write in writes if not _only_removes(write)]
     return bool(stored) and all(map(SHARED_KEYS.includes, stored))
@@ -276,8 +262,8 @@ def _may_be_follow_up(writes: list[_Write]) -> bool:
     return any(FOLLOW_UPS.includes(write.key) for write in writes)
 
 
-def _yields_to_scheduler(caller: Caller, writes: list[_Write]) -> bool:
-    if caller.refused_since is not None and monotonic() - caller.refused_since > YIELD_SECONDS:
+def _yields_to_scheduler(worker: WorkerState, writes: list[_Write]) -> bool:
+    if worker.refused_since is not None and monotonic() - worker.refused_since > YIELD_SECONDS:
         return False
     return any(_adds_job(write) and SCHEDULES.includes(write.key) for write in writes)
 

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from raftcache.gateway.redis.backend.connected_workers import ConnectedWorkers, Source
-from raftcache.gateway.redis.backend.deadline import Caller
+from raftcache.gateway.redis.jobs.callers import Caller
+from raftcache.gateway.redis.jobs.connected_workers import ConnectedWorkers, Source
 from raftcache.job_systems.queues import REPORTED_BYTES_MAX
 from raftcache.operations import REDIS_ENTRIES_MAX
 from raftcache.store.collections.actions import Pop, Push

@@ -12,7 +12,7 @@ from raftcache.job_systems.queues import REPORTED_BYTES_MAX, has_replies
 from raftcache.operations import REDIS_ENTRIES_MAX, ConnectedCount
 from raftcache.store.collections import actions
 
-from .deadline import Caller
+from .callers import Caller
 
 TAKING_ACTIONS: Final = frozenset({actions.Pop, actions.Deliver})
 _ADDING_ACTIONS: Final = (actions.Push, actions.PutScores, actions.AddEntry)

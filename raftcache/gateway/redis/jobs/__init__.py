@@ -1,0 +1,1 @@
+"""Recognizes and counts the workers of job databases."""
