@@ -18,8 +18,8 @@ GATEWAY_RETRY_BUGS = (
         "a write is applied at most once",
         in_gateway(
             "backend.backend:Backend.request",
-            "self.quorum.retry(attempt, deadline, writes=writes)",
-            "self.quorum.retry(attempt, deadline)",
+            "self.quorum.retry(attempt, context, writes=writes)",
+            "self.quorum.retry(attempt, context)",
         ),
     ),
     bug(
@@ -42,13 +42,13 @@ GATEWAY_RETRY_BUGS = (
     bug(
         "gives up a sent write of a job database at its deadline",
         "a command in a job database waits through an outage",
-        in_gateway("backend.backend:Backend._send_once", "extend", "None"),
+        in_gateway("backend.backend:Backend._send_once", "context.waits.for_quorum", "False"),
     ),
     bug(
         "sends a lone write of a job database on the path that cannot wait",
         "a command in a job database waits through an outage",
         in_gateway(
-            "backend.backend:Backend.send_now", "partial(self.quorum.extend, deadline)", "None"
+            "backend.backend:Backend.send_now", "partial(self.quorum.extend, context)", "None"
         ),
     ),
     bug(
@@ -60,19 +60,21 @@ GATEWAY_RETRY_BUGS = (
         "sends new writes of a job database during an outage",
         "an unsent write of a client that has left is dropped",
         in_gateway(
-            "backend.backend:Backend._attempt", "self.quorum.defers(entry.deadline)", "False"
+            "backend.backend:Backend._attempt", "self.quorum.defers(entry.context)", "False"
         ),
     ),
     bug(
         "sends a large transaction of a job database during an outage",
         "an unsent write of a client that has left is dropped",
-        in_gateway("backend.backend:Backend.request", "self.quorum.defers(deadline)", "False"),
+        in_gateway("backend.backend:Backend.request", "self.quorum.defers(context)", "False"),
     ),
     bug(
         "retries the commands of a client that has left during an outage",
         "an unsent write of a client that has left is dropped",
         in_gateway(
-            "backend.deadline:Deadline.extend", "self.waits_through_outage", "bool(self.callers)"
+            "backend.context:CommandContext.extend",
+            "self.waits_through_outage",
+            "bool(self.callers)",
         ),
     ),
     bug(
@@ -80,7 +82,7 @@ GATEWAY_RETRY_BUGS = (
         "an unsent write of a client that has left is dropped",
         in_gateway(
             "backend.command_queue:CommandQueue._drops",
-            "entry.deadline.waits_through_outage",
+            "entry.context.waits_through_outage",
             "True",
         ),
     ),

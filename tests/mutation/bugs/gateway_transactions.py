@@ -113,7 +113,7 @@ GATEWAY_TRANSACTION_BUGS = (
         "a command in a job database waits through an outage",
         in_gateway(
             "scripts.transactions:ScriptTransaction.time_out",
-            "self.is_committing and self.deadline.waits_through_outage",
+            "self.is_committing and self.context.waits_through_outage",
             "False",
         ),
     ),

@@ -2,7 +2,7 @@
 
 Operations that arrive while a request is in flight are merged into the next request
 (``command_queue``). Reads and writes have separate queues. Commands that wait through an outage
-(``deadline``) have their own pair of queues.
+(``context``) have their own pair of queues.
 """
 
 import asyncio
@@ -47,8 +47,8 @@ from raftcache.limits import BATCH_OPS_MAX, GROUP_OPS_MAX
 
 from .batches import Outcome
 from .command_queue import LEFT_MS, BatchingDelay, CommandQueue, Entry, Lane
+from .context import CommandContext
 from .database_locks import DatabaseLocks, LockedError, MustWaitError
-from .deadline import Deadline
 from .deferred_writes import DeferredWrites
 from .quorum import Quorum
 from .reservations import Reservation, Reservations
@@ -167,9 +167,9 @@ class Backend:
         """A lower bound for ``limits.request``."""
         return max(self.value_bytes, REQUEST_BYTES_MIN)
 
-    def new_deadline(self) -> Deadline:
-        """Return a deadline for background work, which does not wait through an outage."""
-        return Deadline(self.seconds)
+    def new_context(self) -> CommandContext:
+        """Return a context for background work, which does not wait through an outage."""
+        return CommandContext(self.seconds)
 
     def submit(
         self,
@@ -177,15 +177,15 @@ class Backend:
         lane: Lane,
         size: int,
         deliver: Callable[[Outcome], None],
-        deadline: Deadline,
+        context: CommandContext,
         *,
         needs_revisions: bool = False,
     ) -> None:
         """Execute operations of ``size`` bytes in order and atomically; deliver the outcome."""
-        entry = Entry(operations, len(operations), size, deliver, deadline, needs_revisions, lane)
-        if deadline.callers:
-            if len(deadline.callers) == 1 and lane is not _READS:
-                entry.deliver = self.job_writes.observe(deadline.callers[0], operations, deliver)
+        entry = Entry(operations, len(operations), size, deliver, context, needs_revisions, lane)
+        if context.callers:
+            if len(context.callers) == 1 and lane is not _READS:
+                entry.deliver = self.job_writes.observe(context.callers[0], operations, deliver)
             self._attempt(replace(entry, deliver=partial(self._deliver_or_retry, entry)))
         elif self.reservations or self.locks:
             self._attempt(entry)
@@ -193,9 +193,9 @@ class Backend:
             self._enqueue(entry)
 
     def _attempt(self, entry: Entry) -> None:
-        if self.quorum.defers(entry.deadline):
+        if self.quorum.defers(entry.context):
             self._loop.call_soon(entry.deliver, self.quorum.report_not_sent())
-        elif earlier := self._blocking(entry.operations, entry.deadline):
+        elif earlier := self._blocking(entry.operations, entry.context):
             self.start(self._enqueue_after(earlier, entry))
         else:
             self._enqueue(entry)
@@ -216,7 +216,7 @@ class Backend:
         try:
             writes = has_writes(entry.operations)
             outcome = await self.quorum.retry(
-                attempt, entry.deadline, writes=writes, failure=failure
+                attempt, entry.context, writes=writes, failure=failure
             )
         except RequestError as error:
             outcome = error
@@ -230,78 +230,78 @@ class Backend:
 
     async def _enqueue_after(self, earlier: list[Reservation], entry: Entry) -> None:
         try:
-            await self._wait_for(earlier, entry.operations, entry.deadline)
+            await self._wait_for(earlier, entry.operations, entry.context)
         except (Unreachable, MustWaitError) as error:
             entry.deliver(error)
         else:
-            entry.deadline.renew()
+            entry.context.deadline.renew()
             self._enqueue(entry)
 
-    def _blocking(self, operations: list[Fields], deadline: Deadline) -> list[Reservation]:
+    def _blocking(self, operations: list[Fields], context: CommandContext) -> list[Reservation]:
         if not (self.reservations or self.locks):
             return []
-        return self.reservations.blocking(operations, deadline) + self.locks.blocking(operations)
+        return self.reservations.blocking(operations, context) + self.locks.blocking(operations)
 
     def is_locked(self, key: bytes) -> bool:
         """Return whether a large transaction has locked or reserved the database of a key."""
         holders = (*self.locks.values(), *self.reservations.values())
         return bool(holders) and any(key.startswith(holder.prefixes) for holder in holders)
 
-    async def wait_until_writable(self, operations: list[Fields], deadline: Deadline) -> None:
+    async def wait_until_writable(self, operations: list[Fields], context: CommandContext) -> None:
         """Wait for the reservations and the known locks that delay these writes.
 
         Raises:
             Unreachable: The cluster has not answered meanwhile, or the client has left.
         """
-        await self._wait_for(self._blocking(operations, deadline), operations, deadline)
+        await self._wait_for(self._blocking(operations, context), operations, context)
 
-    async def wait_for_databases(self, prefixes: tuple[bytes, ...], deadline: Deadline) -> None:
+    async def wait_for_databases(
+        self, prefixes: tuple[bytes, ...], context: CommandContext
+    ) -> None:
         """Like :meth:`wait_until_writable`, for all keys of the databases with these prefixes."""
         flushes = [{"op": "delete_range", "prefix": prefix} for prefix in prefixes]
-        await self.wait_until_writable(flushes, deadline)
+        await self.wait_until_writable(flushes, context)
 
     async def _wait_for(
-        self, earlier: list[Reservation], operations: list[Fields], deadline: Deadline
+        self, earlier: list[Reservation], operations: list[Fields], context: CommandContext
     ) -> None:
         """Wait until earlier chunked commands have written the keys, and their locks have ended."""
         if not (earlier or self.locks):
             return
-        until = deadline.waits_for_locks_until
+        until = context.waits.for_locks_until
         try:
             async with asyncio.timeout(None if until is None else until - monotonic()):
-                await self._wait_for_release(earlier, operations, deadline)
+                await self._wait_for_release(earlier, operations, context)
         except TimeoutError:
             raise MustWaitError("a large transaction or command has the keys") from None
 
     async def _wait_for_release(
-        self, earlier: list[Reservation], operations: list[Fields], deadline: Deadline
+        self, earlier: list[Reservation], operations: list[Fields], context: CommandContext
     ) -> None:
         queued_at = monotonic()
         for reservation in earlier:
             await reservation.wait(set(keys_of(operations)), prefixes_of(operations))
-            self.quorum.check_after_queueing(deadline, queued_at)
+            self.quorum.check_after_queueing(context, queued_at)
         while locks := self.locks.blocking(operations):
             await locks[0].wait(set(), locks[0].prefixes)
-            self.quorum.check_after_queueing(deadline, queued_at)
+            self.quorum.check_after_queueing(context, queued_at)
         # A client that has timed out may have written again, and would not get a popped job.
-        if deadline.is_abandoned and (monotonic() - queued_at) * 1_000 > LEFT_MS:
+        if context.is_abandoned and (monotonic() - queued_at) * 1_000 > LEFT_MS:
             raise Unreachable("it was not sent, because its client has left")
 
     async def _list_locks(self) -> list[int]:
-        reply = await self.send(
-            TRANSACTION_OP, {"step": "locks"}, self.new_deadline(), writes=False
-        )
+        reply = await self.send(TRANSACTION_OP, {"step": "locks"}, self.new_context(), writes=False)
         databases: list[int] = reply["databases"]
         return databases
 
     def _enqueue(self, entry: Entry) -> None:
         batching_delay = self._batching_delay
-        deadline, lane = entry.deadline, entry.lane
-        entry.deadline_ms = deadline.expires_at * 1_000
+        context, lane = entry.context, entry.lane
+        entry.deadline_ms = context.deadline.expires_at * 1_000
         if lane is _READS:
-            queue = self._job_reads if deadline.callers else self._reads
+            queue = self._job_reads if context.callers else self._reads
         elif lane is _WRITES or (lane is Lane.POPS and entry.count == 1):
-            queue = self._job_writes if deadline.callers else self._writes
+            queue = self._job_writes if context.callers else self._writes
         else:  # A separate queue lets the entry be sent without waiting.
             alone = CommandQueue(self, BatchingDelay(), writes=has_writes(entry.operations))
             self.start(alone.send_alone(entry, may_end_early=lane is Lane.POPS))
@@ -316,18 +316,18 @@ class Backend:
             queue.flush_if_enough()
 
     def results_of(
-        self, operations: list[Fields], lane: Lane, size: int, deadline: Deadline
+        self, operations: list[Fields], lane: Lane, size: int, context: CommandContext
     ) -> asyncio.Future[list[Fields]]:
         """Like :meth:`submit`, with a future for the results or for the ``RequestError``."""
         future = self._loop.create_future()
-        deadline.begin_request()
+        context.deadline.begin_request()
         self.submit(
-            operations, lane, size, partial(_resolve, future), deadline, needs_revisions=True
+            operations, lane, size, partial(_resolve, future), context, needs_revisions=True
         )
         return future
 
     async def execute(
-        self, operations: list[Fields], deadline: Deadline, lane: Lane | None = None
+        self, operations: list[Fields], context: CommandContext, lane: Lane | None = None
     ) -> list[Fields]:
         """Execute operations in order and atomically; return their results.
 
@@ -335,7 +335,7 @@ class Backend:
             RequestError: The request has failed as a whole.
         """
         size = len(msgspec.msgpack.encode(operations))
-        return await self.results_of(operations, lane or lane_of(operations), size, deadline)
+        return await self.results_of(operations, lane or lane_of(operations), size, context)
 
     async def execute_with_next_write(self, writes: list[Fields], seconds: float) -> list[Fields]:
         """Send background writes together with the next client write, or after ``seconds``.
@@ -348,27 +348,29 @@ class Backend:
         future: asyncio.Future[list[Fields]] = self._loop.create_future()
         size = len(msgspec.msgpack.encode(writes))
         deliver = partial(_resolve, future)
-        entry = Entry(writes, len(writes), size, deliver, self.new_deadline(), False, _WRITES)
+        entry = Entry(writes, len(writes), size, deliver, self.new_context(), False, _WRITES)
         self._deferred.add(entry, seconds)
         return await future
 
-    async def execute_large(self, operations: list[Fields], deadline: Deadline) -> list[Fields]:
+    async def execute_large(
+        self, operations: list[Fields], context: CommandContext
+    ) -> list[Fields]:
         """Like :meth:`execute`, but send a long list of operations in a separate request."""
         count = count_operations(operations)
         # A batch of only `set` runs twice as fast, but only the write queue may send it.
         if count <= SMALL_OPERATIONS or (count <= OPERATIONS_MAX and only_sets(operations)):
-            return await self.execute(operations, deadline) if count else []
+            return await self.execute(operations, context) if count else []
         count -= len(operations) == 1  # The only group of a request does not count.
         if count > GROUP_OPS_MAX:
             raise TooLarge(
                 f"this needs {count} operations, and at most {GROUP_OPS_MAX} can be atomic: nothing"
                 " was done; send fewer keys or commands at once, or a pipeline without MULTI"
             )
-        reply = await self.request({"op": "group", "do": operations}, deadline)
+        reply = await self.request({"op": "group", "do": operations}, context)
         results: list[Fields] = reply["results"]
         return results
 
-    async def request(self, operation: Fields, deadline: Deadline) -> Fields:
+    async def request(self, operation: Fields, context: CommandContext) -> Fields:
         """Send an operation as a request of its own, and return the reply.
 
         Raises:
@@ -377,30 +379,32 @@ class Backend:
         writes = has_writes([operation])
         fields = {name: value for name, value in operation.items() if name != "op"}
         is_large = writes and work_of(operation) > BATCH_OPS_MAX
-        slots = self._large_groups[bool(deadline.callers)]
+        slots = self._large_groups[bool(context.callers)]
 
         async def attempt() -> Fields:
-            earlier = self.reservations.blocking([operation], deadline)
+            earlier = self.reservations.blocking([operation], context)
             while True:
-                await self._wait_for(earlier, [operation], deadline)
-                async with self._slot_in(slots, deadline) if is_large else contextlib.nullcontext():
-                    if self.quorum.defers(deadline):
+                await self._wait_for(earlier, [operation], context)
+                async with self._slot_in(slots, context) if is_large else contextlib.nullcontext():
+                    if self.quorum.defers(context):
                         raise self.quorum.report_not_sent()
-                    deadline.renew()
+                    context.deadline.renew()
                     with contextlib.suppress(LockedError):
-                        return await self.send(operation["op"], fields, deadline, writes=writes)
+                        return await self.send(operation["op"], fields, context, writes=writes)
                 await self.locks.refresh()
 
-        is_observed = writes and len(deadline.callers) == 1
+        is_observed = writes and len(context.callers) == 1
         if is_observed:
-            self.job_writes.note_workers(deadline.callers, [operation])
-        deadline.begin_request()
-        reply = await self.quorum.retry(attempt, deadline, writes=writes)
+            self.job_writes.note_workers(context.callers, [operation])
+        context.deadline.begin_request()
+        reply = await self.quorum.retry(attempt, context, writes=writes)
         if is_observed and operation["op"] != TRANSACTION_OP:
-            self.job_writes.count_requeued_jobs(deadline.callers[0], [operation], [reply])
+            self.job_writes.count_requeued_jobs(context.callers[0], [operation], [reply])
         return reply
 
-    async def send(self, op: str, fields: Fields, deadline: Deadline, *, writes: bool) -> Fields:
+    async def send(
+        self, op: str, fields: Fields, context: CommandContext, *, writes: bool
+    ) -> Fields:
         """Send a request immediately, and return its reply.
 
         If a write waits through outages, its deadline is extended to learn whether it was applied.
@@ -408,15 +412,15 @@ class Backend:
         Raises:
             RequestError: The request has failed.
         """
-        callers = deadline.callers
+        callers = context.callers
         # A large transaction first gives up its lock, which would keep other workers out.
         is_job_write = writes and callers and op != TRANSACTION_OP
         job_operations = (fields.get("do") or fields.get("ops")) if is_job_write else None
-        while (seconds := deadline.seconds_left) > 0:
+        while (seconds := context.deadline.expires_at - monotonic()) > 0:
             if job_operations and monotonic() < self._full_until:
                 fields = {**fields, "job_write": self.job_writes.kind_of(callers, job_operations)}
             try:
-                reply = await self._send_once(op, fields, deadline, seconds, writes=writes)
+                reply = await self._send_once(op, fields, context, seconds, writes=writes)
             except ResultsFull as error:
                 await _pause_after(error)
             except OverQuota as error:
@@ -424,35 +428,34 @@ class Backend:
                     raise
                 if "job_write" in fields:
                     raise self.job_writes.on_refused(
-                        callers, job_operations, error, is_divisible=deadline.is_divisible
+                        callers, job_operations, error, is_divisible=context.is_divisible
                     ) from None
             except RequestError as error:
                 self.quorum.report(error)
                 raise
             else:
                 if job_operations and "job_write" in fields:
-                    for caller in callers:
-                        caller.worker.on_accepted()
+                    self.job_writes.on_accepted(callers)
                 return reply
         raise self.quorum.report_not_sent()
 
     def _send_once(
-        self, op: str, fields: Fields, deadline: Deadline, seconds: float, *, writes: bool
+        self, op: str, fields: Fields, context: CommandContext, seconds: float, *, writes: bool
     ) -> Awaitable[Fields]:
         expires = writes and _has_absolute_expiry(op, fields)
-        extend = partial(self.quorum.extend, deadline) if writes and deadline.callers else None
+        may_extend = writes and context.waits.for_quorum
         return raw.request(
             self.client,
             op,
             _counted_from_now(fields) if expires else fields,
             _MUTATION if writes else _READ,
             seconds,
-            extend_deadline=extend,
+            extend_deadline=partial(self.quorum.extend, context) if may_extend else None,
             reports_wait=expires,
         )
 
     def send_now(
-        self, op: str, fields: Fields, deadline: Deadline, deliver: Deliver, *, writes: bool
+        self, op: str, fields: Fields, context: CommandContext, deliver: Deliver, *, writes: bool
     ) -> bool:
         """Send a request without a task, if that is possible; return whether it was sent."""
         if writes and _has_absolute_expiry(op, fields):  # Only `send` subtracts the wait.
@@ -460,11 +463,11 @@ class Backend:
         kind = _MUTATION if writes else _READ
         now = monotonic()
         extend = None
-        if writes and deadline.callers:
+        if writes and context.callers:
             if now < self._full_until:  # Only `send` names the kind of a write.
                 return False
-            extend = partial(self.quorum.extend, deadline)
-        seconds = deadline.expires_at - now
+            extend = partial(self.quorum.extend, context)
+        seconds = context.deadline.expires_at - now
         return raw.send_now(
             self.client, op, fields, kind, seconds=seconds, deliver=deliver, extend_deadline=extend
         )
@@ -481,23 +484,21 @@ class Backend:
         self._full_until = monotonic() + FULL_SECONDS
         return True
 
-    async def await_memory(self, deadline: Deadline, seconds: float = 0.0) -> bool:
+    async def await_memory(self, context: CommandContext, seconds: float = 0.0) -> bool:
         """Pause before retrying a worker's write. Return False if it must not be retried here.
 
         The pause lasts at least ``seconds``. Meanwhile, the keys that the command has reserved are
         open to other commands, which may free memory.
         """
-        if deadline.is_shared:  # Other scripts queue behind this commit, so the script retries.
+        if context.is_shared:  # Other scripts queue behind this commit, so the script retries.
             return False
-        deadline.callers[0].worker.on_refusal_handled()
-        if deadline.holds_up_others:  # A pop on a busy key. It reads its keys, and then waits.
+        context.callers[0].worker.on_refusal_handled()
+        if not context.waits.for_memory:
             return False
-        if not deadline.waits_for_memory:
-            return False
-        reservation = self.reservations.get(deadline)
+        reservation = self.reservations.get(context)
         with reservation.suspended() if reservation else contextlib.nullcontext():
             await asyncio.sleep(max(seconds, MEMORY_RETRY_SECONDS))
-        return deadline.extend(timed_out=False, had_outage=False)
+        return context.extend(timed_out=False, had_outage=False)
 
     async def _probe(self) -> None:
         # An outage is over when the cluster answers in the time that a command has.
@@ -520,12 +521,14 @@ class Backend:
         """Whether :meth:`large_read` would not wait."""
         return not self._large_reads.locked()
 
-    def large_read(self, deadline: Deadline) -> contextlib.AbstractAsyncContextManager[None]:
+    def large_read(self, context: CommandContext) -> contextlib.AbstractAsyncContextManager[None]:
         """Wait until there is memory for a reply that is collected from several requests."""
-        return self._slot_in(self._large_reads, deadline)
+        return self._slot_in(self._large_reads, context)
 
     @contextlib.asynccontextmanager
-    async def _slot_in(self, slots: asyncio.Semaphore, deadline: Deadline) -> AsyncIterator[None]:
+    async def _slot_in(
+        self, slots: asyncio.Semaphore, context: CommandContext
+    ) -> AsyncIterator[None]:
         """Wait for a free slot, and hold it within the block.
 
         Raises:
@@ -533,7 +536,7 @@ class Backend:
         """
         queued_at = monotonic()
         async with slots:
-            self.quorum.check_after_queueing(deadline, queued_at)
+            self.quorum.check_after_queueing(context, queued_at)
             yield
 
     def start(self, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:

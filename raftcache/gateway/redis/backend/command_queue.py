@@ -22,8 +22,8 @@ from raftcache.limits import BATCH_OPS_MAX
 
 from . import batches
 from .batches import PARTIAL_REFUSALS, Outcome
+from .context import CommandContext
 from .database_locks import LockedError
-from .deadline import Deadline
 from .merged_consumers import MergedConsumers, may_merge
 from .quorum import Quorum
 
@@ -69,7 +69,7 @@ class Entry(msgspec.Struct, gc=False):
     count: int
     size: int
     deliver: Callable[[Outcome], None]
-    deadline: Deadline
+    context: CommandContext
     needs_revisions: bool
     """If False, the result of a ``get`` may have only ``found`` and ``value``."""
     lane: Lane
@@ -86,11 +86,13 @@ class Sender(Protocol):
     quorum: Quorum
 
     def send_now(
-        self, op: str, fields: Fields, deadline: Deadline, deliver: Deliver, *, writes: bool
+        self, op: str, fields: Fields, context: CommandContext, deliver: Deliver, *, writes: bool
     ) -> bool:
         """Send a request without a task, if that is possible; return whether it was sent."""
 
-    async def send(self, op: str, fields: Fields, deadline: Deadline, *, writes: bool) -> Fields:
+    async def send(
+        self, op: str, fields: Fields, context: CommandContext, *, writes: bool
+    ) -> Fields:
         """Send a request, and return its reply."""
 
     def note_job_reserve(self, error: RequestError) -> bool:
@@ -208,7 +210,7 @@ class CommandQueue(RequestQueue[Entry]):
                 del batch[count:]
 
     def _drops(self, entry: Entry) -> bool:
-        if not entry.deadline.callers or entry.deadline.waits_through_outage:
+        if not entry.context.waits.for_quorum or entry.context.waits_through_outage:
             return False
         if entry.deadline_ms + LEFT_MS > (monotonic() + self._sender.seconds) * 1_000:
             return False
@@ -228,11 +230,11 @@ class CommandQueue(RequestQueue[Entry]):
         )
 
     def _send_now(self, batch: list[Entry]) -> bool:
-        deadline = _deadline_of(batch) if self._has_job_writes else batch[0].deadline
+        context = _context_of(batch) if self._has_job_writes else batch[0].context
         op, fields = self._request_of(batch)
         end = self._loop.create_future()
         deliver = partial(self._on_reply, end, op, monotonic())
-        if not self._sender.send_now(op, fields, deadline, deliver, writes=self._writes):
+        if not self._sender.send_now(op, fields, context, deliver, writes=self._writes):
             return False
         self._in_flight[end] = batch
         return True
@@ -258,11 +260,11 @@ class CommandQueue(RequestQueue[Entry]):
             self._start(batch, self._recover(batch, op, error, sent))
 
     async def _send(self, batch: list[Entry]) -> None:
-        deadline = _deadline_of(batch)
+        context = _context_of(batch)
         op, fields = self._request_of(batch)
         now = monotonic()
         try:
-            reply = await self._sender.send(op, fields, deadline, writes=self._writes)
+            reply = await self._sender.send(op, fields, context, writes=self._writes)
         except RequestError as error:
             await self._recover(batch, op, error, now)
         except Exception as error:  # noqa: BLE001 - the connections must get an answer
@@ -336,9 +338,11 @@ class CommandQueue(RequestQueue[Entry]):
             else:
                 served |= databases
                 last.append(entry)
-            if not entry.deadline.callers:  # The cluster answers, so this wait is no outage.
-                entry.deadline.renew()
-                entry.deadline_ms = entry.deadline.expires_at * 1_000
+            if (
+                not entry.context.waits.for_quorum
+            ):  # The cluster answers, so this wait is no outage.
+                entry.context.deadline.renew()
+                entry.deadline_ms = entry.context.deadline.expires_at * 1_000
         self._waiting = deque(first + last)
 
     def _must_retry(self, entry: Entry, results: list[Fields]) -> bool:
@@ -351,8 +355,8 @@ class CommandQueue(RequestQueue[Entry]):
             self._flush_soon()
 
 
-def _deadline_of(batch: list[Entry]) -> Deadline:
-    return Deadline.shared([entry.deadline for entry in batch])
+def _context_of(batch: list[Entry]) -> CommandContext:
+    return CommandContext.shared([entry.context for entry in batch])
 
 
 def _operations_of(batch: list[Entry]) -> list[Fields]:

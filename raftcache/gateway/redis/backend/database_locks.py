@@ -34,7 +34,7 @@ class LockedError(Overloaded):
 
 
 class MustWaitError(DefiniteError):
-    """A write would have to wait, which its deadline does not allow. It has changed nothing."""
+    """A write would have to wait, which its wait policy forbids. Nothing was changed."""
 
 
 class DatabaseLocks(dict[int, Reservation]):

@@ -19,7 +19,7 @@ class DeferredWrites(list[Entry]):
     def add(self, entry: Entry, seconds: float) -> None:
         """Defer a write. All deferred writes are sent when the oldest write's delay ends."""
         entry.is_deferred = True
-        entry.deadline_ms = entry.deadline.expires_at * 1_000
+        entry.deadline_ms = entry.context.deadline.expires_at * 1_000
         self.append(entry)
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(seconds, self._on_timeout)

@@ -19,7 +19,7 @@ from raftcache.limits import GATEWAY_MESSAGE_BYTES_MAX
 
 from .backend import Backend
 from .batches import PARTIAL_REFUSALS
-from .deadline import Deadline
+from .context import CommandContext
 
 GRACE_SECONDS: Final = 0.4
 """After the first reply, a node that stays silent for this long is no longer awaited."""
@@ -99,7 +99,7 @@ class Nodes:
         return await raw.long_poll(self._client, op, fields, wait_ms, seconds)
 
     async def ask(
-        self, op: str, fields: Fields, deadline: Deadline, *, of_all: bool = False
+        self, op: str, fields: Fields, context: CommandContext, *, of_all: bool = False
     ) -> list[Fields]:
         """Return the replies of a majority, or of all nodes if ``of_all`` is set.
 
@@ -116,7 +116,7 @@ class Nodes:
                 raise unavailable("no node answered in time: try again later")
             return replies
 
-        return await self.backend.quorum.retry(attempt, deadline)
+        return await self.backend.quorum.retry(attempt, context)
 
     async def try_to_ask(
         self, op: str, fields: Fields, *, of_all: bool = False, is_urgent: bool = False

@@ -15,7 +15,7 @@ from raftcache.errors import IndefiniteError, NoLeader, RequestError, Timeout, U
 from raftcache.gateway.redis.commands.error_replies import cause_of, is_unavailable, reply_of
 from raftcache.gateway.redis.resp.replies import ReplyError, unavailable
 
-from .deadline import Deadline
+from .context import CommandContext
 
 FRESH_SECONDS: Final = 0.5
 """How long the result of a successful probe stays valid."""
@@ -37,7 +37,7 @@ class Quorum:
         self,
         probe: Callable[[], Awaitable[object]],
         start: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
-        await_memory: Callable[[Deadline], Awaitable[bool]],
+        await_memory: Callable[[CommandContext], Awaitable[bool]],
     ) -> None:
         self._probe = probe
         self._start = start
@@ -64,24 +64,24 @@ class Quorum:
         """Whether a request has failed, and commands are waiting for a successful probe."""
         return self._recovering is not None
 
-    def defers(self, deadline: Deadline) -> bool:
+    def defers(self, context: CommandContext) -> bool:
         """Return whether a command must wait for the end of an outage before it is sent.
 
         A command that was never sent can be dropped if its client leaves.
         """
-        return self.is_recovering and bool(deadline.callers)
+        return self.is_recovering and context.waits.for_quorum
 
     def has_failed_since(self, moment: float) -> bool:
         """Return whether any request was unanswered after a time of the monotonic clock."""
         return self._request_failed_at >= moment
 
-    def check_after_queueing(self, deadline: Deadline, queued_at: float) -> None:
+    def check_after_queueing(self, context: CommandContext, queued_at: float) -> None:
         """Fail a command that has queued behind unanswered requests, so timeouts do not add up.
 
         Raises:
             Unreachable: A request has failed since, and the command does not wait through outages.
         """
-        if self.has_failed_since(queued_at) and not deadline.waits_through_outage:
+        if self.has_failed_since(queued_at) and not context.waits_through_outage:
             raise Unreachable(_NOT_SENT)
 
     def report_unanswered(self) -> None:
@@ -104,13 +104,13 @@ class Quorum:
             self._probing = self._start(self._probe_once())
         return self._probing
 
-    async def require(self, deadline: Deadline) -> None:
+    async def require(self, context: CommandContext) -> None:
         """Wait for a quorum: through a failover, but only briefly if the last probe has failed.
 
         Raises:
             ReplyError: The cluster has not answered.
         """
-        if self.defers(deadline):
+        if self.defers(context):
             raise reply_of(self.report_not_sent(), writes=False)
         if not self.has_just_answered:
             await asyncio.wait([self.check()], timeout=None if self.is_reached else FRESH_SECONDS)
@@ -121,47 +121,49 @@ class Quorum:
     async def retry(
         self,
         attempt: Callable[[], Awaitable[_T]],
-        deadline: Deadline,
+        context: CommandContext,
         *,
         writes: bool = False,
         failure: RequestError | ReplyError | None = None,
     ) -> _T:
-        """Return the result of ``attempt``, and retry it after an outage if the deadline allows.
+        """Return the result of ``attempt``, and retry after an outage if the wait policy allows.
 
         ``failure`` is the error of a first attempt that the caller has made.
         """
         while True:
             if failure is not None and not (
                 is_unavailable(failure, writes=writes)
-                and await self._await_recovery(deadline, timed_out=isinstance(failure, Timeout))
+                and await self._await_recovery(context, timed_out=isinstance(failure, Timeout))
             ):
                 raise failure
             try:
                 return await attempt()
             except (RequestError, ReplyError) as error:
-                if not deadline.callers:
+                if not context.waits.for_quorum:
                     raise
                 failure = error
 
-    async def extend(self, deadline: Deadline) -> float:
+    async def extend(self, context: CommandContext) -> float:
         """Return the seconds to add to the deadline of a write with an unknown outcome.
 
         Return 0 if the gateway should stop waiting for the outcome.
         """
         self.report_unanswered()
-        return deadline.seconds if await self._await_recovery(deadline, timed_out=True) else 0
+        return (
+            context.deadline.seconds if await self._await_recovery(context, timed_out=True) else 0
+        )
 
-    async def _await_recovery(self, deadline: Deadline, *, timed_out: bool) -> bool:
+    async def _await_recovery(self, context: CommandContext, *, timed_out: bool) -> bool:
         """Wait for a quorum, or until the clients disconnect. Return whether to continue."""
-        if deadline.callers and deadline.callers[0].worker.lacks_memory:
-            return await self._await_memory(deadline)
+        if context.callers and context.callers[0].worker.lacks_memory:
+            return await self._await_memory(context)
         began = monotonic()
         if self._recovering is None:
             self._recovering = self._start(self._probe_until_answered())
         recovering = self._recovering
-        for caller in deadline.callers:
+        for caller in context.callers:
             await asyncio.wait((recovering, caller.departure), return_when=asyncio.FIRST_COMPLETED)
-        if deadline.extend(timed_out=timed_out, had_outage=self._probe_failed_at >= began):
+        if context.extend(timed_out=timed_out, had_outage=self._probe_failed_at >= began):
             return True
         self.report_unanswered()
         return False

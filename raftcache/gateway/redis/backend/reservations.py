@@ -15,7 +15,7 @@ from typing import Any
 from raftcache.client.raw import Fields
 from raftcache.gateway.redis.commands.effects import flattened, has_writes, keys_of, prefixes_of
 
-from .deadline import Deadline
+from .context import CommandContext
 
 
 class Reservation:
@@ -80,15 +80,15 @@ class Reservation:
             await self._has_changed.wait()
 
 
-class Reservations(dict[Deadline, Reservation]):
+class Reservations(dict[CommandContext, Reservation]):
     """The key reservations of a gateway, oldest first.
 
-    The dict is indexed by each command's ``Deadline`` object, which identifies the command.
+    The dict is indexed by each command's context, which identifies the command.
     """
 
     @contextlib.contextmanager
     def reserve(
-        self, pending: dict[bytes, Any], owner: Deadline, prefixes: tuple[bytes, ...] = ()
+        self, pending: dict[bytes, Any], owner: CommandContext, prefixes: tuple[bytes, ...] = ()
     ) -> Iterator[Reservation]:
         """Reserve keys for a command. Its own writes wait only for earlier reservations.
 
@@ -107,7 +107,7 @@ class Reservations(dict[Deadline, Reservation]):
             del self[owner]
             reservation.replace({})
 
-    def blocking(self, operations: list[Fields], owner: Deadline) -> list[Reservation]:
+    def blocking(self, operations: list[Fields], owner: CommandContext) -> list[Reservation]:
         """Return the reservations that the operations of a command have to wait for."""
         earlier = []
         for other, reservation in self.items():

@@ -49,9 +49,9 @@ class SharedCursors(Cursors):
         # Transactions and scripts do not wait for the nodes, so their cursor may be on its way.
         for pause in (0, GRACE_SECONDS):
             await asyncio.sleep(pause)
-            deadline = self._nodes.backend.new_deadline()
+            context = self._nodes.backend.new_context()
             fields = {"name": str(number)}
-            for reply in await self._nodes.ask("redis_cursor", fields, deadline, of_all=True):
+            for reply in await self._nodes.ask("redis_cursor", fields, context, of_all=True):
                 if reply["value"] is not None:
                     self._table.put(str(number), reply["value"])
                     return

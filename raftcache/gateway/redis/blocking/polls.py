@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from raftcache.client.raw import Fields
 from raftcache.errors import RequestError, TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.chunking.element_writes import small_pop_count
 from raftcache.gateway.redis.chunking.key_reads import read_in_parts
 from raftcache.gateway.redis.chunking.large_transactions import fits_one_request
@@ -79,19 +79,19 @@ class Polls:
         for write in _writes_of(plan):
             self._backend.job_writes.connected.note_operation(link.caller, write)
 
-    async def run(self, plan: Plan, deadline: Deadline, link: Link) -> Reply:
+    async def run(self, plan: Plan, context: CommandContext, link: Link) -> Reply:
         """Return the reply of a poll."""
         self.note_worker(plan, link)
-        reply = None if self._is_busy(plan) else await self.idle_reply(plan, deadline)
-        return await self._write(plan, deadline, link) if reply is None else reply
+        reply = None if self._is_busy(plan) else await self.idle_reply(plan, context)
+        return await self._write(plan, context, link) if reply is None else reply
 
     async def idle_reply(
-        self, plan: Plan, deadline: Deadline, is_awaited: _IsAwaited | None = None
+        self, plan: Plan, context: CommandContext, is_awaited: _IsAwaited | None = None
     ) -> Reply | None:
         """Return the reply of a poll that changes nothing, or None if the poll must write."""
         previews = [preview_of(operation) for operation in plan.operations if "action" in operation]
         try:
-            results = await self._read(previews, deadline)
+            results = await self._read(previews, context)
         except RequestError as error:
             return reply_of(error, writes=False)
         is_valid = all(result["ok"] and not result["unmet"] for result in results)
@@ -104,24 +104,26 @@ class Polls:
             results = [*results, {"ok": True, "succeeded": is_valid, "results": results}]
         return plan.answer(results)
 
-    async def run_first_ready(self, plans: list[Plan], deadline: Deadline, link: Link) -> Reply:
+    async def run_first_ready(
+        self, plans: list[Plan], context: CommandContext, link: Link
+    ) -> Reply:
         """Return the first reply that is not the null array. Each plan polls one stream."""
         if len(plans) == 1:
-            return await self.run(plans[0], deadline, link)
+            return await self.run(plans[0], context, link)
         previews = [preview_of(plan.operations[0]) for plan in plans]
         try:
-            results = await self._read(previews, deadline)
+            results = await self._read(previews, context)
         except RequestError as error:
             return reply_of(error, writes=False)
         for plan, result in in_order_of_writes(plans, results):
             is_ready = result.get("updated")
-            reply = await self._write(plan, deadline, link) if is_ready else plan.answer([result])
+            reply = await self._write(plan, context, link) if is_ready else plan.answer([result])
             if reply is not NULL_ARRAY:
                 return reply
         return NULL_ARRAY
 
     async def idle_transaction_reply(
-        self, plan: Plan, deadline: Deadline, link: Link
+        self, plan: Plan, context: CommandContext, link: Link
     ) -> Reply | None:
         """Like :meth:`idle_reply`, for a transaction whose only writes are polls."""
         previews = _with_previews(plan.operations)
@@ -130,7 +132,7 @@ class Polls:
         for write in filter(is_delivery, flattened(plan.operations)):
             self._backend.job_writes.connected.note_operation(link.caller, write)
         try:
-            results = await self._backend.execute_large(previews, deadline)
+            results = await self._backend.execute_large(previews, context)
         except TooLarge:
             return None
         is_idle = all(
@@ -138,37 +140,37 @@ class Polls:
         )
         return plan.answer(results) if is_idle else None
 
-    async def write_transaction(self, plan: Plan, deadline: Deadline, link: Link) -> Results:
+    async def write_transaction(self, plan: Plan, context: CommandContext, link: Link) -> Results:
         """Execute a transaction whose polls may return fewer entries than they ask for."""
         results = await self._smaller.write(
-            plan.operations, deadline, link.caller, may_end_early=False
+            plan.operations, context, link.caller, may_end_early=False
         )
         for operation, result in _executed(plan.operations, results):
             if is_delivery(operation):
                 self._note_result(operation, result)
         return results
 
-    async def _read(self, previews: list[Fields], deadline: Deadline) -> Results:
+    async def _read(self, previews: list[Fields], context: CommandContext) -> Results:
         if isinstance(write := previews[0]["action"].write, AutoClaim):
-            return [await self._preview_claim(previews[0]["key"], write, deadline)]
-        return await read_in_parts(self._backend, previews, deadline)
+            return [await self._preview_claim(previews[0]["key"], write, context)]
+        return await read_in_parts(self._backend, previews, context)
 
-    async def _preview_claim(self, key: bytes, claim: AutoClaim, deadline: Deadline) -> Fields:
+    async def _preview_claim(self, key: bytes, claim: AutoClaim, context: CommandContext) -> Fields:
         """Search the pending entries in pieces, because one preview examines ``ELEMENTS_MAX``."""
         while True:
             piece = replace(claim, examined_max=min(claim.examined_max, ELEMENTS_MAX))
-            [result] = await self._backend.execute([operation_on(key, Preview(piece))], deadline)
+            [result] = await self._backend.execute([operation_on(key, Preview(piece))], context)
             rest = claim.examined_max - piece.examined_max
             if not rest or result.get("updated") or not result.get("cursor"):
                 return result
             claim = replace(claim, start=result["cursor"], examined_max=rest)
 
-    async def _write(self, plan: Plan, deadline: Deadline, link: Link) -> Reply:
+    async def _write(self, plan: Plan, context: CommandContext, link: Link) -> Reply:
         operations = plan.operations
         if len(operations) > 1:  # A nested group changes nothing if it exceeds a limit.
             operations = [{"op": "group", "compare": [], "do": operations}]
         try:
-            [result] = await self._smaller.write(operations, deadline, link.caller)
+            [result] = await self._smaller.write(operations, context, link.caller)
         except RequestError as error:
             return reply_of(error, writes=True)
         return self._answer(plan, result.get("results") or [result] * len(plan.operations))

@@ -27,7 +27,7 @@ import msgspec
 from raftcache.client.raw import Fields, error_of
 from raftcache.errors import RequestError
 from raftcache.gateway.redis.backend.backend import OPERATIONS_MAX, Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.backend.watches import RETRY_SECONDS
 from raftcache.gateway.redis.chunking.key_reads import read_in_parts
 from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS
@@ -48,7 +48,7 @@ class Waiter:
 
     command: Blocking
     database: int
-    deadline: Deadline
+    context: CommandContext
     arrival: float = field(default_factory=time.monotonic)
     changed: asyncio.Event = field(default_factory=asyncio.Event)
     was_examined: bool = False
@@ -69,7 +69,7 @@ class Waiter:
     @property
     def waits_for_memory(self) -> bool:
         """Whether the command's write was refused for lack of memory, and is being retried."""
-        return any(caller.worker.refused_since is not None for caller in self.deadline.callers)
+        return any(caller.worker.refused_since is not None for caller in self.context.callers)
 
 
 _Filter: TypeAlias = Callable[[Waiter], bool]
@@ -281,8 +281,8 @@ class Queues:
                 return waiter.arrival <= started_at
             return waiter.is_blocked and waiter.arrival <= consumer.arrival
 
-        deadline = started_at + self._backend.seconds / 4
-        while (sources := self._with_sources(keys)) and time.monotonic() < deadline:
+        context = started_at + self._backend.seconds / 4
+        while (sources := self._with_sources(keys)) and time.monotonic() < context:
             has_advanced = self._has_advanced
             found = await self._read(list(filter(self._has_pops, sources)))
             due = {key for key, stat in found.items() if self._has_pop(key, stat, is_earlier)}
@@ -309,7 +309,7 @@ class Queues:
         if due or not probes:
             return due
         reads = list(probes.values())
-        results = await read_in_parts(self._backend, reads, self._backend.new_deadline())
+        results = await read_in_parts(self._backend, reads, self._backend.new_context())
         pairs = zip(reads, results, strict=True)
         return {probe["key"] for probe, result in pairs if _ends_wait(probe, result)}
 
@@ -415,7 +415,7 @@ class Queues:
         for start in range(0, len(keys), OPERATIONS_MAX):
             part = keys[start : start + OPERATIONS_MAX]
             operations = [{"op": "stat", "key": key} for key in part]
-            stats += await self._backend.execute(operations, self._backend.new_deadline())
+            stats += await self._backend.execute(operations, self._backend.new_context())
             self.answered = time.monotonic()
         if failure := next((stat for stat in stats if not stat["ok"]), None):
             raise error_of(failure)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from raftcache.client.raw import Fields
 from raftcache.errors import Overloaded, OverQuota, TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.chunking import atomic
 from raftcache.gateway.redis.chunking.soft_limits import REDUCED_REPLY_BYTES, soft_limit_for
 from raftcache.gateway.redis.commands.effects import flattened, takes_new_entries
@@ -54,7 +54,7 @@ class SmallerDeliveries:
     async def write(
         self,
         operations: list[Fields],
-        deadline: Deadline,
+        context: CommandContext,
         caller: Caller,
         *,
         may_end_early: bool = True,
@@ -70,7 +70,7 @@ class SmallerDeliveries:
         execute = partial(
             atomic.execute,
             self._backend,
-            deadline=deadline,
+            context=context,
             caller=caller,
             soft_limit=soft_limit if may_end_early else None,
         )
@@ -78,7 +78,7 @@ class SmallerDeliveries:
             for count in COUNTS:
                 if (smaller := _limited(operations, count)) == operations:
                     continue
-                if results := await _unless_refused(execute(operations), deadline):
+                if results := await _unless_refused(execute(operations), context):
                     return results
                 self._remember(deliveries)
                 operations = smaller
@@ -95,9 +95,10 @@ class SmallerDeliveries:
         return self._too_large.length_of(_backlog_of(delivery)) > 0
 
 
-async def _unless_refused(write: Awaitable[Results], deadline: Deadline) -> Results | None:
+async def _unless_refused(write: Awaitable[Results], context: CommandContext) -> Results | None:
     """Return the results of a write, or None if it was refused for its size."""
-    deadline.waits_for_memory = False
+    policy = context.waits
+    context.waits = replace(policy, for_memory=False)
     try:
         return await write
     except ReplySizeError:
@@ -107,7 +108,7 @@ async def _unless_refused(write: Awaitable[Results], deadline: Deadline) -> Resu
             raise
         return None
     finally:
-        deadline.waits_for_memory = True
+        context.waits = policy
 
 
 def is_delivery(operation: Fields) -> bool:

@@ -146,11 +146,11 @@ class UnacknowledgedPops:
         A database lock may refuse a requeue, so requeues never share a request with the commands of
         clients. With ``may_wait``, acknowledgements wait briefly to share a commit.
         """
-        deadline = self._backend.new_deadline()
+        context = self._backend.new_context()
         if not any("give_back" in operation for operation in operations):
             if may_wait:
                 return await self._backend.execute_with_next_write(operations, COLLECT_SECONDS)
-            return await self._backend.execute(operations, deadline)
-        reply = await self._backend.send("group", {"do": operations}, deadline, writes=True)
+            return await self._backend.execute(operations, context)
+        reply = await self._backend.send("group", {"do": operations}, context, writes=True)
         results: list[Fields] = reply["results"]
         return results

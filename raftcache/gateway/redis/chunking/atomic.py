@@ -6,7 +6,7 @@ from typing import Final
 from raftcache.client.raw import Fields
 from raftcache.errors import Forbidden, NoSpace, TooLarge, Unsupported
 from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.commands.databases import PREFIXES
 from raftcache.gateway.redis.commands.effects import (
     created_keys,
@@ -41,7 +41,7 @@ This happens during an upgrade, with a read-only token, and on a full disk.
 async def execute(
     backend: Backend,
     operations: list[Fields],
-    deadline: Deadline,
+    context: CommandContext,
     caller: Caller | None = None,
     *,
     is_large: bool = False,
@@ -56,24 +56,24 @@ async def execute(
         RequestError: The operations have failed as a whole.
     """
     fits = not is_large and fits_one_request(operations)
-    if fits and (results := await _in_one_request(backend, operations, deadline)) is not None:
+    if fits and (results := await _in_one_request(backend, operations, context)) is not None:
         return results
     try:
-        return await execute_large(backend, operations, deadline, caller, soft_limit)
+        return await execute_large(backend, operations, context, caller, soft_limit)
     except NO_TRANSACTIONS:  # A slow request is better than an error.
-        if fits or (results := await _in_one_request(backend, operations, deadline)) is None:
+        if fits or (results := await _in_one_request(backend, operations, context)) is None:
             raise
         return results
 
 
 async def _in_one_request(
-    backend: Backend, operations: list[Fields], deadline: Deadline
+    backend: Backend, operations: list[Fields], context: CommandContext
 ) -> Results | None:
     """Return the results, or None if a limit has refused the request without a change."""
     if any(map(names_too_many_elements, flattened(operations))):
         return None
     with contextlib.suppress(TooLarge):
-        results = await backend.execute_large(operations, deadline)
+        results = await backend.execute_large(operations, context)
         if not needs_large_transaction(operations, results):
             return results
     return None
@@ -82,7 +82,7 @@ async def _in_one_request(
 async def execute_large(
     backend: Backend,
     operations: list[Fields],
-    deadline: Deadline,
+    context: CommandContext,
     caller: Caller | None = None,
     soft_limit: int | None = None,
 ) -> Results:
@@ -95,7 +95,7 @@ async def execute_large(
         databases |= databases_of(some)
         writes = writes or has_writes(some)
         returns_data = returns_data or any(map(_returns_data, flattened(some)))
-    if await _changes_too_many_keys(backend, parts, databases, deadline):
+    if await _changes_too_many_keys(backend, parts, databases, context):
         raise too_many_keys(TRANSACTION_KEYS_MAX)
 
     async def body(transaction: LargeTransaction) -> Results:
@@ -106,12 +106,12 @@ async def execute_large(
         return await transaction.execute(operations)
 
     # Writers need no slot, because each database has only one writer at a time.
-    async with contextlib.nullcontext() if writes else backend.large_read(deadline):
-        return await large_transactions.run(backend, databases, deadline, body, writes=writes)
+    async with contextlib.nullcontext() if writes else backend.large_read(context):
+        return await large_transactions.run(backend, databases, context, body, writes=writes)
 
 
 async def _changes_too_many_keys(
-    backend: Backend, operations: list[Fields], databases: set[int], deadline: Deadline
+    backend: Backend, operations: list[Fields], databases: set[int], context: CommandContext
 ) -> bool:
     """Return whether the operations certainly change more keys than a transaction may.
 
@@ -131,22 +131,22 @@ async def _changes_too_many_keys(
     ending -= stored
     if room < 0 or max(len(created), len(ending)) <= room:
         return room < 0
-    counts = await backend.execute([key_count(PREFIXES[number]) for number in databases], deadline)
+    counts = await backend.execute([key_count(PREFIXES[number]) for number in databases], context)
     existing: int = sum([result["count"] for result in counts])
     if len(created) - existing > room:
         return True
-    return existing > room and await _more_exist_than(room, backend, list(ending), deadline)
+    return existing > room and await _more_exist_than(room, backend, list(ending), context)
 
 
 async def _more_exist_than(
-    limit: int, backend: Backend, keys: list[bytes], deadline: Deadline
+    limit: int, backend: Backend, keys: list[bytes], context: CommandContext
 ) -> bool:
     """Return whether more than ``limit`` of the keys exist. It reads only until that is known."""
     found = 0
     while found <= limit < found + len(keys):
         stats = [{"op": "stat", "key": key} for key in keys[-KEYS_PER_CHUNK:]]
         del keys[-KEYS_PER_CHUNK:]
-        results = await backend.execute_large(stats, deadline)
+        results = await backend.execute_large(stats, context)
         found += sum([result.get("found", False) for result in results])
     return found > limit
 

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from raftcache.client.raw import Fields
 from raftcache.errors import Compacted, Overloaded, TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.commands.collections.plans import seed
 from raftcache.gateway.redis.commands.effects import is_truncated
 from raftcache.gateway.redis.commands.error_replies import check_reply_size
@@ -232,18 +232,18 @@ async def result_of(
     backend: Backend,
     operation: Fields,
     used_bytes: int,
-    deadline: Deadline,
+    context: CommandContext,
     soft_limit: int | None = None,
 ) -> Fields:
     """Execute a read in chunks. The caller must be within :meth:`Backend.large_read`."""
     if operation["op"] == "group":  # Its condition keeps the result small.
-        return (await backend.execute([operation], deadline))[0]
+        return (await backend.execute([operation], context))[0]
     room_bytes = None if soft_limit is None else soft_limit - used_bytes
     if room_bytes is not None and room_bytes <= 0:
         return SKIPPED
     for _ in range(ATTEMPTS):
         with contextlib.suppress(Compacted):
-            request = partial(backend.request, deadline=deadline)
+            request = partial(backend.request, context=context)
             reader = Reader(request, operation, used_bytes, backend.value_bytes, room_bytes)
             return await reader.read(operation["action"])
     raise unavailable(
@@ -253,24 +253,24 @@ async def result_of(
 
 
 async def run(
-    backend: Backend, plan: Plan, deadline: Deadline, soft_limit: int | None = None
+    backend: Backend, plan: Plan, context: CommandContext, soft_limit: int | None = None
 ) -> Reply:
     """Execute the plan of a read that has exceeded the size limit of a request or a reply."""
     results = []
     used_bytes = 0
-    async with backend.large_read(deadline):
+    async with backend.large_read(context):
         for read in plan.operations:
-            results.append(await result_of(backend, read, used_bytes, deadline, soft_limit))
+            results.append(await result_of(backend, read, used_bytes, context, soft_limit))
             used_bytes += elements_bytes(results[-1])
         return plan.answer(results)
 
 
 async def at_once_if_possible(
-    backend: Backend, plan: Plan, deadline: Deadline, soft_limit: int | None = None
+    backend: Backend, plan: Plan, context: CommandContext, soft_limit: int | None = None
 ) -> Reply:
     """Execute the plan of a read. It shares a request unless its reply is too large."""
     with contextlib.suppress(TooLarge):
-        results = await backend.execute(plan.operations, deadline)
+        results = await backend.execute(plan.operations, context)
         if not is_truncated(results):
             return plan.answer(results)
-    return await run(backend, plan, deadline, soft_limit)
+    return await run(backend, plan, context, soft_limit)

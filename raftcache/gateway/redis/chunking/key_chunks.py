@@ -11,7 +11,7 @@ from typing import Final
 from raftcache.client.raw import Fields
 from raftcache.errors import TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.backend.reservations import Reservation
 from raftcache.gateway.redis.commands.effects import (
     SMALL_OPERATIONS,
@@ -42,7 +42,7 @@ class KeyChunks:
     def __init__(
         self,
         backend: Backend,
-        deadline: Deadline,
+        context: CommandContext,
         keys: Reservation,
         operations_max: int,
         bytes_max: float = math.inf,
@@ -52,7 +52,7 @@ class KeyChunks:
         self.sent_count = 0
         """How many keys the last chunk had."""
         self._backend = backend
-        self._deadline = deadline
+        self._context = context
         self._keys = keys
         self._operations_max = operations_max
         self._bytes_max = bytes_max
@@ -67,7 +67,7 @@ class KeyChunks:
             self.sent_count = len(chunk)
             operations = list(chain.from_iterable(chunk.values()))
             try:
-                results = await self._backend.execute_large(operations, self._deadline)
+                results = await self._backend.execute_large(operations, self._context)
             except TooLarge:
                 if len(chunk) == 1:
                     raise

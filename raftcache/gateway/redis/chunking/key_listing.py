@@ -13,7 +13,7 @@ from functools import partial
 from raftcache.client.raw import Fields, error_of
 from raftcache.errors import Compacted, Conflict
 from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.commands.databases import Database
 from raftcache.gateway.redis.commands.error_replies import check_reply_size
 from raftcache.gateway.redis.commands.listing import names_in
@@ -27,17 +27,17 @@ from .large_transactions import ATTEMPTS_MAX, LargeTransaction
 
 
 async def run(
-    backend: Backend, plan: Plan, database: Database, pattern: Pattern, deadline: Deadline
+    backend: Backend, plan: Plan, database: Database, pattern: Pattern, context: CommandContext
 ) -> Reply:
     """Execute the plan of ``KEYS``."""
-    page = await backend.request(plan.operations[0], deadline)
+    page = await backend.request(plan.operations[0], context)
     if not page["more"]:
         return plan.answer([page])
-    listing = _Listing(backend, plan.operations[0], database, pattern, deadline)
+    listing = _Listing(backend, plan.operations[0], database, pattern, context)
     if backend.can_start_large_read:  # Commands that wait must not hold a page each.
         listing.first_page = page
     del page
-    async with backend.large_read(deadline):
+    async with backend.large_read(context):
         with contextlib.suppress(Compacted):
             return await listing.from_history()
         with contextlib.suppress(*NO_TRANSACTIONS):
@@ -56,7 +56,7 @@ class _Listing:
         first: Fields,
         database: Database,
         pattern: Pattern,
-        deadline: Deadline,
+        context: CommandContext,
     ) -> None:
         self.first_page: Fields | None = None
         """The result of ``first``, if :meth:`from_history` need not read it again."""
@@ -64,7 +64,7 @@ class _Listing:
         self._first = first
         self._database = database
         self._pattern = pattern
-        self._deadline = deadline
+        self._context = context
 
     async def from_history(self) -> Reply:
         """Read all pages at the revision of the first page.
@@ -77,7 +77,7 @@ class _Listing:
         async def read(operation: Fields) -> Fields:
             page, self.first_page = self.first_page, None
             if page is None:
-                page = await self._backend.request(operation | revision, self._deadline)
+                page = await self._backend.request(operation | revision, self._context)
             revision["at_rev"] = page["at_rev"]
             return page
 
@@ -90,7 +90,7 @@ class _Listing:
             Conflict: A large flush, or too many changes, have aborted the transaction.
         """
         databases = [self._database.number]
-        transaction = LargeTransaction(self._backend, databases, self._deadline, writes=False)
+        transaction = LargeTransaction(self._backend, databases, self._context, writes=False)
 
         async def read(operation: Fields) -> Fields:
             [page] = await transaction.read([operation])
@@ -102,7 +102,7 @@ class _Listing:
 
     async def without_snapshot(self) -> Reply:
         """Read each page at the current revision. This always ends, like a ``SCAN``."""
-        return await self._names(partial(self._backend.request, deadline=self._deadline))
+        return await self._names(partial(self._backend.request, context=self._context))
 
     async def _names(self, read: Callable[[Fields], Awaitable[Fields]]) -> Reply:
         found: list[bytes] = []

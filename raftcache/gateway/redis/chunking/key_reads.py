@@ -11,7 +11,7 @@ import msgspec
 from raftcache.client.raw import Fields
 from raftcache.errors import TooLarge
 from raftcache.gateway.redis.backend.backend import OPERATIONS_MAX, Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.backend.reservations import Reservation
 from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS, is_truncated
 from raftcache.gateway.redis.commands.error_replies import check_reply_size
@@ -47,18 +47,18 @@ def _name_of(operation: Fields) -> str | bytes:
     return msgspec.msgpack.encode(operation) if "action" in _read_in(operation) else name
 
 
-async def read_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+async def read_keys(backend: Backend, plan: Plan, context: CommandContext) -> Reply:
     """Execute ``MGET``, ``TOUCH`` or ``EXISTS``: atomically if possible, and else in chunks."""
     with contextlib.suppress(*atomic.NO_TRANSACTIONS):
-        return plan.answer(await atomic.execute(backend, plan.operations, deadline))
+        return plan.answer(await atomic.execute(backend, plan.operations, context))
     reads = SplitReads(TRANSACTION_REPLY_BYTES_MAX)
     await reads.add(plan)
-    [reply] = await reads.run(backend, deadline)
+    [reply] = await reads.run(backend, context)
     return reply
 
 
 async def read_collections(
-    backend: Backend, plan: Plan, deadline: Deadline, soft_limit: int | None = None
+    backend: Backend, plan: Plan, context: CommandContext, soft_limit: int | None = None
 ) -> Reply:
     """Execute a large read of collections, at one revision if possible.
 
@@ -66,20 +66,18 @@ async def read_collections(
     """
     if len(plan.operations) > 1:
         with contextlib.suppress(*atomic.NO_TRANSACTIONS):
-            results = await atomic.execute(
-                backend, plan.operations, deadline, soft_limit=soft_limit
-            )
+            results = await atomic.execute(backend, plan.operations, context, soft_limit=soft_limit)
             return plan.answer(results)
-    return await element_reads.run(backend, plan, deadline, soft_limit)
+    return await element_reads.run(backend, plan, context, soft_limit)
 
 
-async def read_streams(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+async def read_streams(backend: Backend, plan: Plan, context: CommandContext) -> Reply:
     """Execute a large ``XREAD``. Without entries, it begins no transaction, which is a write."""
     if len(plan.operations) > SMALL_OPERATIONS:
-        counts = await read_in_parts(backend, list(map(counting, plan.operations)), deadline)
+        counts = await read_in_parts(backend, list(map(counting, plan.operations)), context)
         if not any(result.get("count") for result in counts):
             return plan.answer(counts)
-    return await read_collections(backend, plan, deadline, read_limit())
+    return await read_collections(backend, plan, context, read_limit())
 
 
 def counting(read: Fields) -> Fields:
@@ -88,16 +86,16 @@ def counting(read: Fields) -> Fields:
     return read if action.limit == 0 else read | {"action": Count(action.selection)}
 
 
-async def read_in_parts(backend: Backend, reads: list[Fields], deadline: Deadline) -> Results:
+async def read_in_parts(backend: Backend, reads: list[Fields], context: CommandContext) -> Results:
     """Execute reads with small results. They are atomic only if they fit into one request."""
     if len(reads) <= 1:
-        return await backend.execute_large(reads, deadline)
+        return await backend.execute_large(reads, context)
     if fits_one_request(reads):
         with contextlib.suppress(TooLarge):
-            return await backend.execute_large(reads, deadline)
+            return await backend.execute_large(reads, context)
     middle = len(reads) // 2
-    first = await read_in_parts(backend, reads[:middle], deadline)
-    return first + await read_in_parts(backend, reads[middle:], deadline)
+    first = await read_in_parts(backend, reads[:middle], context)
+    return first + await read_in_parts(backend, reads[middle:], context)
 
 
 class SplitReads:
@@ -123,14 +121,14 @@ class SplitReads:
                 await asyncio.sleep(0)  # Other connections have their turn.
         return True
 
-    async def run(self, backend: Backend, deadline: Deadline) -> list[Reply]:
+    async def run(self, backend: Backend, context: CommandContext) -> list[Reply]:
         """Execute the commands, and return their replies.
 
         Raises:
             RequestError: A chunk has failed.
         """
-        async with backend.large_read(deadline):
-            await self._read_all(backend, deadline)
+        async with backend.large_read(context):
+            await self._read_all(backend, context)
         replies = []
         size = 0  # A value may be in the reply many times.
         for plan in self._plans:
@@ -143,16 +141,16 @@ class SplitReads:
                 await asyncio.sleep(0)
         return replies
 
-    async def _read_all(self, backend: Backend, deadline: Deadline) -> None:
+    async def _read_all(self, backend: Backend, context: CommandContext) -> None:
         pending = {key: list(reads.values()) for key, reads in self._keys.items()}
-        chunks = KeyChunks(backend, deadline, Reservation(pending), OPERATIONS_MAX)
+        chunks = KeyChunks(backend, context, Reservation(pending), OPERATIONS_MAX)
         size = 0
         while done := await chunks.execute_next():
             key, results = next(iter(done.items()))  # Only the first key can be truncated.
             first, *others = self._keys[key].values()
             is_only_read = all("do" in other for other in others)
             if is_truncated(results) and is_only_read and "action" in first:
-                results[0] = await result_of(backend, first, size, deadline)
+                results[0] = await result_of(backend, first, size, context)
             size = self._checked(size, chain.from_iterable(done.values()))
             for key, results in done.items():
                 self._keys[key] = dict(zip(self._keys[key], results, strict=True))

@@ -13,7 +13,7 @@ from typing import Any, Final
 from raftcache.client.raw import Fields
 from raftcache.errors import OutcomeUnknown, OverQuota, RequestError, TooLarge
 from raftcache.gateway.redis.backend.backend import OPERATIONS_MAX, Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.backend.reservations import Reservation
 from raftcache.gateway.redis.commands.effects import bytes_of, keys_of, only_sets
 from raftcache.gateway.redis.commands.error_replies import partly_done, reply_of
@@ -31,24 +31,24 @@ SPLIT_CAUSES: Final = (TooLarge, OverQuota, *atomic.NO_TRANSACTIONS)
 _NO_EFFECT: Final = {"ok": True, "deleted": False, "changed": False}
 
 
-async def write_all_or_none(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+async def write_all_or_none(backend: Backend, plan: Plan, context: CommandContext) -> Reply:
     """Execute ``MSETNX``, which is never chunked by key."""
-    with backend.reservations.reserve(dict.fromkeys(keys_of(plan.operations)), deadline):
-        return plan.answer(await atomic.execute(backend, plan.operations, deadline))
+    with backend.reservations.reserve(dict.fromkeys(keys_of(plan.operations)), context):
+        return plan.answer(await atomic.execute(backend, plan.operations, context))
 
 
-async def write_keys(backend: Backend, plan: Plan, deadline: Deadline) -> Reply:
+async def write_keys(backend: Backend, plan: Plan, context: CommandContext) -> Reply:
     """Execute ``MSET`` or ``DEL``. If a key occurs twice, only its last operation is sent."""
     pending = {operation["key"]: (operation,) for operation in plan.operations}
     plan = Plan([operation for [operation] in pending.values()], plan.reply)
-    with backend.reservations.reserve(pending, deadline) as reservation:
+    with backend.reservations.reserve(pending, context) as reservation:
         try:
-            return plan.answer(await atomic.execute(backend, plan.operations, deadline))
+            return plan.answer(await atomic.execute(backend, plan.operations, context))
         except SPLIT_CAUSES as error:
             if not _may_succeed_in_chunks(pending, error):
                 raise
         reservation.replace(pending)  # The attempt has reserved the whole database.
-        return plan.answer(await _write_in_chunks(backend, plan.operations, reservation, deadline))
+        return plan.answer(await _write_in_chunks(backend, plan.operations, reservation, context))
 
 
 def _may_succeed_in_chunks(keys: Mapping[bytes, Sequence[Fields]], refusal: RequestError) -> bool:
@@ -69,11 +69,11 @@ def _may_succeed_in_chunks(keys: Mapping[bytes, Sequence[Fields]], refusal: Requ
 
 
 async def _write_in_chunks(
-    backend: Backend, operations: list[Fields], reservation: Reservation, deadline: Deadline
+    backend: Backend, operations: list[Fields], reservation: Reservation, context: CommandContext
 ) -> Results:
     # Nodes execute a batch of only `set` twice as fast, up to this size.
     operations_max = OPERATIONS_MAX if only_sets(operations) else BATCH_OPS_MAX
-    chunks = KeyChunks(backend, deadline, reservation, operations_max, CHUNK_BYTES_MAX)
+    chunks = KeyChunks(backend, context, reservation, operations_max, CHUNK_BYTES_MAX)
     results: dict[bytes, Results] = {}
     try:
         while done := await chunks.execute_next():
@@ -126,13 +126,15 @@ class SplitTransaction:
         """Return whether chunks may succeed after the atomic attempt failed with this error."""
         return _may_succeed_in_chunks(self._keys, refusal)
 
-    async def run(self, backend: Backend, reservation: Reservation, deadline: Deadline) -> Reply:
+    async def run(
+        self, backend: Backend, reservation: Reservation, context: CommandContext
+    ) -> Reply:
         """Execute the commands, and return the reply of ``EXEC``."""
         keys = self._keys
         # The largest repeated key goes first: if it exceeds a request, nothing is written.
         repeated = (key for key, operations in keys.items() if len(operations) > 1)
         reservation.replace(keys, heapq.nlargest(1, repeated, lambda key: bytes_of(keys[key])))
-        chunks = KeyChunks(backend, deadline, reservation, OPERATIONS_MAX, CHUNK_BYTES_MAX)
+        chunks = KeyChunks(backend, context, reservation, OPERATIONS_MAX, CHUNK_BYTES_MAX)
         try:
             while done := await chunks.execute_next():
                 for key, results in done.items():

@@ -29,8 +29,8 @@ from raftcache.errors import (
     Unsupported,
 )
 from raftcache.gateway.redis.backend.backend import TRANSACTION_OP, Backend
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.backend.database_locks import POLL_SECONDS
-from raftcache.gateway.redis.backend.deadline import Deadline
 from raftcache.gateway.redis.commands.databases import PREFIXES, unix_ms
 from raftcache.gateway.redis.commands.effects import (
     SMALL_OPERATIONS,
@@ -97,7 +97,7 @@ def fits_one_request(operations: list[Fields]) -> bool:
 async def run(
     backend: Backend,
     databases: Collection[int],
-    deadline: Deadline,
+    context: CommandContext,
     body: Callable[["LargeTransaction"], Awaitable[_T]],
     *,
     writes: bool,
@@ -107,15 +107,15 @@ async def run(
     Raises:
         RequestError: The transaction has failed. Only a commit can have an unknown outcome.
     """
-    if writes and deadline.sender is not None and deadline.is_abandoned:
+    if writes and context.sender is not None and context.is_abandoned:
         # No reservation has kept the later writes of the client behind this transaction.
         raise Unreachable("it was not sent, because its client has left")
     prefixes = tuple([PREFIXES[database] for database in databases]) if writes else ()
-    with backend.reservations.reserve({}, deadline, prefixes):
+    with backend.reservations.reserve({}, context, prefixes):
         aborts = 0
         while aborts < ATTEMPTS_MAX:
-            await backend.wait_for_databases(prefixes, deadline)
-            transaction = LargeTransaction(backend, databases, deadline, writes=writes)
+            await backend.wait_for_databases(prefixes, context)
+            transaction = LargeTransaction(backend, databases, context, writes=writes)
             began = monotonic()
             try:
                 return await transaction.run(body)
@@ -125,7 +125,7 @@ async def run(
                 if not transaction.is_of_worker:
                     raise
                 pause = min(MEMORY_PAUSE_SECONDS_MAX, MEMORY_PAUSE_FACTOR * (monotonic() - began))
-                if not await backend.await_memory(deadline, pause):
+                if not await backend.await_memory(context, pause):
                     raise Overloaded(str(error), applied="no") from None
     raise Overloaded(f"the transaction was aborted {ATTEMPTS_MAX} times", applied="no")
 
@@ -137,7 +137,7 @@ class LargeTransaction:
     """
 
     def __init__(
-        self, backend: Backend, databases: Collection[int], deadline: Deadline, *, writes: bool
+        self, backend: Backend, databases: Collection[int], context: CommandContext, *, writes: bool
     ) -> None:
         self.unix_ms = 0
         """When ``begin`` was sent. The transaction's clock stops no earlier, so no key whose
@@ -154,7 +154,7 @@ class LargeTransaction:
         self.chunk_bytes = min(CHUNK_BYTES_MAX, backend.value_bytes)
         self._backend = backend
         self._databases = databases
-        self._deadline = deadline
+        self._context = context
         self._writes = writes
         self._fields: Fields = {"transaction": secrets.randbelow(SESSION_NUMBER_MAX)}
         self._count_max = BATCH_OPS_MAX
@@ -229,11 +229,11 @@ class LargeTransaction:
 
     async def _commit(self) -> None:
         self._check_recipient()
-        callers = self._deadline.callers
+        callers = self._context.callers
         if self.recipient is not None:
             callers = (self.recipient,)
-        deadline = Deadline(COMMIT_TIMEOUTS * self._deadline.seconds, callers)
-        reply = await self._send({"step": "commit"}, deadline, writes=True)
+        context = CommandContext(COMMIT_TIMEOUTS * self._context.deadline.seconds, callers)
+        reply = await self._send({"step": "commit"}, context, writes=True)
         self._backend.locks.note_released(self._databases, has_waiters=reply["has_waiters"])
 
     def _abort(self) -> None:
@@ -248,7 +248,7 @@ class LargeTransaction:
 
     async def _send_in_background(self, step: str) -> None:
         with contextlib.suppress(RequestError):  # The transaction then times out.
-            await self._send({"step": step}, self._backend.new_deadline(), writes=True)
+            await self._send({"step": step}, self._backend.new_context(), writes=True)
 
     async def read(self, operations: list[Fields]) -> Results:
         """Return the results of reads. The reply may be truncated after the first key."""
@@ -269,7 +269,7 @@ class LargeTransaction:
         Raises:
             TooLarge: The transaction has exceeded a limit.
         """
-        if self._writes and (callers := self._deadline.callers):
+        if self._writes and (callers := self._context.callers):
             self._fields["job_write"] = self._backend.job_writes.kind_of_many(callers, operations)
         return await self.execute_all(operations)
 
@@ -341,7 +341,7 @@ class LargeTransaction:
     async def _step(self, step: str, *, writes: bool = True, **fields: Any) -> Fields:
         """Send a step that precedes the commit. It changes no key, even if it times out."""
         try:
-            return await self._send({"step": step, **fields}, self._deadline, writes=writes)
+            return await self._send({"step": step, **fields}, self._context, writes=writes)
         except (SessionExpired, StaleSeq) as error:
             raise Conflict(str(error)) from error
         except RequestError as error:
@@ -352,11 +352,11 @@ class LargeTransaction:
                 f"a step before the commit has failed: {error.code}", applied="no"
             ) from error
 
-    async def _send(self, fields: Fields, deadline: Deadline, *, writes: bool) -> Fields:
+    async def _send(self, fields: Fields, context: CommandContext, *, writes: bool) -> Fields:
         backend = self._backend
-        send = partial(backend.send, TRANSACTION_OP, self._fields | fields, deadline, writes=writes)
-        deadline.begin_request()
-        return await backend.quorum.retry(send, deadline, writes=writes)
+        send = partial(backend.send, TRANSACTION_OP, self._fields | fields, context, writes=writes)
+        context.deadline.begin_request()
+        return await backend.quorum.retry(send, context, writes=writes)
 
 
 def _may_need_division(operation: Fields) -> bool:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from raftcache.errors import RequestError
 from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.blocking.polls import is_poll
 from raftcache.gateway.redis.chunking import (
     element_reads,
@@ -38,7 +38,7 @@ _WITH_FALLBACK: Final = frozenset(
     {Execution.ELEMENT_READ, Execution.STREAM_READ, Execution.VALUE_READ}
 )
 """These reads first try to share a request."""
-_CHUNKED: Final[Mapping[Execution, Callable[[Backend, Plan, Deadline], Waiting]]] = {
+_CHUNKED: Final[Mapping[Execution, Callable[[Backend, Plan, CommandContext], Waiting]]] = {
     Execution.ALL_KEYS_WRITE: key_writes.write_all_or_none,
     Execution.KEY_WRITE: key_writes.write_keys,
     Execution.KEY_READ: key_reads.read_keys,
@@ -84,24 +84,24 @@ async def execute(
 async def _run(
     client: ClientState, execution: Execution, plan: Plan, arguments: Arguments
 ) -> Reply:
-    gateway, deadline = client.gateway, client.deadline
+    gateway, context = client.gateway, client.context
     backend = gateway.backend
     if execution in _CHUNKED:
-        return await _CHUNKED[execution](backend, plan, deadline)
+        return await _CHUNKED[execution](backend, plan, context)
     match execution:
         case Execution.ELEMENT_WRITE if is_poll(plan):
-            return await gateway.waiters.polls.run(plan, deadline, client.link)
+            return await gateway.waiters.polls.run(plan, context, client.link)
         case Execution.ELEMENT_WRITE if plan.operations:
-            return await element_writes.run(backend, plan, deadline, client.link.caller)
+            return await element_writes.run(backend, plan, context, client.link.caller)
         case Execution.FLUSH:
-            return await flush.run(gateway, plan, deadline)
+            return await flush.run(gateway, plan, context)
         case Execution.KEY_LISTING:
             pattern = Pattern(arguments[1])
-            return await key_listing.run(backend, plan, client.session.database, pattern, deadline)
+            return await key_listing.run(backend, plan, client.session.database, pattern, context)
         case Execution.ELEMENT_SCAN:
-            reply = await element_reads.at_once_if_possible(backend, plan, deadline)
+            reply = await element_reads.at_once_if_possible(backend, plan, context)
         case _:
-            reply = plan.answer(await backend.execute_large(plan.operations, deadline))
+            reply = plan.answer(await backend.execute_large(plan.operations, context))
     if execution in (Execution.KEY_SCAN, Execution.ELEMENT_SCAN):
         await gateway.cursors.wait_until_shared()  # The client may continue at another gateway.
     return reply

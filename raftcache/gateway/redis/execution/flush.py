@@ -8,7 +8,7 @@ from raftcache.client import raw
 from raftcache.client.raw import Fields
 from raftcache.errors import RequestError, Unsupported
 from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.commands.error_replies import partly_done
 from raftcache.gateway.redis.commands.plans import Plan
 from raftcache.gateway.redis.resp.replies import OK, Reply
@@ -23,13 +23,13 @@ then flushes would still find their keys.
 """
 
 
-async def run(gateway: GatewayState, plan: Plan, deadline: Deadline) -> Reply:
+async def run(gateway: GatewayState, plan: Plan, context: CommandContext) -> Reply:
     """Flush the databases of a plan, in one request unless the nodes refuse that."""
     backend = gateway.backend
     if outcomes := gateway.scripts.pending_outcomes:
         await asyncio.wait(list(outcomes), timeout=SCRIPT_SECONDS_MAX)
-    refused = await _flush(backend, plan.operations, deadline)
-    send = partial(backend.request, deadline=deadline)
+    refused = await _flush(backend, plan.operations, context)
+    send = partial(backend.request, context=context)
     try:
         for deletion in refused:
             await raw.flush_in_parts(deletion["prefix"], send)
@@ -38,7 +38,9 @@ async def run(gateway: GatewayState, plan: Plan, deadline: Deadline) -> Reply:
     return OK
 
 
-async def _flush(backend: Backend, deletions: list[Fields], deadline: Deadline) -> list[Fields]:
+async def _flush(
+    backend: Backend, deletions: list[Fields], context: CommandContext
+) -> list[Fields]:
     """Flush prefixes together, and return the deletions that need chunks.
 
     The nodes refuse a database with too many keys of native work queues. They refuse any flush
@@ -46,7 +48,7 @@ async def _flush(backend: Backend, deletions: list[Fields], deadline: Deadline) 
     """
     flushes = [deletion | {"flush": True} for deletion in deletions]
     try:
-        reply = await backend.request({"op": "group", "do": flushes}, deadline)
+        reply = await backend.request({"op": "group", "do": flushes}, context)
     except Unsupported:
         return deletions
     except RequestError as error:

@@ -16,7 +16,7 @@ from raftcache.errors import RequestError, Unreachable
 from raftcache.gateway.redis.backend.backend import OPERATIONS_MAX, Backend
 from raftcache.gateway.redis.backend.batches import PARTIAL_REFUSALS, Outcome, count_sharing
 from raftcache.gateway.redis.backend.command_queue import BYTES_MAX, Lane
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.commands.effects import flattened, is_pop, returns_string
 from raftcache.gateway.redis.commands.plans import Plan
 from raftcache.gateway.redis.limits import SHARED_COMMIT_READ_BYTES_MAX
@@ -51,7 +51,7 @@ def candidates(steps: Iterable[object]) -> list[Plan]:
 
 
 async def execute(
-    backend: Backend, plans: list[Plan], least: int, deadline: Deadline
+    backend: Backend, plans: list[Plan], least: int, context: CommandContext
 ) -> tuple[int, Outcome]:
     """Execute the leading plans of a pipeline in one commit. Return their number and outcome.
 
@@ -62,7 +62,7 @@ async def execute(
     keys = _read_keys(plans)
     reads = [{"op": "stat", "key": key} for key in keys]
     try:
-        stats = await backend.execute(reads, deadline) if keys else []
+        stats = await backend.execute(reads, context) if keys else []
     except PARTIAL_REFUSALS:
         return 0, []
     except RequestError as error:
@@ -77,7 +77,7 @@ async def execute(
     small = [
         {"key": key, "field": "size", "cmp": "<", "to": _grown(found[key]) + 1} for key in keys
     ]
-    outcome = await _commit(backend, plans, small, result_bytes, deadline)
+    outcome = await _commit(backend, plans, small, result_bytes, context)
     if outcome is None or isinstance(outcome, PARTIAL_REFUSALS):
         return 0, []
     return len(plans), outcome
@@ -88,7 +88,7 @@ async def _commit(
     plans: list[Plan],
     conditions: list[Fields],
     result_bytes: int,
-    deadline: Deadline,
+    context: CommandContext,
 ) -> Outcome | None:
     """Execute plans if the conditions are true. Otherwise, return None."""
     operations = [operation for plan in plans for operation in plan.operations]
@@ -99,7 +99,7 @@ async def _commit(
     )
     lane = Lane.ALONE if any(map(_copies_of_elements, flattened(operations))) else Lane.WRITES
     try:
-        [result] = await backend.results_of([group], lane, size, deadline)
+        [result] = await backend.results_of([group], lane, size, context)
     except RequestError as error:
         return error
     if not result["ok"]:

@@ -147,7 +147,7 @@ class _Exec:
         """Execute the transaction. Its ``SELECT`` takes effect only if it runs."""
         client, backend = self._client, self._backend
         if wait is not None:
-            await backend.quorum.retry(wait, client.deadline)
+            await backend.quorum.retry(wait, client.context)
         is_counted = self._size > LARGE_COMMAND_BYTES
         with client.gateway.running_memory.reserve(self._size if is_counted else 0):
             try:
@@ -155,7 +155,7 @@ class _Exec:
                     self._check_limits()
                     steps = await self._plan_all()
                     scripts = client.gateway.scripts
-                    reply = await scripts.run_all(steps, self._conditions, client.deadline)
+                    reply = await scripts.run_all(steps, self._conditions, client.context)
                 elif (idle_reply := await self._idle_reply()) is not None:
                     reply = idle_reply
                 else:
@@ -176,11 +176,11 @@ class _Exec:
         plans: list[Any] = await self._plan_all()
         whole = transaction(self._conditions, plans)
         polls = client.gateway.waiters.polls
-        return await polls.idle_transaction_reply(whole, client.deadline, client.link)
+        return await polls.idle_transaction_reply(whole, client.context, client.link)
 
     async def _execute_or_split(self, *, is_large: bool) -> Reply:
         prefixes = _selected_prefixes(self._queue, self._first_database) if self._writes else ()
-        with self._backend.reservations.reserve({}, self._client.deadline, prefixes) as reservation:
+        with self._backend.reservations.reserve({}, self._client.context, prefixes) as reservation:
             try:
                 return await self._execute(reservation, is_large=is_large)
             except SPLIT_CAUSES as error:
@@ -196,20 +196,20 @@ class _Exec:
         """Execute the transaction atomically."""
         self._check_limits()
         if len(self._queue) > GROUP_OPS_MAX:  # Waiting plans would take much more memory.
-            await self._backend.wait_for_databases(reservation.prefixes, self._client.deadline)
+            await self._backend.wait_for_databases(reservation.prefixes, self._client.context)
         plans: list[Any] = await self._plan_all()
         whole = transaction(self._conditions, plans)
         operations = whole.operations
         is_one_write = self._writes and not is_large and fits_one_request(operations)
         if is_one_write and not prefixes_of(operations):
             reservation.replace(dict.fromkeys(keys_of(operations)))  # Other keys need not wait.
-        deadline, link = self._client.deadline, self._client.link
+        context, link = self._client.context, self._client.link
         if self._is_consumer:
             polls = self._client.gateway.waiters.polls
-            [group] = await polls.write_transaction(whole, deadline, link)
+            [group] = await polls.write_transaction(whole, context, link)
         else:
             [group] = await atomic.execute(
-                self._backend, operations, deadline, link.caller, is_large=is_large
+                self._backend, operations, context, link.caller, is_large=is_large
             )
         if not group.get("succeeded"):
             return whole.answer([group])
@@ -240,13 +240,13 @@ class _Exec:
 
     async def _split(self, reservation: Reservation, refusal: RequestError) -> Reply | None:
         """Execute the transaction key by key. Return None if a command does not allow that."""
-        backend, deadline = self._backend, self._client.deadline
+        backend, context = self._backend, self._client.context
         if self._writes:
             writes = SplitTransaction()
             if await self._collect(writes) and writes.may_succeed_after(refusal):
-                return await writes.run(backend, reservation, deadline)
+                return await writes.run(backend, reservation, context)
         elif await self._collect(reads := SplitReads(QUEUED_BYTES_MAX)):
-            return await reads.run(backend, deadline)
+            return await reads.run(backend, context)
         return None
 
     async def _collect(self, split: SplitTransaction | SplitReads) -> bool:

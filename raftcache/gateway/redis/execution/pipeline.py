@@ -24,7 +24,7 @@ from raftcache.gateway.redis.backend.batches import (
     count_sharing,
 )
 from raftcache.gateway.redis.backend.command_queue import Lane
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.chunking.turns import encode_in_turns
 from raftcache.gateway.redis.commands.effects import is_truncated, needs_large_transaction
 from raftcache.gateway.redis.commands.error_replies import reply_of
@@ -116,8 +116,7 @@ class Pipeline:
         """Answer the first command, or send it with the commands that can share its request."""
         step = self.steps[0]
         backend = self._backend
-        deadline = self._client.deadline = Deadline(backend.seconds, self.callers)
-        deadline.sender = self._caller
+        context = self._client.context = CommandContext(backend.seconds, self.callers, self._caller)
         if not isinstance(step, Plan):
             self._start(step)
         elif step is QUEUED_PLAN:
@@ -132,7 +131,7 @@ class Pipeline:
             if len(operations) != 1 or len(self.steps) != 1 or self._singly or self._unmixed:
                 self._send(step)
             elif lane is not None or (lane := lane_of(operations)) is not Lane.ALONE:
-                backend.submit(operations, lane, self.size_bytes, self._on_last, deadline)
+                backend.submit(operations, lane, self.size_bytes, self._on_last, context)
             else:
                 self._send(step)
 
@@ -167,8 +166,8 @@ class Pipeline:
                 return
             self._mixed_max = min(OPERATIONS_MAX, 2 * self._mixed_max)  # It may have been too low.
         size = len(_encode(operations))
-        self._client.deadline.is_divisible = len(self._sent) > 1
-        self._backend.submit(operations, lane, size, self._on_outcome, self._client.deadline)
+        self._client.context.is_divisible = len(self._sent) > 1
+        self._backend.submit(operations, lane, size, self._on_outcome, self._client.context)
 
     def _of_lane(self, lane: Lane) -> tuple[list[Plan], list[Fields]]:
         """Return the leading plans that can be batched as ``lane``, and their operations."""
@@ -196,10 +195,10 @@ class Pipeline:
         return plans, operations
 
     async def _send_mixed(self, plans: list[Plan]) -> None:
-        self._client.deadline.is_divisible = True
+        self._client.context.is_divisible = True
         try:
             count, outcome = await mixed.execute(
-                self._backend, plans, len(self._sent), self._client.deadline
+                self._backend, plans, len(self._sent), self._client.context
             )
         except Exception as error:  # noqa: BLE001 - the connection must get its replies
             self._finish([reply_to(error)] * len(plans))
@@ -221,7 +220,7 @@ class Pipeline:
         if (
             type(outcome) is not list
             or not outcome[0]["ok"]
-            or (self.callers and not self._client.deadline.waits_through_outage)
+            or (self.callers and not self._client.context.waits_through_outage)
         ):
             self._sent = [plan]
             self._on_outcome(outcome)
@@ -232,7 +231,7 @@ class Pipeline:
             reply = reply_to(error)
         self.steps.pop()
         self.is_waiting = False
-        self._meter.count_one(reply, self._client.deadline)
+        self._meter.count_one(reply, self._client.context)
         self._owner.reply_last(reply)
 
     def _on_outcome(self, outcome: Outcome) -> None:
@@ -243,7 +242,7 @@ class Pipeline:
         if isinstance(outcome, PARTIAL_REFUSALS) and len(plans) > 1:
             self._singly = len(plans)
         elif first.fallback and _may_fall_back(plans) and _exceeded_size_limit(first, outcome):
-            self._client.deadline.is_divisible = False
+            self._client.context.is_divisible = False
             self._backend.start(self._await(first.fallback()))
             return
         elif isinstance(outcome, RequestError):
@@ -256,9 +255,9 @@ class Pipeline:
 
     def _check_for_outage(self, *, has_failed: bool) -> None:
         """After an outage, fail the next commands unless their client waits through it."""
-        deadline = self._client.deadline
-        if self._backend.quorum.has_failed_since(deadline.started_at):
-            self.is_failing = not deadline.waits_through_outage if self.callers else has_failed
+        context = self._client.context
+        if self._backend.quorum.has_failed_since(context.started_at):
+            self.is_failing = not context.waits_through_outage if self.callers else has_failed
 
     async def _run_scripts(self, first: ScriptCommand) -> Reply:
         """Run a script together with the pipelined commands that can share its commit.
@@ -266,7 +265,7 @@ class Pipeline:
         The last reply is returned. The earlier replies are passed directly to the connection.
         """
         others = _sharing_commit(islice(self.steps, self._shared_max))[1:]
-        *replies, last = await self._scripts.run_some(first, others, self._client.deadline)
+        *replies, last = await self._scripts.run_some(first, others, self._client.context)
         shared = self._shared_max if len(replies) == len(others) else len(replies) + 1
         self._shared_max = min(COMPUTED_PER_COMMIT_MAX, 2 * shared)
         self._passed_on = replies
@@ -292,7 +291,7 @@ class Pipeline:
 
     def _finish(self, replies: list[Reply]) -> None:
         """Count the replies of the first commands, and pass them on."""
-        self._meter.count(replies, self._client.deadline)
+        self._meter.count(replies, self._client.context)
         self._pass_on(replies)
 
     def _pass_on(self, replies: list[Reply]) -> None:
@@ -318,7 +317,7 @@ class Pipeline:
         except Exception as error:  # noqa: BLE001 - as above
             encoded = reply = reply_to(error)
         self._check_for_outage(has_failed=isinstance(reply, ReplyError))
-        self._meter.count([*self._passed_on, reply], self._client.deadline)
+        self._meter.count([*self._passed_on, reply], self._client.context)
         self._passed_on = []
         self._pass_on([encoded])
         self._resume()

@@ -7,7 +7,7 @@ from typing import Any, TypeAlias
 
 from raftcache.gateway.access.roles import Role
 from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.backend.nodes import Nodes
 from raftcache.gateway.redis.backend.sentinel_monitor import SentinelMonitor
 from raftcache.gateway.redis.backend.shared_cursors import SharedCursors
@@ -81,8 +81,8 @@ class ClientState:
     local_address: tuple[str, int]
     link: Link
     subscriber: Subscriber
-    deadline: Deadline
-    """The deadline of the running command. The pipeline sets it when the command starts."""
+    context: CommandContext
+    """The context of the running command. The pipeline sets it when the command starts."""
     arrival_ms: int = 0
     """The Unix time since which it has had commands that have not begun."""
     protocol: int = 2

@@ -71,7 +71,7 @@ async def _watch(client: ClientState, names: list[bytes], *, had_failed: bool) -
 
     plan = Plan([{"op": "mark", "key": key} for key in keys], keep)
     try:
-        results = await client.gateway.backend.execute_large(plan.operations, client.deadline)
+        results = await client.gateway.backend.execute_large(plan.operations, client.context)
     except RequestError as error:
         return reply_of(error, writes=False)
     return plan.answer(results)

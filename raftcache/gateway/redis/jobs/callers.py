@@ -16,7 +16,7 @@ class WorkerState:
         self.is_recognized = False
         self.removed_from: bytes | None = None
         """The sorted set from which the client has removed jobs that are not requeued yet."""
-        self._removed_jobs = 0
+        self.removed_jobs = 0
         self.refused_since: float | None = None
         """Since when the client's current write has been waiting for memory."""
         self.lacks_memory = False
@@ -32,12 +32,12 @@ class WorkerState:
 
     def on_jobs_removed(self, count: int) -> None:
         """Allow a scheduler to requeue ``count`` more jobs."""
-        self._removed_jobs += count
+        self.removed_jobs += count
 
     def on_jobs_requeued(self, count: int) -> None:
         """Count requeued jobs. After its last job, a scheduler is a producer again."""
-        self._removed_jobs = max(0, self._removed_jobs - count)
-        if not self._removed_jobs:
+        self.removed_jobs = max(0, self.removed_jobs - count)
+        if not self.removed_jobs:
             self.removed_from = None
 
     def on_refused(self) -> None:
@@ -56,7 +56,7 @@ class WorkerState:
     def take_over(self, earlier: "WorkerState") -> None:
         """Continue in the role that the same client had on a connection that is now closed."""
         self.is_recognized = earlier.is_recognized
-        self.removed_from, self._removed_jobs = earlier.removed_from, earlier._removed_jobs
+        self.removed_from, self.removed_jobs = earlier.removed_from, earlier.removed_jobs
         earlier.refused_since = None
 
 

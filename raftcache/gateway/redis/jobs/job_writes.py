@@ -192,6 +192,11 @@ class JobWrites:
             del self._refused[next(iter(self._refused))]
         return Overloaded(str(error), applied="no")
 
+    def on_accepted(self, callers: Callers) -> None:
+        """Record that the writes of these callers no longer wait for memory."""
+        for caller in callers:
+            caller.worker.on_accepted()
+
     def _learn_from_key(self, operation: Fields, key_type: str) -> None:
         """Record the library that a write identifies, and the ID of a job that it takes."""
         key = operation["key"]

@@ -9,7 +9,7 @@ from collections import deque
 from time import monotonic
 from typing import Final
 
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.commands.call_counts import (
     KNOWN_NAMES,
     SIMPLE_NAMES,
@@ -66,11 +66,11 @@ class Meter:
         arguments = self.begun[-1] = _Exec(self.begun[-1])
         arguments.queued = queued
 
-    def count_one(self, reply: Reply, deadline: Deadline) -> None:
+    def count_one(self, reply: Reply, context: CommandContext) -> None:
         """Count the next reply. Every unpipelined command calls this, so keep it cheap."""
         arguments = self.begun.popleft()
         self.answered_at = now = monotonic()
-        seconds = now - deadline.started_at - deadline.idle_seconds
+        seconds = now - context.started_at - context.idle_seconds
         counts = self._by_spelling.get(arguments[0])
         if counts is None or type(reply) in _ERRORS or seconds >= self._slow_log.threshold:
             self._count_each([arguments], [reply], seconds)
@@ -82,11 +82,11 @@ class Meter:
             if type(arguments) is _Exec and type(reply) is list:
                 self._count_queued(arguments.queued, reply, seconds)
 
-    def count(self, replies: list[Reply], deadline: Deadline) -> None:
+    def count(self, replies: list[Reply], context: CommandContext) -> None:
         """Count the next replies, whose commands were executed together."""
         count = len(replies)
         if count == 1:
-            self.count_one(replies[0], deadline)
+            self.count_one(replies[0], context)
             return
         if count == len(self.begun):
             calls = list(self.begun)
@@ -94,7 +94,7 @@ class Meter:
         else:
             calls = [self.begun.popleft() for _ in replies]
         self.answered_at = now = monotonic()
-        seconds = now - deadline.started_at
+        seconds = now - context.started_at
         spellings = [call[0] for call in calls]
         distinct = spellings[:1] if spellings.count(spellings[0]) == count else set(spellings)
         if (

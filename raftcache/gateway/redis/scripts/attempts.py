@@ -15,7 +15,7 @@ from typing import Final, TypeAlias
 
 from raftcache.errors import RequestError
 from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.backend.shared_cursors import SharedCursors
 from raftcache.gateway.redis.chunking.atomic import NO_TRANSACTIONS
 from raftcache.gateway.redis.commands.databases import DatabaseContext
@@ -44,39 +44,38 @@ class Attempts:
     def __init__(
         self,
         backend: Backend,
-        context: DatabaseContext,
+        databases: DatabaseContext,
         cursors: SharedCursors,
         stats: CommandStats,
     ) -> None:
         self._backend = backend
-        self._new_responder = partial(Responder, backend, context, cursors, stats)
+        self._new_responder = partial(Responder, backend, databases, cursors, stats)
         self.scheduler = Scheduler(backend, self._new_responder)
 
-    async def outcomes(self, deadline: Deadline, make: NewTransactions) -> list[ScriptOutcome]:
+    async def outcomes(self, context: CommandContext, make: NewTransactions) -> list[ScriptOutcome]:
         """Run a transaction and the pipelined commands that can join it; return their outcomes.
 
-        After an outage, ``make`` builds the transactions again for a retry, if the deadline allows
-        it.
+        After an outage, ``make`` builds the transactions again, if the wait policy allows a retry.
         """
         quorum = self._backend.quorum
         outcomes: list[ScriptOutcome] = [unavailable(TOO_LATE)]
 
         async def attempt() -> None:
-            if quorum.defers(deadline):
+            if quorum.defers(context):
                 raise unavailable(TOO_LATE)
             began = monotonic()
             first, outcomes[:] = await self._until_decided(make)
-            if deadline.callers:
+            if context.callers:
                 self._note_reply(first, outcomes[0])
             was_slow = first.has_timed_out and not quorum.has_failed_since(began)
-            if was_slow and deadline.callers:  # An outage may have begun just before the timeout.
+            if was_slow and context.callers:  # An outage may have begun just before the timeout.
                 await asyncio.wait([quorum.check()])
                 was_slow = quorum.is_reached
             if all(map(_is_unavailable, outcomes)) and not was_slow:
                 raise unavailable(TOO_LATE)
 
         with contextlib.suppress(ReplyError):  # The outcomes of the last attempt are more precise.
-            await quorum.retry(attempt, deadline, writes=True)
+            await quorum.retry(attempt, context, writes=True)
         return outcomes
 
     def _note_reply(self, transaction: ScriptTransaction, outcome: ScriptOutcome) -> None:
@@ -100,7 +99,9 @@ class Attempts:
             if (detour := first.detour) is None:
                 done = takewhile(has_outcome, transactions)
                 return first, [transaction.outcome.result() for transaction in done]
-            is_starving = waits >= WAITS_MAX and monotonic() - began > first.deadline.seconds
+            is_starving = (
+                waits >= WAITS_MAX and monotonic() - began > first.context.deadline.seconds
+            )
             if isinstance(detour, Blocked) and is_starving and refusal is None:
                 detour = Escalated(list(databases_of(detour.writes)), writes=True)
             try:
@@ -108,7 +109,7 @@ class Attempts:
                     large = LargeRun(self._backend, self._new_responder, first)
                     return first, [await large.run(detour)]
                 waits += 1
-                await self._backend.wait_until_writable(detour.writes, first.deadline)
+                await self._backend.wait_until_writable(detour.writes, first.context)
             except ReplyError as error:
                 return first, [error.detached()]
             except RequestError as error:

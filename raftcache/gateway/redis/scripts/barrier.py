@@ -52,6 +52,6 @@ class WriteBarrier:
     async def _ask(self, **fields: object) -> Fields | None:
         with contextlib.suppress(RequestError):
             return await self._backend.request(
-                {"op": "redis_hold", **fields}, self._backend.new_deadline()
+                {"op": "redis_hold", **fields}, self._backend.new_context()
             )
         return None

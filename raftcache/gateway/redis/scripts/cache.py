@@ -10,7 +10,7 @@ import time
 from typing import Final
 
 from raftcache.client.raw import Fields
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.backend.nodes import Nodes, SharedRefresh
 from raftcache.gateway.redis.commands.databases import unix_ms
 from raftcache.limits import SESSION_NUMBER_MAX
@@ -45,7 +45,7 @@ class ScriptCache:
             self._nodes.backend.start(self._nodes.try_to_ask("redis_script", fields))
         return source
 
-    async def find(self, argument: bytes, deadline: Deadline) -> bytes | None:
+    async def find(self, argument: bytes, context: CommandContext) -> bytes | None:
         """Return the script with this digest, whichever gateway has loaded it."""
         if len(argument) != 40 or not argument.isalnum():
             return None
@@ -53,7 +53,7 @@ class ScriptCache:
         if (source := self.find_here(digest)) is not None:
             return source
         before = self._copies.generation
-        replies = await self._nodes.ask("redis_script", {"name": digest}, deadline, of_all=True)
+        replies = await self._nodes.ask("redis_script", {"name": digest}, context, of_all=True)
         newest = self._note_generation(replies)
         if self._copies.generation in (before, newest):  # Otherwise a flush was faster.
             for reply in replies:
@@ -63,31 +63,33 @@ class ScriptCache:
                     return bytes(source)
         return None
 
-    async def add(self, digest: str, source: bytes, deadline: Deadline, *, is_loaded: bool) -> None:
+    async def add(
+        self, digest: str, source: bytes, context: CommandContext, *, is_loaded: bool
+    ) -> None:
         """Keep a script, for all gateways. ``is_loaded``: it comes from ``SCRIPT LOAD``."""
         fields: Fields = {"name": digest, "value": source}
         if is_loaded:
             fields["loaded"] = True
-        replies = await self._nodes.ask("redis_script", fields, deadline)
+        replies = await self._nodes.ask("redis_script", fields, context)
         self._note_generation(replies)
         self._copies.put(digest, source, is_loaded=is_loaded)
         self._renewed.add(digest)
 
-    async def flush(self, deadline: Deadline) -> None:
+    async def flush(self, context: CommandContext) -> None:
         """Forget all scripts, at all gateways."""
         # The time makes it a later generation also if all nodes have restarted.
         generation = max(self._copies.generation + 1, unix_ms())
-        replies = await self._flush_at_nodes(generation, deadline)
+        replies = await self._flush_at_nodes(generation, context)
         if generation > SESSION_NUMBER_MAX and len(replies) < self._nodes.count:
             # A node may refuse such a high number. After a lower one, it counts on by itself.
-            replies += await self._flush_at_nodes(unix_ms(), deadline)
+            replies += await self._flush_at_nodes(unix_ms(), context)
         self._note_generation(replies)
         self._copies.clear()
         await asyncio.sleep(LEASE_SECONDS)
 
-    async def _flush_at_nodes(self, generation: int, deadline: Deadline) -> list[Fields]:
+    async def _flush_at_nodes(self, generation: int, context: CommandContext) -> list[Fields]:
         return await self._nodes.ask(
-            "redis_script_flush", {"generation": generation}, deadline, of_all=True
+            "redis_script_flush", {"generation": generation}, context, of_all=True
         )
 
     async def _ask_for_generation(self) -> None:

@@ -7,7 +7,7 @@ from typing import Final
 
 from raftcache.client.raw import Fields
 from raftcache.gateway.access.roles import Role
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.chunking.turns import in_turns
 from raftcache.gateway.redis.commands.command import Command, Execution
 from raftcache.gateway.redis.commands.databases import Database
@@ -92,7 +92,7 @@ class Scripts:
         return self._rights[role, writes and role >= Role.WRITE]
 
     async def run_some(
-        self, first: ScriptCommand, others: list[Plan | ScriptCommand], deadline: Deadline
+        self, first: ScriptCommand, others: list[Plan | ScriptCommand], context: CommandContext
     ) -> list[Reply]:
         """Run a script, and as many of the next commands as share its commit; return the replies.
 
@@ -101,22 +101,22 @@ class Scripts:
         """
         if first.row.compute is None or others:
             await self._cache.drop_flushed()
-        steps = [await self._step_of(first, deadline)]
+        steps = [await self._step_of(first, context)]
         rights = self._rights_for(first.role, writes=steps[0].may_write)
         for command in others:
-            if (step := await self._pipelined_step(command, first.role, rights, deadline)) is None:
+            if (step := await self._pipelined_step(command, first.role, rights, context)) is None:
                 break
             steps.append(step)
         await rights.workers.prepare()
-        common = rights, deadline, first.caller
+        common = rights, context, first.caller
         outcomes = await self._attempts.outcomes(
-            deadline,
+            context,
             lambda: [ScriptTransaction([step], frozenset(step.keys), *common) for step in steps],
         )
         return [outcome[0] if isinstance(outcome, list) else outcome for outcome in outcomes]
 
     async def _pipelined_step(
-        self, command: Plan | ScriptCommand, role: Role, rights: Rights, deadline: Deadline
+        self, command: Plan | ScriptCommand, role: Role, rights: Rights, context: CommandContext
     ) -> Step | None:
         """Return the step of a command; None: it needs other rights, or takes long to prepare.
 
@@ -129,7 +129,7 @@ class Scripts:
                 known = self._known_step_of(command)
                 if known is None and command.row.name.startswith("evalsha"):
                     async with asyncio.timeout(group_runs.GROUP_SECONDS):
-                        known = await self._step_of(command, deadline)
+                        known = await self._step_of(command, context)
             except TimeoutError:
                 return None
             except ReplyError as error:
@@ -142,7 +142,10 @@ class Scripts:
         return step if own is rights or is_harmless else None
 
     async def run_all(
-        self, commands: list[Plan | ScriptCommand], conditions: list[Fields], deadline: Deadline
+        self,
+        commands: list[Plan | ScriptCommand],
+        conditions: list[Fields],
+        context: CommandContext,
     ) -> Reply:
         """Execute the commands of a transaction if the conditions hold; return the reply of EXEC.
 
@@ -155,41 +158,41 @@ class Scripts:
         writes = False
         async for some in in_turns(commands):
             for command in some:
-                steps.append(step := await self._queued_step(command, deadline))
+                steps.append(step := await self._queued_step(command, context))
                 keys.update(step.keys)
                 writes = writes or step.may_write
         first = next(command for command in commands if isinstance(command, ScriptCommand))
         rights = self._rights_for(first.role, writes=writes)
         await rights.workers.prepare()
-        common = frozenset(keys), rights, deadline, first.caller, conditions
+        common = frozenset(keys), rights, context, first.caller, conditions
         [outcome] = await self._attempts.outcomes(
-            deadline, lambda: [ScriptTransaction(list(steps), *common)]
+            context, lambda: [ScriptTransaction(list(steps), *common)]
         )
         if isinstance(outcome, ReplyError):
             raise outcome.detached()
         return NULL_ARRAY if outcome is None else outcome
 
-    async def _queued_step(self, command: Plan | ScriptCommand, deadline: Deadline) -> Step:
+    async def _queued_step(self, command: Plan | ScriptCommand, context: CommandContext) -> Step:
         """Return the step of a command in a transaction. An error becomes its reply."""
         try:
             if isinstance(command, Plan):
                 return _step_of_plan(command)
             if command.row.execution is Execution.SCRIPT_CACHE:
-                return step_of(constant(await self.manage(command, deadline)), [])
-            return await self._step_of(command, deadline)
+                return step_of(constant(await self.manage(command, context)), [])
+            return await self._step_of(command, context)
         except ReplyError as error:
             return step_of(constant(error), [])
 
-    async def _step_of(self, command: ScriptCommand, deadline: Deadline) -> Step:
+    async def _step_of(self, command: ScriptCommand, context: CommandContext) -> Step:
         """Return the step of a command. Its script is first loaded, or fetched from the nodes."""
         if (step := self._known_step_of(command)) is not None:
             return step
         script = command.arguments[1]
         if not command.row.name.startswith("evalsha"):
             return _step_of_script(
-                command, (await self._load(command, script, deadline)).decode(), script
+                command, (await self._load(command, script, context)).decode(), script
             )
-        if (source := await self._cache.find(script, deadline)) is None:
+        if (source := await self._cache.find(script, context)) is None:
             raise ReplyError(_NO_SCRIPT)
         return _step_of_script(command, digest_of(source), source)
 
@@ -210,7 +213,7 @@ class Scripts:
         source = self._cache.find_here(digest)
         return None if source is None else _step_of_script(command, digest, source)
 
-    async def _load(self, command: ScriptCommand, source: bytes, deadline: Deadline) -> bytes:
+    async def _load(self, command: ScriptCommand, source: bytes, context: CommandContext) -> bytes:
         """Keep a script if it can be compiled, and return its digest."""
         digest = digest_of(source)
         is_new = self._cache.find_here(digest) is None
@@ -219,7 +222,7 @@ class Scripts:
             rights = self._rights_for(command.role, writes=not is_read_only)
             await rights.workers.prepare()
             try:
-                async with asyncio.timeout(deadline.seconds):
+                async with asyncio.timeout(context.deadline.seconds):
                     error = await rights.workers.compile(source)
             except TimeoutError:
                 raise unavailable(TOO_LATE) from None
@@ -227,10 +230,10 @@ class Scripts:
                 raise error
         is_loaded = command.row.execution is Execution.SCRIPT_CACHE
         if is_new or is_loaded:
-            await self._cache.add(digest, source, deadline, is_loaded=is_loaded)
+            await self._cache.add(digest, source, context, is_loaded=is_loaded)
         return digest.encode()
 
-    async def manage(self, command: ScriptCommand, deadline: Deadline) -> Reply:
+    async def manage(self, command: ScriptCommand, context: CommandContext) -> Reply:
         """Execute ``SCRIPT``."""
         name = shown(command.arguments[1]).lower()
         rest = command.arguments[2:]
@@ -241,15 +244,13 @@ class Scripts:
         await self._cache.drop_flushed()
         match name, rest:
             case "load", [source]:
-                return await self._load(command, source, deadline)
+                return await self._load(command, source, context)
             case "exists", [_, *_]:
-                return [
-                    int(await self._cache.find(digest, deadline) is not None) for digest in rest
-                ]
+                return [int(await self._cache.find(digest, context) is not None) for digest in rest]
             case "flush", _:
                 if [option.upper() for option in rest] not in ([], [b"SYNC"], [b"ASYNC"]):
                     raise ReplyError("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
-                await self._cache.flush(deadline)
+                await self._cache.flush(context)
                 return OK
             case "kill", []:
                 if not sum(pool.kill_busy() for pool in self._pools):

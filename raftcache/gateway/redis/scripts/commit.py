@@ -5,7 +5,7 @@ from typing import Final
 from raftcache.client.raw import Fields, error_of
 from raftcache.errors import Conflict, TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.chunking.large_transactions import fits_one_request
 from raftcache.gateway.redis.commands.plans import Plan, guarded, ok
 from raftcache.gateway.redis.resp.replies import OK, Reply, Status
@@ -47,20 +47,20 @@ async def commit_group(
     for transaction in group:
         transaction.is_committing = bool(changes.writes)
     _note_workers(backend, [member for member in group if member.has_written], changes.writes)
-    deadline = backend.new_deadline()
+    context = backend.new_context()
     if changes.writes:
-        deadline = Deadline.shared([member.deadline for member in group])
-        deadline.waits_for_locks_until = 0
+        context = CommandContext.shared([member.context for member in group])
+        context.waits = context.waits.without_blocking_others()
     conditions = changes.conditions + changes.ranges
-    return await _send(backend, first.conditions, conditions, changes.writes, barrier, deadline)
+    return await _send(backend, first.conditions, conditions, changes.writes, barrier, context)
 
 
 def _note_workers(backend: Backend, writers: list[ScriptTransaction], writes: list[Fields]) -> None:
-    callers = [caller for writer in writers for caller in writer.deadline.callers]
+    callers = [caller for writer in writers for caller in writer.context.callers]
     backend.job_writes.note_workers(tuple(dict.fromkeys(callers)), writes)
     scripts = []
     for writer in writers:
-        for caller in writer.deadline.callers:
+        for caller in writer.context.callers:
             for step in writer.steps:
                 if isinstance(step.task, Script):
                     backend.job_writes.note_script(caller, step.task.arguments)
@@ -75,10 +75,10 @@ async def _send(
     conditions: list[Fields],
     writes: list[Fields],
     barrier: WriteBarrier,
-    deadline: Deadline,
+    context: CommandContext,
 ) -> Reply:
     if not watches and barrier.number is None and (write := _as_one_set(conditions, writes)):
-        [result] = await backend.execute([write], deadline)
+        [result] = await backend.execute([write], context)
         if result["ok"] or result["error"] == Conflict.code:
             return OK if result["ok"] else CONFLICT
         raise error_of(result)
@@ -87,10 +87,10 @@ async def _send(
         plan = guarded(watches, plan, None)
     if barrier.number is not None and writes:  # The barrier may be blocking the write queue.
         fields: Fields = {"op": "group", "do": plan.operations, "hold": barrier.number}
-        results = (await backend.request(fields, deadline))["results"]
+        results = (await backend.request(fields, context))["results"]
         barrier.number = None
     else:
-        results = await backend.execute(plan.operations, deadline)
+        results = await backend.execute(plan.operations, context)
     guards = [*results, *results[0].get("results", ())] if watches else results
     for result in guards:
         if not result["ok"]:

@@ -108,7 +108,7 @@ class GroupRun:
             run.sources |= sources_of(member.steps)
         async with self._group[0].rights.workers.take() as worker:
             if run.mode is Mode.OPTIMISTIC:
-                self._slow_at = monotonic() + SLOW_SHARE * self._group[0].deadline.seconds
+                self._slow_at = monotonic() + SLOW_SHARE * self._group[0].context.deadline.seconds
             progress = worker.progress
             progress[Progress.TRANSACTION] = progress[Progress.TASK] = 0
             progress[Progress.LIMIT] = len(self._members)

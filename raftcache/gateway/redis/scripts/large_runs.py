@@ -55,7 +55,7 @@ class LargeRun:
         self._script = script
         self._databases = databases_of(script.conditions)
         self._writes = False
-        self._overdue_at = monotonic() + script.deadline.seconds_with_extensions
+        self._overdue_at = monotonic() + script.context.seconds_with_extensions
         """After this time, even a read-only script ends if its client has disconnected."""
         self._writable: set[bytes] | None = set()
         self._replies: list[Reply] = []
@@ -77,7 +77,7 @@ class LargeRun:
                 outcome = await large_transactions.run(
                     self._backend,
                     self._databases,
-                    script.deadline,
+                    script.context,
                     self._attempt,
                     writes=self._writes,
                 )
@@ -166,7 +166,7 @@ class LargeRun:
         check_changes(changes, may_write=self._writes)
         check_written_keys(changes, self._writable)
         restore_actions(writes)
-        self._backend.job_writes.note_workers(self._script.deadline.callers, writes)
+        self._backend.job_writes.note_workers(self._script.context.callers, writes)
         transaction.recipient = self._script.caller  # The script may return what it removes.
         await _execute(transaction, writes)
 

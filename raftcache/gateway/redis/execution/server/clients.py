@@ -207,7 +207,7 @@ def _flags(client: ClientState) -> str:
 def _describe(clients: Iterable[ClientState]) -> Verbatim:
     lines = []
     for client in clients:
-        active_at = max(client.meter.answered_at, client.deadline.started_at)
+        active_at = max(client.meter.answered_at, client.context.started_at)
         session = client.session
         transaction = session.running or session.queue_end
         fields = {

@@ -88,7 +88,7 @@ async def write(client: ClientState, arguments: Arguments) -> Reply:
     """Execute :func:`write_plan` outside a transaction."""
     plan, backend = write_plan(client, arguments), client.gateway.backend
     try:
-        return plan.answer(await backend.execute_large(plan.operations, client.deadline))
+        return plan.answer(await backend.execute_large(plan.operations, client.context))
     except Forbidden:  # The gateway's own credential has the role read.
         await _fetch_flags(client)
         return config(client, arguments)

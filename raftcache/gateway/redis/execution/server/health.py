@@ -9,7 +9,7 @@ from raftcache.gateway.redis.resp.replies import Reply, ReplyError
 def needs_quorum(client: ClientState, _arguments: Arguments) -> Wait | None:
     """Make a command fail without a majority, because health checks send it."""
     quorum = client.gateway.backend.quorum
-    return None if quorum.has_just_answered else lambda: quorum.require(client.deadline)
+    return None if quorum.has_just_answered else lambda: quorum.require(client.context)
 
 
 def role(_client: ClientState, _arguments: Arguments) -> Reply:

@@ -19,7 +19,7 @@ def needs_for_info(client: ClientState, arguments: Arguments) -> Wait:
     """Require a majority, and the numbers of the cluster if they are wanted."""
 
     async def wait() -> None:
-        await client.gateway.backend.quorum.require(client.deadline)
+        await client.gateway.backend.quorum.require(client.context)
         if any(_has_section(arguments, title) for title in ("Memory", "Stats", "Keyspace")):
             await client.gateway.statistics.update()
 

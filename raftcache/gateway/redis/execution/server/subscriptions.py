@@ -47,7 +47,7 @@ async def _catch_up(client: ClientState) -> None:
 
     try:
         async with while_connected(client.link, None):
-            await gateway.backend.quorum.retry(attempt, client.deadline)
+            await gateway.backend.quorum.retry(attempt, client.context)
     except (TimeoutError, ReplyError):
         if not client.subscriber.count:
             gateway.channels.remove(client.subscriber)

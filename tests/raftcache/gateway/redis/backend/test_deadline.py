@@ -2,24 +2,25 @@
 
 import asyncio
 
-from raftcache.gateway.redis.backend.deadline import EXTENSIONS_MAX, Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
+from raftcache.gateway.redis.backend.deadline import EXTENSIONS_MAX
 from raftcache.gateway.redis.jobs.callers import Caller
 
 
 def test_each_chunk_and_each_outage_renews_the_extensions():
     async def check():
         caller = Caller()
-        deadline = Deadline(1, (caller,))
+        context = CommandContext(1, (caller,))
 
         def count_extensions():
-            return sum(deadline.extend(timed_out=True, had_outage=False) for _ in range(9))
+            return sum(context.extend(timed_out=True, had_outage=False) for _ in range(9))
 
         assert count_extensions() == EXTENSIONS_MAX
-        deadline.begin_request()
+        context.deadline.begin_request()
         assert count_extensions() == EXTENSIONS_MAX
-        assert deadline.extend(timed_out=True, had_outage=True)
+        assert context.extend(timed_out=True, had_outage=True)
         assert count_extensions() == EXTENSIONS_MAX
         caller.leave()
-        assert not deadline.extend(timed_out=True, had_outage=True)
+        assert not context.extend(timed_out=True, had_outage=True)
 
     asyncio.run(check())

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftcache.errors import Unreachable
-from raftcache.gateway.redis.backend.deadline import Deadline
+from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.backend.quorum import Quorum
 
 
@@ -17,12 +17,12 @@ def test_a_command_of_a_job_database_keeps_waiting_until_its_client_leaves():
         Mock(departure=Future()),
         monotonic(),
     )
-    in_cache, in_jobs = Deadline(4), Deadline(4, (caller,))
+    in_cache, in_jobs = CommandContext(4), CommandContext(4, (caller,))
     quorum.report_unanswered()
 
     quorum.check_after_queueing(in_jobs, queued_at)
 
     caller.departure.set_result(None)
-    for deadline in (in_cache, in_jobs):
+    for context in (in_cache, in_jobs):
         with pytest.raises(Unreachable):
-            quorum.check_after_queueing(deadline, queued_at)
+            quorum.check_after_queueing(context, queued_at)

@@ -193,13 +193,13 @@ def expiring(monkeypatch):
         keys.append(b"redis/0/k%d" % len(keys))
         await self._backend.execute(
             [{"op": "set", "key": keys[-1], "value": b"", "ttl_ms": 300}],
-            self._backend.new_deadline(),
+            self._backend.new_context(),
         )
         return await attempt(self, *arguments)
 
     async def wait_for_expiry(backend, *arguments):
         read = {"op": "get", "key": keys[-1]}
-        while (await backend.execute([read], backend.new_deadline()))[0]["found"]:  # noqa: ASYNC110
+        while (await backend.execute([read], backend.new_context()))[0]["found"]:  # noqa: ASYNC110
             await asyncio.sleep(0.02)
         return await commit(backend, *arguments)
 
