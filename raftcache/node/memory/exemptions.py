@@ -1,8 +1,8 @@
 """Defines which writes need no room, so that there is a way out of a full cache or a full disk.
 
-These are writes that store no value, those that take a lock, claim a job or move an element, and
+These are writes that store no value, writes that take a lock, claim a job or move an element, and
 transactions that free at least as much as they add. In memory, the second kind is limited by the
-reserve (``quota``), and a failed job may get back the state that it had before it was set aside.
+reserve (``admission``), and a failed job may get back the state that it had before it failed.
 """
 
 from collections.abc import Iterator
@@ -47,7 +47,7 @@ _ATOMIC: Final = frozenset({Txn, Group, Copy, *ON_COLLECTIONS})
 def needs_disk_space(command: Any, store: StateMachine) -> bool:
     """Return whether a write is refused while the disk has no room for the next snapshot.
 
-    So is one that replaces data by as much: it would use up the log, which the others need.
+    That includes a write that frees exactly as much as it adds, because it uses up the log.
     """
     if not command.stores_values() or takes_lock(command, store):
         return False

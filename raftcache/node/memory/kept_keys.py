@@ -20,10 +20,13 @@ class KeptKeys:
                 return True
         return False
 
-    def add(self, keys: Collection[bytes], staged: StagedKeys | None) -> None:
-        """Also keep these keys, and the keys that a transaction has staged."""
+    def add(self, keys: Collection[bytes]) -> None:
+        """Also keep these keys."""
         if keys:
             self._parts.append(keys)
+
+    def add_staged(self, staged: StagedKeys | None) -> None:
+        """Also keep the keys that a transaction has staged."""
         if staged is not None:
             self._parts.append(staged.transaction.staged)
             self.staged.append(staged)

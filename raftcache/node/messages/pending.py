@@ -11,6 +11,7 @@ import msgspec
 
 from raftcache.protocol.requests import Request
 from raftcache.raft.types import ServerId, Term
+from raftcache.store.model.commands import Command
 from raftcache.store.model.records import NEVER
 
 TRANSFER_OP = "leader_transfer"
@@ -47,6 +48,11 @@ class Pending(msgspec.Struct, frozen=True, gc=False):
     deadline_ms: int
     waits_since_ms: int | None = None
     """The time from which the absolute expiry times of a write count (``absolute_expiries``)."""
+
+
+def commands_of(writes: list[Pending]) -> list[Command]:
+    """Return the command of each write."""
+    return [command for pending in writes if (command := pending.request.command) is not None]
 
 
 def take_expired(requests: list[Pending], now_ms: int) -> list[Pending]:

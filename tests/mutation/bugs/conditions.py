@@ -8,7 +8,7 @@ _MACHINE = "raftcache.store.machine:StateMachine"
 _DRAFT = "raftcache.store.apply.context:StagedChanges"
 _KEYSPACE = "raftcache.store.state.keyspace:Keyspace"
 _ROOM = "raftcache.node.memory.evictor:Evictor"
-_QUOTA = "raftcache.node.memory.quota:Quota"
+_LEDGER = "raftcache.node.memory.ledger:Ledger"
 _ASSUMPTIONS = "raftcache.node.memory.assumptions:Assumptions"
 _TOUCHES = "raftcache.node.maintenance.ttl_refresh:TtlRefresher"
 
@@ -152,7 +152,7 @@ CONDITION_BUGS = (
     bug(
         "eviction: chooses a key that an unapplied entry names",
         "a write does not count on a key that is about to lose its deadline",
-        Edit(f"{_QUOTA}._keys_in_use", "effect.assumptions.keys", "()"),
+        Edit(f"{_LEDGER}._keys_in_use", "effect.assumptions.keys", "()"),
         world="full_cache",
     ),
     bug(
@@ -164,13 +164,13 @@ CONDITION_BUGS = (
     bug(
         "eviction: counts a key twice that is deleted first",
         "memory stays reserved for the entry that counts on it",
-        Edit(f"{_QUOTA}._freed_early", "effect.assumptions.sizes_to_check(evicted)", "()"),
+        Edit(f"{_LEDGER}._freed_early", "effect.assumptions.sizes_to_check(evicted)", "()"),
         world="full_cache",
     ),
     bug(
         "eviction: is cancelled by a pop",
         "an eviction frees the memory that the next write counts on",
-        Edit(f"{_QUOTA}._keys_in_use", "effect.assumptions.keys", "()"),
+        Edit(f"{_LEDGER}._keys_in_use", "effect.assumptions.keys", "()"),
         Edit(f"{_ROOM}.choose", "self._node.store.command_version >= EvictByPolicy.since", "False"),
         world="collections",
     ),
@@ -190,8 +190,8 @@ CONDITION_BUGS = (
         "forgets what entries on their way will add",
         "what is on its way takes room too",
         Edit(
-            f"{_QUOTA}._fit_easily",
-            "self._free -= sum([effect.added - effect.freed for _, effect in self._unapplied])",
+            f"{_LEDGER}.begin_entry",
+            "self.free -= sum([effect.added - effect.freed for _, effect in self.unapplied])",
             "pass",
         ),
         world="full_cache",

@@ -160,7 +160,7 @@ class StalledLeader:
         frame = bytes(1_000)
         _, admitted = self._quota.admit([SimpleNamespace(request=r, frame=frame) for r in requests])
         self._index += 1
-        self._quota.on_proposed(self._index)
+        self._quota.ledger.on_proposed(self._index)
         self._quota.end_turn()
         return len(admitted)
 

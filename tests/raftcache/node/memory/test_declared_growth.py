@@ -76,8 +76,8 @@ class Leader:
             with pytest.MonkeyPatch.context() as patch:
                 patch.setattr(quota, "GROWTH_MAX", growth_max)
                 assert one.admit([pending]) == ([], [pending])
-            one.on_proposed(index)
-            reserved.append(one._entry.added)
+            one.ledger.on_proposed(index)
+            reserved.append(one.ledger.entry.added)
         return min(reserved)
 
     def write(self, *requests, unreserved=0):

@@ -5,7 +5,7 @@ import pytest
 
 from orchestrator.verification.simulation.profile import Profile
 from raftcache.common.formats.job_keys import DATA, JOBS, encode_state, job_key
-from raftcache.node.memory.quota import reserve_bytes
+from raftcache.node.memory.ledger import reserve_bytes
 from raftcache.store.collections.actions import AddEntry, CreateGroup, Deliver
 from tests.support.simulated_nodes import alarms, elected, ready
 

@@ -146,7 +146,7 @@ class Leader:
         if evictions or admitted:
             self.unapplied.append([*evictions, *[one.request.command for one in admitted]])
             self.log.last_index += 1
-            self.quota.on_proposed(self.log.last_index)
+            self.quota.ledger.on_proposed(self.log.last_index)
         self.waiting = self.quota.end_turn()
 
     def apply_next(self):

@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.gateway.api.prometheus import exposition
-from raftcache.node.memory import evictor, memory_alarms, quota
+from raftcache.node.memory import admission, evictor, ledger, memory_alarms
 from raftcache.node.requests import log_entries
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
@@ -174,8 +174,8 @@ def test_copies_of_a_moved_key_do_not_take_the_reserve_for_locks() -> None:
 def test_the_bytes_that_appends_and_copies_rewrite_are_limited_per_request_and_entry(
     edit: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(quota, "REWRITTEN_BYTES_MAX", 10_000)
-    monkeypatch.setattr(quota, "ENTRY_REWRITTEN_BYTES_MAX", 2_000)
+    monkeypatch.setattr(admission, "REWRITTEN_BYTES_MAX", 10_000)
+    monkeypatch.setattr(admission, "ENTRY_REWRITTEN_BYTES_MAX", 2_000)
     cluster, leader, _ = ready()
     write = sets(b"k", 1, 1_000)
 
@@ -331,4 +331,4 @@ def test_a_cache_above_its_limit_accepts_writes_that_add_nothing() -> None:
 
 
 def test_the_reserve_for_locks_is_an_eighth_of_the_cache_up_to_8_mib() -> None:
-    assert [quota.reserve_bytes(size) for size in (800, 2**30)] == [100, 8 * 2**20]
+    assert [ledger.reserve_bytes(size) for size in (800, 2**30)] == [100, 8 * 2**20]
