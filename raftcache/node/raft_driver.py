@@ -89,7 +89,8 @@ class RaftDriver:
             ready.committed
             or ready.reads_released
             or ready.reads_refused
-            or self._router.has_readers
+            or self._router.reads.released
+            or self._router.watches.is_awake
         ):
             self._ready = ready
             scheduler.wake(Task.APPLY)
@@ -139,10 +140,13 @@ class RaftDriver:
         if ready.committed:
             self._apply_entries(ready.committed)
         for index, groups in ready.reads_released:
-            self._router.on_reads_released(index, groups)
+            self._router.reads.release(index, groups)
         for group in ready.reads_leased:
             self._node.counters.lease_reads += len(group.requests)
-        self._router.answer_reads()
+        if self._router.reads.released:
+            self._router.reads.answer_released()
+        if self._router.watches.is_awake:
+            self._router.watches.on_turn()
         if ready.reads_refused:
             self._router.on_reads_refused(ready.reads_refused)
 
@@ -160,7 +164,7 @@ class RaftDriver:
             snapshots.on_applied(len(entry.data))
             self.applied_bytes += len(entry.data)
             if entry.kind is EntryKind.COMMANDS:
-                self._router.on_applied(entry, store.apply(entry.index, entry.data))
+                self._router.writes.on_applied(entry, store.apply(entry.index, entry.data))
                 if len(entry.data) > REPORTED_BYTES:
                     report_progress()
             else:

@@ -533,10 +533,10 @@ class Server(NodeContext):
             if self.snapshots.is_restoring:
                 self.replies.refuse_overloaded(pending, "is installing a snapshot")
                 return
-            result = self.router.read(request.query)
+            result = self.router.reads.read(request.query)
             self.replies.result(pending, result, age_ms=self.leader_contact_ms)
         # Not `now_ms`: the lease must be valid after the request has arrived.
-        elif type(request.query) is not Get or not self.router.read_at_once(
+        elif type(request.query) is not Get or not self.router.reads.answer_at_once(
             pending, self._now_us()
         ):
             self.router.route(pending)

@@ -14,6 +14,8 @@ from raftcache.raft.types import ServerId, Term
 from raftcache.store.model.commands import Command
 from raftcache.store.model.records import NEVER
 
+WAITING_MAX = 20_000
+"""How many requests may wait in one queue."""
 TRANSFER_OP = "leader_transfer"
 """A leader that was forwarded this request may reply after it has stepped down: that is how a
 transfer ends."""

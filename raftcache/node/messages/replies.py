@@ -4,7 +4,7 @@ Every request is answered once: the code that removes a request from where it wa
 here.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from raftcache.node.monitoring.histograms import FORWARDED, OK, NodeMetrics, Reply
@@ -93,6 +93,15 @@ class ReplySender:
             f"{self.header.node} {why}: try again in {RETRY_AFTER_MS} ms",
             retry_after_ms=RETRY_AFTER_MS,
         )
+
+    def give_up(self, requests: Iterable[Pending], why: str) -> None:
+        """Reply that the outcome is unknown: a write may still be committed."""
+        for pending in requests:
+            if pending.request.is_mutation:
+                message = f"{why}: the write may or may not be applied; read to find out"
+            else:
+                message = f"{why}: try again"
+            self.refuse(pending, "timeout", message, applied=UNKNOWN)
 
     def forwarded(self, pending: Pending, frame: bytes) -> None:
         """Pass on the reply of the node that answered the request."""

@@ -48,10 +48,19 @@ class _Barrier:
 
 
 class WriteBarriers:
-    """A leader's barriers and the writes that they delay. ``resume`` routes a delayed write."""
+    """A leader's barriers and the writes that they delay.
 
-    def __init__(self, node: NodeContext, resume: Callable[[Pending], None]) -> None:
+    ``resume`` routes a delayed write. ``admit`` refuses a write if too many requests wait.
+    """
+
+    def __init__(
+        self,
+        node: NodeContext,
+        resume: Callable[[Pending], None],
+        admit: Callable[[Pending, int], bool],
+    ) -> None:
         self._node = node
+        self._admit = admit
         self._resume = resume
         self._waiting: deque[Pending] = deque()
         self.current: _Barrier | None = None
@@ -98,6 +107,11 @@ class WriteBarriers:
         if barrier is None or self.is_commit(pending):
             return False
         return writes_to(self._node.store.keyspace, pending.request.command, barrier.prefixes)
+
+    def delay(self, pending: Pending) -> None:
+        """Keep a write until the active barrier ends."""
+        if self._admit(pending, len(self.delayed)):
+            self.delayed.append(pending)
 
     def confirm(self, unproposed: list[Pending]) -> None:
         """Grant the active barrier once all earlier writes to its databases are committed.

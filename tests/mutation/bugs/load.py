@@ -3,7 +3,7 @@
 from ..bug import Edit, bug
 
 _DRIVER = "raftcache.node.raft_driver:RaftDriver"
-_ROUTER = "raftcache.node.requests.router:RequestRouter"
+_READS = "raftcache.node.requests.read_queue:ReadQueue"
 _SNAPSHOTS = "raftcache.node.snapshots"
 _RULE = "heartbeats and acknowledgements leave in time, whatever there is to do"
 
@@ -34,14 +34,14 @@ LOAD_BUGS = (
     bug(
         "answers all reads in one turn",
         _RULE,
-        Edit(f"{_ROUTER}._answer_group", "return left + requests[position:]", "pass"),
+        Edit(f"{_READS}._answer_group", "return left + requests[position:]", "pass"),
     ),
     bug(
         "limits an entry by its requests, whatever they do",
         _RULE,
         Edit(
             "raftcache.node.requests.log_entries:_split",
-            "works = [command.work() for command in commands]",
+            "works = [command.work() for command in commands_of(writes)]",
             "works = [1] * len(writes)",
         ),
     ),

@@ -61,23 +61,25 @@ NODE_BUGS = (
             "if group is None or group.term != term:",
             "if group is None:",
         ),
-        Edit(f"{_REQUESTS}:RequestRouter.on_leadership_lost", "self._proposed.take_all()", "[]"),
+        Edit(
+            f"{_REQUESTS}:RequestRouter.on_leadership_lost", "self.writes.proposed.take_all()", "[]"
+        ),
     ),
     bug(
         "calls an unknown outcome a refusal",
         "an answer that says `no` means that it never happens",
-        Edit(f"{_REQUESTS}:RequestRouter._give_up", "UNKNOWN", '"no"'),
+        Edit("raftcache.node.messages.replies:ReplySender.give_up", "UNKNOWN", '"no"'),
     ),
     bug(
         "proposes again what a lost leadership left",
         "at most once: what may be in a log is never sent again",
-        Edit(f"{_REQUESTS}:RequestRouter.on_leadership_lost", "self._proposed.take_all()", "[]"),
+        Edit(
+            f"{_REQUESTS}:RequestRouter.on_leadership_lost", "self.writes.proposed.take_all()", "[]"
+        ),
         Edit(
             f"{_REQUESTS}:RequestRouter.on_leadership_lost",
-            "again, self.proposals, self._proposal_bytes = self.proposals, [], 0",
-            "again, self.proposals, self._proposal_bytes = (\n"
-            "        [*self._proposed.take_all(), *self.proposals], [], 0\n"
-            "    )",
+            "self.writes.take_queued()",
+            "[*self.writes.proposed.take_all(), *self.writes.take_queued()]",
         ),
     ),
     bug(
@@ -85,7 +87,7 @@ NODE_BUGS = (
         "at most once: a request goes one way only",
         Edit(
             f"{_REQUESTS}:RequestRouter.on_leader",
-            "self._give_up(\n"
+            "self._replies.give_up(\n"
             "        self._forwarded.take_other_than(leader, self._raft.current_term),\n"
             '        f"the leader changed after {self._name} had forwarded the request",\n'
             "    )",
@@ -123,7 +125,7 @@ NODE_BUGS = (
         "answers a released read from a state that lags",
         "thesis §6.4, step 4: once the read index is applied",
         Edit(
-            f"{_REQUESTS}:RequestRouter._answer_released",
+            "raftcache.node.requests.read_queue:ReadQueue.answer_released",
             "if index > applied or self._is_turn_over:",
             "if index > applied + 2 or self._is_turn_over:",
         ),

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.profile import CALM
-from raftcache.node.requests import router
+from raftcache.node.requests import read_queue
 from tests.support.simulated_nodes import elected
 
 LEASED = msgspec.structs.replace(
@@ -78,7 +78,7 @@ def test_a_read_under_a_lease_waits_for_entries_that_are_committed(leased) -> No
 
 def test_reads_under_a_lease_keep_the_limit_of_reply_bytes_per_turn(leased, monkeypatch) -> None:
     cluster, leader, _ = leased
-    monkeypatch.setattr(router, "REPLY_BYTES_PER_TURN", 1)
+    monkeypatch.setattr(read_queue, "REPLY_BYTES_PER_TURN", 1)
     counts = []
     cluster.watched["turned"] = [lambda _, effects: counts.append(len(effects.replies))]
     cluster.pause(leader)

@@ -16,7 +16,7 @@ from typing import Any, Final
 from unittest.mock import patch
 
 from raftcache import limits
-from raftcache.node.requests import decoder, log_entries, router, watches
+from raftcache.node.requests import decoder, log_entries, proposal_queue, watches
 from raftcache.settings import Limits
 from raftcache.store import machine
 from raftcache.store.apply import flushes, message_batches, transaction_commit, watch_events
@@ -57,8 +57,8 @@ _SMALL_BULK_COMMITS: Final = (
 )
 _WRITE_LIMITS: Final = (
     (log_entries, "ENTRY_BYTES_MAX"),
-    (router, "PROPOSED_BYTES_MAX"),
-    (router, "SLOWED_BYTES_MAX"),
+    (proposal_queue, "PROPOSED_BYTES_MAX"),
+    (proposal_queue, "SLOWED_BYTES_MAX"),
 )
 """These shrink in proportion to the largest request."""
 _DECODERS: Final = (

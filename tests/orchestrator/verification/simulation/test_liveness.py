@@ -50,7 +50,7 @@ def test_request_held_past_its_deadline_is_detected(monkeypatch: pytest.MonkeyPa
 def test_unanswered_request_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = cluster_that_waits()
     for name in cluster.names:
-        monkeypatch.setattr(cluster.process(name).server.router, "_give_up", lambda *_: None)
+        monkeypatch.setattr(cluster.process(name).server.replies, "give_up", lambda *_: None)
     cluster.run_ms(TIMEOUT_MS)
 
     check_rest(cluster)

@@ -80,7 +80,7 @@ def reservation(cluster):
 @contextmanager
 def memory(cluster):
     """Let the leader keep the writes of the key `k`, as it does while it evicts other keys."""
-    entries = cluster.store.server.router._entries
+    entries = cluster.store.server.router.writes._entries
     propose = entries.propose_writes
 
     def propose_others(writes, size):

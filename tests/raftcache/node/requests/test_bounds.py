@@ -7,7 +7,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import SimulatedCall
 from raftcache.node import admin
-from raftcache.node.requests import router
+from raftcache.node.requests import proposal_queue, router
 from tests.support.simulated_nodes import elected, isolate, unanswered_calls
 
 BOUND = 10
@@ -16,6 +16,7 @@ BOUND = 10
 @pytest.fixture(autouse=True)
 def _small_queues(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(router, "WAITING_MAX", BOUND)
+    monkeypatch.setattr(proposal_queue, "WAITING_MAX", BOUND)
     monkeypatch.setattr(admin, "WAITING_MAX", BOUND)
 
 
@@ -38,7 +39,7 @@ def outcomes(calls: list[SimulatedCall]) -> list[str]:
 
 
 def test_proposals_beyond_the_bound_are_overloaded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(router, "PROPOSED_BYTES_MAX", 2_000)
+    monkeypatch.setattr(proposal_queue, "PROPOSED_BYTES_MAX", 2_000)
     cluster, leader, followers = elected()
     for name in followers:
         cluster.process(name).writer.paused = True
@@ -125,11 +126,11 @@ def test_waiting_requests_are_bounded_in_bytes(place, monkeypatch: pytest.Monkey
 
 
 def test_small_writes_are_accepted_while_large_ones_are_refused(monkeypatch) -> None:
-    monkeypatch.setattr(router, "PROPOSED_BYTES_MAX", 40_000)
+    monkeypatch.setattr(proposal_queue, "PROPOSED_BYTES_MAX", 40_000)
     cluster, leader, followers = elected()
     for name in followers:
         cluster.process(name).writer.paused = True
-    large = crowd(cluster, leader, "set", key=b"k", value=bytes(router.SMALL_BYTES))
+    large = crowd(cluster, leader, "set", key=b"k", value=bytes(proposal_queue.SMALL_BYTES))
 
     small = cluster.request(leader, "set", key=b"k", value=b"v")
     cluster.run_ms(10)

@@ -35,15 +35,25 @@ def waiting(cluster: SimulatedCluster, node: str) -> int:
     """Return how many requests a node has not answered yet."""
     server = cluster.process(node).server
     desk = server.router
-    reads = sum(len(requests) for requests in [desk._reads, *(g.requests for g in desk._reading)])
-    writes = sum(len(group.requests) for group in desk._proposed._by_index.values())
+    reads = sum(
+        len(requests)
+        for requests in [desk.reads.collected, *(g.requests for g in desk.reads.rounds)]
+    )
+    writes = sum(len(group.requests) for group in desk.writes.proposed._by_index.values())
     assert desk.load[:2] == (reads, writes), "what the limits are compared with is there"
-    assert (desk.load[2] > 0) == (len(desk._proposed) + len(desk.proposals) > 0)
-    proposed = [group.requests for group in desk._proposed._by_index.values()]
+    assert (desk.load[2] > 0) == (len(desk.writes.proposed) + len(desk.writes.queued) > 0)
+    proposed = [group.requests for group in desk.writes.proposed._by_index.values()]
     return (
-        len([*desk.waiting, *desk.proposals, *desk._reads, *server.operations._waiting_for_index])
+        len(
+            [
+                *desk.waiting,
+                *desk.writes.queued,
+                *desk.reads.collected,
+                *server.operations._waiting_for_index,
+            ]
+        )
         + sum(len(requests) for requests in proposed)
-        + sum(len(group.requests) for group in desk._reading)
+        + sum(len(group.requests) for group in desk.reads.rounds)
         + len(desk._forwarded)
     )
 

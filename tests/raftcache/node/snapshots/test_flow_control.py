@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import Profile
-from raftcache.node.requests import router
+from raftcache.node.requests import proposal_queue
 from raftcache.node.snapshots import download, flow_control
 from raftcache.raft.messages import AppendEntries
 from raftcache.store.collections.actions import Pop, Push
@@ -291,7 +291,7 @@ def send_backlog(cluster, leader):
 
 @pytest.mark.parametrize("dead_count", [0, 1])
 def test_a_session_survives_while_followers_slow_the_writes_down(monkeypatch, dead_count) -> None:
-    monkeypatch.setattr(router, "AHEAD_BYTES_MIN", len(VALUE))
+    monkeypatch.setattr(proposal_queue, "AHEAD_BYTES_MIN", len(VALUE))
     writer, cluster, leader, followers = started()
     for name in followers[:dead_count]:
         cluster.kill(name)
@@ -398,7 +398,7 @@ def test_leader_without_room_for_a_snapshot_transfers_to_a_node_that_has_some() 
 
 @pytest.mark.parametrize("delay_ms", [0, 20])
 def test_retransmissions_that_wait_for_room_stay_out_of_the_log(monkeypatch, delay_ms) -> None:
-    monkeypatch.setattr(router, "AHEAD_BYTES_MIN", len(VALUE))
+    monkeypatch.setattr(proposal_queue, "AHEAD_BYTES_MIN", len(VALUE))
     writer, cluster, leader, followers = started()
     session = cluster.ask(leader, "session_open", ttl_ms=60_000)["session"]
     workers = [cluster.process(name).worker for name in followers]
@@ -406,7 +406,7 @@ def test_retransmissions_that_wait_for_room_stay_out_of_the_log(monkeypatch, del
         worker.paused = True
     while writer.write(1, timeout_ms=200) == {"ok"}:
         pass
-    monkeypatch.setattr(router, "quorum_room_bytes", lambda _: 0)
+    monkeypatch.setattr(proposal_queue, "quorum_room_bytes", lambda _: 0)
     log = cluster.process(leader).server.raft.state.log
     last_index = log.last_index
 
@@ -432,12 +432,12 @@ def test_a_write_barrier_waits_only_for_the_backlog_of_its_database() -> None:
     unrelated = send_backlog(cluster, leader)
     barrier = cluster.request(leader, "redis_hold", hold=1, hold_ms=100, databases=[0])
     cluster.run_until(lambda: requests.barriers.current is not None)
-    assert requests.barriers.delays(requests.proposals[0])
+    assert requests.barriers.delays(requests.writes.queued[0])
 
     cluster.run_until(lambda: barrier.done)
 
     assert barrier.outcome == "ok"
-    assert not any(map(requests.barriers.delays, requests.proposals))
+    assert not any(map(requests.barriers.delays, requests.writes.queued))
     assert not all(call.done for call in unrelated)
     cluster.run_until(lambda: all(call.done for call in earlier))
     assert {call.outcome for call in earlier} == {"ok"}
@@ -459,7 +459,7 @@ def test_a_session_survives_while_one_follower_is_down_and_the_other_has_no_room
     cluster.run_ms(50)
     if not dies_early:
         cluster.kill(dead)
-    for _ in range(2 * router.AHEAD_BYTES_MIN // len(VALUE)):
+    for _ in range(2 * proposal_queue.AHEAD_BYTES_MIN // len(VALUE)):
         cluster.request(leader, "set", key=b"0", value=VALUE, timeout_ms=60_000)
     cluster.run_ms(500)
 
