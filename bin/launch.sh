@@ -19,7 +19,7 @@ launch() {
         case $(uname -s) in
             Linux | Darwin) ;;
             *)
-                echo "$command: this needs Linux; on Windows, use it inside WSL." >&2
+                echo "$command: this needs Linux or macOS; on Windows, use WSL or the container (docs/start/install.md)." >&2
                 exit 69
                 ;;
         esac
@@ -32,12 +32,13 @@ launch() {
     exec "$root/.venv/bin/python" -I -S "$root/bin/start.py" "$@"
 }
 
-# Print the first Python that is new enough. Each candidate is run, not just found: a pyenv shim
-# can be on the PATH and still start nothing. RAFTCACHE_PYTHON is one path, spaces included, or
-# several names with spaces between them.
+# Print the first Python that has all wheels, or else the first that is new enough. Each candidate
+# is run, not just found: a pyenv shim can be on the PATH and still start nothing. RAFTCACHE_PYTHON
+# is one path, spaces included, or several names with spaces between them.
 find_python() {
     seen=
-    candidates=${RAFTCACHE_PYTHON:-python3 python3.14 python3.13 python3.12 python3.11 python}
+    fallback=
+    candidates=${RAFTCACHE_PYTHON:-python3 python3.14 python3.13 python3.12 python3.11 python python3.15}
     set -f # a * in a name is no pattern
     # shellcheck disable=SC2086 # split into words on purpose
     set -- $candidates
@@ -45,11 +46,18 @@ find_python() {
     for candidate; do
         version=$("$candidate" -I -c 'import sys; print("%d.%d.%d" % sys.version_info[:3]); sys.exit(sys.version_info < (3, 11))' 2>/dev/null)
         if [ $? -eq 0 ] && [ -n "$version" ]; then
-            echo "$candidate"
-            return 0
+            if can_install_all_wheels "$candidate"; then
+                echo "$candidate"
+                return 0
+            fi
+            fallback=${fallback:-$candidate}
         fi
         [ -z "$version" ] || seen="${seen:+$seen, }$candidate is $version"
     done
+    if [ -n "$fallback" ]; then
+        echo "$fallback"
+        return 0
+    fi
     if command -v pyenv >/dev/null 2>&1; then
         cure="pyenv install 3.12 && pyenv global 3.12"
     elif command -v brew >/dev/null 2>&1; then
@@ -71,4 +79,16 @@ find_python() {
     echo "  Get one:  $cure" >&2
     echo "  or name one you have:  RAFTCACHE_PYTHON=/path/to/python3.12 $command" >&2
     return 69
+}
+
+# lupa has no wheels for newer versions, and few for free-threaded builds. Debian ships its Python
+# without pip and ensurepip.
+can_install_all_wheels() {
+    "$1" -I -c '
+import sys
+from importlib.util import find_spec
+has_wheels = sys.version_info[:2] <= (3, 14) and "t" not in sys.abiflags
+has_pip = find_spec("pip") or find_spec("ensurepip")
+sys.exit(0 if has_wheels and has_pip else 1)
+' >/dev/null 2>&1
 }

@@ -9,7 +9,9 @@ from types import ModuleType
 from typing import BinaryIO
 
 import pytest
+from packaging.requirements import Requirement
 
+from raftcache.common.system.lua_package import NEWEST_PYTHON
 from tests.support.paths import ROOT
 
 
@@ -139,3 +141,34 @@ def test_missing_pip_and_ensurepip_are_reported(
 
     assert ended.value.code == 69
     assert "has neither pip nor ensurepip" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        "WARNING: NewConnectionError\nERROR: No matching distribution found for lupa",
+        "Collecting lupa\nERROR: No matching distribution found for pyzmq",
+        "ERROR: No space left on device: 'site-packages/lupa'",
+    ],
+)
+def test_other_failures_of_pip_are_not_taken_for_a_missing_wheel(bootstrap, output):
+    assert not bootstrap.lacks_wheel("lupa", output)
+
+
+@pytest.mark.parametrize(
+    ("python", "machine", "left_out"),
+    [
+        (NEWEST_PYTHON, "x86_64", set()),
+        ("3.11", "aarch64", set()),
+        ("3.11", "ppc64le", {"zlib-ng"}),
+        ("3.15", "arm64", {"lupa"}),
+        ("3.16", "x86_64", {"lupa", "zlib-ng"}),
+    ],
+)
+def test_the_extra_leaves_out_optional_packages_without_wheels(
+    bootstrap, python, machine, left_out
+):
+    host = {"python_version": python, "platform_machine": machine}
+    marked = [one for one in map(Requirement, bootstrap.wanted("run")) if one.marker]
+
+    assert {one.name for one in marked if not one.marker.evaluate(host)} == left_out

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from raftcache.common.system.lua_package import NEWEST_PYTHON
 from tests.support.nowhere import NOWHERE
 from tests.support.paths import ROOT
 
@@ -63,6 +64,12 @@ class Machine:
         self, text: str = "import sys, tiny\nprint('started', *sys.argv[1:])\n"
     ) -> None:
         (self.project / "orchestrator" / "cli" / "__main__.py").write_text(text)
+
+    def require_lupa_without_a_wheel(self) -> None:
+        declared = self.project / "pyproject.toml"
+        declared.write_text(declared.read_text().replace("cluster = []", 'cluster = ["lupa>=2"]'))
+        (self.project / "bin" / "constraints.txt").write_text("lupa==2.8\ntiny==1.0\n")
+        (self.wheels / "lupa-2.8.tar.gz").write_text("an attempt to build this fails")
 
     def use_real_pip(self) -> None:
         self.add_python(script=f'exec "{BASE_PYTHON}" "$@"')
@@ -144,6 +151,7 @@ def ready(shared_machine: Machine) -> Machine:
 
 def test_the_first_run_installs_despite_other_settings_and_later_ones_only_start(machine, tmp_path):
     machine.use_real_pip()
+    machine.require_lupa_without_a_wheel()
     machine.project = machine.project.rename(tmp_path / "Müller's & 50%")
     (tmp_path / "pip.conf").write_text("[install]\nuser = true\n")
 
@@ -162,6 +170,7 @@ def test_the_first_run_installs_despite_other_settings_and_later_ones_only_start
     assert (code, out) == (0, "started up a b\n"), err
     assert "setting up .venv to run a cluster (only this once)" in err
     assert "installing tiny" in err
+    assert "lupa has no wheel for this Python; continuing without it" in err
 
     shutil.rmtree(machine.wheels)
     (machine.path / "python3").unlink()
@@ -197,6 +206,44 @@ def test_a_python_is_found_behind_shims_that_start_nothing(machine, name, variab
     code, out, err = machine.run("up", RAFTCACHE_PYTHON=variable.format(machine.path))
 
     assert (code, out) == (0, "started up\n"), err
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "chosen"),
+    [
+        ("has wheels", "has wheels", "python3"),
+        ("too new", "has wheels", "python3.12"),
+        ("free-threaded", "has wheels", "python3.12"),
+        ("too new", "without pip", "python3"),
+    ],
+)
+def test_a_python_that_can_install_all_wheels_is_preferred(machine, first, second, chosen):
+    major, minor = map(int, NEWEST_PYTHON.split("."))
+    usual = f"import sys; sys.version_info = ({major}, {minor}, 9); sys.abiflags = ''"
+    differences = {
+        "has wheels": "pass",
+        "too new": f"sys.version_info = ({major}, {minor + 1}, 0)",
+        "free-threaded": "sys.abiflags = 't'",
+        "without pip": "sys.modules.update(pip=None, ensurepip=None)",
+    }
+    for name, kind in (("python3", first), ("python3.12", second)):
+        machine.add_python(name, f'exec "{BASE_PYTHON}" -c "{usual}; {differences[kind]}\n$3"')
+
+    done = machine.run(command=["sh", "-c", ". bin/launch.sh; find_python"], cwd=machine.project)
+
+    assert done == (0, f"{chosen}\n", "")
+
+
+def test_an_environment_inside_venv_may_be_created_first_and_is_kept(machine: Machine) -> None:
+    """The README creates one for Celery."""
+    machine.add_python()
+    nested = machine.project / ".venv" / "celery"
+    venv.create(nested, symlinks=True)
+
+    for _ in range(2):
+        assert machine.run("up")[:2] == (0, "started up\n")
+        assert (nested / "bin" / "python").exists()
+        (machine.project / ".venv" / ".raftcache-run").unlink()
 
 
 def test_a_named_python_that_does_not_start_is_named_in_the_message(machine: Machine) -> None:

@@ -20,6 +20,8 @@ from tests.support.gateway import Running
 from tests.support.nodes import Nodes
 from tests.support.waiting import BOUND_S, wait_until
 
+from .lua import skip_if_refused
+
 
 def command(*arguments: bytes | str | float) -> bytes:
     """Return a command as clients send it."""
@@ -68,6 +70,7 @@ class Wire:
         """Read one reply."""
         line = self._file.readline()
         assert line.endswith(b"\r\n"), f"the connection ended instead of a reply: {line!r}"
+        skip_if_refused(line)
         kind = line[:1]
         if kind not in b"$=*~%>" or (length := int(line[1:])) < 0:
             return line

@@ -72,7 +72,7 @@ class Shell:
     ) -> None:
         """``root`` is the folder with the source, which may be that of another release.
 
-        Commands from such a folder run in processes of their own, with ``python``.
+        Commands from such a folder, or for another ``python``, run in processes of their own.
         """
         self._python = python
         self.folder = folder
@@ -129,7 +129,7 @@ class Shell:
 
     def _run(self, *arguments: str) -> tuple[int, str, str]:
         """Run a command once."""
-        if self.root == ROOT:
+        if self.root == ROOT and self._python == Path(sys.executable):
             with contextlib.chdir(self.folder):
                 return run_here(*arguments)
         with self.running(*arguments) as process:

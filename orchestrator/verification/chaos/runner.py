@@ -12,8 +12,10 @@ from pathlib import Path
 
 import msgspec
 
+from raftcache.common.system.lua_package import NO_LUA, has_lua
+
 from ...admin.cluster import endpoints as endpoints_of
-from ...errors import CheckFailed, OrchestratorError
+from ...errors import BadConfiguration, CheckFailed, OrchestratorError
 from ...files import write_private
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.temporary import TemporaryCluster
@@ -65,6 +67,8 @@ def run_scenario(
     Raises:
         OrchestratorError: the run was ended early; all faults were undone.
     """
+    if scenario.load.redis_jobs_bytes and not has_lua():
+        raise BadConfiguration("load.redis_jobs sends scripts; nothing was started", hint=NO_LUA)
     folder = files.make_folder(runs, scenario.name)
     if file is not None:
         shutil.copyfile(file, folder / files.SCENARIO)

@@ -8,13 +8,18 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection
+from importlib.util import find_spec
 
 import pytest
 
 from tests.support.paths import ROOT
 
 pytest_plugins = ["orchestrator.testing"]
-pytestmark = [pytest.mark.processes, pytest.mark.raft_cluster(nodes=1)]
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.raft_cluster(nodes=1),
+    pytest.mark.skipif(not find_spec("pyuwsgi"), reason="pyuwsgi has no wheel for this Python"),
+]
 
 REQUESTS = 24
 APPLICATION = """

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
+from raftcache.common.system.lua_package import has_lua
 from raftcache.errors import DefiniteError, RequestError
 
 from ...checker.collection_model import COMMANDS
@@ -50,6 +51,7 @@ class RedisOperations:
         self._recorder = recorder
         self._chance = chance
         self._load = load
+        self._has_lua = has_lua()
         self._new_value = unique_values(self._name, chance, load).__next__
 
     def perform(self) -> None:
@@ -109,7 +111,9 @@ class RedisOperations:
         self._record("set", key, Arguments(value=value, **condition), call)
 
     def _incr(self, key: str) -> None:
-        command = self._chance.choice([("INCR", key), ("EVAL", _INCR_SCRIPT, 1, key)])
+        plain = ("INCR", key)
+        script = ("EVAL", _INCR_SCRIPT, 1, key)
+        command = self._chance.choice([plain, script]) if self._has_lua else plain
         self._record("incr", key, Arguments(), lambda: Result(value=str(self._send(command))))
 
     def _delete(self, key: str) -> None:

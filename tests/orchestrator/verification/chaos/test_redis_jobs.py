@@ -16,6 +16,7 @@ from orchestrator.verification.checker.redis_jobs import (
     Subscription,
     check_redis_jobs,
 )
+from tests.support.lua import needs_lua
 
 LOST = "an element was lost"
 TWICE = "an element was delivered twice although its gateway kept running"
@@ -106,6 +107,7 @@ def test_other_contents_are_noticed(damage):
 
 
 @pytest.mark.processes
+@needs_lua
 def test_run_finds_lost_elements_repeated_elements_and_missed_messages(run, monkeypatch, tmp_path):
     monkeypatch.setattr(gateways, "PROGRAM", [Path(__file__).with_name("planted_gateway.py")])
     # No gateway is killed, so there is no need to wait long for requeued elements.

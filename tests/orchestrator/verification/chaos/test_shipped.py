@@ -10,6 +10,7 @@ from orchestrator.verification.chaos.jobs.consumer_group import ADDED_AT_ONCE
 from orchestrator.verification.chaos.parser import read_scenario
 from orchestrator.verification.chaos.scenario import EDITS, REVERSIBLE_FAULTS, SHIPPED, shipped
 from orchestrator.verification.checker.history import ON_COLLECTIONS
+from tests.support.lua import require_lua
 from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes
@@ -57,6 +58,8 @@ def _steps_wait_for_the_cluster(monkeypatch, run):
 )
 def test_scenario_injects_its_faults_and_passes(run, name):
     scenario = shortened(read_scenario(SHIPPED / f"{name}.yaml"))
+    if scenario.load.redis_jobs_bytes:
+        require_lua()
     timed = [number for number, step in enumerate(scenario.steps, 1) if step.for_ms]
     wanted = {kind for kind in NAMED_AS_IN_THE_MIX if scenario.load.mix.get(kind)}
     wanted |= {"fence"} if scenario.load.mix.get("fence") else set()

@@ -18,6 +18,7 @@ from flask import Flask
 from flask_caching import Cache
 from flask_limiter import Limiter
 
+from tests.support.lua import needs_lua
 from tests.support.programs import DJANGO_RUNNER, NODE_MODULES, django_tests, node_js
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import BOUND_S, wait_until
@@ -77,6 +78,7 @@ def repeat(kill_leader):
 
 
 @pytest.mark.parametrize("protocol", [2, pytest.param(3, marks=pytest.mark.feature("redis"))])
+@needs_lua
 def test_redis_py_and_its_lock(gateway, repeat, protocol):
     def count_under_lock(_):
         with client.lock("lock", timeout=1_000, sleep=0.005) as lock:

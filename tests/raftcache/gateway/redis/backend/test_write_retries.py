@@ -4,12 +4,13 @@ import socket
 
 import pytest
 
+from tests.support.lua import needs_lua
 from tests.support.redis_cluster import COMMAND_SECONDS, JOBS, OK, is_write, read, run, send
 from tests.support.redis_gateway import command
 
 pytestmark = pytest.mark.sampled
 
-WITH_LUA = [pytest.mark.processes, pytest.mark.feature("redis")]
+WITH_LUA = [needs_lua, pytest.mark.processes, pytest.mark.feature("redis")]
 PUSH = "RPUSH done 1"
 SCRIPT = """EVAL "return redis.call('rpush', KEYS[1], 1)" 1 done"""
 WRITES = [

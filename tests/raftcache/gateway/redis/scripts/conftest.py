@@ -4,6 +4,7 @@ import pytest
 
 from raftcache.gateway.redis.scripts import group_runs, scheduler
 from raftcache.gateway.redis.scripts.prediction import Predictor
+from tests.support.lua import require_lua
 from tests.support.redis_cluster import Cluster
 
 from .calls import script
@@ -16,6 +17,7 @@ def _no_barriers_for_earlier_conflicts(monkeypatch):
 
 @pytest.fixture(scope="module")
 def lua_cluster():
+    require_lua()
     with Cluster() as running:
         yield running
 

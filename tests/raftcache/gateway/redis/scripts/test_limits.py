@@ -7,14 +7,19 @@ import sys
 
 import psutil
 import pytest
-from lupa.lua51 import LuaRuntime
 
 from raftcache.gateway.redis.scripts import messages, sandbox, workers
-from raftcache.gateway.redis.scripts.sandbox.lua.values import to_lua
 from raftcache.gateway.redis.scripts.steps import Responder
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
+from tests.support.lua import require_lua
 from tests.support.redis_gateway import RedisGateway, command
 from tests.support.waiting import wait_until
+
+require_lua()
+
+from lupa.lua51 import LuaRuntime  # noqa: E402
+
+from raftcache.gateway.redis.scripts.sandbox.lua.values import to_lua  # noqa: E402
 
 pytestmark = pytest.mark.slow
 

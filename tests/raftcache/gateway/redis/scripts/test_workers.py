@@ -15,9 +15,10 @@ import pytest
 from raftcache.gateway.redis.scripts import program
 from raftcache.gateway.redis.scripts.messages import Answer, Compile, Progress, Run, Script
 from raftcache.gateway.redis.scripts.workers import StoppedError, Workers
+from tests.support.lua import needs_lua
 from tests.support.waiting import BOUND_S, wait_until
 
-pytestmark = pytest.mark.sampled
+pytestmark = [pytest.mark.sampled, needs_lua]
 
 
 async def run(workers, source, answer):

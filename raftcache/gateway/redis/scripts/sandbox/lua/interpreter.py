@@ -1,17 +1,14 @@
 """Lua with the environment of scripts, and with their limits of time and memory."""
 
-import gc
 import os
 import pkgutil
 import random
-import resource
 import signal
 from collections.abc import Callable
 from typing import Any, Final, NoReturn
 
 from lupa.lua51 import LuaRuntime
 
-from raftcache.common.system.malloc import find_malloc_trim
 from raftcache.gateway.redis.limits import (
     COMMAND_BYTES_MAX,
     SCRIPT_CPU_SECONDS,
@@ -25,11 +22,9 @@ from raftcache.gateway.redis.scripts.sandbox import EXIT_FAILED_CALL, EXIT_NO_ME
 from raftcache.gateway.redis.scripts.sandbox.calls import Calls
 from raftcache.gateway.redis.scripts.sandbox.replies import as_in_lua
 
-from . import cmsgpack, structs
+from . import ALLOCATED_BYTES, cmsgpack, structs
 from .values import ReplyBuilder, ScriptError, to_lua
 
-ALLOCATED_BYTES: Final = 3 * SCRIPT_MEMORY_BYTES + (16 << 20)
-"""The allocation limit: a script's data, its garbage, and two copies of a string being built."""
 _COMPILED_BYTES: Final = 512 << 10
 """How much source text stays compiled. It counts as memory of the script that runs."""
 _INTERRUPTED: Final = 0.5
@@ -45,7 +40,6 @@ _SETTINGS: Final = {
     "exit_failed_call": EXIT_FAILED_CALL,
 }
 _LIBRARY_FUNCTIONS: Final = cmsgpack.FUNCTIONS | structs.FUNCTIONS
-_GARBAGE_BYTES: Final = 4 << 20
 _TIMER: Final = signal.ITIMER_PROF
 _TEXT_BYTES: Final = 4_096
 _NO_MEMORY: Final = b"not enough memory"
@@ -85,22 +79,19 @@ class Interpreter:
         self._calls: Calls | None = None
         self._interruption: Exception | None = None
         """Why the script that runs must end. It is raised when Lua has returned."""
-        self._trim = find_malloc_trim()
-        self._touched_bytes = _touched_bytes()
 
-    def release_garbage(self) -> None:
-        """Return the memory of earlier scripts to the system, if it exceeds a threshold."""
-        used = self._lua.get_memory_used()
-        if max(used, _touched_bytes() - self._touched_bytes) <= _GARBAGE_BYTES:
-            return
-        gc.collect()  # A scratch copy has reference cycles.
+    def used_bytes(self) -> int:
+        """Return the memory that Lua uses, including its garbage."""
+        used: int = self._lua.get_memory_used()
+        return used
+
+    def collect_garbage(self) -> None:
+        """Free what earlier scripts have left in Lua."""
+        used = self.used_bytes()
         self._collect()
-        while self._lua.get_memory_used() < used:  # Each collection halves Lua's own buffers.
-            used = self._lua.get_memory_used()
+        while self.used_bytes() < used:  # Each collection halves Lua's own buffers.
+            used = self.used_bytes()
             self._collect()
-        if self._trim is not None:
-            self._trim()
-        self._touched_bytes = _touched_bytes()
 
     def compile(self, source: bytes) -> Any:
         """Return the error of a script that is not valid Lua, or None."""
@@ -217,11 +208,6 @@ def _command_in(arguments: tuple[Any, ...]) -> list[bytes]:
         )
     first = arguments[0]
     return list(arguments if type(first) is bytes else first.values())
-
-
-def _touched_bytes() -> int:
-    """Return how much memory the process has taken from the system since its start."""
-    return resource.getrusage(resource.RUSAGE_SELF).ru_minflt * resource.getpagesize()
 
 
 def _refuse_attribute(*_: Any) -> NoReturn:
