@@ -1,6 +1,6 @@
 """The most disk space and memory that a node or a gateway uses, in terms of its settings.
 
-Nodes enforce these bounds, ``render`` requests them, and docs/operate/operations.md explains them.
+Nodes enforce these bounds, ``render`` requests them, and docs/reference/limits.md explains them.
 """
 
 from typing import Final

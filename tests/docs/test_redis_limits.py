@@ -149,9 +149,9 @@ def test_a_limit_in_the_text_comes_from_the_code(phrase: str) -> None:
 
 
 def test_the_linked_timeout_for_lost_hosts_comes_from_the_code() -> None:
-    page = (ROOT / "docs/operate/several-machines.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/limits.md").read_text(encoding="utf-8")
 
-    assert f"after {SILENCE_SECONDS} s for all other connections" in page
+    assert f"after {SILENCE_SECONDS} s for all other connections" in " ".join(page.split())
 
 
 def test_every_limit_of_the_gateway_is_compared_with_the_page() -> None:

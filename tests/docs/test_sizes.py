@@ -24,7 +24,7 @@ def test_sizes_of_the_shipped_file() -> None:
 
 
 def test_memory_and_disk_space_of_a_node() -> None:
-    page = (ROOT / "docs/operate/operations.md").read_text()
+    page = (ROOT / "docs/operate/memory.md").read_text()
 
     for spec in (Spec(), SHIPPED):
         assert f"{disk_bytes(spec) // MIB:,} MiB" in page
@@ -32,7 +32,7 @@ def test_memory_and_disk_space_of_a_node() -> None:
 
 
 def test_memory_of_a_gateway() -> None:
-    page = (ROOT / "docs/operate/deployment.md").read_text()
+    page = (ROOT / "docs/reference/limits.md").read_text()
 
     assert f"{gateway_memory_bytes(0) // MIB:,} MiB" in page
     assert f"{GATEWAY_CLIENT_BYTES // KIB} KiB" in page

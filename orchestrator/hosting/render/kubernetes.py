@@ -59,7 +59,7 @@ A cluster of Raft Cache with {len(pods)} nodes. Create its credentials first:
   mkdir secret && cp keys/trusted.json keys/node-*.json secret    # not those of clients
   kubectl create secret generic {name}-keys --from-file=secret
   kubectl apply -f {FILE}
-docs/operate/deployment.md describes what can be changed.
+docs/operate/containers.md describes what can be changed.
 
 The names of the pods. They have to be known before the pods are ready, or no cluster could form."""
 

@@ -1,4 +1,4 @@
-"""Derives the resources of processes from cluster.yaml (formulas: docs/operate/operations.md)."""
+"""Derives the resources of processes from cluster.yaml (formulas: docs/reference/limits.md)."""
 
 import msgspec
 

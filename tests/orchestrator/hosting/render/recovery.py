@@ -9,15 +9,15 @@ from tests.support.paths import ROOT
 from tests.support.shell import run_here
 from tests.support.waiting import wait_until
 
+RECOVERY_PAGE = ROOT / "docs/operate/backup-and-recovery.md"
 COUNT = 13
 """The value of the counter that a recovery must bring back."""
 PAUSE_S = 0.2
 
 
-def steps(page, heading):
+def steps(heading, page=RECOVERY_PAGE):
     """Return the lines of each block of commands in a section of the manual."""
-    text = (ROOT / "docs/operate" / page).read_text()
-    section = text.partition(f"# {heading}\n")[2].partition("\n##")[0]
+    section = page.read_text().partition(f"# {heading}\n")[2].partition("\n##")[0]
     return [commands.splitlines() for _, _, commands in BLOCK.findall(section)]
 
 

@@ -124,11 +124,8 @@ class Site:
         CredentialFolder.create(folder / "keys", ["n1", "n2", "n3"])
         self.hosts = [kind(name, addresses, folder) for name in NAMES]
         self.observer = Observer([f"tcp://{each}:7400" for each in addresses.values()], folder)
-        if kind is SystemdHost:
-            self.lost, self.stopping, self.starting = steps("deployment.md", "Recover with systemd")
-        else:
-            (self.lost,) = steps("several-machines.md", "Two of three hosts lost their disks")
-            self.stopping, self.starting = steps("several-machines.md", "Restore a backup")
+        heading = "Recover with systemd" if kind is SystemdHost else "Recover by hand"
+        self.lost, self.stopping, self.starting = steps(heading)
 
     def install(self, source):
         for host in self.hosts:
@@ -201,10 +198,10 @@ def test_a_backup_is_restored_despite_a_restart_after_each_step(site):
     site.check_recovered()
 
 
-@pytest.mark.parametrize("heading", ["Two of three hosts lost their disks", "Restore a backup"])
-def test_the_edit_of_the_settings_fails_if_the_folder_has_another_name(tmp_path, heading):
+@pytest.mark.parametrize("block", [0, 1], ids=["lost disks", "backup"])
+def test_the_edit_of_the_settings_fails_if_the_folder_has_another_name(tmp_path, block):
     (tmp_path / "node.yaml").write_text("data: new\n")
-    edit = steps("several-machines.md", heading)[0][0]
+    edit = steps("Recover by hand")[block][0]
 
     assert subprocess.run(["sh", "-c", edit], cwd=tmp_path, check=False).returncode == 1
 

@@ -24,7 +24,7 @@ from tests.support.waiting import wait_until
 
 from .control_plane import ControlPlane, skip_unless_installed
 from .kubelet import GATEWAY, PODS_MAX, POLL_S, Kubelet, image_of, is_ready
-from .recovery import Observer, steps
+from .recovery import RECOVERY_PAGE, Observer, steps
 
 pytestmark = pytest.mark.processes
 
@@ -32,7 +32,7 @@ PATIENT = "raft: {heartbeat: 100ms, election_timeout: 1s-2s}\n"
 CHANGED = "cache: {eviction: allkeys-lru}"
 GATEWAYS = "gateway: {redis: auto}\n"
 NEXT = "raftcache:next"
-MANUAL = ROOT / "docs/operate/deployment.md"
+MANUAL = ROOT / "docs/operate/containers.md"
 THREE = {"demo-0", "demo-1", "demo-2"}
 ROLLING_UPDATE = Path(__file__).with_name("rolling_update.yaml").read_text()
 """What the release 0.1.0a2 renders for ``PATIENT``: Kubernetes replaces the pods by itself."""
@@ -356,12 +356,12 @@ class Recovery:
     """A cluster that needs a recovery from this source, and the manual's lines for that."""
 
     def __init__(self, demo, source):
-        marking, copying, restoring, cleaning = steps("deployment.md", "Recover in Kubernetes")
+        marking, copying, restoring, cleaning = steps("Recover in Kubernetes")
         self.restoring = [*(copying if source == "backup" else marking), *restoring]
         self.cleaning = cleaning
         self._demo = demo
         folder = demo.kubelet.volume("demo-0").parent
-        page = dict(files(MANUAL))
+        page = dict(files(RECOVERY_PAGE))
         (folder / "restore.yaml").write_text(page["restore.yaml"])
         self.observer = Observer(demo.kubelet.endpoints[:3], folder)
         demo.apply(rendered())
@@ -417,11 +417,11 @@ def test_going_back_restores_the_data_and_replaces_the_nodes_and_the_gateways(de
     old.mkdir()
     (old / "raftcache.yaml").write_text(rendered_by_release("0.5.0", GATEWAYS, old))
     demo.kubelet.sources["raftcache:0.5.0"] = old
-    (folder / "restore.yaml").write_text(dict(files(MANUAL))["restore.yaml"])
+    (folder / "restore.yaml").write_text(dict(files(RECOVERY_PAGE))["restore.yaml"])
     saved = lzma.decompress((ROOT / "tests/released/0.5.0/kept.snapshot.xz").read_bytes())
     (folder / "backup.snapshot").write_bytes(saved)
-    _, copying, *_ = steps("deployment.md", "Recover in Kubernetes")
-    [going_back] = steps("upgrade.md", "Go back in Kubernetes")
+    _, copying, *_ = steps("Recover in Kubernetes")
+    [going_back] = steps("Go back in Kubernetes", ROOT / "docs/operate/upgrade.md")
     demo.apply(rendered(GATEWAYS, NEXT))
     demo.wait_for(3)
     demo.count_write()
