@@ -50,7 +50,7 @@ def calls(page: Path) -> Iterator[list[str]]:
     """Return the arguments of each `bin/cluster` in the blocks of a page, run or not."""
     for block in blocks(page):
         lines = [command for command, _ in steps(block.text)] if block.is_transcript else []
-        for line in lines or block.text.splitlines():
+        for line in lines or block.text.replace("\\\n", " ").splitlines():
             words: list[str] = []
             for word in [*_words(line), ";"]:
                 if set(word) <= _OPERATORS:
