@@ -14,6 +14,8 @@ from typing import Any, BinaryIO
 
 import msgspec
 
+from raftcache.common.system.disk import reserve_space, sync_all
+
 from .errors import TryAgain
 
 _DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
@@ -76,7 +78,7 @@ def _overwrite(path: Path, data: bytes) -> None:
     try:
         handle = os.open(path, os.O_WRONLY)
         try:
-            os.posix_fallocate(handle, 0, max(1, len(data)))  # before the old content is lost
+            reserve_space(handle, max(1, len(data)))  # before the old content is lost
             _write(handle, data)
         finally:
             os.close(handle)
@@ -91,7 +93,7 @@ def sync_folder(folder: Path) -> None:
     with suppress(OSError):  # some file systems don't support it; the new file is in place anyway
         handle = os.open(folder, os.O_RDONLY)
         try:
-            os.fsync(handle)
+            sync_all(handle)
         finally:
             os.close(handle)
 
@@ -101,7 +103,7 @@ def _write(handle: int, data: bytes) -> None:
     while written < len(data):
         written += os.pwrite(handle, data[written:], written)
     os.ftruncate(handle, len(data))
-    os.fsync(handle)
+    sync_all(handle)
 
 
 @contextmanager
@@ -147,7 +149,7 @@ def private_path(target: Path) -> Iterator[Path]:
             with suppress(OSError):  # some file systems have no permissions
                 unfinished.chmod(0o600)
             with unfinished.open("r+b") as file:
-                os.fsync(file.fileno())
+                sync_all(file.fileno())
             unfinished.replace(target)
     except OSError as error:
         error.filename = str(target)  # the user does not know the temporary path

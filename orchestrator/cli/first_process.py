@@ -7,6 +7,8 @@ for them. The command itself runs in a child, so that its own children are left 
 import os
 import signal
 
+from raftcache.common.system.signal_state import wait_for_signal
+
 _FORWARDED = {
     *(signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT),
     *(signal.SIGUSR1, signal.SIGUSR2),
@@ -29,10 +31,10 @@ def run_in_child() -> int | None:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
         return None
     while (code := _reap(child)) is None:
-        came = signal.sigwaitinfo(watched)
-        by_terminal = came.si_signo in _FROM_TERMINAL and came.si_code > 0
-        if came.si_signo in _FORWARDED and not by_terminal:
-            os.kill(child, came.si_signo)
+        number, is_from_kernel = wait_for_signal(watched)
+        by_terminal = number in _FROM_TERMINAL and is_from_kernel
+        if number in _FORWARDED and not by_terminal:
+            os.kill(child, number)
     return code
 
 

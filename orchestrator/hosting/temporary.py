@@ -196,7 +196,7 @@ class TemporaryCluster(CleanupStack):
     def __enter__(self) -> Self:
         """Install the signal handlers, and start the second process."""
         super().__enter__()
-        program = [sys.executable, "-P", "-m", __name__, str(self.folder)]
+        program = [__name__, str(self.folder)]
         self.callback(self._end, Watchdog(program, new_session=True))
         return self
 

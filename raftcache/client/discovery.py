@@ -1,14 +1,13 @@
 """Finds the endpoints of the local cluster: from RAFTCACHE_ENDPOINTS or from a cluster's folder."""
 
-import os
-import socket
-import sys
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
 from raftcache.common.process.environment import read_variable
+from raftcache.common.system.unix_sockets import HAS_UNIX_SOCKETS, accepts_connections
+from raftcache.common.system.working_folders import link_to_folder_of
 
 ENDPOINTS_VARIABLE: Final = "RAFTCACHE_ENDPOINTS"
 _PORT: Final = 7400
@@ -104,10 +103,13 @@ def _is_running(supervisor: _Process | None, run: Path) -> bool:
     A copy of the folder has the same cluster.json, whose endpoints belong to the original cluster.
     The working directory of the supervisord process shows which folder it belongs to.
     """
-    if supervisor is None or not sys.platform.startswith("linux"):
+    if supervisor is None:
         return True
+    working_folder = link_to_folder_of(supervisor.pid)
+    if working_folder is None:
+        return not _has_sockets(run) or _is_listening(run)
     try:
-        if Path(f"/proc/{supervisor.pid}/cwd").samefile(run):
+        if working_folder.samefile(run):
             return True
     except PermissionError:
         return True  # the process of another user
@@ -116,16 +118,14 @@ def _is_running(supervisor: _Process | None, run: Path) -> bool:
     return _is_listening(run)  # a different container sees a different pid
 
 
+def _has_sockets(run: Path) -> bool:
+    """Return whether this process would find the sockets of a running cluster in this folder."""
+    try:
+        configuration = (run / "supervisord.conf").read_bytes()
+    except OSError:
+        return False
+    return HAS_UNIX_SOCKETS and b"%(here)s/supervisor.sock" in configuration
+
+
 def _is_listening(run: Path) -> bool:
-    try:
-        folder = os.open(run, os.O_RDONLY)
-    except OSError:
-        return False
-    try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
-            connection.connect(f"/proc/self/fd/{folder}/supervisor.sock")
-    except OSError:
-        return False
-    finally:
-        os.close(folder)
-    return True
+    return accepts_connections(run / "supervisor.sock")

@@ -5,17 +5,11 @@ the kernel soon give up on that output. So a server first waits until the output
 """
 
 import asyncio
-import fcntl
-import socket
-import sys
 from typing import Final
 
-SENT_CHECK_SECONDS: Final = 0.1
+from raftcache.common.system.tcp_state import has_ended, unsent_in_kernel
 
-_SIOCOUTQNSD: Final = 0x894B
-"""Asks Linux how many bytes of a socket it has not sent yet."""
-_TCP_CLOSE: Final = b"\x07"
-"""The first byte of ``tcp_info`` for a connection that has ended."""
+SENT_CHECK_SECONDS: Final = 0.1
 
 
 def unsent_bytes(transport: asyncio.Transport) -> int | None:
@@ -27,8 +21,7 @@ def unsent_bytes(transport: asyncio.Transport) -> int | None:
         if below_tls.is_closing():
             return None
         unsent += below_tls.get_write_buffer_size()
-    in_kernel = fcntl.ioctl(transport.get_extra_info("socket"), _SIOCOUTQNSD, bytes(4))
-    return unsent + int.from_bytes(in_kernel, sys.byteorder)
+    return unsent + unsent_in_kernel(transport.get_extra_info("socket"))
 
 
 def is_sending(transport: asyncio.Transport) -> bool:
@@ -36,5 +29,4 @@ def is_sending(transport: asyncio.Transport) -> bool:
     if not unsent_bytes(transport):
         return False
     # asyncio does not notice a reset while it neither reads nor writes.
-    connection: socket.socket = transport.get_extra_info("socket")
-    return connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != _TCP_CLOSE
+    return not has_ended(transport.get_extra_info("socket"))

@@ -70,9 +70,11 @@ def refuse_lost_state(directory: str, identity: Identity, boot_id: str) -> None:
     """
     if identity.state == "lost":
         raise lost_memory_state(directory, identity)
-    if identity.durability == "os" and not identity.clean and identity.boot_id != boot_id:
+    is_same_boot = boot_id != "" and identity.boot_id == boot_id
+    if identity.durability == "os" and not identity.clean and not is_same_boot:
+        event = "went down" if boot_id else "may have gone down (the kernel tells no boot ID)"
         raise StateLost(
-            f"{directory} was in use under durability `os` when this host went down: its last "
+            f"{directory} was in use under durability `os` when this host {event}: its last "
             f"writes, votes among them, may be lost, and this node must not vote without them. "
             f"Durability `fsync` does not have this weakness"
         )
@@ -172,7 +174,7 @@ def open_directory(  # noqa: PLR0913 - each describes the node
     """Open a node's directory: lock it, check it, and read snapshot and log.
 
     ``incarnation`` must be that of the directory; None: any.
-    ``boot_id`` is the kernel's (:func:`raftcache.storage.files.kernel_boot_id`). With
+    ``boot_id`` is the kernel's (:func:`raftcache.common.system.host.kernel_boot_id`). With
     ``may_lack_snapshot``, a directory whose snapshots are all damaged is opened too; its node must
     check :attr:`Recovered.lacks_snapshot`.
 

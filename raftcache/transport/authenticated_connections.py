@@ -11,8 +11,6 @@ unauthenticated, and is checked every :data:`CHECK_S` with the kernel's counts o
   the last check before libzmq's limit for the handshake.
 """
 
-import socket as sockets
-import struct
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -22,8 +20,10 @@ from typing import Final, NamedTuple
 
 import zmq
 
+from raftcache.common.system.overflow_socket import OverflowSocket
+from raftcache.common.system.tcp_state import transferred_bytes
+
 from .connection_limit import ConnectionLimit, borrow, shut_down
-from .overflow_socket import OverflowSocket
 from .rejected_connections import RejectedConnections, stop_reading
 from .socket_options import Socket
 
@@ -32,9 +32,6 @@ UNAUTHENTICATED_MAX: Final = 1_000
 client with a slow connection is closed during its handshake."""
 GREETING_BYTES: Final = 64
 """The size of the greeting of ZeroMQ, which comes before the HELLO."""
-_TCP_INFO: Final = getattr(sockets, "TCP_INFO", 11)
-_BYTE_COUNTS: Final = struct.Struct("=128xQ64xQQ")
-"""Where ``tcp_info`` of Linux has the numbers of received, sent and retransmitted bytes."""
 CHECK_S: Final = 1.5
 """The time between the checks of an unauthenticated connection. It is a little less than the
 shortest limit for a handshake."""
@@ -176,10 +173,8 @@ class AuthenticatedConnections(ConnectionLimit):
 
 def byte_counts(descriptor: int) -> tuple[int, int]:
     """Return how many bytes a connection has received and sent; zeros where that is unknown."""
-    with suppress(OSError, struct.error), borrow(descriptor) as connection:
-        information = connection.getsockopt(sockets.IPPROTO_TCP, _TCP_INFO, _BYTE_COUNTS.size)
-        received, sent, retransmitted = _BYTE_COUNTS.unpack(information)
-        return received, sent - retransmitted
+    with suppress(OSError), borrow(descriptor) as connection:
+        return transferred_bytes(connection)
     return 0, 0
 
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 
+from raftcache.common.system.host import usable_processors
 from raftcache.common.text.program import PROGRAM
 
 from ...display import counted, from_here
@@ -17,7 +18,7 @@ from ...verification.chaos.reporting.results import create_runs, runs_beside
 from ...verification.simulation.aliases import alias_of, name_of, renamed
 from ...verification.simulation.nemesis.all_faults import KINDS
 from ...verification.simulation.nemesis.crash_points import POINTS
-from ...verification.simulation.parallel import Lost, Tally, cores, run_seeds
+from ...verification.simulation.parallel import Lost, Tally, run_seeds
 from ...verification.simulation.profile import CALM, Profile
 from ...verification.simulation.profiles import PROFILES
 from ...verification.simulation.run import Outcome, RunOptions, run_seed
@@ -189,8 +190,9 @@ def _many(call: CommandCall, options: RunOptions) -> int:
     minutes = given.minutes or (None if given.seeds is not None else MINUTES)
     until = f"{given.seeds:,} seeds" if given.seeds is not None else ""
     until += (" or " if until and minutes else "") + (f"{minutes} min" if minutes else "")
+    workers = min(usable_processors(), end - first)
     console.say(
-        f"seeds from {first}, profile {options.profile}, {until}, {min(cores(), end - first)} "
+        f"seeds from {first}, profile {options.profile}, {until}, {workers} "
         f"workers{_changes_in_words(options)}"
     )
     tally = Tally()

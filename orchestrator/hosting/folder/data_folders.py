@@ -1,10 +1,10 @@
 """Moves and deletes the data of stopped nodes, also if a folder is a volume of its own."""
 
 import errno
-import os
 import shutil
 from pathlib import Path
 
+from raftcache.common.system.disk import sync_all
 from raftcache.storage.identity import IDENTITY_NAME
 
 from ...errors import BadConfiguration
@@ -69,7 +69,7 @@ def _move_files(folder: Path, kept: Path) -> None:
     files = data_files(folder)
     for file in files:
         with Path(shutil.copy2(file, unfinished)).open("rb") as copy:
-            os.fsync(copy.fileno())
+            sync_all(copy.fileno())
     sync_folder(unfinished)
     sync_folder(unfinished.parent)
     for file in files:

@@ -14,12 +14,13 @@ from msgspec.structs import replace
 
 from raftcache.client import Get, Item, RequestError, WrongType
 from raftcache.client.watch import FROM_NOW
+from raftcache.common.system.host import kernel_boot_id
 from raftcache.errors import RaftCacheError
 from raftcache.raft.configuration import Configuration
 from raftcache.raft.types import Entry, EntryKind
 from raftcache.storage.backup import SnapshotStream
 from raftcache.storage.directory import open_directory
-from raftcache.storage.files import OS_FILES, kernel_boot_id
+from raftcache.storage.files import OS_FILES
 from raftcache.storage.recovery import Recovered
 from raftcache.storage.restore import load_machine, skip_revisions
 from raftcache.storage.snapshot_export import write_snapshot

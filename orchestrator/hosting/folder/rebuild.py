@@ -12,12 +12,14 @@ from typing import Any
 
 import msgspec
 
+from raftcache.common.system.port_users import listening_ports
+from raftcache.common.system.process_details import arguments_of
 from raftcache.status import Status
 
 from ...admin.cluster import NodeRecord
 from ...admin.observe.probe import Prober
 from ..config.spec import GATEWAY, PORT_BAND
-from ..processes.process import arguments_of, listening_ports, processes_of_run
+from ..processes.process import processes_of_run
 from ..processes.runs import Run, run_in
 from .paths import Paths
 

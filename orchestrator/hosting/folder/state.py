@@ -15,13 +15,13 @@ from pathlib import Path
 
 import msgspec
 
+from raftcache.common.system.process_state import Process, is_alive
 from raftcache.common.text.program import PROGRAM
 
 from ...admin.cluster import ClusterInfo, MembershipChange, NodeRecord
 from ...errors import BadConfiguration, NoCluster, TryAgain
 from ...files import DiskFull, format_json, replace_file
 from ..config.spec import GATEWAY, PORT_BAND, Spec
-from ..processes.process import Process, is_alive
 from ..processes.runs import belongs_to
 from .paths import Paths, access_denied
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from raftcache.common.system.process_state import sample
 from raftcache.common.text.program import PROGRAM
 
 from ...admin.faults import FaultList, LinkFault
@@ -20,7 +21,6 @@ from ...errors import BadConfiguration, CheckFailed
 from ..folder.fault_file import FaultFile, update_faults
 from ..folder.paths import Paths
 from ..folder.state import load_existing
-from ..processes.process import sample
 from ..supervision.supervisor import Supervisor
 
 REQUEST_SECONDS = 1.0

@@ -11,6 +11,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from raftcache.common.system.process_details import arguments_of
+from raftcache.common.system.process_state import Process, identify, is_alive, sample, send
+
 from ...admin.cluster import PAUSED, UP
 from ...admin.faults import FaultList, ProcessFault
 from ...errors import PortInUse, TryAgain
@@ -21,7 +24,7 @@ from ..config.spec import GATEWAY
 from ..folder.fault_file import FaultFile, update_faults
 from ..folder.paths import Paths
 from ..folder.state import load_existing, locked, save_if_possible
-from ..processes.process import Process, arguments_of, identify, is_alive, sample, send, wait_paused
+from ..processes.process import wait_paused
 from ..supervision.supervisor import Supervisor
 
 _SIGNAL_SECONDS = 2.0

@@ -14,13 +14,14 @@ import msgspec
 
 from raftcache.alarms import snapshot_lost
 from raftcache.common.formats.incidents import DIVERGED_DATA, ends_with_damage
+from raftcache.common.system.host import kernel_boot_id
 from raftcache.common.text.program import PROGRAM
 from raftcache.errors import RaftCacheError
 from raftcache.monitoring.health.diagnosis import Diagnosis, without_any_data
 from raftcache.monitoring.health.observations import DAMAGED, SILENT, Observation
 from raftcache.raft.configuration import server_id_of
 from raftcache.status import Status
-from raftcache.storage.files import OS_FILES, kernel_boot_id
+from raftcache.storage.files import OS_FILES
 from raftcache.storage.salvage import Directory, Salvage, salvage
 
 from ...admin.observe.view import ClusterView, NodeView

@@ -8,6 +8,8 @@ from collections.abc import Callable
 
 import msgspec
 
+from raftcache.common.system.process_details import arguments_of
+from raftcache.common.system.process_state import Process, send
 from raftcache.common.text.program import PROGRAM
 
 from ...errors import NoCluster
@@ -15,15 +17,7 @@ from ..folder.data_folders import delete_all
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, load_existing, locked, save_if_possible
 from ..processes.ports import is_free, is_used_by_others, owner_of
-from ..processes.process import (
-    Process,
-    arguments_of,
-    command_line,
-    processes_of_run,
-    send,
-    terminate,
-    wait_gone,
-)
+from ..processes.process import command_line, processes_of_run, terminate, wait_gone
 from ..processes.runs import Run, find_runs, run_in
 from ..supervision.supervisor import Supervisor
 

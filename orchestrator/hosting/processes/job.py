@@ -1,26 +1,28 @@
 """Runs the command of `lock` or `run`, and ends it together with all its descendants."""
 
-import contextlib
 import errno
 import os
 import secrets
 import shutil
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Mapping
 from types import TracebackType
 from typing import IO, Any, Self
 
+from raftcache.common.system.orphans import adopt_orphans, reap_orphans
+from raftcache.common.system.process_state import Process
+from raftcache.common.system.signal_state import ignores
+
 from ...errors import OrchestratorError
-from .job_cleanup import GRACE_SECONDS, POLL_SECONDS, Member, end, find, send_if_allowed
+from .job_cleanup import GRACE_SECONDS, POLL_SECONDS, Member, Members, end, send_if_allowed
 from .job_cleanup import __name__ as CLEANER  # noqa: N812 - a constant here
-from .process import JOB_VARIABLE, Process
-from .signals import Received, ignores
+from .job_marks import delete_mark, open_mark
+from .process import JOB_VARIABLE
+from .signals import Received
 
 EXIT_SIGNALLED = 128
-_PR_SET_CHILD_SUBREAPER = 36
 _KEYS = (signal.SIGINT, signal.SIGQUIT)
 """Signals that terminal keys send; a command may handle them and continue."""
 
@@ -45,21 +47,25 @@ class Job:
     ) -> None:
         """Start the command; ``environment`` adds variables to ours, or removes them (None)."""
         self._id = secrets.token_hex(8)
-        outer = os.environ.get(JOB_VARIABLE, "")
+        self._members = Members(self._id)
+        ids = f"{os.environ.get(JOB_VARIABLE, '')} {self._id}".strip()
         self._interrupted = False
         """Whether the command got an interrupt, which it may have handled."""
         self._to_end = False
         self._group_has_sigterm = False
         self._stopped: list[Process] = []
         self._code: int | None = None
-        self._received = Received(if_killed=[sys.executable, "-P", "-m", CLEANER, self._id])
-        told = {**os.environ, **environment, JOB_VARIABLE: f"{outer} {self._id}".strip()}
-        _adopt_orphans()
+        self._received = Received(if_killed=[CLEANER, self._id])
+        told = {**os.environ, **environment, JOB_VARIABLE: ids}
+        adopt_orphans()
         try:
             variables = {name: text for name, text in told.items() if text is not None}
-            self._child = _start(command, env=variables, stdout=stdout, stderr=stderr)
+            with open_mark(self._id, ids) as mark:
+                self._child = _start(
+                    command, env=variables, stdout=stdout, stderr=stderr, pass_fds=mark
+                )
         except BaseException:
-            self._received.close()
+            self._close()
             raise
         # A signal that came during the start may not have reached the command.
         self._to_end = any(number != signal.SIGTSTP for number in self._received.take())
@@ -79,7 +85,7 @@ class Job:
             if kind is not None:
                 self.end()
         finally:
-            self._received.close()
+            self._close()
 
     def goes_on(self) -> bool:
         """Return whether the command runs, and no signal has requested its end."""
@@ -130,6 +136,10 @@ class Job:
         self._code = _shell_code(self._child.wait())
         return self._code
 
+    def _close(self) -> None:
+        self._received.close()
+        delete_mark(self._id)
+
     def _handle_signals(self) -> None:
         """Handle the signals that this process has received."""
         for number in self._received.take():
@@ -169,16 +179,12 @@ class Job:
         self._stopped = []
 
     def _find(self) -> list[Member]:
-        return find(self._id, command=self._child.pid)
+        return self._members.find(command=self._child.pid)
 
     def _has_ended(self) -> bool:
         """Return whether the command has ended; reap adopted orphans, too."""
         has_ended = self._child.poll() is not None
-        with contextlib.suppress(ChildProcessError):
-            while found := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
-                if found.si_pid == self._child.pid:
-                    break
-                os.waitpid(found.si_pid, 0)
+        reap_orphans(self._child.pid)
         return has_ended
 
 
@@ -190,13 +196,6 @@ def _start(command: list[str], **options: Any) -> "subprocess.Popen[bytes]":
             script = shutil.which(command[0]) or command[0]
             return subprocess.Popen(["/bin/sh", script, *command[1:]], **options)
         raise NotExecutable(f"{command[0]}: can't be executed: {error.strerror}") from error
-
-
-def _adopt_orphans() -> None:
-    """Become the parent of orphaned descendants, so that they are found in any process group."""
-    import ctypes  # noqa: PLC0415 - only here
-
-    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
 def _group(pid: int) -> int | None:

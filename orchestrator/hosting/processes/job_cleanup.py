@@ -1,8 +1,8 @@
 """Finds and ends all processes of a job, which is a command that `lock` or `run` has started.
 
-Each process has the job's id in its environment, or a parent that has it. So it is found even in
-another process group or session, or after its parent has ended. A cluster that the command starts
-has an empty id, because it may outlive the command.
+Each process is marked with the job's id (``job_marks``), or has a parent that is. So it is found
+even in another process group or session, or after its parent has ended. A cluster that the command
+starts has an empty id, because it may outlive the command.
 
 Run as a program, this module ends the processes of a job whose `lock` or `run` was killed.
 """
@@ -15,7 +15,10 @@ import time
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from .process import JOB_VARIABLE, Process, identify, send
+from raftcache.common.system.process_details import all_pids
+from raftcache.common.system.process_state import Process, Sample, sample, send
+
+from .job_marks import delete_mark, marked_ids
 
 GRACE_SECONDS = 10.0
 """Time between SIGTERM and SIGKILL, in which the processes may clean up."""
@@ -32,36 +35,40 @@ class Member(NamedTuple):
     """Whether it is not in a nested job, which is ended by its own `lock` or `run`."""
 
 
-def find(job: str, *, command: int = 0) -> list[Member]:
-    """Return the running processes of a job, the ``command`` itself first."""
-    import psutil  # noqa: PLC0415 - only needed if a job does not end by itself
+class Members:
+    """Finds the processes of a job."""
 
-    seen = {
-        process.pid: (process.info["ppid"], (process.info["environ"] or {}).get(JOB_VARIABLE))
-        for process in psutil.process_iter(["ppid", "environ"])
-    }
-    members = []
-    for pid in sorted(seen, key=lambda pid: (pid != command, pid)):
-        ids = _ids(job, pid, seen)
-        process = identify(pid) if job in ids else None
-        if process is not None:
-            members.append(Member(process, is_own=ids[-1] == job))
-    return members
+    def __init__(self, job: str) -> None:
+        self._job = job
+        self._found: dict[Process, list[str]] = {}
+        """The ids of each process at the last search. It may have lost its parent since."""
 
+    def find(self, *, command: int = 0) -> list[Member]:
+        """Return the running processes, the ``command`` itself first."""
+        samples = {pid: seen for pid in all_pids() if (seen := sample(pid)) and not seen.zombie}
+        marks = {pid: marked_ids(pid) for pid in samples}
+        self._found = {
+            Process(pid, samples[pid].created): ids
+            for pid in sorted(samples, key=lambda pid: (pid != command, pid))
+            if self._job in (ids := self._ids(pid, samples, marks))
+        }
+        return [
+            Member(process, is_own=ids[-1] == self._job) for process, ids in self._found.items()
+        ]
 
-def _ids(job: str, pid: int, seen: Mapping[int, tuple[int, str | None]]) -> list[str]:
-    """Return the ids of the jobs of a process, the innermost last.
-
-    If its environment is empty or can't be read, it belongs to the jobs of its parent.
-    """
-    while pid in seen:
-        parent, ids = seen[pid]
-        if ids is not None:
-            return ids.split()
-        if parent == os.getpid():
-            return [job]
-        pid = parent
-    return []
+    def _ids(
+        self, pid: int, samples: Mapping[int, Sample], marks: Mapping[int, list[str] | None]
+    ) -> list[str]:
+        """Return the ids of the jobs of a process. Without a mark, it has the ids of its parent."""
+        while seen := samples.get(pid):
+            if (ids := marks[pid]) is not None:
+                return ids
+            if seen.parent_pid == os.getpid():
+                return [self._job]
+            if earlier_ids := self._found.get(Process(pid, seen.created)):
+                return earlier_ids
+            pid = seen.parent_pid
+        return []
 
 
 def end(
@@ -106,7 +113,8 @@ def send_if_allowed(process: Process, number: signal.Signals) -> None:
 def main(arguments: list[str]) -> None:
     """End the processes of the job with the given id."""
     (job,) = arguments
-    end(lambda: find(job), lambda: True, asked=set(), seconds=GRACE_SECONDS_WITHOUT_LOCK)
+    end(Members(job).find, lambda: True, asked=set(), seconds=GRACE_SECONDS_WITHOUT_LOCK)
+    delete_mark(job)
 
 
 if __name__ == "__main__":

@@ -1,20 +1,20 @@
 """Finds and reserves free TCP ports, and finds the processes that use others."""
 
 import errno
-import os
 import socket
 from collections.abc import Iterable
 from pathlib import Path
 
+from raftcache.common.system.port_users import pid_at_port, this_user_listens_at
+from raftcache.common.system.working_folders import folder_of
+
 from ..config.spec import PORT_BAND, PORTS_REFUSED_BY_BROWSERS
-from .process import command_line, folder_of
+from .process import command_line
 from .runs import belongs_to, cluster_folder_of
 
 AUTO_FIRST = 10_000
 AUTO_LAST = 32_000
 AUTO_STEP = 400
-_LISTEN = "0A"
-"""The state of a listening socket in /proc/net/tcp."""
 
 
 def is_free(host: str, port: int) -> bool:
@@ -33,30 +33,24 @@ def is_free(host: str, port: int) -> bool:
 
 def other_cluster_at(port: int, run_folder: Path) -> str:
     """Return the folder of another cluster that listens on a port; empty if there is none."""
-    pid = _user_of(port)
+    pid = pid_at_port(port)
     return cluster_folder_of(pid) if pid and not belongs_to(pid, run_folder) else ""
 
 
 def is_used_by_others(port: int, run_folder: Path) -> bool:
     """Return whether a port that is not free belongs to another program than this cluster."""
-    pid = _user_of(port)
+    pid = pid_at_port(port)
     if pid is None:
         return True  # Nothing listens, as the processes of a cluster would.
     if pid == 0 or folder_of(pid) is None:  # A process that is ending can't be identified either.
-        return os.getuid() not in _uids_of_listeners(port)
+        return not this_user_listens_at(port)
     return not (cluster_folder_of(pid) and belongs_to(pid, run_folder))
-
-
-def _uids_of_listeners(port: int) -> set[int]:
-    """Return the users that listen on a port with IPv4, as nodes do (proc_net(5))."""
-    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
-    return {int(row[7]) for row in rows if row[1].endswith(f":{port:04X}") and row[3] == _LISTEN}
 
 
 def owner_of(port: int) -> str:
     """Describe what uses a port, as far as this user can see it."""
-    pid = _user_of(port)
-    if pid is None and _user_of(port, listens=False) is not None:
+    pid = pid_at_port(port)
+    if pid is None and pid_at_port(port, listens=False) is not None:
         return "a connection, and may be for a minute after it ends"
     if pid is None:
         return "a process that can't be identified"
@@ -64,23 +58,6 @@ def owner_of(port: int) -> str:
         return "a process of another user"
     project = cluster_folder_of(pid)
     return f"the cluster in {project}" if project else f"pid {pid}: {command_line(pid)[:200]}"
-
-
-def _user_of(port: int, *, listens: bool = True) -> int | None:
-    """Return the pid of the process that listens on a port, or has a connection from it.
-
-    0 stands for a process of another user, None for one that can't be found.
-    """
-    import psutil  # noqa: PLC0415 - takes 30 ms, and only error messages need it
-
-    try:
-        for found in psutil.net_connections(kind="tcp"):
-            is_listener = found.status == psutil.CONN_LISTEN
-            if is_listener == listens and found.laddr and found.laddr.port == port:
-                return found.pid or 0
-    except (psutil.Error, OSError):
-        pass
-    return None
 
 
 class PortReservation:

@@ -10,7 +10,6 @@ import os
 import signal
 import time
 from contextlib import suppress
-from pathlib import Path
 from types import FrameType
 
 from .watchdog import Watchdog
@@ -38,7 +37,7 @@ class Received:
     """Records signals instead of ending the process, until the process ends."""
 
     def __init__(self, *, if_killed: list[str]) -> None:
-        """Start recording; the program ``if_killed`` runs if this process is killed."""
+        """Start recording; ``if_killed`` is the module of the watchdog, with its arguments."""
         self._came: list[int] = []
         self._watchdog: Watchdog | None = None
         with suppress(OSError):
@@ -55,7 +54,7 @@ class Received:
     def by_group(self, number: int) -> bool:
         """Return whether this signal was sent to the process group; True if that is unknown."""
         time.sleep(_DELIVERY_SECONDS)
-        return self._watchdog is None or _is_among(self._watchdog.pid, "ShdPnd", number)
+        return self._watchdog is None or self._watchdog.has_received(number)
 
     def suspend(self) -> None:
         """Pause this process after Ctrl-Z; return when it continues."""
@@ -70,18 +69,3 @@ class Received:
 
     def _note(self, number: int, _frame: FrameType | None) -> None:
         self._came.append(number)
-
-
-def ignores(pid: int, number: int) -> bool:
-    """Return whether a process ignores a signal."""
-    return _is_among(pid, "SigIgn", number)
-
-
-def _is_among(pid: int, field: str, number: int) -> bool:
-    """Return whether a signal set of /proc/PID/status has a signal; True if it can't be read."""
-    try:
-        lines = Path(f"/proc/{pid}/status").read_text().splitlines()
-    except OSError:
-        return True
-    [signals] = (line.split()[1] for line in lines if line.startswith(field))
-    return bool(int(signals, 16) >> (number - 1) & 1)

@@ -3,37 +3,45 @@
 import signal
 import subprocess
 
+from raftcache.common.system.process_details import python_showing
+from raftcache.common.system.signal_state import is_pending, waiting_command
+
 from .environment import program_environment
 from .process import JOB_VARIABLE
 
 
 class Watchdog:
-    """A shell that runs a program if this process ends before :meth:`dismiss`.
+    """A second process that runs a program if this process ends before :meth:`dismiss`.
 
     It reads from a pipe. The kernel closes the other end when this process ends. All signals are
-    blocked, so that one to the process group does not end the shell.
+    blocked, so that one to the process group does not end the watchdog.
     """
 
     def __init__(self, program: list[str], *, new_session: bool = False) -> None:
-        """Start the shell.
+        """Start the process.
 
         Args:
-            program: a command with its arguments.
-            new_session: whether the shell survives a SIGKILL to the process group.
+            program: the name of a Python module, and its arguments.
+            new_session: whether it survives a SIGKILL to the process group.
         """
+        outside_jobs = {JOB_VARIABLE: ""}
         before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         try:
             self._process = subprocess.Popen(
-                ["/bin/sh", "-c", 'read _ || exec "$@"', "sh", *program],
-                env={**program_environment(), JOB_VARIABLE: ""},
+                waiting_command([*python_showing(outside_jobs), "-P", "-m", *program]),
+                env=program_environment() | outside_jobs,
+                bufsize=0,
                 stdin=subprocess.PIPE,
-                stdout=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
                 stderr=subprocess.DEVNULL,
                 start_new_session=new_session,
             )
         finally:
             signal.pthread_sigmask(signal.SIG_SETMASK, before)
-        self.pid = self._process.pid
+
+    def has_received(self, number: int) -> bool:
+        """Return whether this signal was sent to the watchdog; True if that is unknown."""
+        return is_pending(self._process, number)
 
     def dismiss(self) -> None:
         """Stop the watchdog, so that the program does not run when this process ends."""

@@ -1,4 +1,4 @@
-"""Runs supervisord with fixes for three failures of disks and file systems.
+"""Runs supervisord with fixes for four problems with disks and file systems.
 
 - If supervisord can't write a log file, it prints the error to its standard error. That is a file
   on the same disk, so this fails, too, and ends supervisord with all nodes. Here, log lines that
@@ -7,13 +7,15 @@
   system has no hard links, it retries for ever. Here, the socket is renamed instead.
 - If a clean-up of temporary files deletes the socket, the nodes can't be controlled any more. Here,
   the socket is created again within a second.
+- supervisord makes its paths absolute. They would become invalid if the cluster's folder is
+  renamed, and may be too long for a socket. Here, they stay relative to the working directory.
 """
 
 import os
 from contextlib import suppress
 from typing import Any
 
-from supervisor import loggers, supervisord
+from supervisor import loggers, options, supervisord
 
 
 class LogFile(loggers.RotatingFileHandler):  # type: ignore[misc]
@@ -58,6 +60,15 @@ def link_or_rename(source: str, target: str) -> None:
         os.rename(source, target)  # noqa: PTH104 - paths are strings here
 
 
+class RelativeOptions(options.ServerOptions):  # type: ignore[misc]
+    """Options in which ``%(here)s`` is the working directory, whatever its path is."""
+
+    def read_config(self, fp: Any) -> Any:
+        """Read the configuration file."""
+        self.here = os.curdir
+        return super().read_config(fp)
+
+
 class Supervisor(supervisord.Supervisor):  # type: ignore[misc]
     """A supervisord that creates its socket again if it is deleted."""
 
@@ -77,6 +88,8 @@ class Supervisor(supervisord.Supervisor):  # type: ignore[misc]
 
 if __name__ == "__main__":
     os.link = link_or_rename  # type: ignore[assignment]
+    options.normalize_path = os.path.normpath
+    supervisord.ServerOptions = RelativeOptions
     supervisord.Supervisor = Supervisor
     loggers.RotatingFileHandler = LogFile
     supervisord.main()

@@ -9,7 +9,7 @@ and sending consumes such a report, too. A REQ socket has none to lose, because 
 its request. A DEALER socket is read until it is empty, or checked again.
 """
 
-import select
+import selectors
 import time
 from collections.abc import Callable, Iterator, Sequence
 from itertools import cycle
@@ -139,17 +139,17 @@ def _keep_busy(
     slots = [slot_digits(slot) for slot in range(window)]
     supply = cycle(requests)
     connections: dict[int, _Connection] = {}
-    with select.epoll() as epoll:
+    with selectors.DefaultSelector() as selector:
         for client_socket in sockets:
             descriptor = int(client_socket.getsockopt(FD))
             connections[descriptor] = connection = _Connection(client_socket, window)
             for slot in range(window):
                 connection.send(slot, whole(next(supply), slot), time.perf_counter())
-            epoll.register(descriptor, select.EPOLLIN)
+            selector.register(descriptor, selectors.EVENT_READ)
         heard = time.perf_counter()
         left = set(connections)
         while time.perf_counter() - heard < SILENCE_SECONDS:
-            told = [descriptor for descriptor, _ in epoll.poll(0 if left else SILENCE_SECONDS)]
+            told = [key.fd for key, _ in selector.select(0 if left else SILENCE_SECONDS)]
             ready = left.union(told)
             left = set()
             for descriptor in ready:

@@ -18,6 +18,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from raftcache.common.system.host import usable_processors
+
 from .run import Outcome, RunOptions, run_seed
 
 HANG_SECONDS = 180.0
@@ -125,7 +127,7 @@ def run_seeds(
     running: list[_Worker] = []
     try:
         while True:
-            free = (workers or cores()) - len(running)
+            free = (workers or usable_processors()) - len(running)
             running += [_Worker(seed, options) for seed in islice(seeds, free)]
             if not running:
                 return
@@ -138,11 +140,6 @@ def run_seeds(
     finally:
         for worker in running:
             worker.end_now()
-
-
-def cores() -> int:
-    """Return how many seeds can run at once."""
-    return len(os.sched_getaffinity(0))
 
 
 def _work(connection: Connection, seed: int, options: RunOptions) -> None:

@@ -14,6 +14,7 @@ libzmq aborts the process if a heartbeat is due on a broken connection with a fu
 
 import socket
 import struct
+import sys
 from contextlib import suppress
 from typing import Final
 
@@ -49,7 +50,8 @@ def keep_busy_clients(zmq_socket: "zmq.Socket[bytes]") -> None:
 def probe_accepted(listener: socket.socket) -> None:
     """Enable keepalive on a listener's connections. Detect dead peers with :func:`is_lost`."""
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, probe_seconds())
+    if sys.platform == "linux":  # On macOS, connections do not inherit the idle time.
+        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, probe_seconds())
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, probe_seconds())
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, _KEEPALIVE_PROBES)
     limit_backoff(listener, probe_seconds())
@@ -57,12 +59,15 @@ def probe_accepted(listener: socket.socket) -> None:
 
 def limit_backoff(tcp_socket: socket.socket, seconds: int) -> None:
     """Limit the interval between zero-window probes. This has no effect before Linux 6.15."""
-    with suppress(OSError):
-        tcp_socket.setsockopt(socket.IPPROTO_TCP, _TCP_RTO_MAX_MS, seconds * 1_000)
+    if sys.platform == "linux":
+        with suppress(OSError):
+            tcp_socket.setsockopt(socket.IPPROTO_TCP, _TCP_RTO_MAX_MS, seconds * 1_000)
 
 
 def is_lost(connection: socket.socket) -> bool:
     """Return whether the other host has stopped acknowledging data and probes."""
+    if sys.platform != "linux":  # Other kernels do not tell, and give up after their own timeouts.
+        return False
     try:
         info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
     except OSError:  # It is closed, or does not use TCP.

@@ -3,15 +3,12 @@
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any, NamedTuple
 
+from raftcache.common.system.process_details import arguments_of, pids_in_session
+from raftcache.common.system.process_state import sample
 from raftcache.monitoring.narration.stream import time_of
 
-_STOPPED = frozenset("Tt")
-_ENDED = frozenset("ZXx")
-_PF_EXITING = 0x4
-"""Linux sets this flag before it closes the sockets of a process, and changes the state later."""
 _EXISTS = frozenset({"running", "paused"})
 _NO_PROCESS = 0
 
@@ -30,42 +27,26 @@ UNKNOWN = ProcessState("unknown", 0)
 
 def process_state(pid: int) -> ProcessState:
     """Return the state of a process of this host."""
-    try:
-        # The name of the program, in parentheses, may contain anything.
-        fields = Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")[2].split()
-    except OSError:
+    seen = sample(pid)
+    if seen is None or seen.exiting:
         return ENDED
-    if fields[0] in _ENDED or int(fields[6]) & _PF_EXITING:
-        return ENDED
-    memory = int(fields[21]) * os.sysconf("SC_PAGE_SIZE")
-    return ProcessState("paused" if fields[0] in _STOPPED else "running", memory)
+    return ProcessState("paused" if seen.paused else "running", seen.resident_bytes)
 
 
 def supervised_nodes() -> dict[str, int] | None:
     """Return the processes of the nodes that the supervisord of this gateway runs, by name.
 
-    None: the gateway was started otherwise, or the kernel does not tell.
+    None: the gateway was started otherwise.
     """
     parent = os.getppid()
-    if not any(word.endswith(".supervisord") for word in _arguments(parent)):
+    if not any(word.endswith(".supervisord") for word in arguments_of(parent)):
         return None
-    try:
-        children = Path(f"/proc/{parent}/task/{parent}/children").read_text().split()
-    except OSError:
-        return None
-    commands = {int(child): _arguments(int(child)) for child in children}
+    commands = {pid: arguments_of(pid) for pid in pids_in_session(parent)}
     return {
         words[-1].removesuffix(".json"): pid
         for pid, words in commands.items()
         if "raftcache.node" in words
     }
-
-
-def _arguments(pid: int) -> list[str]:
-    try:
-        return Path(f"/proc/{pid}/cmdline").read_text(errors="replace").split("\0")[:-1]
-    except OSError:
-        return []
 
 
 class ProcessChange(NamedTuple):

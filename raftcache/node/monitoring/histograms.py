@@ -3,14 +3,17 @@
 Everything counts from the start of the process. Nothing here affects what the node does.
 """
 
+import os
 import resource
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from copy import copy
-from pathlib import Path
 from typing import Final, TypeAlias
 
 from raftcache.common.formats.inspect_replies import SLOW_MS
+from raftcache.common.system.process_state import sample
+from raftcache.common.system.resources import count_open_files
 from raftcache.metrics import Histogram
 from raftcache.operations import BACKGROUND_OPS, OPERATIONS
 from raftcache.raft.messages import AppendEntries, AppendEntriesResponse, Message
@@ -124,11 +127,9 @@ def _resources() -> Resources:
     """Return the resources that this process uses."""
     used = resource.getrusage(resource.RUSAGE_SELF)
     found = Resources(cpu_seconds=round(used.ru_utime + used.ru_stime, 2))
-    try:
-        pages = int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1])
-        found.memory_bytes = pages * resource.getpagesize()
-        found.open_files = sum(1 for _ in Path("/proc/self/fd").iterdir())
-    except OSError:
-        pass  # Only Linux has these files.
+    with suppress(OSError):  # no file descriptor is left
+        found.open_files = count_open_files()
+        if seen := sample(os.getpid()):
+            found.memory_bytes = seen.resident_bytes
     found.open_files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     return found

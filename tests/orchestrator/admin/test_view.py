@@ -9,9 +9,9 @@ from orchestrator.hosting import access
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import new_state
-from orchestrator.hosting.processes.process import Sample
 from orchestrator.hosting.supervision.supervisor import Child
 from raftcache.common.formats.key_files import Trusted, TrustedClient
+from raftcache.common.system.process_state import Sample
 from tests.support.views import FixedStatuses, node, view_of
 
 

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.hosting.processes.process import identify, sample
 from raftcache.client import Client
 from raftcache.client.recipes import Lock
+from raftcache.common.system.process_state import identify, sample
 from tests.support.paths import ROOT
 from tests.support.shell import BOUND_S, Shell, cluster_in
 from tests.support.waiting import wait_until

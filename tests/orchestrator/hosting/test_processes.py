@@ -29,17 +29,13 @@ from orchestrator.hosting.processes.ports import (
 )
 from orchestrator.hosting.processes.process import (
     RUN_ID_VARIABLE,
-    Process,
     command_line,
-    identify,
-    is_alive,
     processes_of_run,
-    sample,
-    send,
     wait_gone,
     wait_paused,
 )
 from orchestrator.hosting.temporary import TemporaryCluster
+from raftcache.common.system.process_state import Process, identify, is_alive, sample, send
 
 RUN_ID = f"run-{os.getpid()}-of-this-module"  # tests run in several processes
 

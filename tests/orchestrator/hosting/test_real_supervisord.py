@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 
 from orchestrator.hosting.folder.paths import Paths
-from orchestrator.hosting.processes.process import Process, identify, send, wait_gone
+from orchestrator.hosting.processes.process import wait_gone
 from orchestrator.hosting.supervision import supervisor
 from orchestrator.hosting.supervision.supervisor import LOG_BACKUPS, Supervisor
+from raftcache.common.system.process_state import Process, identify, send
 from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes

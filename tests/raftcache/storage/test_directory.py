@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from raftcache.common.system.host import kernel_boot_id
 from raftcache.errors import (
     CorruptRecord,
     DirectoryLocked,
@@ -17,7 +18,7 @@ from raftcache.errors import (
     WrongDirectory,
 )
 from raftcache.storage.directory import bootstrap
-from raftcache.storage.files import OS_FILES, kernel_boot_id
+from raftcache.storage.files import OS_FILES
 from raftcache.storage.identity import (
     Durability,
     Identity,

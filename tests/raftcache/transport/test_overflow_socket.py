@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from raftcache.transport.overflow_socket import OverflowSocket
+from raftcache.common.system.overflow_socket import OverflowSocket
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 

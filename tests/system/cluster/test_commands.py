@@ -13,7 +13,8 @@ from typing import Any
 import pytest
 
 from orchestrator.hosting.cluster import Cluster
-from orchestrator.hosting.processes.process import processes_of_run, sample
+from orchestrator.hosting.processes.process import processes_of_run
+from raftcache.common.system.process_state import sample
 from tests.support.shell import BOUND_S, SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import wait_until
 

@@ -20,8 +20,9 @@ from orchestrator.hosting.folder.state import port_offsets, save
 from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes
 from orchestrator.hosting.lifecycle.start import plan_start
 from orchestrator.hosting.processes.ports import reserve_ports
-from orchestrator.hosting.processes.process import identify, wait_gone
+from orchestrator.hosting.processes.process import wait_gone
 from orchestrator.hosting.supervision.gateway import GatewayView, read_status
+from raftcache.common.system.process_state import identify
 from tests.support.redis_gateway import Wire
 from tests.support.shell import BOUND_S, SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import wait_until

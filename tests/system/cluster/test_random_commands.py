@@ -24,8 +24,8 @@ from hypothesis.stateful import (
     rule,
 )
 
-from orchestrator.hosting.processes.process import identify
 from orchestrator.hosting.processes.runs import find_runs
+from raftcache.common.system.process_state import identify
 from tests.support.effort import scaled
 from tests.support.folders_in_use import delete_in_use
 from tests.support.shell import Shell

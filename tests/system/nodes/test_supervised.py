@@ -6,15 +6,10 @@ from collections.abc import Iterator
 import pytest
 
 from orchestrator.hosting.cluster import Cluster
-from orchestrator.hosting.processes.process import (
-    Process,
-    identify,
-    processes_of_run,
-    send,
-    wait_gone,
-)
+from orchestrator.hosting.processes.process import processes_of_run, wait_gone
 from orchestrator.hosting.supervision.supervisor import Supervisor
 from raftcache.client import Client
+from raftcache.common.system.process_state import Process, identify, send
 from tests.support.waiting import BOUND_S
 
 pytestmark = pytest.mark.processes

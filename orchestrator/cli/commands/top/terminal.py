@@ -12,6 +12,7 @@ from contextlib import closing, suppress
 from functools import partial
 
 from raftcache.common.formats.incidents import monotonic_ms
+from raftcache.common.system.process_state import Sample, sample
 from raftcache.monitoring.health.history import History
 from raftcache.monitoring.health.load import Load, LoadMeter
 from raftcache.monitoring.health.model import Health
@@ -26,7 +27,6 @@ from ....hosting.cluster import Cluster
 from ....hosting.config.spec import GATEWAY
 from ....hosting.folder.logs import CrashFollower, last_lines
 from ....hosting.membership.commands import begin
-from ....hosting.processes.process import Sample, sample
 from ....hosting.supervision.gateway import problem_of, read_status
 from ...console import ROLE_COLOURS
 from .screen import HISTORY, REFRESH_SECONDS, Screen

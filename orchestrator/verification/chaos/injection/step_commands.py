@@ -55,7 +55,7 @@ class StepCommands:
         passed = failed = ""
         for command, process, file in running:
             code = process.poll()
-            with suppress(ProcessLookupError):
+            with suppress(ProcessLookupError, PermissionError):  # macOS: only zombies are left
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
             with file:

@@ -90,7 +90,13 @@ async def _work_async(queue: AsyncWorkQueue[bytes]) -> None:
                     await job.ack(writes)
 
 
-async def _run(kind: str, endpoints: str, timeout_s: str) -> None:
+async def _watch(parent: ParentWatch) -> None:
+    while True:
+        parent.check()
+        await asyncio.sleep(1)
+
+
+async def _run(parent: ParentWatch, kind: str, endpoints: str, timeout_s: str) -> None:
     options: dict[str, Any] = {"timeout": float(timeout_s), "session_ttl": SESSION_TTL_S, "key": ""}
     client: Any = (Client if kind == "blocking" else AsyncClient)(endpoints, **options)
     queue = client.queue(QUEUE, max_attempts=MAX_ATTEMPTS, retry_delay=RETRY_DELAY_S)
@@ -99,7 +105,7 @@ async def _run(kind: str, endpoints: str, timeout_s: str) -> None:
         for _ in range(LOOPS)
     ]
     try:
-        await asyncio.gather(*loops)
+        await asyncio.gather(_watch(parent), *loops)
     except Exception:  # noqa: BLE001 - the verdict shows it
         traceback.print_exc()
     os._exit(1)  # the other threads never end
@@ -107,8 +113,7 @@ async def _run(kind: str, endpoints: str, timeout_s: str) -> None:
 
 def main() -> None:
     """Work until this process or its parent is killed."""
-    ParentWatch()
-    asyncio.run(_run(*sys.argv[1:]))
+    asyncio.run(_run(ParentWatch(), *sys.argv[1:]))
 
 
 if __name__ == "__main__":

@@ -1,15 +1,13 @@
-"""What a Lua process starts with: its command line, environment, code and shared memory.
+"""What a Lua process starts with: its command line, environment and code.
 
 An upgrade replaces the installed files while the gateway runs. So the gateway saves its code when
 it starts, and sends that code to each new process. A fork would keep the code too, but it would
 also copy the gateway's tokens, keys and sockets into a process that runs the scripts of clients.
 """
 
-import io
 import json
 import os
 import sys
-import tempfile
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -22,8 +20,6 @@ from .sandbox import launcher
 _RUN_LAUNCHER: Final = "import json, sys; exec(json.loads(sys.stdin.buffer.readline()))"
 _INHERITED_PREFIXES: Final = ("PYTHON", "LD_", "LANG", "LC_", "MALLOC_")
 """The variables that configure Python and the C library. Other variables may contain secrets."""
-_SHARED_MEMORY: Final = "/dev/shm"  # noqa: S108 - the file has no name
-"""A folder that is writable even in a container whose root file system is read-only."""
 
 
 def command_line(shared_descriptor: int) -> list[str]:
@@ -50,11 +46,3 @@ def saved_code() -> bytes:
     }
     lines = [Path(launcher.__file__).read_text("utf-8"), (str(PACKAGE.parent), files)]
     return "".join(f"{json.dumps(line)}\n" for line in lines).encode()
-
-
-def open_shared_file() -> io.FileIO:
-    """Return a file without a name, which the gateway and a process can both map."""
-    if hasattr(os, "memfd_create"):  # Builds for an old glibc lack it, such as conda-forge's.
-        return io.FileIO(os.memfd_create("progress"), "r+")
-    folder = _SHARED_MEMORY if os.access(_SHARED_MEMORY, os.W_OK) else None
-    return tempfile.TemporaryFile(buffering=0, dir=folder)

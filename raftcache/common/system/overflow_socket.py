@@ -55,7 +55,7 @@ class OverflowSocket:
         self._close(before)
 
     def _close(self, overflow: sockets.socket | None) -> None:
-        if overflow is not None:
+        if sys.platform == "linux" and overflow is not None:
             information = overflow.getsockopt(sockets.IPPROTO_TCP, sockets.TCP_INFO, _WAITING.size)
             self.closed += _WAITING.unpack(information)[0]
             overflow.close()
