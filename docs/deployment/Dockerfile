@@ -1,5 +1,8 @@
 # An image with the command `raftcache`. Build it in a clone of the repository:
 #   docker build --file docs/deployment/Dockerfile --tag raftcache:0.5.0 .
+# It runs one node by default. With a password in RAFTCACHE_PASSWORD, this runs a whole cluster:
+#   docker run --env RAFTCACHE_PASSWORD --publish 127.0.0.1:7479:7479 --publish 127.0.0.1:7480:7480
+#     --volume cache:/data --workdir /data IMAGE up --foreground --plaintext
 FROM python:3.12-slim
 
 COPY pyproject.toml README.md LICENSE CHANGELOG.md bin/constraints.txt /source/
@@ -17,10 +20,12 @@ ENV RAFTCACHE_NODE_DATA=/data/node
 ENV RAFTCACHE_NODE_HTTP=127.0.0.1:7490
 # Clients, other nodes, and subscribers of events.
 EXPOSE 7400 7500 7600
-# The check bypasses the proxy that Docker may set for all containers.
+# The check asks the gateway of a whole cluster, or else the node. It bypasses the proxy that Docker
+# may set for all containers.
 HEALTHCHECK --start-period=30s \
-    CMD ["python", "-c", \
-    "import urllib.request as r; r.build_opener(r.ProxyHandler({})).open('http://127.0.0.1:7490/livez')"]
+    CMD ["python", "-c", "import os, urllib.request as r; \
+    route = '7480/readyz' if os.path.exists('.cluster') else '7490/livez'; \
+    r.build_opener(r.ProxyHandler({})).open('http://127.0.0.1:' + route)"]
 
 ENTRYPOINT ["raftcache"]
 CMD ["node"]

@@ -8,13 +8,11 @@ from typing import NamedTuple
 from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.health.diagnosis import Diagnosis
 
-from ..admin.cluster import endpoints
-from ..admin.observe.probe import Prober
 from ..admin.observe.start_progress import StartProgress
 from ..admin.observe.view import ClusterView
 from ..errors import EXIT_CONFIGURATION, OrchestratorError, RefusedToStart, TryAgain, Unfinished
 from ..progress import Deadline
-from .access import LocalAccess, observe
+from .access import LocalAccess, observe, prober_of
 from .folder.logs import last_lines
 from .folder.paths import Paths
 from .folder.state import ClusterState
@@ -63,7 +61,7 @@ def await_ready(
     supervisor = Supervisor(paths)
     failed: dict[str, StartFailure] = {}
     ready_s: float | None = None
-    with closing(Prober(endpoints(state))) as prober:
+    with closing(prober_of(paths, state)) as prober:
         while True:
             view = observe(paths, state, prober, 0.1)
             diagnosis = view.diagnose()

@@ -4,12 +4,10 @@ import time
 from collections.abc import Sequence
 from contextlib import closing
 
-from ..admin.cluster import endpoints
-from ..admin.observe.probe import Prober
 from ..admin.observe.view import ANSWER_SECONDS, ASK_SECONDS, ClusterView
 from ..admin.selectors import lacks_leader
 from ..progress import polling
-from .access import observe
+from .access import observe, prober_of
 from .folder.paths import Paths
 from .folder.state import ClusterState
 
@@ -32,7 +30,7 @@ def observe_for_selectors(
     can be elected, the wait ends after ``majority_seconds``. The leader is recorded in ``state``.
     """
     began = time.monotonic()
-    with closing(Prober(endpoints(state))) as prober:
+    with closing(prober_of(paths, state)) as prober:
         for _ in polling(LEADER_SECONDS_MAX * state.slowness, _POLL_SECONDS):
             waited = time.monotonic() - began
             view = observe(paths, state, prober, min(ask_seconds + waited, ANSWER_SECONDS))

@@ -21,7 +21,7 @@ from .current import Current
 IDLE_MAX = 2
 DURABILITIES = ("os", "memory", "fsync")
 _OPTIONS = ("nodes", "durability", "fresh", "settings")
-_OURS = ("cluster", "nodes", "base_port", "chaos", "gateway")
+_OURS = ("cluster", "nodes", "base_port", "authentication", "chaos", "gateway")
 """Settings of cluster.yaml that the fixture sets."""
 _JOB_SETTINGS = {"never_evict": [15], "max_job_percent": 50}
 """The job database of the shipped cluster.yaml, for tests that don't set ``never_evict``."""

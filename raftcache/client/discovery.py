@@ -1,5 +1,6 @@
 """Finds the endpoints of the local cluster: from RAFTCACHE_ENDPOINTS or from a cluster's folder."""
 
+import stat
 from pathlib import Path
 from typing import Any, Final
 
@@ -10,6 +11,8 @@ from raftcache.common.system.unix_sockets import HAS_UNIX_SOCKETS, accepts_conne
 from raftcache.common.system.working_folders import link_to_folder_of
 
 ENDPOINTS_VARIABLE: Final = "RAFTCACHE_ENDPOINTS"
+OWNER_CREDENTIAL: Final = Path("credentials") / "client-admin.json"
+"""In the state folder of a cluster with ``authentication``."""
 _PORT: Final = 7400
 """The default port for clients of a node that `raftcache node` runs."""
 _STATE: Final = Path(".cluster") / "cluster.json"
@@ -30,6 +33,11 @@ class _Cluster(msgspec.Struct):
     nodes: list[_Node]
     run_id: str = ""
     supervisor: _Process | None = None
+    authentication: bool = False
+
+    @property
+    def endpoints(self) -> tuple[str, ...]:
+        return tuple(node.client for node in self.nodes)
 
 
 class NoLocalCluster(LookupError):  # noqa: N818 - as the errors of the wire: the fact
@@ -55,6 +63,10 @@ def local_endpoints(folder: str | Path | None = None) -> tuple[str, ...]:
                 " tcp://127.0.0.1:7401,tcp://127.0.0.1:7402, or unset it"
             )
         return found
+    return _running_cluster(_find_state_file(folder)).endpoints
+
+
+def _find_state_file(folder: str | Path | None) -> Path:
     try:
         start = Path.cwd() if folder is None else Path(folder).absolute()
     except FileNotFoundError as error:
@@ -62,12 +74,19 @@ def local_endpoints(folder: str | Path | None = None) -> tuple[str, ...]:
             f"the working directory was deleted: change to another one, or set {ENDPOINTS_VARIABLE}"
         ) from error
     for parent in (start, *start.parents):
-        if (parent / _STATE).is_file():
-            return _endpoints_in(parent / _STATE)
+        if _may_be_file(parent / _STATE):
+            return parent / _STATE
     raise NoLocalCluster(
         f"{ENDPOINTS_VARIABLE} is not set, and neither {start} nor a folder above it has a cluster"
         f" (.cluster/): {_ADVICE}"
     )
+
+
+def _may_be_file(path: Path) -> bool:
+    try:
+        return stat.S_ISREG(path.stat().st_mode)
+    except OSError as error:
+        return isinstance(error, PermissionError)  # The cluster of another user.
 
 
 def _with_port(address: str) -> str:
@@ -79,22 +98,25 @@ def _with_port(address: str) -> str:
 def local_arguments(folder: str | Path | None, options: dict[str, Any]) -> dict[str, Any]:
     """Return the arguments of a client of the local cluster.
 
-    RAFTCACHE_KEY belongs to the endpoints in RAFTCACHE_ENDPOINTS. The cluster of a folder has no
-    keys.
+    RAFTCACHE_KEY belongs to the endpoints in RAFTCACHE_ENDPOINTS. The cluster of a folder has its
+    own credential, or needs none.
     """
-    is_named = folder is None and read_variable(ENDPOINTS_VARIABLE).strip() != ""
-    without_key = {} if is_named else {"key": ""}
-    return {"endpoints": local_endpoints(folder), **without_key, **options}
+    if folder is None and read_variable(ENDPOINTS_VARIABLE).strip():
+        return {"endpoints": local_endpoints(), **options}
+    file = _find_state_file(folder)
+    cluster = _running_cluster(file)
+    key = file.parent / OWNER_CREDENTIAL if cluster.authentication else ""
+    return {"endpoints": cluster.endpoints, "key": key, **options}
 
 
-def _endpoints_in(file: Path) -> tuple[str, ...]:
+def _running_cluster(file: Path) -> _Cluster:
     try:
         found = msgspec.json.decode(file.read_bytes(), type=_Cluster)
     except (OSError, msgspec.MsgspecError) as error:
         raise NoLocalCluster(f"{file} can't be read as a cluster's: {error}") from error
     if not found.run_id or not _is_running(found.supervisor, file.parent / "run"):
         raise NoLocalCluster(f"the cluster of {file.parent.parent} is not running: {_ADVICE}")
-    return tuple(node.client for node in found.nodes)
+    return found
 
 
 def _is_running(supervisor: _Process | None, run: Path) -> bool:

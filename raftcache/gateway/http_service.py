@@ -71,7 +71,13 @@ class HttpService:
     def _handler_for(self, settings: Settings) -> Handler:
         scheme = "http" if self._tls is None else "https"
         return Handler(
-            Access(settings.host, self._port, names=settings.names, scheme=scheme),
+            Access(
+                settings.host,
+                self._port,
+                names=settings.names,
+                scheme=scheme,
+                local_names=settings.plaintext,
+            ),
             self._router,
             self._context.guard.admit,
             BodyReader(settings.value_bytes, settings.body_timeout_ms / 1_000),

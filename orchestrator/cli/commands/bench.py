@@ -119,7 +119,9 @@ def run_bench(call: CommandCall) -> None:
             console.say("\n" * bool(rows) + _title(where, same[0]) + f"\n\n{_HEAD}")
             for load in same:
                 progress.begin(load)
-                row = measure_both(where.endpoint, load, where.pids, times, progress.tick)
+                row = measure_both(
+                    where.endpoint, load, where.pids, times, progress.tick, key=where.key
+                )
                 progress.show("")
                 console.say(_format_row(row))
                 rows.append(row)
@@ -160,6 +162,7 @@ def _title(where: Site, load: Load) -> str:
     limit = format_size(cache_bytes(load.value_bytes))
     return (
         f"{counted(len(where.pids), 'node')}, durability {where.durability}, "
+        + ("encrypted, " if where.key is not None else "")
         + (f"a full cache of {limit}, " if load.mix in CACHES else "")
         + f"values of {format_size(load.value_bytes)}; times in ms"
     )

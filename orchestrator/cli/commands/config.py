@@ -157,19 +157,20 @@ def run_init(call: CommandCall) -> None:
     call.console.document(file=str(path))
 
 
-def write_cluster_file(folder: Path, *, force: bool = False) -> Path:
+def write_cluster_file(folder: Path, *, force: bool = False, plaintext: bool = False) -> Path:
     """Write the file and return its path.
 
     Raises:
         BadConfiguration: there is one, or the folder is not writable.
     """
     path = folder / FILE_NAME
-    text = example()
+    text = example(plaintext=plaintext)
     try:
         with path.open("w" if force else "x", encoding="utf-8") as file:
             file.write(text)
     except FileExistsError:
         raise BadConfiguration(f"{path} exists", hint="--force replaces it") from None
     except OSError as error:
-        raise BadConfiguration(f"{path}: {error.strerror}") from error
+        hint = "docker run --workdir /data ...   uses the volume instead" if plaintext else ""
+        raise BadConfiguration(f"{path}: {error.strerror}", hint=hint) from error
     return path

@@ -20,6 +20,7 @@ from raftcache.status import Status
 from ...admin.cluster import ClusterInfo
 from ...admin.data.client import TIMEOUT_SECONDS
 from ...errors import NoCluster, TryAgain, UsageError
+from ...hosting.folder.authentication import owner_key_file
 from ...hosting.folder.paths import FILE_VARIABLE
 from ...hosting.processes.job import EXIT_SIGNALLED
 from ...hosting.processes.job_cleanup import GRACE_SECONDS_WITHOUT_LOCK
@@ -160,7 +161,9 @@ def _environment(call: CommandCall, held: Held, endpoints: list[str]) -> dict[st
 
 def _credential_path(call: CommandCall) -> str:
     """Return the path of the credential for the cluster; empty if it needs none."""
-    return "" if call.remote is None or call.remote.key is None else str(call.remote.key.path)
+    if call.remote is None:
+        return owner_key_file(call.paths, call.cluster.load())
+    return "" if call.remote.key is None else str(call.remote.key.path)
 
 
 def _perform(console: Console, held: Held, command: list[str], environment: dict[str, str]) -> int:

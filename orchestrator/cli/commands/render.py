@@ -117,6 +117,8 @@ def _read(call: CommandCall) -> Spec:
         return Spec()
     for warning in reading.warnings:
         call.console.note(f"warning: {warning}")
+    if reading.spec.plaintext:
+        call.console.note("warning: gateway.plaintext is only for `up`; rendered gateways use TLS")
     return reading.spec
 
 

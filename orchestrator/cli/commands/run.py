@@ -7,10 +7,13 @@ import sys
 import time
 from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from raftcache.client.client_key import KEY_VARIABLE
+from raftcache.common.process.environment import read_variable
 from raftcache.common.text.program import PROGRAM
 
 from ...display import counted, from_here
@@ -22,6 +25,7 @@ from ...errors import (
     UsageError,
 )
 from ...hosting.config.spec import NODES_MAX
+from ...hosting.folder.authentication import owner_key_file
 from ...hosting.folder.state import load_existing
 from ...hosting.processes.job import Job, NotExecutable
 from ...hosting.supervision.supervisor import Supervisor
@@ -202,6 +206,8 @@ def start_command(
 def run_env(call: CommandCall) -> None:
     """Print the shell command that sets RAFTCACHE_ENDPOINTS for the running cluster.
 
+    With `authentication` in cluster.yaml, it also sets RAFTCACHE_KEY to your credential.
+
     Examples:
         eval "$(bin/cluster env)"
         bin/cluster env --json
@@ -210,5 +216,11 @@ def run_env(call: CommandCall) -> None:
     if not Supervisor(call.paths).is_running():
         raise NoCluster("the cluster is not running", hint=f"{PROGRAM} up   starts it")
     endpoints = [node.client for node in state.nodes]
-    call.console.say(f"export {ENDPOINTS}={shlex.quote(','.join(endpoints))}")
-    call.console.document(environment={ENDPOINTS: ",".join(endpoints)}, endpoints=endpoints)
+    environment = {ENDPOINTS: ",".join(endpoints)}
+    key_file = owner_key_file(call.paths, state)
+    # After `authentication` was switched off, the nodes refuse the credential of an earlier `env`.
+    if key_file or Path(read_variable(KEY_VARIABLE)).parent == call.paths.credentials:
+        environment[KEY_VARIABLE] = key_file
+    for name, value in environment.items():
+        call.console.say(f"export {name}={shlex.quote(value)}")
+    call.console.document(environment=environment, endpoints=endpoints)

@@ -115,6 +115,8 @@ def checked_spec(walk: SpecReader) -> Spec:
 def _check_gateway(spec: Spec, walk: SpecReader) -> None:
     """Check conditions between the values of the section `gateway` and others."""
     _check_tls(spec, walk)
+    _check_plaintext(spec, walk)
+    _check_node_routes(spec, walk)
     _check_address(spec, walk, "gateway.http", "gateway", GATEWAY_OFFSET)
     _check_address(spec, walk, "gateway.redis", "redis", REDIS_OFFSET)
     if not spec.gateway_host or spec.base_port is None:
@@ -136,7 +138,7 @@ def _check_address(spec: Spec, walk: SpecReader, name: str, field: str, offset: 
         return
     mark = walk.marks[f"{field}_port"]
     is_remote = not ipaddress.IPv4Address(host).is_loopback
-    if is_remote and not (spec.gateway_certificate or spec.gateway_key):
+    if is_remote and not (spec.gateway_certificate or spec.gateway_key or spec.plaintext):
         message = (
             f"{name}: {host} is not a loopback address, so it needs "
             f"`gateway.tls` with `certificate` and `key`; or use {spec.host}:{port}"
@@ -167,6 +169,19 @@ def _check_tls(spec: Spec, walk: SpecReader) -> None:
         [given] = files.keys() - missing
         message = f"gateway.tls: `{missing[0]}` is missing: HTTPS needs a certificate and its key"
         walk.problem(walk.marks[f"gateway_{given}"], message)
-    elif not missing and spec.node_routes == "open":
-        message = "gateway.node_routes: with `gateway.tls` every request needs a token; use token"
-        walk.problem(walk.marks["node_routes"], message)
+
+
+def _check_plaintext(spec: Spec, walk: SpecReader) -> None:
+    if spec.plaintext and spec.gateway_certificate:
+        message = "gateway.plaintext: can't be combined with `gateway.tls`; remove one of them"
+        walk.problem(walk.marks["plaintext"], message)
+
+
+def _check_node_routes(spec: Spec, walk: SpecReader) -> None:
+    if spec.node_routes != "open" or not spec.needs_tokens:
+        return
+    cause = "gateway.plaintext" if spec.plaintext else "authentication"
+    if spec.gateway_certificate:
+        cause = "gateway.tls"
+    message = f"gateway.node_routes: with `{cause}` every request needs a token; use token"
+    walk.problem(walk.marks["node_routes"], message)

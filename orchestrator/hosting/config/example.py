@@ -4,6 +4,8 @@ from typing import Final
 
 from raftcache.common.text.program import PROGRAM
 
+from .spec import PASSWORD_VARIABLE
+
 _TEXT: Final = f"""\
 # `{PROGRAM} up` starts it. More settings: docs/reference/configuration.md
 cluster: demo
@@ -26,12 +28,18 @@ cache:
 chaos:
   enabled: true                 # allows faults on the links between nodes
 gateway:
-  http: auto                    # the live page and HTTP, at base_port + 80
-  redis: auto                   # Redis clients, at base_port + 79
+{{addresses}}
   large_transactions: split     # too large to be atomic: split or refuse
 """
+_ON_LOOPBACK: Final = """\
+  http: auto                    # the live page and HTTP, at base_port + 80
+  redis: auto                   # Redis clients, at base_port + 79"""
+_IN_PLAINTEXT: Final = f"""\
+  http: 0.0.0.0:7480            # the live page and HTTP
+  redis: 0.0.0.0:7479           # Redis clients
+  plaintext: true               # no TLS; clients need {PASSWORD_VARIABLE}"""
 
 
-def example() -> str:
+def example(*, plaintext: bool = False) -> str:
     """Return the text of the file. docs/reference/configuration.md explains its sizes."""
-    return _TEXT
+    return _TEXT.format(addresses=_IN_PLAINTEXT if plaintext else _ON_LOOPBACK)

@@ -19,6 +19,8 @@ GATEWAY_OFFSET = 80
 """Default port of the gateway relative to ``base_port``, above all client ports."""
 REDIS_OFFSET = 79
 """Likewise for Redis' protocol."""
+PASSWORD_VARIABLE = "RAFTCACHE_PASSWORD"  # noqa: S105 - a name
+"""The environment variable with the password for ``gateway.plaintext``."""
 PORTS_REFUSED_BY_BROWSERS = frozenset(
     {
         *(1719, 1720, 1723, 2049, 3659, 4045, 4190, 5060, 5061, 6000, 6566),
@@ -39,12 +41,12 @@ _GATEWAY_HTTP = Setting(
     "gateway.http",
     "Address of the HTTP gateway. `auto` is base_port + 80, or a free port with `base_port: auto`. "
     "An explicit address does not change with base_port. An address that other hosts can reach "
-    "needs `gateway.tls`.",
+    "needs `gateway.tls` or `gateway.plaintext`.",
 )
 _GATEWAY_REDIS = Setting(
     "gateway.redis",
     "Address for clients of Redis. `auto` is base_port + 79. An address that other hosts can reach "
-    "needs `gateway.tls`.",
+    "needs `gateway.tls` or `gateway.plaintext`.",
 )
 
 
@@ -93,6 +95,14 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
             "were stopped with `kill` or `stop` stay down until `start`.",
         ),
     ] = "on-crash"
+    authentication: Annotated[
+        bool,
+        Setting(
+            "authentication",
+            "Locks out the other users of this host: `up` creates credentials and tokens in "
+            "`.cluster/`, and every port requires them. A change needs `down` and `up`.",
+        ),
+    ] = False
     gateway_host: Annotated[str, _GATEWAY_HTTP] = ""
     """Empty if there is no HTTP gateway."""
     gateway_port: Annotated[int | None, _GATEWAY_HTTP] = None
@@ -132,6 +142,14 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
     gateway_key: Annotated[
         str, Setting("gateway.tls.key", "Path of the key of the certificate, without a password.")
     ] = ""
+    plaintext: Annotated[
+        bool,
+        Setting(
+            "gateway.plaintext",
+            "Lets the gateway of `up` serve other hosts without TLS, as from a container. Every "
+            f"client then needs the password that `up` reads from `{PASSWORD_VARIABLE}`.",
+        ),
+    ] = False
     gateway_names: Annotated[
         tuple[str, ...],
         Setting(
@@ -148,3 +166,8 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
             "`open`: needs no token. `off`: disabled.",
         ),
     ] = "token"
+
+    @property
+    def needs_tokens(self) -> bool:
+        """Whether every client of the gateway needs a token. The password is a token, too."""
+        return bool(self.gateway_certificate) or self.plaintext or self.authentication

@@ -16,14 +16,14 @@ from ...admin.cluster import NodeRecord
 from ...errors import BadConfiguration
 from ...files import format_json, replace_if_changed
 from ..config.spec import Spec
+from .authentication import prepare_credentials
 from .paths import Paths
 from .state import ClusterState
 
 
 def write_settings(paths: Paths, state: ClusterState, spec: Spec) -> list[str]:
     """Write the settings of every node; return the names of those whose settings changed."""
-    shared = to_sections(spec)
-    return [node.name for node in state.nodes if _write(paths, state, node, shared)]
+    return _write_all(paths, state, to_sections(spec))
 
 
 def extend_settings(paths: Paths, state: ClusterState) -> None:
@@ -32,9 +32,13 @@ def extend_settings(paths: Paths, state: ClusterState) -> None:
     Raises:
         BadConfiguration: no existing file can be read.
     """
-    shared = _shared(paths, state)
-    for node in state.nodes:
-        _write(paths, state, node, shared)
+    _write_all(paths, state, _shared(paths, state))
+
+
+def _write_all(paths: Paths, state: ClusterState, shared: dict[str, Any]) -> list[str]:
+    if state.authentication:
+        prepare_credentials(paths, [node.name for node in state.nodes])
+    return [node.name for node in state.nodes if _write(paths, state, node, shared)]
 
 
 def _shared(paths: Paths, state: ClusterState) -> dict[str, Any]:
@@ -67,6 +71,8 @@ def _write(paths: Paths, state: ClusterState, node: NodeRecord, shared: dict[str
         "admin_endpoint": f"ipc://{socket.name if socket.parent == paths.run else socket}",
         **shared,
     }
+    if state.authentication:
+        settings["keys"] = paths.from_run(paths.credentials)
     others = [other.peer for other in state.nodes if other is not node]
     if others:  # the node asks these to join again if it has lost its state
         settings["join"] = {"peers": others}

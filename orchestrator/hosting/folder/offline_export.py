@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from raftcache.client import Get, Item, RequestError, WrongType
+from raftcache.client.client_key import ClientKey
 from raftcache.client.watch import FROM_NOW
 from raftcache.common.system.host import kernel_boot_id
 from raftcache.errors import RaftCacheError
@@ -34,9 +35,11 @@ from raftcache.store.model.commands import COMMAND_VERSION
 from raftcache.store.model.records import Record, RecordColumns, make_record, record_digest
 from raftcache.store.snapshots.writer import SnapshotRun
 
+from ...admin.cluster import endpoints
 from ...admin.data.client import OneShotClient
 from ...admin.data.collection_reader import CollectionReader, NoCollection
 from ...admin.data.files.parts import Part
+from ...admin.sender import Sender
 from ...errors import CheckFailed
 from ...files import temporary_folder
 from ...progress import ProgressNotes
@@ -95,7 +98,9 @@ def data_of_node(directory: str, cluster_id: str, name: str, notes: ProgressNote
     return _data(name, _read(directory, cluster_id, name), notes)
 
 
-def data_in_memory(state: ClusterState, notes: ProgressNotes) -> ClusterData:
+def data_in_memory(
+    state: ClusterState, notes: ProgressNotes, key: ClientKey | None = None
+) -> ClusterData:
     """Read every key of a running cluster with its revisions, except keys bound to a session.
 
     Raises:
@@ -104,7 +109,8 @@ def data_in_memory(state: ClusterState, notes: ProgressNotes) -> ClusterData:
     limits = StoreLimits()
     keyspace = empty_keyspace(limits)
     keyspace.raise_version(COMMAND_VERSION)
-    with closing(OneShotClient(state)) as client:
+    sender = Sender(endpoints(state), None, key)
+    with closing(OneShotClient(state, sender=sender)) as client:
         for page in client.pages(b"", keys_only=True, snapshot=False):
             if records := dict(_records(client, page)):
                 digests = list(map(record_digest, records, records.values()))

@@ -57,6 +57,7 @@ def _from_settings(paths: Paths) -> Fields | None:
         "cluster": first_found["cluster"],
         "cluster_id": first_found["cluster_id"],
         "durability": first_found.get("storage", {}).get("durability", "fsync"),
+        "authentication": "keys" in first_found,
         "nodes": [
             NodeRecord(
                 settings["node_id"],
@@ -161,6 +162,7 @@ def _gateway(paths: Paths) -> Fields:
     return {
         "gateway": "" if settings["port"] is None else "{host}:{port}".format(**settings),
         "gateway_name": name,
+        "plaintext": settings.get("plaintext", False),
         "redis": "{host}:{port}".format(**settings["redis"]) if "redis" in settings else "",
     }
 

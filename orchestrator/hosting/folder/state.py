@@ -49,6 +49,9 @@ class ClusterState(ClusterInfo, kw_only=True):
     durability: str = "fsync"
     """The value at the last `up`. With ``memory``, the data is lost once no node runs."""
 
+    authentication: bool = False
+    """The value at the last `up`: whether the nodes require a credential."""
+
     slow: int = 1
     """The factor of `up --slow` at the last `up`."""
 
@@ -61,6 +64,8 @@ class ClusterState(ClusterInfo, kw_only=True):
     """The name by which clients reach a gateway with TLS; empty if it has none."""
     redis: str = ""
     """Address of the Redis gateway, like ``gateway``. One process serves both."""
+    plaintext: bool = False
+    """Whether the gateway requires the password of ``gateway.plaintext``."""
 
     def renew(self) -> None:
         """Become a new cluster with the same voters. Its new id keeps the old nodes out."""
@@ -99,14 +104,19 @@ class ClusterState(ClusterInfo, kw_only=True):
         """The URL for clients of Redis; empty if there is no such gateway."""
         if self.redis and self.gateway_name:
             return f"rediss://{self.gateway_name}:{self.redis.rpartition(':')[2]}"
-        return f"redis://{self.redis}" if self.redis else ""
+        return f"redis://{self._reachable(self.redis)}" if self.redis else ""
 
     @property
     def gateway_url(self) -> str:
         """The URL of the gateway; empty if there is none."""
         if self.gateway and self.gateway_name:
             return f"https://{self.gateway_name}:{self.gateway.rpartition(':')[2]}"
-        return f"http://{self.gateway}" if self.gateway else ""
+        return f"http://{self._reachable(self.gateway)}" if self.gateway else ""
+
+    def _reachable(self, address: str) -> str:
+        """Return the address at which clients on this host reach a listener."""
+        host, _, port = address.rpartition(":")
+        return f"{self.host}:{port}" if host == "0.0.0.0" else address  # noqa: S104 - not bound
 
 
 def port_offsets(nodes: int) -> list[int]:

@@ -188,10 +188,25 @@ def require_changeable(paths: Paths, state: ClusterState, spec: Spec) -> None:
     """
     require_same_identity(state, spec)
     require_same_durability(state, spec, alive=True)
+    require_same_authentication(state, spec)
     if (policy := Supervisor(paths).restart_policy()) not in {None, spec.restart}:
         raise BadConfiguration(
             f"restart: {spec.restart} can't replace {policy} while the cluster runs",
             hint=f"write restart: {policy}   in {FILE_NAME}\nor apply it:  {_full_restart(state)}",
+        )
+
+
+def require_same_authentication(state: ClusterState, spec: Spec) -> None:
+    """Check that ``authentication`` is unchanged: nodes with and without it can't communicate.
+
+    Raises:
+        BadConfiguration: it differs from that of the running cluster.
+    """
+    if spec.authentication != state.authentication:
+        running = "on" if state.authentication else "off"
+        raise BadConfiguration(
+            f"authentication: can't change while the cluster runs, so it is still {running}",
+            hint=f"apply it:  {_full_restart(state)}",
         )
 
 

@@ -18,16 +18,14 @@ from raftcache.monitoring.health.diagnosis import Obstacle
 from raftcache.monitoring.health.links import cuts_between, reachable_peers
 from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients
 
-from ...admin.cluster import endpoints
 from ...admin.faults import NEW_NODES, LinkFault
 from ...admin.links import LinkState, cuts_around, parse_groups
 from ...admin.observe.failover import WAIT_SECONDS, Failover, await_new_leader
-from ...admin.observe.probe import Prober
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import Candidates, resolve, split_selectors
 from ...errors import TryAgain, UsageError
 from ...progress import polling
-from ..access import observe, require_running
+from ..access import observe, prober_of, require_running
 from ..folder.paths import Paths
 from ..folder.state import load_existing, update_state
 from ..selection import observe_for_selectors
@@ -184,7 +182,7 @@ def inject(paths: Paths, plan: LinkPlan, *, wait: bool = True, fault_id: str = "
         TryAgain: no node answers.
     """
     fault = msgspec.structs.replace(plan.fault, id=fault_id)
-    with update_state(paths, fault.action) as state, closing(Prober(endpoints(state))) as prober:
+    with update_state(paths, fault.action) as state, closing(prober_of(paths, state)) as prober:
         network = read_links(paths)
         view = network.view
         if len(network.unreached) == len(view.nodes):
@@ -243,7 +241,7 @@ def _await_recovery(paths: Paths, change: RuleChange, began: float, *, wait: boo
     state = load_existing(paths)
     has_ended_faults = change.after != change.before
     seconds = WAIT_SECONDS * state.slowness if wait and has_ended_faults else 0.0
-    with closing(Prober(endpoints(state))) as prober:
+    with closing(prober_of(paths, state)) as prober:
         for _ in polling(seconds, _POLL_SECONDS):
             view = observe(paths, state, prober)
             require_running(paths, view)

@@ -107,6 +107,7 @@ def end_run(paths: Paths, state: ClusterState, *, wipe: bool) -> StopResult:
         state.run_id = run.run_id  # cluster.json may be outdated
     nodes, stubborn = _end_processes(state.run_id, run, supervisor.shutdown)
     _remove_sockets(paths)
+    paths.password.unlink(missing_ok=True)
     leftovers = _await_no_leftovers(paths, state)
     if not leftovers.found and paths.state.is_dir():
         state.run_id = ""

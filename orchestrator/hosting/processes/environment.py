@@ -6,6 +6,8 @@ from pathlib import Path
 
 import raftcache
 
+from ..config.spec import PASSWORD_VARIABLE
+
 _KEPT = {
     "PYTHONDONTWRITEBYTECODE",
     "PYTHONFAULTHANDLER",
@@ -29,6 +31,7 @@ def program_environment() -> dict[str, str]:
         for name, value in os.environ.items()
         if not name.startswith("PYTHON") or name in _KEPT
     }
+    environment.pop(PASSWORD_VARIABLE, None)  # The gateway reads it from a file.
     # Parent and child must decode paths in the same way, whatever the locale is.
     environment["PYTHONUTF8"] = str(int(sys.getfilesystemencoding() == "utf-8"))
     assert raftcache.__file__ is not None, "raftcache is a package with a file"

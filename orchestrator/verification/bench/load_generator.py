@@ -18,6 +18,7 @@ from typing import Final, Protocol
 import msgspec
 import zmq
 
+from raftcache.client.client_key import ClientKey
 from raftcache.transport.socket_options import FD, NOBLOCK, Socket, sender_of
 
 from ...errors import CheckFailed, TryAgain
@@ -71,7 +72,13 @@ class Clock:
         return True
 
 
-def drive(endpoint: str, load: Load, requests: Sequence[Request], clock: Meter) -> None:
+def drive(
+    endpoint: str,
+    load: Load,
+    requests: Sequence[Request],
+    clock: Meter,
+    key: ClientKey | None = None,
+) -> None:
     """Keep every slot busy until the clock says stop.
 
     Raises:
@@ -89,6 +96,8 @@ def drive(endpoint: str, load: Load, requests: Sequence[Request], clock: Meter) 
             # With low marks libzmq would report every message that was sent.
             made.setsockopt(zmq.SNDHWM, 0)
             made.setsockopt(zmq.RCVHWM, 0)
+            if key is not None:
+                key.encrypt(made, endpoint)
             made.connect(endpoint)
         _keep_busy(endpoint, sockets, load, requests, clock)
     finally:

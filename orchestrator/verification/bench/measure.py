@@ -15,6 +15,7 @@ import msgspec
 import psutil
 import zmq
 
+from raftcache.client.client_key import ClientKey
 from raftcache.errors import RequestError
 
 from ...errors import CheckFailed, TryAgain
@@ -71,7 +72,13 @@ class Times(msgspec.Struct, frozen=True):
 
 
 def measure_both(
-    endpoint: str, load: Load, pids: Sequence[int], times: Times, tick: Tick = lambda *_: None
+    endpoint: str,
+    load: Load,
+    pids: Sequence[int],
+    times: Times,
+    tick: Tick = lambda *_: None,
+    *,
+    key: ClientKey | None = None,
 ) -> Row:
     """Put one load on the cluster, then on the echo server.
 
@@ -86,9 +93,9 @@ def measure_both(
             cluster, hit_ratio = _measure_cache(endpoint, load, pids, times, tick)
             sizes = {"set": _REPLY_BYTES, "get": _REPLY_BYTES + load.value_bytes}
         else:
-            sizes = prepare(endpoint, load, requests)
+            sizes = prepare(endpoint, load, requests, key)
             clock = Clock(times.warm_up, times.cluster, tick)
-            cluster = measure(endpoint, load, requests, pids, clock)
+            cluster = measure(endpoint, load, requests, pids, clock, key=key)
     except psutil.Error as error:
         raise TryAgain(f"a node ended while it was measured: {error}") from error
     with started_floor(sizes) as (place, pid):
@@ -120,11 +127,15 @@ def _measure_cache(
     return speed_of(clock, load, cpu[1] - cpu[0], busy), calls.hit_ratio
 
 
-def prepare(endpoint: str, load: Load, requests: Sequence[Request]) -> dict[str, int]:
+def prepare(
+    endpoint: str, load: Load, requests: Sequence[Request], key: ClientKey | None = None
+) -> dict[str, int]:
     """Write every key once; return the size of replies by operation."""
     with zmq.Context() as context, context.socket(zmq.REQ) as socket:
         socket.setsockopt(zmq.LINGER, 0)
         socket.setsockopt(zmq.RCVTIMEO, ANSWER_MS)
+        if key is not None:
+            key.encrypt(socket, endpoint)
         socket.connect(endpoint)
         for body in fill_requests(load):
             _ask(socket, endpoint, body)
@@ -163,7 +174,13 @@ def _ask(socket: "zmq.Socket[bytes]", endpoint: str, body: bytes) -> bytes:
 
 
 def measure(
-    endpoint: str, load: Load, requests: Sequence[Request], pids: Sequence[int], clock: Clock
+    endpoint: str,
+    load: Load,
+    requests: Sequence[Request],
+    pids: Sequence[int],
+    clock: Clock,
+    *,
+    key: ClientKey | None = None,
 ) -> Speed:
     """Put one load on one of the servers with these process ids.
 
@@ -178,7 +195,7 @@ def measure(
         before = _cpu(servers)
         own = time.process_time()
         began = time.perf_counter()
-        drive(endpoint, load, requests, clock)
+        drive(endpoint, load, requests, clock, key)
         spent = _cpu(servers) - before
         own = time.process_time() - own
         seconds = time.perf_counter() - began

@@ -6,10 +6,12 @@ from contextlib import AbstractContextManager, contextmanager
 import msgspec
 
 from raftcache.client import Client, Delete
+from raftcache.client.client_key import ClientKey
 from raftcache.common.text.program import PROGRAM
 
 from ...errors import NoQuorum
 from ...hosting.cluster import Cluster
+from ...hosting.folder.authentication import owner_key
 from ...hosting.folder.paths import Paths
 from ...hosting.folder.state import load as load_state
 from ...hosting.supervision.supervisor import Supervisor
@@ -42,6 +44,8 @@ class Site(msgspec.Struct, frozen=True):
     durability: str
     own: bool
     """Whether it was started for the measurement."""
+    key: ClientKey | None
+    """The credential that its nodes require, if any."""
 
 
 @contextmanager
@@ -56,7 +60,7 @@ def site(paths: Paths | None) -> Iterator[Site]:
         try:
             yield found
         finally:
-            _clean(found.endpoint)
+            _clean(found)
         return
     with _temporary_site("") as temporary:
         yield temporary
@@ -80,12 +84,14 @@ def _describe_site(cluster: Cluster, *, own: bool) -> Site:
     if leader is None or leader.status is None or leader.pid is None:
         raise NoQuorum("nobody leads, so nothing can be measured", hint=f"{PROGRAM} status")
     pids = [node.pid for node in view.nodes if node.pid is not None]
-    return Site(leader.client, pids, leader.pid, leader.reported.durability, own)
+    key = owner_key(cluster.paths, cluster.state)
+    return Site(leader.client, pids, leader.pid, leader.reported.durability, own, key)
 
 
-def _clean(endpoint: str) -> None:
+def _clean(measured: Site) -> None:
     """Delete the keys that were written."""
-    with Client(endpoint, timeout=30, exactly_once=False, key="") as client:
+    key_file = "" if measured.key is None else measured.key.path
+    with Client(measured.endpoint, timeout=30, exactly_once=False, key=key_file) as client:
         keys = list(client.keys(KEY_PREFIX))
         for start in range(0, len(keys), _DELETED_AT_ONCE):
             client.batch([Delete(key) for key in keys[start : start + _DELETED_AT_ONCE]])

@@ -68,6 +68,16 @@ class TokenFile:
                 found = max(found, role)
         return found
 
+    def strongest(self) -> str:
+        """Return a token with the highest role in the file.
+
+        Raises:
+            SettingsError: As for :meth:`role_of`.
+        """
+        self.refresh()
+        token, _ = max(self._tokens, key=lambda entry: entry[1])
+        return token.decode(errors="replace")
+
     def refresh(self) -> None:
         """Read the file if it has changed.
 

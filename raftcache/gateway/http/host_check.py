@@ -15,24 +15,36 @@ from .responses import HttpError
 _LOOPBACK_NAMES: Final = ("127.0.0.1", "localhost", "[::1]")
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _HOST: Final = re.compile(r"(\[[0-9a-f:.]+\]|[^\[\]:@/]+)(?::[0-9]{1,5})?", re.ASCII)
+_LOCAL_NAME: Final = re.compile(r"\[[0-9a-f:.]+\]|[0-9]+(\.[0-9]+){3}|[a-z0-9_-]+", re.ASCII)
+"""An IP address, or a name without a dot. A web site can't register it to rebind it."""
 
 
 class Access:
     """Checks requests to a gateway that listens on ``host`` and ``port``.
 
     ``names`` are further names or addresses, which clients may use with any port, because a proxy
-    or a port mapping may be in front of the gateway.
+    or a port mapping may be in front of the gateway. ``local_names`` adds all IP addresses and all
+    names without a dot: a container does not know under which of them it is published.
     """
 
     def __init__(
-        self, host: str, port: int, *, names: Sequence[str] = (), scheme: str = "http"
+        self,
+        host: str,
+        port: int,
+        *,
+        names: Sequence[str] = (),
+        scheme: str = "http",
+        local_names: bool = False,
     ) -> None:
         self._port = port
         self._scheme = scheme
+        self._accepts_local_names = local_names
         self._names = {name.lower() for name in names}
         self._hosts = {form for name in (*_LOOPBACK_NAMES, host) for form in self._written(name)}
         shown = names[0] if names else _bracketed(host)
         self._here = f"{scheme}://{shown}:{port}"
+        if local_names:
+            self._here = "an IP address, or add the name to gateway.names"
 
     def check(
         self,
@@ -74,7 +86,10 @@ class Access:
 
     def _is_named(self, host: str) -> bool:
         found = _HOST.fullmatch(host)
-        return found is not None and found[1] in self._names
+        if found is None:
+            return False
+        is_local = self._accepts_local_names and _LOCAL_NAME.fullmatch(found[1]) is not None
+        return is_local or found[1] in self._names
 
     def _is_own_origin(self, origin: str, host: str) -> bool:
         scheme, _, name = origin.partition("://")

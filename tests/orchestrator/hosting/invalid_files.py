@@ -209,6 +209,14 @@ REFUSALS = [
         ("1:67: gateway.node_routes: with `gateway.tls` every request needs a token; use token"),
     ),
     (
+        "authentication: true\ngateway: {node_routes: open}",
+        "2:24: gateway.node_routes: with `authentication` every request needs a token; use token",
+    ),
+    (
+        "gateway: {plaintext: true, tls: {certificate: a, key: b}}",
+        "1:22: gateway.plaintext: can't be combined with `gateway.tls`; remove one of them",
+    ),
+    (
         "gateway: {http: auto, names: [cache.example, 'a:80']}",
         (
             "1:30: gateway.names: 'a:80' is no host name; use names without a port, such as "

@@ -53,7 +53,9 @@ def other_value(value):
 
 
 @pytest.mark.parametrize("name", SETTINGS)
-def test_only_a_new_redis_address_restarts_a_gateway_with_tls(paths: Paths, name: str) -> None:
+def test_only_a_new_redis_address_or_plaintext_restarts_a_gateway_with_tls(
+    paths: Paths, name: str
+) -> None:
     spec = msgspec.structs.replace(
         SPEC, redis_host="127.0.0.1", redis_port=7479, gateway_certificate="a", gateway_key="b"
     )
@@ -63,7 +65,9 @@ def test_only_a_new_redis_address_restarts_a_gateway_with_tls(paths: Paths, name
 
     wanted = gateway.write_settings(paths, state_of(changed), changed)
 
-    assert gateway._needs_restart(report, wanted) == (name == "gateway.redis")
+    assert gateway._needs_restart(report, wanted) == (
+        name in {"gateway.redis", "gateway.plaintext"}
+    )
     assert gateway._needs_restart(report, msgspec.structs.replace(wanted, tls=None))
 
 

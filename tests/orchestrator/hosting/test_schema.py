@@ -35,6 +35,7 @@ NOT_IN_SCHEMA = (
     "so it needs `gateway.tls`",
     "HTTPS needs a certificate and its key",
     "every request needs a token",
+    "can't be combined with",
     "an anchor",
     "an alias",
     "a tag",

@@ -4,7 +4,6 @@ import os
 import shutil
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -14,9 +13,7 @@ from orchestrator.errors import BadConfiguration
 from orchestrator.files import replace_file
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import load
-
-OTHER = 54_321
-is_root = pytest.mark.skipif(os.getuid() != 0, reason="needs root")
+from tests.support.users import OTHER, as_another_user, is_root
 
 
 @pytest.fixture
@@ -26,15 +23,6 @@ def folder() -> Iterator[Path]:
     made.chmod(0o755)
     yield made
     shutil.rmtree(made)
-
-
-@contextmanager
-def as_another_user() -> Iterator[None]:
-    os.setresuid(OTHER, OTHER, 0)
-    try:
-        yield
-    finally:
-        os.setresuid(0, 0, 0)
 
 
 @is_root

@@ -20,12 +20,13 @@ from raftcache.monitoring.narration.elections import Elections, explain
 
 from ....admin.cluster import endpoints
 from ....admin.observe.events import HOLD_MS, EventQueue, subscribe
-from ....admin.observe.probe import Prober
 from ....errors import OrchestratorError
-from ....hosting.access import observe
+from ....hosting.access import observe, prober_of
 from ....hosting.cluster import Cluster
 from ....hosting.config.spec import GATEWAY
+from ....hosting.folder.authentication import owner_key_file
 from ....hosting.folder.logs import CrashFollower, last_lines
+from ....hosting.folder.state import ClusterState
 from ....hosting.membership.commands import begin
 from ....hosting.supervision.gateway import problem_of, read_status
 from ...console import ROLE_COLOURS
@@ -52,7 +53,7 @@ class Monitor:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._state = cluster.state
-        self._prober = Prober(endpoints(self._state))
+        self._prober = prober_of(self._cluster.paths, self._state)
         self._events: deque[tuple[float, str]] = deque(maxlen=_EVENTS_KEPT)
         """Sentences with their times on the monotonic clock, in milliseconds."""
         self._answering: list[str] = []
@@ -82,14 +83,19 @@ class Monitor:
         self._closed.set()
         self._prober.close()
 
+    def _needs_new_connections(self, before: ClusterState) -> bool:
+        state = self._state
+        has_same_nodes = endpoints(state) == endpoints(before)
+        return not has_same_nodes or state.authentication != before.authentication
+
     def refresh(self) -> None:
         """Ask the nodes again."""
         screen = self.screen
-        before = endpoints(self._state)
+        before = self._state
         self._state = self._cluster.state
-        if endpoints(self._state) != before:
+        if self._needs_new_connections(before):
             self._prober.close()
-            self._prober = Prober(endpoints(self._state))
+            self._prober = prober_of(self._cluster.paths, self._state)
         screen.health, screen.load = self._assess()
         screen.history.append(screen.load.operations or 0.0)
         times = self._refreshed
@@ -185,8 +191,9 @@ class Monitor:
         pause_seconds = 0.0
         while not self._closed.wait(pause_seconds):
             began = time.monotonic()
-            places = endpoints(self._state)
-            with closing(Prober(places)) as prober:
+            state = self._state
+            places = endpoints(state)
+            with closing(prober_of(self._cluster.paths, state)) as prober:
                 self.screen.usage = collect(prober, partial(self._answering_of, places))
             pause_seconds = max(REFRESH_SECONDS, (time.monotonic() - began) * _USAGE_PAUSE)
 
@@ -198,16 +205,16 @@ class Monitor:
         elections = Elections()
         queue = EventQueue()
         while not self._closed.is_set():
-            nodes = self._state.nodes
-            names = [node.name for node in nodes]
-            ports = [node.events for node in nodes]
-            for event in subscribe(ports, _KEY_MS):
+            state = self._state
+            names = [node.name for node in state.nodes]
+            ports = [node.events for node in state.nodes]
+            for event in subscribe(ports, _KEY_MS, key=owner_key_file(self._cluster.paths, state)):
                 if event is not None:
                     queue.add(event)
                 for due in queue.take(time.monotonic() * 1_000 - HOLD_MS):
                     if won := elections.add(due):
                         self._events += [(won.won_ms, text) for text in explain(won, names)[:2]]
-                if self._closed.is_set() or ports != [node.events for node in self._state.nodes]:
+                if self._closed.is_set() or self._needs_new_connections(state):
                     break
 
 

@@ -12,11 +12,10 @@ from contextlib import closing
 from raftcache.common.text.names import join_names
 from raftcache.monitoring.health.links import is_cut
 
-from ....admin.cluster import UP, endpoints
+from ....admin.cluster import UP
 from ....admin.faults import FaultList
-from ....admin.observe.probe import Prober
 from ....admin.observe.view import ClusterView
-from ....hosting.access import observe
+from ....hosting.access import observe, prober_of
 from ....hosting.folder.fault_file import FaultFile
 from ....hosting.folder.state import load_existing
 from ..scenario import ScheduledStep
@@ -90,7 +89,7 @@ def _await_ready(
     began_ms = whole_ms_now()
     reason = ""
     is_announced = False
-    with closing(Prober(endpoints(state))) as prober:
+    with closing(prober_of(paths, state)) as prober:
         while True:
             in_repair = faults.repair_damage()
             # In this order, a node whose fault ends meanwhile is still waited for.

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -10,18 +9,13 @@ import sys
 import pytest
 
 from raftcache import __version__
+from tests.support.container import DOCKERFILE, health_check, instructions
 from tests.support.paths import ROOT
 from tests.support.standalone_nodes import own_network
 from tests.support.waiting import wait_until
 
 pytest_plugins = ["tests.support.installed"]
 pytestmark = pytest.mark.processes
-
-TEXT = (ROOT / "docs/deployment/Dockerfile").read_text().replace("\\\n", " ")
-
-
-def instructions(name):
-    return re.findall(rf"^{name} +(.*)$", TEXT, re.MULTILINE)
 
 
 def test_the_package_can_be_built_from_what_is_copied(tmp_path):
@@ -42,7 +36,7 @@ def test_the_package_can_be_built_from_what_is_copied(tmp_path):
     )
 
     assert list((tmp_path / "source/dist").glob(f"raftcache-{__version__}-*.whl"))
-    assert f"raftcache:{__version__} ." in TEXT
+    assert f"raftcache:{__version__} ." in DOCKERFILE
 
 
 def test_the_command_becomes_healthy_in_a_container_with_a_proxy(programs, tmp_path):
@@ -60,17 +54,14 @@ def test_the_command_becomes_healthy_in_a_container_with_a_proxy(programs, tmp_p
         "http_proxy": f"http://{address}:3128",  # Nothing listens there.
         "no_proxy": "localhost",
     }
-    (entrypoint,), (command,) = (
-        instructions("ENTRYPOINT"),
-        re.findall(r"^CMD (.*)$", TEXT, re.MULTILINE),
-    )
-    (check,) = re.findall(r"^HEALTHCHECK.* CMD (.*)$", TEXT, re.MULTILINE)
+    (entrypoint,), (command,) = instructions("ENTRYPOINT"), instructions("CMD")
+    check = [adapted(word) for word in health_check()]
     node = subprocess.Popen(json.loads(entrypoint) + json.loads(command), env=environment)
     try:
         wait_until(
             lambda: (
                 subprocess.run(
-                    json.loads(adapted(check)), env=environment, capture_output=True, check=False
+                    check, cwd=tmp_path, env=environment, capture_output=True, check=False
                 ).returncode
                 == 0
             ),

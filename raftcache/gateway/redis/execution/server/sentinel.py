@@ -56,4 +56,5 @@ def _advertised(client: ClientState) -> tuple[str, int]:
     if settings.redis_advertised is not None:
         return settings.redis_advertised.host, settings.redis_advertised.port
     host, port = client.local_address
-    return (settings.names[0] if settings.names and settings.tls else host), port
+    serves_other_hosts = settings.tls is not None or settings.plaintext
+    return (settings.names[0] if settings.names and serves_other_hosts else host), port

@@ -1,0 +1,19 @@
+"""Acting as another user of this host."""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+OTHER = 54_321
+is_root = pytest.mark.skipif(os.getuid() != 0, reason="needs root")
+
+
+@contextmanager
+def as_another_user() -> Iterator[None]:
+    os.setresuid(OTHER, OTHER, 0)
+    try:
+        yield
+    finally:
+        os.setresuid(0, 0, 0)
